@@ -44,8 +44,9 @@ export interface Allocation {
   readonly rev: number;
   readonly isRoot: boolean;
   /**
-   * A host that is alone has none. The root lists its successor and then its observer. Any other host has
-   * one.
+   * With leases, the root lists its successor and then its observer as soon as it has them, and any other
+   * host lists one. Without a lease, an independent host lists none, and any other host one
+   * (independence.ts).
    */
   readonly backupHosts: readonly BackupHost[];
   readonly own: readonly Block[];
@@ -55,7 +56,7 @@ export interface Allocation {
    * The incarnations that this host has taken over, and those that they had taken over. They own nothing any
    * more.
    */
-  readonly closed: readonly number[];
+  readonly takenOver: readonly number[];
   /** Parts of `own` that Docker's own IPAM allocates from. */
   readonly docker: readonly Block[];
 }
@@ -110,8 +111,8 @@ export interface AllocationRecord {
   readonly canWitness?: true;
   /** Absent on an older host: one that runs an earlier release, or uses leases. */
   readonly role?: Role;
-  /** The allocation has no lease (endless.ts). */
-  readonly isEndless?: true;
+  /** The allocation has no lease (independence.ts). */
+  readonly isLeaseless?: true;
   /** The host asks its backup hosts to drop their replicas. */
   readonly wantsRelease?: true;
   readonly census?: CensusMark;
@@ -153,7 +154,7 @@ export const NO_ALLOCATION: Allocation = {
   own: [],
   transfers: [],
   accepted: [],
-  closed: [],
+  takenOver: [],
   docker: [],
 };
 
@@ -161,9 +162,9 @@ export const NO_ALLOCATION: Allocation = {
 export const isCommitted = (record: AllocationRecord): boolean =>
   record.incarnation !== 0 && record.committedRev >= record.allocation.rev;
 
-/** Whether the host has joined the pool (endless.ts), but has no blocks. */
-export const isEmpty = ({ isEndless, allocation: { own, transfers } }: AllocationRecord): boolean =>
-  isEndless === true && own.length === 0 && transfers.length === 0;
+/** Whether the host has joined the pool (independence.ts), but has no blocks. */
+export const isEmpty = ({ isLeaseless, allocation: { own, transfers } }: AllocationRecord): boolean =>
+  isLeaseless === true && own.length === 0 && transfers.length === 0;
 
 export const isBackupHost = (allocation: Allocation, backupHost: BackupHost): boolean =>
   allocation.backupHosts.some((each) => isSameBackupHost(each, backupHost));
@@ -184,6 +185,6 @@ export function inherit(successor: Allocation, incarnation: number, left: Alloca
       ...successor.accepted,
       ...left.accepted.filter(({ id }) => !successor.accepted.some((each) => each.id === id)),
     ],
-    closed: [...new Set([...successor.closed, ...left.closed, incarnation])],
+    takenOver: [...new Set([...successor.takenOver, ...left.takenOver, incarnation])],
   };
 }

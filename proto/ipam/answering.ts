@@ -5,33 +5,31 @@
 import type { Ask, Refusal } from './ask.ts';
 import { anyHolds, without } from './block.ts';
 import type { Block } from './block.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 import type { Space } from './space.ts';
 import { offer, offerFirst } from './transfers.ts';
 
 export interface Owner {
-  readonly holding: Holding;
+  readonly state: PoolState;
   readonly space: Space;
   readonly alive: ReadonlySet<string>;
 }
 
 /** Returns undefined if a transfer to the requester has started or is already in progress. */
 export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Refusal | undefined {
-  const { holding, space } = owner;
+  const { state, space } = owner;
   const isFirst = ask.incarnation === 0;
-  if (!holding.isValid(now))
-    return isFirst && holding.replicas.has(from) && holding.backupHostsAre(from)
-      ? 'copy-unsure'
-      : 'not-ready';
-  const record = holding.peers.get(from)?.allocation;
-  if (!isFirst && (record?.incarnation !== ask.incarnation || !holding.sharesLineage(record)))
+  if (!state.isValid(now))
+    return isFirst && state.replicas.has(from) && state.backupHostsAre(from) ? 'copy-unsure' : 'not-ready';
+  const record = state.peers.get(from)?.allocation;
+  if (!isFirst && (record?.incarnation !== ask.incarnation || !state.sharesLineage(record)))
     return 'other-lineage';
-  if (isFirst && holding.replicas.has(from)) return undefined;
-  const { transfers, docker } = holding.allocation;
+  if (isFirst && state.replicas.has(from)) return undefined;
+  const { transfers, docker } = state.allocation;
   if (transfers.some(({ to, incarnation }) => to === from && incarnation === ask.incarnation))
     return undefined;
   if (!hasBackup(owner)) return 'backup-host-away';
-  const free = holding.forEndpoints(now);
+  const free = state.forEndpoints(now);
   if (ask.address !== undefined && !anyHolds(free, ask.address))
     return anyHolds(docker, ask.address) ? 'address-taken' : 'not-mine';
   const blocks =
@@ -39,21 +37,20 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
   const [block] = blocks;
   if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';
   return isFirst || record === undefined
-    ? offerFirst(now, holding, from, ask.session, block)
-    : offer(holding, from, record, blocks);
+    ? offerFirst(now, state, from, ask.session, block)
+    : offer(state, from, record, blocks);
 }
 
 /** Gives inherited blocks last while the absent partner may still claim them (removed-root.ts). */
-function toGive({ holding, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
-  const certain =
-    holding.absentPartner === undefined ? [] : space.toGive(without(free, holding.inherited), bits);
+function toGive({ state, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
+  const certain = state.absentPartner === undefined ? [] : space.toGive(without(free, state.inherited), bits);
   return certain.length > 0 ? certain : space.toGive(free, bits);
 }
 
 /** Whether a live backup host can commit a change. */
-function hasBackup({ holding, alive }: Owner): boolean {
-  const { backupHosts } = holding.allocation;
+function hasBackup({ state, alive }: Owner): boolean {
+  const { backupHosts } = state.allocation;
   if (backupHosts.length === 0) return true;
   const there = backupHosts.filter(({ name }) => alive.has(name)).length;
-  return holding.isSettled ? there > 0 : there === backupHosts.length;
+  return state.isSettled ? there > 0 : there === backupHosts.length;
 }

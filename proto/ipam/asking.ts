@@ -8,7 +8,7 @@ import { anyHolds } from './block.ts';
 import type { Refusal } from './ask.ts';
 import { isEarlier, isEmpty, isSameLineage } from './allocation.ts';
 import type { Lineage } from './allocation.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 
 /** How long to wait for a donor. A transfer needs two disk writes and three messages. */
 const ANSWER_MS = 1_500;
@@ -23,15 +23,15 @@ export interface Question {
 }
 
 export class Asking {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #tried = new Set<string>();
   readonly #reasons = new Map<string, Refusal | 'silent'>();
   #asked: string | undefined;
   #untilMs = -Infinity;
   #rounds = 0;
 
-  constructor(holding: Holding) {
-    this.#holding = holding;
+  constructor(state: PoolState) {
+    this.#state = state;
   }
 
   /** Why the hosts that were asked most recently gave no block. */
@@ -92,12 +92,12 @@ export class Asking {
   }
 
   #donors(alive: ReadonlySet<string>, address: bigint | undefined, bits = -Infinity): string[] {
-    const lineage = this.#holding.lineage ?? earliestLineage(this.#holding);
+    const lineage = this.#state.lineage ?? earliestLineage(this.#state);
     if (lineage === undefined) return [];
     const donors: { name: string; freeBits: number; own: readonly Block[] }[] = [];
-    for (const [name, { allocation: record }] of this.#holding.peers) {
+    for (const [name, { allocation: record }] of this.#state.peers) {
       if (record?.lineage === undefined || !isSameLineage(record.lineage, lineage)) continue;
-      if (alive.has(name) && name !== this.#holding.self && !isEmpty(record))
+      if (alive.has(name) && name !== this.#state.self && !isEmpty(record))
         donors.push({ name, freeBits: record.freeBits, own: record.allocation.own });
     }
     // A rich host that refuses is usually busy with other transfers, so the others are not asked at once.
@@ -109,7 +109,7 @@ export class Asking {
   }
 }
 
-export function earliestLineage({ peers }: Holding): Lineage | undefined {
+export function earliestLineage({ peers }: PoolState): Lineage | undefined {
   let first: Lineage | undefined;
   for (const { allocation } of peers.values()) {
     const lineage = allocation?.lineage;

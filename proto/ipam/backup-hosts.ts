@@ -5,71 +5,66 @@
  * - An answer for our session and incarnation shows which revision is stored, and extends our lease from the
  *   time when we sent the heartbeat. After a change of backup hosts, all of them must store the new list.
  *   From then on, one answer is enough.
- * - If another host lists our incarnation as closed, it has taken over our allocation, and this host starts
- *   again without one.
- * - If another host lists our backup host as closed but not us, it becomes our new backup host. That is safe,
- *   because it inherited the old backup host's list of closed incarnations, which would name us if we had
- *   been taken over.
+ * - If another host lists our incarnation as taken over, this host starts
+ *   again without an allocation.
+ * - If another host lists our backup host as taken over but not us, it becomes our new backup host. That is
+ *   safe, because it inherited the old backup host's list of takeovers, which would name us if we had been
+ *   taken over.
  */
 import type { Allocation, BackupHost, ReplicaRecord } from './allocation.ts';
 import { isEarlier, isSameBackupHost } from './allocation.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 
 /** Discards our allocation if another host belongs to a pool that was created separately and earlier. */
-export function yieldToEarlierPool(now: number, holding: Holding): void {
-  for (const [name, { allocation }] of holding.peers) {
+export function yieldToEarlierPool(now: number, state: PoolState): void {
+  for (const [name, { allocation }] of state.peers) {
     const theirs = allocation?.lineage;
-    if (theirs === undefined || holding.lineage === undefined || !isEarlier(theirs, holding.lineage))
-      continue;
-    holding.reset(now, 'other-lineage', name);
+    if (theirs === undefined || state.lineage === undefined || !isEarlier(theirs, state.lineage)) continue;
+    state.reset(now, 'other-lineage', name);
   }
 }
 
-export function resetIfTakenOver(now: number, holding: Holding): void {
-  const by = newOwnerOf(holding, holding.incarnation);
-  if (by !== undefined) holding.reset(now, 'closed', by);
+export function resetIfTakenOver(now: number, state: PoolState): void {
+  const by = newOwnerOf(state, state.incarnation);
+  if (by !== undefined) state.reset(now, 'taken-over', by);
 }
 
 /** The host that has taken over this incarnation, if the takeover is committed. */
-export const newOwnerOf = (holding: Holding, incarnation: number): string | undefined =>
-  holding.newOwners.get(incarnation);
+export const newOwnerOf = (state: PoolState, incarnation: number): string | undefined =>
+  state.newOwners.get(incarnation);
 
-export function handleBackupAnswers(now: number, holding: Holding): void {
-  const { backupHosts } = holding.allocation;
-  if (!holding.hasAllocation || backupHosts.length === 0) return;
-  const answers = backupHosts.flatMap((backupHost) => answerOf(holding, backupHost) ?? []);
-  restoreFromReplicas(now, holding, answers);
+export function handleBackupAnswers(now: number, state: PoolState): void {
+  const { backupHosts } = state.allocation;
+  if (!state.hasAllocation || backupHosts.length === 0) return;
+  const answers = backupHosts.flatMap((backupHost) => answerOf(state, backupHost) ?? []);
+  restoreFromReplicas(now, state, answers);
   const good = answers.filter(({ status }) => status === 'stored');
-  const { rev } = holding.allocation;
+  const { rev } = state.allocation;
   const have = good.filter((answer) => answer.rev === rev).length;
-  if (have > 0 && have === backupHosts.length && !holding.isSettled) {
-    holding.isSettled = true;
-    holding.touch();
+  if (have > 0 && have === backupHosts.length && !state.isSettled) {
+    state.isSettled = true;
+    state.touch();
   }
-  if (have > 0 && holding.isSettled && holding.committedRev !== rev) holding.commit();
+  if (have > 0 && state.isSettled && state.committedRev !== rev) state.commit();
   for (const answer of good) {
-    if (answer.beat !== holding.beat) continue;
-    if (!holding.isSettled && !holding.retained.includes(answer.backupHost.name)) continue;
-    extendLease(holding);
+    if (answer.beat !== state.beat) continue;
+    if (!state.isSettled && !state.retained.includes(answer.backupHost.name)) continue;
+    extendLease(state);
   }
 }
 
-function extendLease(holding: Holding): void {
-  const until = holding.beatSentMs + holding.options.leaseMs;
-  if (holding.isConfirmed && holding.leaseUntilMs >= until) return;
-  holding.isConfirmed = true;
-  holding.leaseUntilMs = Math.max(holding.leaseUntilMs, until);
-  holding.version++;
+function extendLease(state: PoolState): void {
+  const until = state.beatSentMs + state.options.leaseMs;
+  if (state.isConfirmed && state.leaseUntilMs >= until) return;
+  state.isConfirmed = true;
+  state.leaseUntilMs = Math.max(state.leaseUntilMs, until);
+  state.version++;
 }
 
 /** The backup host's answer to our current session and incarnation. */
-function answerOf(holding: Holding, backupHost: BackupHost): ReplicaRecord | undefined {
-  const answer = holding.answerOf(backupHost.name, holding.self);
-  if (
-    answer === undefined ||
-    answer.session !== holding.session ||
-    answer.incarnation !== holding.incarnation
-  )
+function answerOf(state: PoolState, backupHost: BackupHost): ReplicaRecord | undefined {
+  const answer = state.answerOf(backupHost.name, state.self);
+  if (answer === undefined || answer.session !== state.session || answer.incarnation !== state.incarnation)
     return undefined;
   return isSameBackupHost(answer.backupHost, backupHost) ? answer : undefined;
 }
@@ -78,10 +73,10 @@ function answerOf(holding: Holding, backupHost: BackupHost): ReplicaRecord | und
  * Adopts a replica that is newer than our allocation, as after our state directory was restored from a
  * backup.
  */
-function restoreFromReplicas(now: number, holding: Holding, answers: readonly ReplicaRecord[]): void {
+function restoreFromReplicas(now: number, state: PoolState, answers: readonly ReplicaRecord[]): void {
   const newest = newestCopy(answers);
-  if (newest === undefined || newest.rev <= holding.allocation.rev || holding.lineage === undefined) return;
-  holding.adopt(now, holding.incarnation, holding.lineage, newest);
+  if (newest === undefined || newest.rev <= state.allocation.rev || state.lineage === undefined) return;
+  state.adopt(now, state.incarnation, state.lineage, newest);
 }
 
 /**
@@ -104,18 +99,18 @@ function newestCopy(answers: readonly ReplicaRecord[]): Allocation | undefined {
  * Gives a host without an allocation the one in a replica. This restores it after a disk loss, and is also
  * how a new host receives its first block.
  */
-export function restoreOrAcceptRange(now: number, holding: Holding): void {
-  if (holding.hasAllocation) return;
+export function restoreOrAcceptRange(now: number, state: PoolState): void {
+  if (state.hasAllocation) return;
   const byIncarnation = new Map<number, ReplicaRecord[]>();
-  for (const name of holding.peers.keys()) {
-    const answer = holding.answerOf(name, holding.self);
-    if (answer !== undefined && answer.session > holding.session) {
+  for (const name of state.peers.keys()) {
+    const answer = state.answerOf(name, state.self);
+    if (answer !== undefined && answer.session > state.session) {
       // Session numbers start from the wall clock. If the clock went back and the disk is lost, ours is too
       // low.
-      holding.session = answer.session + 1;
-      return holding.touch();
+      state.session = answer.session + 1;
+      return state.touch();
     }
-    if (answer?.session !== holding.session || answer.status !== 'restore') continue;
+    if (answer?.session !== state.session || answer.status !== 'restore') continue;
     const known = byIncarnation.get(answer.incarnation);
     if (known === undefined) byIncarnation.set(answer.incarnation, [answer]);
     else known.push(answer);
@@ -123,40 +118,40 @@ export function restoreOrAcceptRange(now: number, holding: Holding): void {
   for (const [incarnation, answers] of byIncarnation) {
     const allocation = newestCopy(answers);
     const from = answers[0]!;
-    if (allocation === undefined || isLaterFounding(holding, from)) continue;
-    holding.adopt(now, incarnation, from.lineage, allocation);
-    holding.events.push({ type: 'restored', from: from.backupHost.name });
+    if (allocation === undefined || isLaterFounding(state, from)) continue;
+    state.adopt(now, incarnation, from.lineage, allocation);
+    state.events.push({ type: 'restored', from: from.backupHost.name });
     return;
   }
 }
 
-function isLaterFounding(holding: Holding, { lineage }: ReplicaRecord): boolean {
-  for (const { allocation } of holding.peers.values()) {
+function isLaterFounding(state: PoolState, { lineage }: ReplicaRecord): boolean {
+  for (const { allocation } of state.peers.values()) {
     if (allocation?.lineage !== undefined && isEarlier(allocation.lineage, lineage)) return true;
   }
   return false;
 }
 
 /** Replaces backup hosts that were taken over or lost their disk. */
-export function replaceBackupHosts(now: number, holding: Holding): void {
-  if (!holding.hasAllocation || holding.isEndless) return;
-  const { backupHosts, isRoot } = holding.allocation;
+export function replaceBackupHosts(now: number, state: PoolState): void {
+  if (!state.hasAllocation || state.isLeaseless) return;
+  const { backupHosts, isRoot } = state.allocation;
   for (const backupHost of backupHosts) {
-    const newOwner = newOwnerOf(holding, backupHost.incarnation);
-    const theirs = holding.peers.get(backupHost.name)?.allocation;
+    const newOwner = newOwnerOf(state, backupHost.incarnation);
+    const theirs = state.peers.get(backupHost.name)?.allocation;
     if (newOwner !== undefined && newOwner !== backupHost.name) {
       if (isRoot) {
         // The root continues with its other backup host. If it has none, it keeps this one, because it needs
         // a replica.
         const left = backupHosts.filter((each) => each !== backupHost);
-        if (left.length > 0) return holding.changeBackupHosts(now, left);
+        if (left.length > 0) return state.changeBackupHosts(now, left);
         continue;
       }
-      const { incarnation, storeId } = holding.peers.get(newOwner)!.allocation!;
-      holding.setSavedLease(undefined);
-      holding.isConfirmed = false;
-      holding.leaseUntilMs = -Infinity;
-      holding.setBackupHosts(now, [{ name: newOwner, incarnation, storeId }], [newOwner]);
+      const { incarnation, storeId } = state.peers.get(newOwner)!.allocation!;
+      state.setSavedLease(undefined);
+      state.isConfirmed = false;
+      state.leaseUntilMs = -Infinity;
+      state.setBackupHosts(now, [{ name: newOwner, incarnation, storeId }], [newOwner]);
       return;
     }
     if (
@@ -165,11 +160,11 @@ export function replaceBackupHosts(now: number, holding: Holding): void {
       theirs.storeId !== backupHost.storeId
     ) {
       const renewed = { ...backupHost, storeId: theirs.storeId };
-      holding.renewBackupHosts(
+      state.renewBackupHosts(
         now,
         backupHosts.map((each) => (each === backupHost ? renewed : each)),
       );
-      if (holding.allocation.backupHosts !== backupHosts) return;
+      if (state.allocation.backupHosts !== backupHosts) return;
     }
   }
 }

@@ -15,29 +15,29 @@
 import type { CensusMark } from './allocation.ts';
 import type { Block } from './block.ts';
 import { merge } from './block.ts';
-import type { Holding, Owned } from './holding.ts';
+import type { PoolState, Owned } from './pool-state.ts';
 import type { Members } from './members.ts';
-import { EXPENDABLE_KEPT, abandoned } from './removals.ts';
+import { PRUNABLE_KEPT, abandoned } from './removals.ts';
 import { drop } from './replicas.ts';
 
 /** The leader looks for unowned addresses this long after a change, so that backup hosts can act first. */
 const LOOK_AFTER_MS = 2_000;
 /**
- * The pause after a census, unless the members change. What it has left does not fit into the leader's
- * record.
+ * The pause after a census, unless the members change. Blocks that are still unowned did not fit into the
+ * leader's record, so another census would not free them either.
  */
 const PAUSE_MS = 30_000;
 
 export class Census {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   #lookAtMs = Infinity;
   #lookedVersion = -1;
   #pause = { untilMs: -Infinity, hash: 0n };
   /** The revisions of the previous round. */
   #revisions = '';
 
-  constructor(holding: Holding) {
-    this.#holding = holding;
+  constructor(state: PoolState) {
+    this.#state = state;
   }
 
   nextDeadline(): number {
@@ -45,12 +45,12 @@ export class Census {
   }
 
   run(now: number, members: Members, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
-    if (!holding.isEndless || !holding.isValid(now)) return;
-    const all = holding.owners();
-    const isComplete = all.length === members.keys.size && all.every(({ record }) => record.isEndless);
+    const state = this.#state;
+    if (!state.isLeaseless || !state.isValid(now)) return;
+    const all = state.owners();
+    const isComplete = all.length === members.keys.size && all.every(({ record }) => record.isLeaseless);
     const isLeader = isComplete && all.every(({ name }) => alive.has(name)) && this.#leads(members, all);
-    const mark = holding.census;
+    const mark = state.census;
     if (mark?.isAsking === true && (!isLeader || mark.hash !== members.hash)) this.#stopAsking(mark);
     if (isLeader) this.#lead(now, members);
     else {
@@ -58,7 +58,7 @@ export class Census {
       this.#lookedVersion = -1;
       this.#answer(members, alive);
     }
-    if (isComplete && holding.census?.hash === members.hash) this.#expireClosed(holding.census, all);
+    if (isComplete && state.census?.hash === members.hash) this.#markPrunable(state.census, all);
   }
 
   #leads(members: Members, all: readonly Owned[]): boolean {
@@ -67,45 +67,45 @@ export class Census {
       const order = isEphemeral(a) - isEphemeral(b) || b.record.freeBits - a.record.freeBits;
       return (order || members.compare(a.name, b.name)) < 0 ? a : b;
     });
-    return first.name === this.#holding.self;
+    return first.name === this.#state.self;
   }
 
   #answer(members: Members, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
-    const [leader] = holding
+    const state = this.#state;
+    const [leader] = state
       .others()
       .filter(({ name, record }) => record.census?.isAsking === true && alive.has(name))
       .sort((a, b) => members.compare(a.name, b.name));
     const mark = leader?.record.census;
-    if (mark?.hash !== members.hash || mark.id === holding.census?.id) return;
-    if (this.#settleReplicas(members, mark)) holding.setCensus({ ...mark, isAsking: false });
+    if (mark?.hash !== members.hash || mark.id === state.census?.id) return;
+    if (this.#settleReplicas(members, mark)) state.setCensus({ ...mark, isAsking: false });
   }
 
   /** Drops the replicas whose blocks the census will free. The owners of the others must answer first. */
   #settleReplicas(members: Members, { id }: CensusMark): boolean {
-    const holding = this.#holding;
+    const state = this.#state;
     let isSettled = true;
-    for (const [name, { incarnation, ownerKey }] of holding.replicas) {
-      const record = holding.peers.get(name)?.allocation;
-      const isKnown = ownerKey === undefined ? record?.isEndless === true : record?.census?.id === id;
+    for (const [name, { incarnation, ownerKey }] of state.replicas) {
+      const record = state.peers.get(name)?.allocation;
+      const isKnown = ownerKey === undefined ? record?.isLeaseless === true : record?.census?.id === id;
       if (members.has(name) && !isKnown) isSettled = false;
       else if (
         ownerKey === undefined ||
         ownerKey !== members.keys.get(name) ||
         record?.incarnation !== incarnation
       )
-        drop(holding, name);
+        drop(state, name);
     }
     return isSettled;
   }
 
   #lead(now: number, members: Members): void {
-    const holding = this.#holding;
-    const mark = holding.census;
+    const state = this.#state;
+    const mark = state.census;
     if (mark?.isAsking !== true) return this.#startIfNeeded(now, members);
-    if (!holding.owners().every(({ record }) => record.census?.id === mark.id)) return;
+    if (!state.owners().every(({ record }) => record.census?.id === mark.id)) return;
     this.#settleReplicas(members, mark);
-    const revisions = holding.owners().map(revisionOf).sort().join('\n');
+    const revisions = state.owners().map(revisionOf).sort().join('\n');
     if (revisions !== this.#revisions) return this.#ask(members, revisions);
     this.#stopAsking(mark);
     this.#pause = { untilMs: now + PAUSE_MS, hash: members.hash };
@@ -113,8 +113,8 @@ export class Census {
   }
 
   #startIfNeeded(now: number, members: Members): void {
-    const holding = this.#holding;
-    const version = holding.peersVersion + holding.allocation.rev;
+    const state = this.#state;
+    const version = state.peersVersion + state.allocation.rev;
     if (this.#lookedVersion !== version) {
       const pausedUntilMs = this.#pause.hash === members.hash ? this.#pause.untilMs : now;
       this.#lookAtMs = Math.min(this.#lookAtMs, Math.max(now + LOOK_AFTER_MS, pausedUntilMs));
@@ -122,53 +122,53 @@ export class Census {
     if (now < this.#lookAtMs) return;
     this.#lookAtMs = Infinity;
     this.#lookedVersion = version;
-    const hasLongList = ({ record }: Owned): boolean => record.allocation.closed.length > 2 * EXPENDABLE_KEPT;
-    if (this.#fitting(holding.unowned()).length > 0 || holding.owners().some(hasLongList))
-      this.#ask(members, '');
+    const hasLongList = ({ record }: Owned): boolean =>
+      record.allocation.takenOver.length > 2 * PRUNABLE_KEPT;
+    if (this.#fitting(state.unowned()).length > 0 || state.owners().some(hasLongList)) this.#ask(members, '');
   }
 
   #ask({ hash }: Members, revisions: string): void {
     this.#revisions = revisions;
-    this.#holding.setCensus({ id: this.#holding.random(), hash, isAsking: true });
+    this.#state.setCensus({ id: this.#state.random(), hash, isAsking: true });
   }
 
   #stopAsking(mark: CensusMark): void {
-    this.#holding.setCensus({ ...mark, isAsking: false });
+    this.#state.setCensus({ ...mark, isAsking: false });
   }
 
   /** The largest of the blocks, as many as leave room in this host's record. */
   #fitting(blocks: readonly Block[]): Block[] {
     const fitting: Block[] = [];
     for (const block of blocks.toSorted((a, b) => b.bits - a.bits))
-      if (this.#holding.hasRoomFor([...fitting, block])) fitting.push(block);
+      if (this.#state.hasRoomFor([...fitting, block])) fitting.push(block);
     return merge(fitting);
   }
 
   #takeUnowned(now: number, members: Members): void {
-    const holding = this.#holding;
-    const blocks = this.#fitting(holding.unowned());
+    const state = this.#state;
+    const blocks = this.#fitting(state.unowned());
     if (blocks.length === 0) return;
-    const { own, closed } = holding.allocation;
-    const former = abandoned(holding, members)
+    const { own, takenOver } = state.allocation;
+    const former = abandoned(state, members)
       .map(({ incarnation }) => incarnation)
-      .slice(-EXPENDABLE_KEPT);
-    holding.expendable.push(...former);
-    holding.change({ own: merge([...own, ...blocks]), closed: [...closed, ...former] });
-    holding.noteInherited(now, blocks);
-    holding.events.push({ type: 'freed', blocks });
+      .slice(-PRUNABLE_KEPT);
+    state.prunable.push(...former);
+    state.change({ own: merge([...own, ...blocks]), takenOver: [...takenOver, ...former] });
+    state.noteInherited(now, blocks);
+    state.events.push({ type: 'freed', blocks });
   }
 
-  /** Once all members have answered, their records show which closed incarnations no member has any more. */
-  #expireClosed({ id }: CensusMark, all: readonly Owned[]): void {
-    const { allocation, expendable } = this.#holding;
-    if (allocation.closed.length === expendable.length) return;
+  /** Once all members have answered, their records show which takeovers concern no member any more. */
+  #markPrunable({ id }: CensusMark, all: readonly Owned[]): void {
+    const { allocation, prunable } = this.#state;
+    if (allocation.takenOver.length === prunable.length) return;
     if (!all.every(({ record }) => record.census?.id === id)) return;
     const isUnused = (each: number): boolean =>
-      !expendable.includes(each) && all.every(({ record }) => record.incarnation !== each);
-    const unused = allocation.closed.filter(isUnused);
+      !prunable.includes(each) && all.every(({ record }) => record.incarnation !== each);
+    const unused = allocation.takenOver.filter(isUnused);
     if (unused.length === 0) return;
-    expendable.unshift(...unused);
-    this.#holding.touch();
+    prunable.unshift(...unused);
+    this.#state.touch();
   }
 }
 

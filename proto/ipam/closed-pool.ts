@@ -1,6 +1,6 @@
 /**
  * The rules that a pool follows in a closed cluster, and their timers. Read the parts in this order:
- * endless.ts, reserve.ts, removals.ts, census.ts.
+ * independence.ts, reserve.ts, removals.ts, census.ts.
  *
  * Two members can own the same block only after an operator has overridden these rules, for example with
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
@@ -9,13 +9,13 @@
 import type { Block } from './block.ts';
 import { intersect, merge, overlaps, total, without } from './block.ts';
 import { Census } from './census.ts';
-import { chooseIndependence, isNextToEndLease, joinPool } from './endless.ts';
-import type { Holding, Owned } from './holding.ts';
+import { chooseIndependence, isNextToEndLease, joinPool } from './independence.ts';
+import type { PoolState, Owned } from './pool-state.ts';
 import type { Members } from './members.ts';
-import { abandoned, cleanUpRemoved, takeOverEndless } from './removals.ts';
+import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
 import { reserveDonor } from './reserve.ts';
 import { RESUME_AFTER_MS } from './resumption.ts';
-import { STRANDED_MS } from './stranded.ts';
+import { ORPHANED_MS } from './orphans.ts';
 
 /** The time for a backup host with a lease replica to restore it. */
 const RESTORE_MS = 5_000;
@@ -42,23 +42,23 @@ class Wait {
 }
 
 export class ClosedPool {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #census: Census;
   readonly #restore = new Wait(RESTORE_MS);
   readonly #overlap = new Wait(OVERLAP_MS);
   readonly #reserve = new Wait(RESERVE_MS);
   readonly #lease = new Wait(OVERLAP_MS);
-  readonly #heir = new Wait(STRANDED_MS);
+  readonly #standIn = new Wait(ORPHANED_MS);
   /** For the blocks of another host, our blocks when the two were last found not to overlap. */
   readonly #compared = new WeakMap<readonly Block[], readonly Block[]>();
   /** Until then, a host that has started waits for news of a `reclaim`. */
   #newsUntilMs: number;
   #hasSlept = false;
 
-  constructor(now: number, holding: Holding) {
-    this.#holding = holding;
-    this.#census = new Census(holding);
-    this.#newsUntilMs = holding.allocation.own.length > 0 ? now + RESUME_AFTER_MS : -Infinity;
+  constructor(now: number, state: PoolState) {
+    this.#state = state;
+    this.#census = new Census(state);
+    this.#newsUntilMs = state.allocation.own.length > 0 ? now + RESUME_AFTER_MS : -Infinity;
   }
 
   /** After a suspend, the known records are outdated, so the host waits for the full time. */
@@ -68,57 +68,57 @@ export class ClosedPool {
   }
 
   deadlines(): number[] {
-    const waits = [this.#restore, this.#overlap, this.#reserve, this.#lease, this.#heir];
+    const waits = [this.#restore, this.#overlap, this.#reserve, this.#lease, this.#standIn];
     return [this.#newsUntilMs, this.#census.nextDeadline(), ...waits.map(({ untilMs }) => untilMs)];
   }
 
   run(now: number, members: Members, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
-    const mayBeRestored = !holding.hasAllocation && holding.isReplicated(holding.self);
-    if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, holding);
-    if (holding.isEndless) this.#updateAvailable(now, members, alive);
-    chooseIndependence(holding, members, alive);
-    if (this.#lease.isOver(now, isNextToEndLease(holding, members, alive))) holding.becomeIndependent();
+    const state = this.#state;
+    const mayBeRestored = !state.hasAllocation && state.isReplicated(state.self);
+    if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, state);
+    if (state.isLeaseless) this.#updateAvailable(now, members, alive);
+    chooseIndependence(state, members, alive);
+    if (this.#lease.isOver(now, isNextToEndLease(state, members, alive))) state.becomeIndependent();
     // A host that is revoked keeps what it has, and takes nothing.
-    if (!holding.hasAllocation || !members.has(holding.self)) return;
-    cleanUpRemoved(now, holding, members);
+    if (!state.hasAllocation || !members.has(state.self)) return;
+    cleanUpRemoved(now, state, members);
     this.#standInForCensus(now, members, alive);
     this.#census.run(now, members, alive);
   }
 
   /** The host to ask for a share of the reserve, if that is due. */
   pollReserve(now: number, members: Members, alive: ReadonlySet<string>): string | undefined {
-    const holding = this.#holding;
-    const mayAsk = holding.isEndless && holding.isValid(now) && members.role !== 'ephemeral';
-    const donor = mayAsk ? reserveDonor(holding, members, alive) : undefined;
+    const state = this.#state;
+    const mayAsk = state.isLeaseless && state.isValid(now) && members.role !== 'ephemeral';
+    const donor = mayAsk ? reserveDonor(state, members, alive) : undefined;
     return this.#reserve.isOver(now, donor !== undefined) ? donor : undefined;
   }
 
   #updateAvailable(now: number, members: Members, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
+    const state = this.#state;
     if (now < this.#newsUntilMs && (this.#hasSlept || !this.#hasNews(members, alive)))
-      return holding.setAvailable(undefined);
+      return state.setAvailable(undefined);
     this.#newsUntilMs = -Infinity;
-    const { own, docker, closed } = holding.allocation;
-    const rivals = holding.others().filter(({ name }) => alive.has(name));
+    const { own, docker, takenOver } = state.allocation;
+    const rivals = state.others().filter(({ name }) => alive.has(name));
     const lost = merge(rivals.flatMap((rival) => this.#lostTo(rival)));
     // A live host that this one has taken over gives its blocks up as soon as it learns of that.
-    const pending = [...holding.peers].flatMap(([name, { allocation: record }]) =>
-      alive.has(name) && record !== undefined && closed.includes(record.incarnation)
+    const pending = [...state.peers].flatMap(([name, { allocation: record }]) =>
+      alive.has(name) && record !== undefined && takenOver.includes(record.incarnation)
         ? record.allocation.own
         : [],
     );
-    holding.setAvailable(without(own, [...lost, ...pending]));
+    state.setAvailable(without(own, [...lost, ...pending]));
     if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
-    holding.change({
+    state.change({
       own: without(own, lost),
       docker: docker.filter((each) => intersect([each], lost).length === 0),
     });
-    holding.events.push({ type: 'yielded', blocks: lost });
+    state.events.push({ type: 'yielded', blocks: lost });
   }
 
   #hasNews(members: Members, alive: ReadonlySet<string>): boolean {
-    const { self, peers } = this.#holding;
+    const { self, peers } = this.#state;
     const others = [...members.keys.keys()].filter((name) => name !== self);
     const live = others.filter((name) => alive.has(name));
     if (live.length === 0) return others.length === 0;
@@ -130,7 +130,7 @@ export class ClosedPool {
    * yields.
    */
   #lostTo({ name, record }: Owned): Block[] {
-    const { self, allocation } = this.#holding;
+    const { self, allocation } = this.#state;
     const known = this.#compared.get(record.allocation.own);
     if (known === allocation.own) return [];
     const lost: Block[] = [];
@@ -138,7 +138,7 @@ export class ClosedPool {
       for (const theirs of record.allocation.own) {
         if (!overlaps(ours, theirs)) continue;
         if (theirs.bits < ours.bits) lost.push(theirs);
-        else if (record.isEndless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
+        else if (record.isLeaseless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
       }
     }
     if (lost.length === 0) this.#compared.set(record.allocation.own, allocation.own);
@@ -147,24 +147,25 @@ export class ClosedPool {
 
   /**
    * Members with leases answer no census, and lose their leases unless a host takes over their backup host.
-   * While there are any, one host therefore takes removed hosts over from their last records, as stranded.ts
+   * While there are any, one host therefore takes removed hosts over from their last records, as orphans.ts
    * does for the root.
    */
   #standInForCensus(now: number, members: Members, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
+    const state = this.#state;
     const left =
-      holding.others().every(({ record }) => record.isEndless) && holding.olderHosts().length === 0
+      state.others().every(({ record }) => record.isLeaseless) && state.olderHosts().length === 0
         ? []
-        : abandoned(holding, members).filter(
-            ({ name, allocation }) => !allocation.isRoot || !holding.removed.has(name),
+        : abandoned(state, members).filter(
+            ({ name, allocation }) => !allocation.isRoot || !state.removed.has(name),
           );
-    const live = left.length === 0 ? [] : holding.owners().filter(({ name }) => alive.has(name));
-    const endless = live.flatMap(({ name, record }) => (record.isEndless === true ? name : [])).sort();
-    // Earlier releases do not accept a host as the heir of its own former allocation.
-    const heir = endless.find((name) => !left.some((each) => each.name === name)) ?? endless[0];
-    const isHeir = heir === holding.self && live.length * 2 > holding.owners().length && holding.isValid(now);
-    if (!this.#heir.isOver(now, isHeir)) return;
-    for (const each of left) takeOverEndless(now, holding, each.name, each, true);
+    const live = left.length === 0 ? [] : state.owners().filter(({ name }) => alive.has(name));
+    const leaseless = live.flatMap(({ name, record }) => (record.isLeaseless === true ? name : [])).sort();
+    // Earlier releases do not accept a host as the new owner of its own former allocation.
+    const newOwner = leaseless.find((name) => !left.some((each) => each.name === name)) ?? leaseless[0];
+    const isNewOwner =
+      newOwner === state.self && live.length * 2 > state.owners().length && state.isValid(now);
+    if (!this.#standIn.isOver(now, isNewOwner)) return;
+    for (const each of left) takeOverLeaseless(now, state, each.name, each, true);
   }
 
   /**
@@ -172,10 +173,10 @@ export class ClosedPool {
    * the network.
    */
   takeOverSoleOwner(now: number, members: Members, host: string): void {
-    const holding = this.#holding;
-    if (holding.olderHosts().length > 0 || !holding.isValid(now)) return;
-    for (const each of abandoned(holding, members))
-      if (each.name === host && total(each.allocation.own) >= total([holding.shared]))
-        takeOverEndless(now, holding, host, each, true);
+    const state = this.#state;
+    if (state.olderHosts().length > 0 || !state.isValid(now)) return;
+    for (const each of abandoned(state, members))
+      if (each.name === host && total(each.allocation.own) >= total([state.shared]))
+        takeOverLeaseless(now, state, host, each, true);
   }
 }

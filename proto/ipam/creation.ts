@@ -3,7 +3,7 @@
  * pool.
  */
 import { isSameLineage } from './allocation.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 
 export interface CreationOptions {
   /**
@@ -39,17 +39,17 @@ export class Creation {
     return this.#atMs;
   }
 
-  createIfNone(now: number, holding: Holding, alive: ReadonlySet<string>): void {
+  createIfNone(now: number, state: PoolState, alive: ReadonlySet<string>): void {
     const { mayCreate, isSoleCreator, mayHostCreate = () => true, wall } = this.#options;
-    if (holding.hasAllocation || !mayCreate || now < this.#atMs) return;
-    for (const [name, { allocation, replicas }] of holding.peers) {
+    if (state.hasAllocation || !mayCreate || now < this.#atMs) return;
+    for (const [name, { allocation, replicas }] of state.peers) {
       if (allocation !== undefined && allocation.incarnation !== 0) return;
-      if (replicas.has(holding.replicaKeyHex(holding.self))) return;
+      if (replicas.has(state.replicaKeyHex(state.self))) return;
       // Among the live hosts that may create the pool, the one whose name sorts first does.
-      const isEarlier = allocation !== undefined && alive.has(name) && name < holding.self;
+      const isEarlier = allocation !== undefined && alive.has(name) && name < state.self;
       if (!isSoleCreator && isEarlier && mayHostCreate(name)) return;
     }
-    holding.create(wall());
+    state.create(wall());
   }
 }
 
@@ -57,16 +57,16 @@ export class Creation {
  * Forgets the pool of a removed host that never shared it. Such a pool has no backup host that could take it
  * over, so it must be created again. Returns true if the pool was forgotten.
  */
-export function forgetUnsharedPool(holding: Holding, host: string): boolean {
-  const { lineage, allocation, incarnation } = holding.peers.get(host)?.allocation ?? {};
+export function forgetUnsharedPool(state: PoolState, host: string): boolean {
+  const { lineage, allocation, incarnation } = state.peers.get(host)?.allocation ?? {};
   if (lineage === undefined || allocation === undefined || incarnation === 0) return false;
   if (!allocation.isRoot || allocation.backupHosts.length > 0) return false;
-  const others = [...holding.peers].flatMap(([name, peer]) => (name === host ? [] : (peer.allocation ?? [])));
-  const isShared = [holding.record(), ...others].some(
+  const others = [...state.peers].flatMap(([name, peer]) => (name === host ? [] : (peer.allocation ?? [])));
+  const isShared = [state.record(), ...others].some(
     (record) =>
       record.incarnation !== 0 && record.lineage !== undefined && isSameLineage(record.lineage, lineage),
   );
   if (isShared) return false;
-  holding.forget({ name: host, record: holding.peers.get(host)!.allocation! });
+  state.forget({ name: host, record: state.peers.get(host)!.allocation! });
   return true;
 }

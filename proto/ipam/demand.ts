@@ -3,7 +3,7 @@ import type { Ask, Refusal } from './ask.ts';
 import { Asking } from './asking.ts';
 import type { Block } from './block.ts';
 import { anyHolds, total } from './block.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 import { nextBlockBits } from './reserve.ts';
 import type { Space } from './space.ts';
 
@@ -15,7 +15,7 @@ const COUNT_MS = 1_000;
 const LOW_PAUSE_MS = 30_000;
 
 export class Demand {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #space: Space;
   readonly #asking: Asking;
   /** A pending need for more addresses. `owned` is how many this host had when the need arose. */
@@ -25,10 +25,10 @@ export class Demand {
   #countedMs = -Infinity;
   #lowUntilMs = -Infinity;
 
-  constructor(holding: Holding, space: Space) {
-    this.#holding = holding;
+  constructor(state: PoolState, space: Space) {
+    this.#state = state;
     this.#space = space;
-    this.#asking = new Asking(holding);
+    this.#asking = new Asking(state);
   }
 
   get refusals(): ReadonlyMap<string, Refusal | 'silent'> {
@@ -43,7 +43,7 @@ export class Demand {
   needMore(now: number, why: Shortage, bits = 0): void {
     const more = this.#more;
     if (more === undefined || (more.why === 'low' && why === 'empty') || bits > more.bits)
-      this.#more = { why, owned: total(this.#holding.usable(now)), bits };
+      this.#more = { why, owned: total(this.#state.usable(now)), bits };
   }
 
   needAddress(address: bigint): void {
@@ -67,12 +67,12 @@ export class Demand {
 
   /** Counts the free addresses, and requests more if few are left. */
   count(now: number): void {
-    const { committedOwn, available = committedOwn, hasAllocation } = this.#holding;
-    if (now < this.#countedMs + COUNT_MS && available === this.#holding.counted) return;
+    const { committedOwn, available = committedOwn, hasAllocation } = this.#state;
+    if (now < this.#countedMs + COUNT_MS && available === this.#state.counted) return;
     this.#countedMs = now;
-    const blocks = this.#holding.forEndpoints(now);
+    const blocks = this.#state.forEndpoints(now);
     const free = this.#space.count(blocks);
-    this.#holding.setCount(available, free > 0n ? free.toString(2).length - 1 : -1);
+    this.#state.setCount(available, free > 0n ? free.toString(2).length - 1 : -1);
     const isLow = hasAllocation && free * 8n < total(blocks);
     if (!isLow || now < this.#lowUntilMs) return;
     this.#lowUntilMs = now + LOW_PAUSE_MS;
@@ -82,8 +82,8 @@ export class Demand {
   /** The next request, if one is due. */
   poll(now: number, alive: ReadonlySet<string>): { readonly to: string; readonly ask: Ask } | undefined {
     if (!this.#isOpen) return undefined;
-    const { hasAllocation, session, incarnation, options, members } = this.#holding;
-    const usable = this.#holding.forEndpoints(now);
+    const { hasAllocation, session, incarnation, options, members } = this.#state;
+    const usable = this.#state.forEndpoints(now);
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
     if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;
     if (!this.#isOpen) {
@@ -91,9 +91,9 @@ export class Demand {
       return undefined;
     }
     // Wait for a valid lease before asking. Our own blocks are unusable until then, but may be sufficient.
-    if ((hasAllocation || members !== undefined) && !this.#holding.isValid(now)) return undefined;
+    if ((hasAllocation || members !== undefined) && !this.#state.isValid(now)) return undefined;
     const isSized = members !== undefined && this.#address === undefined;
-    const bits = isSized ? Math.max(nextBlockBits(this.#holding), this.#more!.bits) : undefined;
+    const bits = isSized ? Math.max(nextBlockBits(this.#state), this.#more!.bits) : undefined;
     const question = this.#asking.poll(now, alive, hasAllocation ? this.#address : undefined, bits);
     if (question === undefined) return undefined;
     const { to, address } = question;
@@ -115,7 +115,7 @@ export class Demand {
   }
 
   #isMet(now: number, { why, owned }: { why: Shortage; owned: bigint }, usable: Block[]): boolean {
-    if (total(this.#holding.usable(now)) > owned) return true;
+    if (total(this.#state.usable(now)) > owned) return true;
     return why === 'empty' ? this.#space.count(usable) > 0n : this.#asking.rounds > 0;
   }
 }

@@ -1,5 +1,5 @@
 /** Heartbeats of this host to its backup hosts, whose answers renew its lease. */
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 
 const BEAT_MIN_MS = 200;
 const BEAT_MAX_MS = 3_600_000;
@@ -10,13 +10,13 @@ export function renewalMs(leaseMs: number): number {
 }
 
 /** When the next heartbeat is due, if the last one was answered. */
-export function nextBeatMs({ beatSentMs, options: { leaseMs } }: Holding): number {
+export function nextBeatMs({ beatSentMs, options: { leaseMs } }: PoolState): number {
   return beatSentMs + renewalMs(leaseMs);
 }
 
 /** Sends the next heartbeat once the last one was answered. */
-export function beat(now: number, holding: Holding): void {
-  if (!holding.hasAllocation || holding.isEndless || holding.allocation.backupHosts.length === 0) return;
-  const isAnswered = holding.leaseUntilMs >= holding.beatSentMs + holding.options.leaseMs;
-  if (isAnswered && now >= nextBeatMs(holding)) holding.nextBeat(now);
+export function beat(now: number, state: PoolState): void {
+  if (!state.hasAllocation || state.isLeaseless || state.allocation.backupHosts.length === 0) return;
+  const isAnswered = state.leaseUntilMs >= state.beatSentMs + state.options.leaseMs;
+  if (isAnswered && now >= nextBeatMs(state)) state.nextBeat(now);
 }

@@ -1,7 +1,7 @@
 /** Writes this host's records of a pool when their content has changed. */
 import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from './allocation.ts';
-import { releaseAnswer } from './endless.ts';
-import type { Holding, Replica } from './holding.ts';
+import { releaseAnswer } from './independence.ts';
+import type { PoolState, Replica } from './pool-state.ts';
 import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from './records.ts';
 import { witnessAnswer } from './resumption.ts';
 
@@ -13,14 +13,14 @@ export interface RecordWrite {
 }
 
 export class Publication {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #pool: Uint8Array;
   #allocation: AllocationRecord | undefined;
   /** By owner of the replica. */
   readonly #answers = new Map<string, ReplicaRecord>();
 
-  constructor(holding: Holding, pool: Uint8Array) {
-    this.#holding = holding;
+  constructor(state: PoolState, pool: Uint8Array) {
+    this.#state = state;
     this.#pool = pool;
   }
 
@@ -31,24 +31,24 @@ export class Publication {
 
   /** Call only after the state was saved. */
   take(now: number): RecordWrite[] {
-    const { family } = this.#holding.options;
+    const { family } = this.#state.options;
     const writes: RecordWrite[] = [];
-    const record = this.#holding.record();
+    const record = this.#state.record();
     if (!isSame(record, this.#allocation)) {
       this.#allocation = record;
       writes.push({ table: 'allocation', key: this.#pool, value: encodeAllocationRecord(record, family) });
     }
     const names = new Set([
       ...this.#answers.keys(),
-      ...this.#holding.replicas.keys(),
-      ...this.#holding.released.keys(),
+      ...this.#state.replicas.keys(),
+      ...this.#state.released.keys(),
     ]);
-    for (const [name, { allocation }] of this.#holding.peers) if (allocation?.needsWitnesses) names.add(name);
+    for (const [name, { allocation }] of this.#state.peers) if (allocation?.needsWitnesses) names.add(name);
     for (const name of names) {
-      const replica = this.#holding.replicas.get(name);
+      const replica = this.#state.replicas.get(name);
       const answer = replica
-        ? answerTo(now, this.#holding, name, replica)
-        : (releaseAnswer(this.#holding, name) ?? witnessAnswer(this.#holding, name));
+        ? answerTo(now, this.#state, name, replica)
+        : (releaseAnswer(this.#state, name) ?? witnessAnswer(this.#state, name));
       if (isSame(answer, this.#answers.get(name))) continue;
       if (answer === undefined) this.#answers.delete(name);
       else this.#answers.set(name, answer);
@@ -74,17 +74,17 @@ function isSame<T extends AllocationRecord | ReplicaRecord>(a: T | undefined, b:
  * Our answer to the owner of a replica. A new host gets none until we have committed the transfer of its
  * first block.
  */
-function answerTo(now: number, holding: Holding, name: string, replica: Replica): ReplicaRecord | undefined {
-  const { lineage } = holding;
-  if (lineage === undefined || (!replica.isRegistered && replica.fromRev > holding.committedRev))
+function answerTo(now: number, state: PoolState, name: string, replica: Replica): ReplicaRecord | undefined {
+  const { lineage } = state;
+  if (lineage === undefined || (!replica.isRegistered && replica.fromRev > state.committedRev))
     return undefined;
   const { session, incarnation, beat, isReclaimRequested, allocation } = replica;
-  const status = statusOf(holding, name, replica);
+  const status = statusOf(state, name, replica);
   // Without a valid lease this host may have been taken over, so its replica may be outdated and must not be
   // restored.
-  if (status === 'restore' && replica.isRegistered && !holding.isValid(now)) return undefined;
+  if (status === 'restore' && replica.isRegistered && !state.isValid(now)) return undefined;
   const copy = status === 'stored' ? undefined : allocation;
-  const backupHost = holding.asBackupHost;
+  const backupHost = state.asBackupHost;
   return {
     owner: name,
     status,
@@ -99,12 +99,12 @@ function answerTo(now: number, holding: Holding, name: string, replica: Replica)
   };
 }
 
-function statusOf(holding: Holding, name: string, replica: Replica): ReplicaStatus {
+function statusOf(state: PoolState, name: string, replica: Replica): ReplicaStatus {
   if (replica.isPromised) return 'promised';
   // Never ask the owner to restore an incarnation that it has abandoned.
   if (replica.hasEnded) return 'stored';
   if (!replica.isRegistered) return 'restore';
-  const record = holding.peers.get(name)?.allocation;
+  const record = state.peers.get(name)?.allocation;
   if (record === undefined || record.session !== replica.session) return 'stored';
   return record.incarnation === 0 || record.allocation.rev < replica.allocation.rev ? 'restore' : 'stored';
 }

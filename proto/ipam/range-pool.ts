@@ -13,7 +13,7 @@
  * - Takeover: a backup host adds the blocks of a host that is gone to its own allocation.
  * - Root: the host that created the pool, or took over from that host. The backup hosts form a tree below it.
  *   The root has up to two backup hosts itself, the successor and the observer.
- * - Incarnation: a random ID of one allocation, from its first block until it is taken over, which closes it.
+ * - Incarnation: a random ID of one allocation, from its first block until it is taken over.
  *   It survives restarts, and has nothing to do with SWIM's incarnation numbers.
  * - Session: a number that grows with each start of a host, so that messages for an earlier run can be
  *   ignored.
@@ -37,7 +37,7 @@
  * - A host that lost its disk restores its allocation from the replica, and allocates nothing until then
  *   (backup-hosts.ts).
  * - A restarted host whose backup host is down continues with its saved lease (resumption.ts).
- * - Removed hosts whose backup hosts are gone too are taken over from their records (stranded.ts).
+ * - Removed hosts whose backup hosts are gone too are taken over from their records (orphans.ts).
  * - Hosts that start alone with the same configuration create separate pools. When they meet, the pool with
  *   the later lineage is discarded (backup-hosts.ts).
  *
@@ -67,20 +67,20 @@ import { ClosedPool } from './closed-pool.ts';
 import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
 import { Demand } from './demand.ts';
-import { releaseOwners, returnToLease } from './endless.ts';
+import { releaseOwners, returnToLease } from './independence.ts';
 import { beat, nextBeatMs } from './heartbeat.ts';
 import type { Askers } from './holders.ts';
-import type { HoldingEvent, Owned, Peer, SavedHolding } from './holding.ts';
-import { Holding } from './holding.ts';
+import type { PoolEvent, Owned, Peer, SavedPool } from './pool-state.ts';
+import { PoolState } from './pool-state.ts';
 import type { Members } from './members.ts';
 import type { RecordWrite } from './publication.ts';
 import { Publication } from './publication.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
-import { takeOverEndless } from './removals.ts';
+import { takeOverLeaseless } from './removals.ts';
 import { yieldToPartner } from './removed-root.ts';
 import { Resumption } from './resumption.ts';
 import type { Obstacle } from './resumption.ts';
-import { Stranded, yieldUnverified } from './stranded.ts';
+import { Orphans, yieldUnverified } from './orphans.ts';
 import { Space } from './space.ts';
 import { SILENT_MS, chooseBackupHosts, findNewerClaim, updateReplicas, takeOver } from './replicas.ts';
 
@@ -135,12 +135,12 @@ const PEERS_MAX = 4_096;
 export class RangePool {
   readonly options: RangePoolOptions;
   readonly space: Space;
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #publication: Publication;
   readonly #creation: Creation;
   readonly #demand: Demand;
   readonly #resumption: Resumption;
-  readonly #stranded: Stranded;
+  readonly #orphans: Orphans;
   readonly #closedPool: ClosedPool;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
@@ -149,17 +149,17 @@ export class RangePool {
   #flushedVersion = -1;
   #nowMs: number;
 
-  constructor(now: number, options: RangePoolOptions, saved?: SavedHolding) {
+  constructor(now: number, options: RangePoolOptions, saved?: SavedPool) {
     this.options = options;
     this.space = new Space(options);
-    this.#holding = new Holding(now, options, saved);
+    this.#state = new PoolState(now, options, saved);
     this.#nowMs = now;
-    this.#publication = new Publication(this.#holding, options.pool);
+    this.#publication = new Publication(this.#state, options.pool);
     this.#creation = new Creation(options);
-    this.#demand = new Demand(this.#holding, this.space);
-    this.#resumption = new Resumption(now, this.#holding, options.wall);
-    this.#stranded = new Stranded(this.#holding);
-    this.#closedPool = new ClosedPool(now, this.#holding);
+    this.#demand = new Demand(this.#state, this.space);
+    this.#resumption = new Resumption(now, this.#state, options.wall);
+    this.#orphans = new Orphans(this.#state);
+    this.#closedPool = new ClosedPool(now, this.#state);
   }
 
   // Input
@@ -176,7 +176,7 @@ export class RangePool {
     const peer = this.#peer(owner);
     const isNewDisk = isCurrent && record.storeId !== peer?.allocation?.storeId;
     if (peer === undefined || (!isNewDisk && isOlderRecord(record, peer.allocation))) return;
-    this.#holding.learn(owner, peer, record);
+    this.#state.learn(owner, peer, record);
   }
 
   /**
@@ -190,15 +190,15 @@ export class RangePool {
     if (bytes === undefined) peer.replicas.delete(keyHex);
     else {
       const record = decodeReplicaRecord(bytes, this.options.family);
-      const isGood = record.backupHost.name === owner && this.#holding.replicaKeyHex(record.owner) === keyHex;
+      const isGood = record.backupHost.name === owner && this.#state.replicaKeyHex(record.owner) === keyHex;
       if (!isGood) throw new WireError('a replica record under a key that is not its own');
       if (peer.replicas.size < PEERS_MAX) peer.replicas.set(keyHex, record);
     }
-    this.#holding.version++;
+    this.#state.version++;
   }
 
   #peer(name: string): Peer | undefined {
-    const { peers, members } = this.#holding;
+    const { peers, members } = this.#state;
     if (members?.has(name) === false) return undefined;
     let peer = peers.get(name);
     if (peer === undefined && peers.size < PEERS_MAX) {
@@ -213,13 +213,13 @@ export class RangePool {
    * Records of other hosts are ignored, so pass them again after a change.
    */
   setMembers(members: Members | undefined): void {
-    this.#holding.setMembers(members);
+    this.#state.setMembers(members);
   }
 
   /** Live hosts according to membership. */
   setAlive(alive: ReadonlySet<string>): void {
     this.#alive = alive;
-    this.#holding.version++;
+    this.#state.version++;
   }
 
   /**
@@ -232,7 +232,7 @@ export class RangePool {
   /** Throws WireError. */
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
     if (message.kind === 'ask') this.#handleAsk(now, from, message);
-    else if (message.session === this.#holding.session) this.#demand.refused(now, from, message.reason);
+    else if (message.session === this.#state.session) this.#demand.refused(now, from, message.reason);
     this.#run(now);
   }
 
@@ -243,8 +243,8 @@ export class RangePool {
   nextDeadline(): number {
     // A command can change the state after the last flush, for example by creating the pool. Flush again at
     // once.
-    if (this.#holding.version !== this.#flushedVersion || this.#messages.length > 0) return this.#nowMs;
-    const { lastSeenMs, patienceMs } = this.#holding;
+    if (this.#state.version !== this.#flushedVersion || this.#messages.length > 0) return this.#nowMs;
+    const { lastSeenMs, patienceMs } = this.#state;
     let next = this.#nowMs + REST_MS;
     // Overdue work that could not be done waits for the next input.
     const consider = (atMs: number): void => {
@@ -253,7 +253,7 @@ export class RangePool {
     consider(this.#demand.nextDeadline());
     consider(this.#creation.nextDeadline());
     consider(this.#resumption.nextDeadline());
-    consider(nextBeatMs(this.#holding));
+    consider(nextBeatMs(this.#state));
     this.#closedPool.deadlines().forEach(consider);
     for (const atMs of lastSeenMs.values()) consider(atMs + patienceMs);
     return next;
@@ -263,8 +263,8 @@ export class RangePool {
 
   /** Creates the pool for a network that was created here just now. */
   create(now: number): void {
-    if (this.#holding.hasAllocation) return;
-    this.#holding.create(this.options.wall());
+    if (this.#state.hasAllocation) return;
+    this.#state.create(this.options.wall());
     this.#run(now);
   }
 
@@ -275,25 +275,25 @@ export class RangePool {
    */
   take(now: number, address?: bigint, { askers = [], isFixed = false }: TakeOptions = {}): Taking {
     if (address !== undefined) return this.#takeExactly(now, address, isFixed);
-    const blocks = this.#holding.forEndpoints(now);
-    const { inherited } = this.#holding;
+    const blocks = this.#state.forEndpoints(now);
+    const { inherited } = this.#state;
     const preferred = inherited.length > 0 ? this.space.next(without(blocks, inherited), askers) : undefined;
     const found = preferred ?? this.space.next(blocks, askers);
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
     this.space.use(found, { name, isFixed: false });
-    this.#holding.isDirty = true;
+    this.#state.isDirty = true;
     return { address: found };
   }
 
   #takeExactly(now: number, address: bigint, isFixed: boolean): Taking {
     if (!anyHolds([this.options.subnet], address)) return { reason: 'outside' };
     if (this.space.isSpecial(address)) return { reason: 'special' };
-    if (this.space.isUsed(address) || anyHolds(this.#holding.allocation.docker, address))
+    if (this.space.isUsed(address) || anyHolds(this.#state.allocation.docker, address))
       return { reason: 'used' };
-    if (!anyHolds(this.#holding.forEndpoints(now), address)) return this.#wait(now, address);
+    if (!anyHolds(this.#state.forEndpoints(now), address)) return this.#wait(now, address);
     this.space.use(address, { name: '', isFixed });
-    this.#holding.isDirty = true;
+    this.#state.isDirty = true;
     return { address };
   }
 
@@ -310,7 +310,7 @@ export class RangePool {
 
   release(address: bigint): boolean {
     const isUsed = this.space.release(address);
-    if (isUsed) this.#holding.isDirty = true;
+    if (isUsed) this.#state.isDirty = true;
     return isUsed;
   }
 
@@ -320,39 +320,39 @@ export class RangePool {
    * hosts may give one.
    */
   dockerBlock(now: number, bits: number, atLeast: number): Block | undefined {
-    const [known] = this.#holding.allocation.docker;
+    const [known] = this.#state.allocation.docker;
     if (known !== undefined) return this.mayHandOut(now, known.base) ? known : undefined;
-    const block = this.space.largestFree(this.#holding.forEndpoints(now), bits);
+    const block = this.space.largestFree(this.#state.forEndpoints(now), bits);
     if (block === undefined || block.bits < atLeast) {
       this.#demand.needMore(now, 'low', bits);
       this.#run(now);
       return undefined;
     }
-    if (!this.#holding.fits({ docker: [block] })) return undefined;
-    this.#holding.change({ docker: [block] });
+    if (!this.#state.fits({ docker: [block] })) return undefined;
+    this.#state.change({ docker: [block] });
     this.#run(now);
     return block;
   }
 
   /** Takes over the allocation of a host that is permanently gone, at an operator's request. */
   reclaim(now: number, host: string): ReclaimAnswer {
-    const replica = this.#holding.replicas.get(host);
-    const theirs = this.#holding.peers.get(host)?.allocation;
-    const endless = this.#holding.members && this.reclaimable(host);
-    if (endless !== undefined) return this.#reclaimEndless(now, host, endless);
+    const replica = this.#state.replicas.get(host);
+    const theirs = this.#state.peers.get(host)?.allocation;
+    const leaseless = this.#state.members && this.reclaimable(host);
+    if (leaseless !== undefined) return this.#reclaimLeaseless(now, host, leaseless);
     if (replica === undefined)
       return { done: false, reason: 'not-our-replica', backupHost: theirs?.allocation.backupHosts[0]?.name };
     // A host that was reset no longer uses the incarnation that is taken over.
     const isAlive = this.#alive.has(host) && theirs?.incarnation !== 0;
-    if (isAlive || now < (this.#holding.lastSeenMs.get(host) ?? now) + SILENT_MS)
+    if (isAlive || now < (this.#state.lastSeenMs.get(host) ?? now) + SILENT_MS)
       return { done: false, reason: 'alive' };
-    if (!replica.isReclaimRequested) this.#holding.touch();
+    if (!replica.isReclaimRequested) this.#state.touch();
     replica.isReclaimRequested = true;
     this.#run(now);
-    if (!this.#holding.replicas.has(host)) return { done: true };
+    if (!this.#state.replicas.has(host)) return { done: true };
     const isQuorum = replica.allocation.isRoot && replica.allocation.backupHosts.length === 2;
-    if (isQuorum || this.#holding.isValid(now)) return { done: false, reason: 'waiting' };
-    const newer = findNewerClaim(this.#holding, host, replica);
+    if (isQuorum || this.#state.isValid(now)) return { done: false, reason: 'waiting' };
+    const newer = findNewerClaim(this.#state, host, replica);
     if (newer !== undefined) return { done: false, reason: 'not-our-replica', backupHost: newer };
     return { done: false, reason: 'not-ready' };
   }
@@ -361,35 +361,35 @@ export class RangePool {
    * The last known allocation of a host without a lease, from this host's replica or from the host's record.
    */
   reclaimable(host: string): Pick<AllocationRecord, 'incarnation' | 'allocation'> | undefined {
-    const holding = this.#holding;
-    const replica = holding.replicas.get(host);
+    const state = this.#state;
+    const replica = state.replicas.get(host);
     if (replica !== undefined) return replica.ownerKey === undefined ? undefined : replica;
     const isMeant = ({ name, record }: Owned): boolean =>
       name === host &&
-      record.isEndless === true &&
+      record.isLeaseless === true &&
       !isEmpty(record) &&
-      !holding.mayHaveEnded(record.incarnation);
-    const unowned = holding.unowned();
-    const former = [...holding.formerRecords.values()].filter(
-      ({ record }) => holding.sharesLineage(record) && intersect(record.allocation.own, unowned).length > 0,
+      !state.mayHaveEnded(record.incarnation);
+    const unowned = state.unowned();
+    const former = [...state.formerRecords.values()].filter(
+      ({ record }) => state.sharesLineage(record) && intersect(record.allocation.own, unowned).length > 0,
     );
-    return [...former, ...holding.others()].find(isMeant)?.record;
+    return [...former, ...state.others()].find(isMeant)?.record;
   }
 
-  #reclaimEndless(
+  #reclaimLeaseless(
     now: number,
     host: string,
     left: Pick<AllocationRecord, 'incarnation' | 'allocation'>,
   ): ReclaimAnswer {
-    const holding = this.#holding;
-    const isCurrent = holding.peers.get(host)?.allocation?.incarnation === left.incarnation;
+    const state = this.#state;
+    const isCurrent = state.peers.get(host)?.allocation?.incarnation === left.incarnation;
     if (isCurrent && this.#alive.has(host)) return { done: false, reason: 'alive' };
     const backupHost = left.allocation.backupHosts.find(
-      ({ name }) => name !== holding.self && this.#alive.has(name),
+      ({ name }) => name !== state.self && this.#alive.has(name),
     );
-    if (backupHost !== undefined && holding.isReplicated(host))
+    if (backupHost !== undefined && state.isReplicated(host))
       return { done: false, reason: 'not-our-replica', backupHost: backupHost.name };
-    if (!holding.isValid(now) || !takeOverEndless(now, holding, host, left, !isCurrent))
+    if (!state.isValid(now) || !takeOverLeaseless(now, state, host, left, !isCurrent))
       return { done: false, reason: 'not-ready' };
     this.#run(now);
     return { done: true };
@@ -400,28 +400,28 @@ export class RangePool {
    * it every few seconds with all of them.
    */
   freeRemoved(now: number, hosts: readonly RemovedOwner[]): void {
-    const holding = this.#holding;
+    const state = this.#state;
     // If a name was reinstalled, only the old installation's allocation may be freed. Leave the name alone
     // once the new installation has a block, even one that it has not announced yet.
     const isFormer = (name: string): boolean =>
-      holding.peers.get(name)?.allocation?.incarnation === 0 &&
-      holding.replicas.get(name)?.isRegistered !== false;
+      state.peers.get(name)?.allocation?.incarnation === 0 &&
+      state.replicas.get(name)?.isRegistered !== false;
     const removed = hosts.filter(({ name, hasNewKey }) => !hasNewKey || isFormer(name));
-    holding.removed = new Set(removed.map(({ name }) => name));
-    const { members } = holding;
-    const hasCensus = members !== undefined && holding.olderHosts().length === 0;
+    state.removed = new Set(removed.map(({ name }) => name));
+    const { members } = state;
+    const hasCensus = members !== undefined && state.olderHosts().length === 0;
     for (const { name, isCreator } of hasCensus ? hosts : [])
       if (isCreator) this.#closedPool.takeOverSoleOwner(now, members!, name);
     for (const { name, isCreator } of removed) {
       // If the configuration lets hosts create the pool, `Creation` does it. Otherwise exactly one host must.
-      if (forgetUnsharedPool(holding, name) && isCreator && !this.options.mayCreate) this.create(now);
+      if (forgetUnsharedPool(state, name) && isCreator && !this.options.mayCreate) this.create(now);
       // An observer keeps its promised replica after the takeover, so that replica needs no further request.
-      const replica = holding.replicas.get(name);
-      const isEndless = members !== undefined && replica?.ownerKey !== undefined;
-      if (replica?.isPromised === false && !isEndless) this.reclaim(now, name);
+      const replica = state.replicas.get(name);
+      const isLeaseless = members !== undefined && replica?.ownerKey !== undefined;
+      if (replica?.isPromised === false && !isLeaseless) this.reclaim(now, name);
     }
     if (hasCensus) return;
-    const root = this.#stranded.run(
+    const root = this.#orphans.run(
       now,
       new Map(hosts.map(({ name, hasNewKey }) => [name, hasNewKey])),
       this.#alive,
@@ -432,10 +432,10 @@ export class RangePool {
 
   /** Cancels a takeover request that did not succeed. */
   cancelReclaim(host: string): void {
-    const replica = this.#holding.replicas.get(host);
+    const replica = this.#state.replicas.get(host);
     if (replica?.isReclaimRequested !== true) return;
     replica.isReclaimRequested = false;
-    this.#holding.touch();
+    this.#state.touch();
   }
 
   /**
@@ -445,20 +445,19 @@ export class RangePool {
   invalidateLease(now: number): void {
     this.#resumption.restart(now);
     this.#closedPool.wake(now);
-    this.#holding.invalidateLease(now);
+    this.#state.invalidateLease(now);
     this.#run(now);
   }
 
   // Internal
 
   #handleAsk(now: number, from: string, ask: Ask): void {
-    const owner = { holding: this.#holding, space: this.space, alive: this.#alive };
-    const { rev } = this.#holding.allocation;
+    const owner = { state: this.#state, space: this.space, alive: this.#alive };
+    const { rev } = this.#state.allocation;
     const reason = answerAsk(now, owner, from, ask);
-    if (this.#holding.allocation.rev !== rev) this.#demand.countSoon();
+    if (this.#state.allocation.rev !== rev) this.#demand.countSoon();
     if (reason === undefined) {
-      if (ask.address !== undefined && this.#holding.allocation.rev !== rev)
-        this.space.noteStatic(ask.address);
+      if (ask.address !== undefined && this.#state.allocation.rev !== rev) this.space.noteStatic(ask.address);
       return;
     }
     const { pool, session } = ask;
@@ -466,39 +465,39 @@ export class RangePool {
   }
 
   #run(now: number): void {
-    const holding = this.#holding;
+    const state = this.#state;
     this.#nowMs = now;
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const { version, members } = holding;
-      yieldToEarlierPool(now, holding);
-      resetIfTakenOver(now, holding);
-      restoreOrAcceptRange(now, holding);
-      this.#creation.createIfNone(now, holding, this.#alive);
-      if (members === undefined) returnToLease(now, holding, this.#alive);
+      const { version, members } = state;
+      yieldToEarlierPool(now, state);
+      resetIfTakenOver(now, state);
+      restoreOrAcceptRange(now, state);
+      this.#creation.createIfNone(now, state, this.#alive);
+      if (members === undefined) returnToLease(now, state, this.#alive);
       else this.#closedPool.run(now, members, this.#alive);
-      releaseOwners(holding);
-      handleBackupAnswers(now, holding);
-      replaceBackupHosts(now, holding);
-      updateReplicas(now, holding);
-      settleTransfers(holding);
-      acceptTransfers(holding);
-      forgetAccepted(holding);
-      chooseBackupHosts(now, holding, this.#alive);
-      takeOver(now, holding, this.#alive);
-      yieldToPartner(holding);
-      yieldUnverified(holding);
-      if (holding.version === version) break;
+      releaseOwners(state);
+      handleBackupAnswers(now, state);
+      replaceBackupHosts(now, state);
+      updateReplicas(now, state);
+      settleTransfers(state);
+      acceptTransfers(state);
+      forgetAccepted(state);
+      chooseBackupHosts(now, state, this.#alive);
+      takeOver(now, state, this.#alive);
+      yieldToPartner(state);
+      yieldUnverified(state);
+      if (state.version === version) break;
     }
-    beat(now, holding);
+    beat(now, state);
     this.#resumption.run(now, this.#alive);
     const request = this.#demand.poll(now, this.#alive) ?? this.#askForReserve(now);
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
-    this.#ranVersion = holding.version;
+    this.#ranVersion = state.version;
   }
 
   #askForReserve(now: number): { readonly to: string; readonly ask: Ask } | undefined {
-    const { members, session, incarnation } = this.#holding;
+    const { members, session, incarnation } = this.#state;
     const to = members && this.#closedPool.pollReserve(now, members, this.#alive);
     if (to === undefined) return undefined;
     return { to, ask: { kind: 'ask', pool: this.options.pool, session, incarnation, address: undefined } };
@@ -507,18 +506,18 @@ export class RangePool {
   // Output
 
   /** Saves the state if it has changed, then returns the records to write. */
-  flush(now: number, save: (saved: SavedHolding) => void): RecordWrite[] {
-    const holding = this.#holding;
-    if (holding.version !== this.#ranVersion) this.#run(now);
+  flush(now: number, save: (saved: SavedPool) => void): RecordWrite[] {
+    const state = this.#state;
+    if (state.version !== this.#ranVersion) this.#run(now);
     this.#demand.count(now);
-    if (holding.version !== this.#ranVersion) this.#run(now);
-    this.#flushedVersion = holding.version;
-    if (holding.isDirty) {
-      save(holding.saved());
-      holding.isDirty = false;
+    if (state.version !== this.#ranVersion) this.#run(now);
+    this.#flushedVersion = state.version;
+    if (state.isDirty) {
+      save(state.saved());
+      state.isDirty = false;
     }
-    if (holding.version === this.#publishedVersion) return [];
-    this.#publishedVersion = holding.version;
+    if (state.version === this.#publishedVersion) return [];
+    this.#publishedVersion = state.version;
     return this.#publication.take(now);
   }
 
@@ -526,8 +525,8 @@ export class RangePool {
     return this.#messages.shift();
   }
 
-  pollEvent(): HoldingEvent | undefined {
-    return this.#holding.events.shift();
+  pollEvent(): PoolEvent | undefined {
+    return this.#state.events.shift();
   }
 
   // Readers
@@ -538,16 +537,16 @@ export class RangePool {
 
   /** Whether this host may allocate the address now. */
   mayHandOut(now: number, address: bigint): boolean {
-    return anyHolds(this.#holding.usable(now), address);
+    return anyHolds(this.#state.usable(now), address);
   }
 
   usable(now: number): readonly Block[] {
-    return this.#holding.usable(now);
+    return this.#state.usable(now);
   }
 
   /** Free addresses for endpoints. */
   free(now: number): bigint {
-    return this.space.count(this.#holding.forEndpoints(now));
+    return this.space.count(this.#state.forEndpoints(now));
   }
 
   /**
@@ -555,7 +554,7 @@ export class RangePool {
    * lease.
    */
   obstacle(now: number): Obstacle | undefined {
-    return now < this.#holding.resumedUntilMs ? undefined : this.#resumption.obstacle(now, this.#alive);
+    return now < this.#state.resumedUntilMs ? undefined : this.#resumption.obstacle(now, this.#alive);
   }
 
   /** The hosts for which this host publishes a replica record. */
@@ -563,8 +562,8 @@ export class RangePool {
     return this.#publication.answered;
   }
 
-  get holding(): Holding {
-    return this.#holding;
+  get view(): PoolState {
+    return this.#state;
   }
 
   /** Why the hosts that were asked most recently gave no block. */

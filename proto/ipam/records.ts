@@ -7,9 +7,8 @@
  *     text] · beat varint · committed revision varint · u8 free bits + 1 · allocation · [u8 role] · [census:
  *     id u32, hash u64]
  *
- *     flags: 1 has lineage, 2 needs witnesses, 4 can witness, 8 endless, 16 wants release, 32 has role, 64
- *     has census,
- *            128 leads the census
+ *     flags: 1 has lineage, 2 needs witnesses, 4 can witness, 8 leaseless, 16 wants release, 32 has role,
+ *            64 has census, 128 leads the census
  *
  * Replica (table 14, key = the allocation's key, hash of the owner's name u64):
  *
@@ -21,7 +20,7 @@
  *
  *     allocation  = rev varint · u8 flags (1 root) · u8 n · n × backup host · blocks own · u8 n · n ×
  *                 transfer ·
- *                   u8 n · n × accepted · u8 n · n × closed incarnation u32 · blocks docker
+ *                   u8 n · n × accepted · u8 n · n × taken-over incarnation u32 · blocks docker
  *     backup host = name text · incarnation u32 · store id u32
  *     blocks      = varint n · n × block
  *     block       = u8 prefix length · its whole bytes
@@ -71,12 +70,12 @@ export function poolOfKey(key: Uint8Array): Uint8Array | undefined {
 }
 
 export function encodeAllocationRecord(record: AllocationRecord, family: Family): Uint8Array {
-  const { lineage, needsWitnesses, canWitness, isEndless, wantsRelease, role, census } = record;
+  const { lineage, needsWitnesses, canWitness, isLeaseless, wantsRelease, role, census } = record;
   const flags = [
     lineage,
     needsWitnesses,
     canWitness,
-    isEndless,
+    isLeaseless,
     wantsRelease,
     role,
     census,
@@ -106,7 +105,7 @@ export function decodeAllocationRecord(bytes: Uint8Array, family: Family): Alloc
   const record: AllocationRecord = {
     ...((flags & 2) !== 0 && { needsWitnesses: true }),
     ...((flags & 4) !== 0 && { canWitness: true }),
-    ...((flags & 8) !== 0 && { isEndless: true }),
+    ...((flags & 8) !== 0 && { isLeaseless: true }),
     ...((flags & 16) !== 0 && { wantsRelease: true }),
     session: r.varint(),
     storeId: r.u32(),
@@ -197,8 +196,8 @@ function writeAllocation(out: ByteWriter, allocation: Allocation, family: Family
   for (const { id, donor, donorIncarnation, donorRev } of allocation.accepted) {
     out.u32(id).text(donor).u32(donorIncarnation).varint(donorRev);
   }
-  out.u8(allocation.closed.length);
-  for (const incarnation of allocation.closed) out.u32(incarnation);
+  out.u8(allocation.takenOver.length);
+  for (const incarnation of allocation.takenOver) out.u32(incarnation);
   writeBlocks(out, allocation.docker, family);
 }
 
@@ -210,7 +209,7 @@ function readAllocation(r: ByteReader, family: Family): Allocation {
     own: readBlocks(r, family),
     transfers: list(r.u8(), () => readTransfer(r, family)),
     accepted: list(r.u8(), () => readAccepted(r)),
-    closed: list(r.u8(), () => r.u32()),
+    takenOver: list(r.u8(), () => r.u32()),
     docker: readBlocks(r, family),
   };
 }

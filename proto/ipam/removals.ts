@@ -5,59 +5,59 @@
 import type { AcceptedTransfer, Allocation, Transfer } from './allocation.ts';
 import { NO_ALLOCATION } from './allocation.ts';
 import { without } from './block.ts';
-import type { Holding } from './holding.ts';
+import type { PoolState } from './pool-state.ts';
 import type { Members } from './members.ts';
-import { close, drop } from './replicas.ts';
+import { takeOverAllocation, drop } from './replicas.ts';
 
 /** The latest takeovers stay listed, for older hosts and for a host whose removal is undone. */
-export const EXPENDABLE_KEPT = 8;
+export const PRUNABLE_KEPT = 8;
 
-export function cleanUpRemoved(now: number, holding: Holding, members: Members): void {
-  for (const [name, replica] of holding.replicas) {
+export function cleanUpRemoved(now: number, state: PoolState, members: Members): void {
+  for (const [name, replica] of state.replicas) {
     if (replica.ownerKey === undefined) continue;
-    const record = holding.peers.get(name)?.allocation;
+    const record = state.peers.get(name)?.allocation;
     if (members.keys.get(name) !== replica.ownerKey) {
       const isRenamed = [...members.keys.values()].includes(replica.ownerKey);
-      if (isRenamed) drop(holding, name);
-      else if (holding.isValid(now)) takeOverEndless(now, holding, name, replica, true);
+      if (isRenamed) drop(state, name);
+      else if (state.isValid(now)) takeOverLeaseless(now, state, name, replica, true);
     } else if (record !== undefined && record.session > replica.session) {
       // The owner has lost its range file. A census may free the blocks before this host learns of that.
-      if (record.incarnation !== replica.incarnation) drop(holding, name);
+      if (record.incarnation !== replica.incarnation) drop(state, name);
     }
   }
-  for (const name of holding.released.keys())
-    if (!members.has(name) && holding.released.delete(name)) holding.touch();
-  repeatTakeovers(holding);
+  for (const name of state.released.keys())
+    if (!members.has(name) && state.released.delete(name)) state.touch();
+  repeatTakeovers(state);
 
-  const { transfers, accepted, closed } = holding.allocation;
-  const open = transfers.filter((transfer) => isOpen(holding, members, transfer));
-  if (open.length < transfers.length) holding.change({ transfers: open });
-  const offered = accepted.filter((entry) => mayBeOffered(holding, members, entry));
-  if (offered.length < accepted.length) holding.change({ accepted: offered });
-  const outdated = holding.expendable.splice(0, holding.expendable.length - EXPENDABLE_KEPT);
-  if (outdated.length > 0) holding.change({ closed: closed.filter((each) => !outdated.includes(each)) });
+  const { transfers, accepted, takenOver } = state.allocation;
+  const open = transfers.filter((transfer) => isOpen(state, members, transfer));
+  if (open.length < transfers.length) state.change({ transfers: open });
+  const offered = accepted.filter((entry) => mayBeOffered(state, members, entry));
+  if (offered.length < accepted.length) state.change({ accepted: offered });
+  const outdated = state.prunable.splice(0, state.prunable.length - PRUNABLE_KEPT);
+  if (outdated.length > 0) state.change({ takenOver: takenOver.filter((each) => !outdated.includes(each)) });
 }
 
 /** A host whose removal is undone must learn of its takeover, even if no record lists that any more. */
-function repeatTakeovers(holding: Holding): void {
-  const { closed, backupHosts } = holding.allocation;
+function repeatTakeovers(state: PoolState): void {
+  const { takenOver, backupHosts } = state.allocation;
   if (backupHosts.length > 0) return;
-  for (const { allocation: record } of holding.peers.values()) {
-    if (record?.isEndless !== true || !holding.hasEnded(record.incarnation)) continue;
-    if (closed.includes(record.incarnation) || holding.newOwners.has(record.incarnation)) continue;
-    holding.expendable.push(record.incarnation);
-    return holding.change({ closed: [...closed, record.incarnation] });
+  for (const { allocation: record } of state.peers.values()) {
+    if (record?.isLeaseless !== true || !state.hasEnded(record.incarnation)) continue;
+    if (takenOver.includes(record.incarnation) || state.newOwners.has(record.incarnation)) continue;
+    state.prunable.push(record.incarnation);
+    return state.change({ takenOver: [...takenOver, record.incarnation] });
   }
 }
 
 /** Whether the receiver may still accept the transfer. */
 function isOpen(
-  holding: Holding,
+  state: PoolState,
   members: Members,
   { to, incarnation, session, isFirst }: Transfer,
 ): boolean {
-  if (isFirst) return holding.replicas.get(to)?.incarnation === incarnation;
-  const record = holding.peers.get(to)?.allocation;
+  if (isFirst) return state.replicas.get(to)?.incarnation === incarnation;
+  const record = state.peers.get(to)?.allocation;
   const hasRestarted =
     record !== undefined &&
     record.session >= session + Number(record.incarnation === 0) &&
@@ -65,30 +65,30 @@ function isOpen(
   return members.has(to) && !(hasRestarted && record.role !== undefined);
 }
 
-function mayBeOffered(holding: Holding, members: Members, entry: AcceptedTransfer): boolean {
-  const record = holding.peers.get(entry.donor)?.allocation;
-  if (record?.isEndless === true) return record.incarnation === entry.donorIncarnation;
+function mayBeOffered(state: PoolState, members: Members, entry: AcceptedTransfer): boolean {
+  const record = state.peers.get(entry.donor)?.allocation;
+  if (record?.isLeaseless === true) return record.incarnation === entry.donorIncarnation;
   // An older host that takes the donor over offers the block again.
-  return members.has(entry.donor) || holding.olderHosts().length > 0;
+  return members.has(entry.donor) || state.olderHosts().length > 0;
 }
 
 /**
  * Takes over the blocks that no other host claims. The owner's open transfers are not inherited, because
  * their receivers may have forgotten that they accepted them.
  */
-export function takeOverEndless(
+export function takeOverLeaseless(
   now: number,
-  holding: Holding,
+  state: PoolState,
   name: string,
   { incarnation, allocation }: { readonly incarnation: number; readonly allocation: Allocation },
   isRemoved: boolean,
 ): boolean {
-  const own = without(allocation.own, holding.claimed(incarnation));
+  const own = without(allocation.own, state.claimed(incarnation));
   const left = { ...NO_ALLOCATION, own, accepted: allocation.accepted };
-  if (!holding.hasRoomFor(own)) return false;
-  close(now, holding, { name, incarnation }, left);
-  if (!holding.allocation.closed.includes(incarnation)) return false;
-  if (isRemoved && !holding.expendable.includes(incarnation)) holding.expendable.push(incarnation);
+  if (!state.hasRoomFor(own)) return false;
+  takeOverAllocation(now, state, { name, incarnation }, left);
+  if (!state.allocation.takenOver.includes(incarnation)) return false;
+  if (isRemoved && !state.prunable.includes(incarnation)) state.prunable.push(incarnation);
   return true;
 }
 
@@ -97,30 +97,30 @@ export function takeOverEndless(
  * removed or have lost their range file. An unknown one is listed as empty if a host with a lease depends on
  * it.
  */
-export function abandoned(holding: Holding, members: Members): Abandoned[] {
+export function abandoned(state: PoolState, members: Members): Abandoned[] {
   const found = new Map<number, Abandoned>();
-  for (const { record } of holding.others()) {
-    if (record.isEndless === true) continue;
+  for (const { record } of state.others()) {
+    if (record.isLeaseless === true) continue;
     for (const { name, incarnation } of record.allocation.backupHosts) {
-      const current = name === holding.self ? holding.record() : holding.peers.get(name)?.allocation;
+      const current = name === state.self ? state.record() : state.peers.get(name)?.allocation;
       const isGone =
-        !members.has(name) || (current?.isEndless === true && current.incarnation !== incarnation);
-      const former = holding.formerRecords.get(incarnation)?.record;
-      const isStranded = former !== undefined && former.isEndless !== true && holding.removed.has(name);
-      const hasHeir = holding.olderHosts().length > 0 && (holding.isReplicated(name) || isStranded);
-      const isListed = holding.newOwners.has(incarnation) || holding.allocation.closed.includes(incarnation);
-      if (isGone && !isListed && (!hasHeir || holding.hasEnded(incarnation)))
+        !members.has(name) || (current?.isLeaseless === true && current.incarnation !== incarnation);
+      const former = state.formerRecords.get(incarnation)?.record;
+      const isOrphaned = former !== undefined && former.isLeaseless !== true && state.removed.has(name);
+      const hasNewOwner = state.olderHosts().length > 0 && (state.isReplicated(name) || isOrphaned);
+      const isListed = state.newOwners.has(incarnation) || state.allocation.takenOver.includes(incarnation);
+      if (isGone && !isListed && (!hasNewOwner || state.hasEnded(incarnation)))
         found.set(incarnation, { name, incarnation, allocation: NO_ALLOCATION });
     }
   }
-  for (const [incarnation, { name, record }] of holding.formerRecords) {
-    const { allocation, isEndless } = record;
-    const isIndependent = isEndless === true && allocation.backupHosts.length === 0;
-    if (isIndependent && holding.sharesLineage(record) && !holding.mayHaveEnded(incarnation))
+  for (const [incarnation, { name, record }] of state.formerRecords) {
+    const { allocation, isLeaseless } = record;
+    const isIndependent = isLeaseless === true && allocation.backupHosts.length === 0;
+    if (isIndependent && state.sharesLineage(record) && !state.mayHaveEnded(incarnation))
       found.set(incarnation, { name, incarnation, allocation });
   }
   // A renamed host has kept its incarnation.
-  for (const { record } of holding.owners()) found.delete(record.incarnation);
+  for (const { record } of state.owners()) found.delete(record.incarnation);
   return [...found.values()];
 }
 

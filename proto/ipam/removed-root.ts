@@ -11,29 +11,29 @@
  *    and releases those that the partner claims when it returns.
  */
 import { intersect, without } from './block.ts';
-import type { Holding, Replica } from './holding.ts';
+import type { PoolState, Replica } from './pool-state.ts';
 
 /** The name of the absent partner, if this host may take over the root without it. */
 export function absentPartner(
   now: number,
-  holding: Holding,
+  state: PoolState,
   name: string,
   replica: Replica,
   alive: ReadonlySet<string>,
 ): string | undefined {
-  const partner = replica.allocation.backupHosts.find((each) => each.name !== holding.self);
-  if (partner === undefined || !holding.removed.has(name) || !holding.isSettled) return undefined;
+  const partner = replica.allocation.backupHosts.find((each) => each.name !== state.self);
+  if (partner === undefined || !state.removed.has(name) || !state.isSettled) return undefined;
   if (!replica.isReclaimRequested || replica.isPromised) return undefined;
-  const theirs = holding.peers.get(partner.name)?.allocation;
-  const isRemoved = holding.removed.has(partner.name);
-  const isReinstalled = alive.has(name) && holding.peers.get(name)?.allocation?.incarnation === 0;
+  const theirs = state.peers.get(partner.name)?.allocation;
+  const isRemoved = state.removed.has(partner.name);
+  const isReinstalled = alive.has(name) && state.peers.get(name)?.allocation?.incarnation === 0;
   if (!isRemoved && !(isReinstalled && theirs !== undefined && !alive.has(partner.name))) return undefined;
-  if ((holding.answerOf(partner.name, name)?.rev ?? 0) > replica.allocation.rev) return undefined;
+  if ((state.answerOf(partner.name, name)?.rev ?? 0) > replica.allocation.rev) return undefined;
   // This host becomes the root, so no host except these two may be able to take it over.
-  const mayBecomeRoot = holding.allocation.backupHosts.every(
+  const mayBecomeRoot = state.allocation.backupHosts.every(
     ({ incarnation }) =>
       incarnation === replica.incarnation ||
-      (incarnation === partner.incarnation && (isRemoved || holding.isValid(now))),
+      (incarnation === partner.incarnation && (isRemoved || state.isValid(now))),
   );
   return mayBecomeRoot ? partner.name : undefined;
 }
@@ -41,10 +41,9 @@ export function absentPartner(
 /**
  * Releases the inherited blocks that the root had transferred to the partner without this host's knowledge.
  */
-export function yieldToPartner(holding: Holding): void {
-  const record = holding.peers.get(holding.absentPartner ?? '')?.allocation;
-  if (record === undefined || !holding.sharesLineage(record) || holding.mayHaveEnded(record.incarnation))
-    return;
-  const claimed = intersect(intersect(record.allocation.own, holding.inherited), holding.allocation.own);
-  if (claimed.length > 0) holding.change({ own: without(holding.allocation.own, claimed) });
+export function yieldToPartner(state: PoolState): void {
+  const record = state.peers.get(state.absentPartner ?? '')?.allocation;
+  if (record === undefined || !state.sharesLineage(record) || state.mayHaveEnded(record.incarnation)) return;
+  const claimed = intersect(intersect(record.allocation.own, state.inherited), state.allocation.own);
+  if (claimed.length > 0) state.change({ own: without(state.allocation.own, claimed) });
 }

@@ -4,7 +4,7 @@
  * outlives the failure of two.
  */
 import { total } from './block.ts';
-import type { Holding, Owned } from './holding.ts';
+import type { PoolState, Owned } from './pool-state.ts';
 import type { Members } from './members.ts';
 
 const HOLDERS = 3;
@@ -17,32 +17,32 @@ const FIRST_SHARE_MAX_BITS = 7;
 /** A holder has at least a quarter of the richest host's free addresses, and at least four first blocks. */
 const QUARTER_BITS = 2;
 
-function firstBits({ shared: { bits } }: Holding): number {
+function firstBits({ shared: { bits } }: PoolState): number {
   const wanted = Math.max(FIRST_BITS, bits - FIRST_SHARE_MIN_BITS);
   // One of two addresses may be the broadcast address.
   return Math.max(1, Math.min(wanted, bits - FIRST_SHARE_MAX_BITS));
 }
 
 /** The size of the next block to ask for, which at most doubles the allocation. */
-export function nextBlockBits(holding: Holding): number {
-  return Math.max(firstBits(holding), total(holding.allocation.own).toString(2).length - 1);
+export function nextBlockBits(state: PoolState): number {
+  return Math.max(firstBits(state), total(state.allocation.own).toString(2).length - 1);
 }
 
 /** The hosts that have enough free addresses to count as holders. Absent ones count too. */
-export function richHosts(holding: Holding, alive: ReadonlySet<string>): Set<string> {
-  const all = holding.owners();
+export function richHosts(state: PoolState, alive: ReadonlySet<string>): Set<string> {
+  const all = state.owners();
   const most = Math.max(...all.map(({ name, record }) => (alive.has(name) ? record.freeBits : -1)));
-  const least = Math.max(most - QUARTER_BITS, firstBits(holding) + QUARTER_BITS);
+  const least = Math.max(most - QUARTER_BITS, firstBits(state) + QUARTER_BITS);
   return new Set(all.flatMap(({ name, record }) => (record.freeBits >= least ? name : [])));
 }
 
 /** The host to ask for half of its free addresses, if this host should become a holder. */
 export function reserveDonor(
-  holding: Holding,
+  state: PoolState,
   members: Members,
   alive: ReadonlySet<string>,
 ): string | undefined {
-  const all = holding.owners();
+  const all = state.owners();
   const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
   // Every host knows every network. One that does not use it holds no reserve, unless hosts that come and go
   // need one.
@@ -51,16 +51,16 @@ export function reserveDonor(
     (each) =>
       each.record.role === 'node' || (each.record.role === 'permanent' && (isNeeded || hasBlocks(each))),
   );
-  const rich = richHosts(holding, alive);
+  const rich = richHosts(state, alive);
   if (eligible.filter(({ name }) => rich.has(name)).length >= HOLDERS) return undefined;
   const isNode = ({ record }: Owned): number => Number(record.role === 'node');
   const [next] = eligible
     .filter(({ name }) => alive.has(name) && !rich.has(name))
     .sort((a, b) => isNode(a) - isNode(b) || members.compare(a.name, b.name));
-  if (next?.name !== holding.self) return undefined;
+  if (next?.name !== state.self) return undefined;
   const [richest] = all
     .filter(({ name }) => alive.has(name))
     .sort((a, b) => b.record.freeBits - a.record.freeBits);
-  const isWorthIt = richest !== undefined && richest.record.freeBits > firstBits(holding) + QUARTER_BITS + 1;
+  const isWorthIt = richest !== undefined && richest.record.freeBits > firstBits(state) + QUARTER_BITS + 1;
   return isWorthIt ? richest.name : undefined;
 }

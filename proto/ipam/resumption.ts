@@ -14,12 +14,12 @@
  * (range-pool.ts).
  *
  * A resumed lease only allows allocating from the blocks that were usable before. Transfers and takeovers
- * need `Holding.isValid`.
+ * need `PoolState.isValid`.
  */
 import type { AllocationRecord, Lineage, ReplicaRecord } from './allocation.ts';
 import { intersect } from './block.ts';
 import { renewalMs } from './heartbeat.ts';
-import type { Holding, SavedLease } from './holding.ts';
+import type { PoolState, SavedLease } from './pool-state.ts';
 
 /** The time for a restarted host to join the cluster, and for a live backup host to answer. */
 export const RESUME_AFTER_MS = 3_000;
@@ -30,14 +30,14 @@ export type Obstacle =
   | { readonly reason: 'unanswered' | 'overlap'; readonly host: string };
 
 export class Resumption {
-  readonly #holding: Holding;
+  readonly #state: PoolState;
   readonly #wall: () => number;
   #atMs: number;
   /** The end of the saved lease on the monotonic clock. */
   #savedUntilMs = -Infinity;
 
-  constructor(now: number, holding: Holding, wall: () => number) {
-    this.#holding = holding;
+  constructor(now: number, state: PoolState, wall: () => number) {
+    this.#state = state;
     this.#wall = wall;
     this.#atMs = now + RESUME_AFTER_MS;
   }
@@ -49,56 +49,53 @@ export class Resumption {
   }
 
   nextDeadline(): number {
-    const { savedLease, isConfirmed, options } = this.#holding;
+    const { savedLease, isConfirmed, options } = this.#state;
     if (savedLease === undefined) return Infinity;
     if (!isConfirmed && !this.#isResumed) return this.#atMs;
-    return hasEndlessLease(this.#holding)
+    return hasInfiniteLease(this.#state)
       ? this.#savedUntilMs - options.leaseMs + renewalMs(options.leaseMs)
       : Infinity;
   }
 
   run(now: number, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
-    if (holding.isEndless) return this.#setWaiting(false);
-    if (holding.isConfirmed) {
+    const state = this.#state;
+    if (state.isLeaseless) return this.#setWaiting(false);
+    if (state.isConfirmed) {
       this.#setWaiting(false);
       return this.#save(now, alive);
     }
-    if (holding.savedLease !== undefined && this.#isTakeoverReported()) holding.setSavedLease(undefined);
-    if (holding.savedLease === undefined) return this.#setWaiting(false);
+    if (state.savedLease !== undefined && this.#isTakeoverReported()) state.setSavedLease(undefined);
+    if (state.savedLease === undefined) return this.#setWaiting(false);
     if (now < this.#atMs) return;
     this.#setWaiting(true);
-    if (now >= holding.resumedUntilMs) {
+    if (now >= state.resumedUntilMs) {
       if (this.obstacle(now, alive) !== undefined) return;
-      const remainingMs = Math.min(holding.savedLease.untilMs - this.#wall(), holding.options.leaseMs);
-      holding.resumedUntilMs = this.#savedUntilMs = now + remainingMs;
-      holding.version++;
+      const remainingMs = Math.min(state.savedLease.untilMs - this.#wall(), state.options.leaseMs);
+      state.resumedUntilMs = this.#savedUntilMs = now + remainingMs;
+      state.version++;
     }
-    if (!holding.isUnbound || now < this.nextDeadline()) return;
-    this.#write(now, now + holding.options.leaseMs, holding.savedLease);
-    holding.resumedUntilMs = this.#savedUntilMs;
+    if (!state.isUnbound || now < this.nextDeadline()) return;
+    this.#write(now, now + state.options.leaseMs, state.savedLease);
+    state.resumedUntilMs = this.#savedUntilMs;
   }
 
   get #isResumed(): boolean {
-    return this.#holding.resumedUntilMs !== -Infinity;
+    return this.#state.resumedUntilMs !== -Infinity;
   }
 
   /** Returns undefined if the lease can be resumed. */
   obstacle(now: number, alive: ReadonlySet<string>): Obstacle | undefined {
-    const holding = this.#holding;
-    const { savedLease: lease, isConfirmed } = holding;
+    const state = this.#state;
+    const { savedLease: lease, isConfirmed } = state;
     if (!isConfirmed && now < this.#atMs) return { reason: 'starting' };
     if (isConfirmed || lease === undefined || this.#wall() >= lease.untilMs) return { reason: 'no-lease' };
     if (this.#wall() < lease.savedAtMs) return { reason: 'clock' };
-    const others = [...alive].filter((name) => name !== holding.self);
+    const others = [...alive].filter((name) => name !== state.self);
     for (const host of others) {
-      const record = holding.peers.get(host)?.allocation;
+      const record = state.peers.get(host)?.allocation;
       if (record === undefined || !this.#hasAnswered(host, record)) return { reason: 'unanswered', host };
       // Our state directory may come from a backup that is older than a transfer.
-      if (
-        holding.sharesLineage(record) &&
-        intersect(record.allocation.own, holding.allocation.own).length > 0
-      )
+      if (state.sharesLineage(record) && intersect(record.allocation.own, state.allocation.own).length > 0)
         return { reason: 'overlap', host };
     }
     return lease.hadWitnesses && others.length === 0 ? { reason: 'no-witness' } : undefined;
@@ -109,46 +106,46 @@ export class Resumption {
    * hosts.
    */
   #hasAnswered(host: string, record: AllocationRecord): boolean {
-    const holding = this.#holding;
-    if (record.canWitness !== true && !isBackupHostName(holding, host)) return true;
-    const answer = holding.answerOf(host, holding.self);
+    const state = this.#state;
+    if (record.canWitness !== true && !isBackupHostName(state, host)) return true;
+    const answer = state.answerOf(host, state.self);
     return (
       answer?.status === 'stored' &&
-      answer.session === holding.session &&
-      answer.incarnation === holding.incarnation &&
-      answer.beat === holding.beat
+      answer.session === state.session &&
+      answer.incarnation === state.incarnation &&
+      answer.beat === state.beat
     );
   }
 
   #isTakeoverReported(): boolean {
-    const holding = this.#holding;
-    if (holding.mayHaveEnded(holding.incarnation)) return true;
-    return [...holding.peers.keys()].some((host) => {
-      const answer = holding.answerOf(host, holding.self);
-      return answer?.status === 'promised' && answer.incarnation === holding.incarnation;
+    const state = this.#state;
+    if (state.mayHaveEnded(state.incarnation)) return true;
+    return [...state.peers.keys()].some((host) => {
+      const answer = state.answerOf(host, state.self);
+      return answer?.status === 'promised' && answer.incarnation === state.incarnation;
     });
   }
 
   #setWaiting(needsWitnesses: boolean): void {
-    const holding = this.#holding;
-    if (!needsWitnesses) holding.resumedUntilMs = -Infinity;
-    if (holding.needsWitnesses === needsWitnesses) return;
-    holding.needsWitnesses = needsWitnesses;
-    holding.version++;
+    const state = this.#state;
+    if (!needsWitnesses) state.resumedUntilMs = -Infinity;
+    if (state.needsWitnesses === needsWitnesses) return;
+    state.needsWitnesses = needsWitnesses;
+    state.version++;
   }
 
   #save(now: number, alive: ReadonlySet<string>): void {
-    const holding = this.#holding;
-    const { savedLease: saved, committedOwn: blocks, options } = holding;
-    if (!holding.isValid(now) || holding.allocation.backupHosts.length === 0) {
-      if (saved !== undefined) holding.setSavedLease(undefined);
+    const state = this.#state;
+    const { savedLease: saved, committedOwn: blocks, options } = state;
+    if (!state.isValid(now) || state.allocation.backupHosts.length === 0) {
+      if (saved !== undefined) state.setSavedLease(undefined);
       return;
     }
-    // An endless lease is saved like a normal one, and this host renews it itself.
+    // An infinite lease is saved like a normal one, and this host renews it itself.
     const isFresh = saved !== undefined && now < this.nextDeadline();
     const renewedUntilMs = isFresh ? this.#savedUntilMs : now + options.leaseMs;
-    const untilMs = hasEndlessLease(holding) ? renewedUntilMs : holding.leaseUntilMs;
-    const hadWitnesses = [...alive].some((name) => name !== holding.self && !holding.backupHostsAre(name));
+    const untilMs = hasInfiniteLease(state) ? renewedUntilMs : state.leaseUntilMs;
+    const hadWitnesses = [...alive].some((name) => name !== state.self && !state.backupHostsAre(name));
     const isSame = saved?.blocks === blocks && untilMs === this.#savedUntilMs;
     if (isSame && (saved.hadWitnesses || !hadWitnesses)) return;
     this.#write(now, untilMs, { blocks, hadWitnesses });
@@ -157,29 +154,29 @@ export class Resumption {
   #write(now: number, untilMs: number, lease: Pick<SavedLease, 'blocks' | 'hadWitnesses'>): void {
     this.#savedUntilMs = untilMs;
     const savedAtMs = Math.floor(this.#wall());
-    this.#holding.setSavedLease({ ...lease, savedAtMs, untilMs: savedAtMs + Math.floor(untilMs - now) });
+    this.#state.setSavedLease({ ...lease, savedAtMs, untilMs: savedAtMs + Math.floor(untilMs - now) });
   }
 }
 
 /** No host takes over a root with a single backup host by timeout. */
-function hasEndlessLease({ isUnbound, leaseUntilMs }: Holding): boolean {
+function hasInfiniteLease({ isUnbound, leaseUntilMs }: PoolState): boolean {
   return isUnbound || leaseUntilMs === Infinity;
 }
 
-function isBackupHostName({ allocation }: Holding, host: string): boolean {
+function isBackupHostName({ allocation }: PoolState, host: string): boolean {
   return allocation.backupHosts.some(({ name }) => name === host);
 }
 
 /** This host's answer as a witness: `promised` if it knows of a takeover, and otherwise `stored`. */
-export function witnessAnswer(holding: Holding, owner: string): ReplicaRecord | undefined {
-  const record = holding.peers.get(owner)?.allocation;
+export function witnessAnswer(state: PoolState, owner: string): ReplicaRecord | undefined {
+  const record = state.peers.get(owner)?.allocation;
   if (record?.needsWitnesses !== true || record.lineage === undefined) return undefined;
   const { incarnation } = record;
   const isTakenOver =
-    holding.mayHaveEnded(incarnation) ||
-    [...holding.replicas.values()].some(({ allocation }) => allocation.closed.includes(incarnation));
+    state.mayHaveEnded(incarnation) ||
+    [...state.replicas.values()].some(({ allocation }) => allocation.takenOver.includes(incarnation));
   return {
-    ...bareAnswer(holding, owner, record, record.lineage),
+    ...bareAnswer(state, owner, record, record.lineage),
     status: isTakenOver ? 'promised' : 'stored',
   };
 }
@@ -189,7 +186,7 @@ export function witnessAnswer(holding: Holding, owner: string): ReplicaRecord | 
  * host.
  */
 export function bareAnswer(
-  { self }: Holding,
+  { self }: PoolState,
   owner: string,
   { session, incarnation, beat }: AllocationRecord,
   lineage: Lineage,

@@ -35,7 +35,7 @@ export function bytesOf(
   }: Omit<AllocationRecord, 'storeId' | 'committedRev' | 'freeBits'>,
   family: Family,
 ): number {
-  const lists = [allocation.own, allocation.transfers, allocation.accepted, allocation.closed];
+  const lists = [allocation.own, allocation.transfers, allocation.accepted, allocation.takenOver];
   if (lineage === undefined || lists.some((list) => list.length >= LIST_MAX)) return Infinity;
   const backupHost = { name: LONG_NAME, incarnation, storeId: 0 };
   const reported = {

@@ -2,13 +2,11 @@
  * Address ranges beside hosts of release 0.3.0: its pool under simulated faults, and its daemon through an
  * upgrade.
  */
-import { pathToFileURL } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import type { RangePool } from '../../proto/ipam/range-pool.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
 import { addressOn, ownedBy, rangesOn } from '../netns/range-owners.ts';
@@ -16,6 +14,7 @@ import { WAIT_MS, invite, startAlone } from '../netns/tokens.ts';
 import { seeded, upgradeAll } from '../sim/range-faults.ts';
 import { IS_SOAK } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
+import { releasedPoolClass } from './released-pool.ts';
 
 tap.setTimeout(1_800_000);
 
@@ -70,11 +69,10 @@ rootTest(
 );
 
 if (buildProblem(RELEASE) === undefined) {
-  const module = new URL('../proto/ipam/range-pool.js', pathToFileURL(buildRelease(RELEASE)));
-  const released = (await import(module.href)) as { RangePool: typeof RangePool };
+  const released = await releasedPoolClass(buildRelease(RELEASE));
   const title = 'pools of 0.3.0 are upgraded one by one, and no address has two owners';
   seeded(title, IS_SOAK ? 5_000 : 150, ['took-over'], (fleet, seed) => {
-    fleet.olderPoolClass = released.RangePool;
+    fleet.olderPoolClass = released;
     upgradeAll(fleet, seed);
   });
 }

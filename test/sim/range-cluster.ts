@@ -10,7 +10,7 @@ import { decodeRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Block } from '../../proto/ipam/block.ts';
 import { anyHolds, intersect } from '../../proto/ipam/block.ts';
 import { isSameLineage } from '../../proto/ipam/allocation.ts';
-import type { SavedHolding } from '../../proto/ipam/holding.ts';
+import type { SavedPool } from '../../proto/ipam/pool-state.ts';
 import { RangePool } from '../../proto/ipam/range-pool.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { toHex } from '../../proto/bytes.ts';
@@ -35,7 +35,7 @@ interface Delivery {
 }
 
 interface Disk {
-  readonly saved: SavedHolding;
+  readonly saved: SavedPool;
   readonly used: readonly bigint[];
 }
 
@@ -244,7 +244,7 @@ export class RangeCluster {
     if (clash !== undefined)
       throw new Error(`${taking.address} is in use at ${clash.name}, not at ${host.name}`);
     host.inUse.add(taking.address);
-    if (!host.pool.holding.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
+    if (!host.pool.view.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
     return true;
   }
 
@@ -339,8 +339,8 @@ export class RangeCluster {
     this.host(name).inUse.clear();
   }
 
-  #keepOld({ old }: RangeHost, { holding }: RangePool, held: Held): void {
-    const isUnderWay = holding.allocation.transfers.some(({ isFirst }) => !isFirst) || !holding.isCommitted;
+  #keepOld({ old }: RangeHost, { view }: RangePool, held: Held): void {
+    const isUnderWay = view.allocation.transfers.some(({ isFirst }) => !isFirst) || !view.isCommitted;
     if (!isUnderWay && this.dice(4) > 0) return;
     if (old.length < OLD_MAX) old.push(held);
     else old[this.dice(OLD_MAX)] = held;
@@ -396,22 +396,22 @@ export class RangeCluster {
   }
 
   #describe(host: RangeHost, pool: RangePool): string {
-    const { allocation, replicas, incarnation, committedRev, isSettled } = pool.holding;
-    const { rev, backupHosts, own, transfers, accepted, closed } = allocation;
+    const { allocation, replicas, incarnation, committedRev, isSettled } = pool.view;
+    const { rev, backupHosts, own, transfers, accepted, takenOver } = allocation;
     const block = ({ base, bits }: Block): string => `${base & 0xffffn}/${bits}`;
     const parts = {
       rev,
       incarnation,
       committedRev,
       isSettled,
-      isEndless: pool.holding.isEndless,
-      census: pool.holding.census?.id,
-      isValid: pool.holding.isValid(this.clock(host)),
+      isLeaseless: pool.view.isLeaseless,
+      census: pool.view.census?.id,
+      isValid: pool.view.isValid(this.clock(host)),
       backupHosts: backupHosts.map((backupHost) => `${backupHost.name}/${backupHost.incarnation}`),
       own: own.map(block),
       transfers: transfers.map((transfer) => `${transfer.id}: ${block(transfer.block)} to ${transfer.to}`),
       accepted: accepted.map(({ id, donor }) => `${id} of ${donor}`),
-      closed,
+      takenOver,
       replicas: [...replicas].map(([name, replica]) => {
         return `${name}/${replica.incarnation} rev ${replica.allocation.rev}${replica.isPromised ? ' promised' : ''}`;
       }),
@@ -424,7 +424,7 @@ export class RangeCluster {
   /** Owned, or on its way; sorted blocks of all hosts. */
   ownedBy(address: bigint): string[] {
     return this.hosts
-      .filter(({ pool }) => pool !== undefined && anyHolds(pool.holding.allocation.own, address))
+      .filter(({ pool }) => pool !== undefined && anyHolds(pool.view.allocation.own, address))
       .map(({ name }) => name);
   }
 }
@@ -443,6 +443,6 @@ function isOnlyCopy({ disk }: RangeHost): boolean {
 }
 
 function sharesLineage(a: RangeHost, b: RangeHost): boolean {
-  const [x, y] = [a.pool?.holding.lineage, b.pool?.holding.lineage];
+  const [x, y] = [a.pool?.view.lineage, b.pool?.view.lineage];
   return x !== undefined && y !== undefined && isSameLineage(x, y);
 }

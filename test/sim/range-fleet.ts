@@ -173,7 +173,7 @@ export class RangeFleet extends RangeCluster {
   /** Only the containers of a host with a lease can lose their addresses while it is a member. */
   protected override tookOver(name: string): void {
     const host = this.hosts.find((each) => each.name === name);
-    if (host?.disk?.saved.isEndless !== true) host?.inUse.clear();
+    if (host?.disk?.saved.isLeaseless !== true) host?.inUse.clear();
   }
 
   protected override mustDiffer(a: RangeHost, b: RangeHost): boolean {

@@ -28,7 +28,7 @@ function restart(made: RangeCluster, host: RangeHost, downMs = 0): void {
 }
 
 const backupOf = (made: RangeCluster, { pool }: RangeHost): RangeHost =>
-  made.host(pool!.holding.allocation.backupHosts[0]!.name);
+  made.host(pool!.view.allocation.backupHosts[0]!.name);
 const obstacle = (made: RangeCluster, host: RangeHost): string | undefined =>
   host.pool!.obstacle(made.clock(host))?.reason;
 
@@ -68,7 +68,7 @@ void t.test('every host allocates after a restart, whichever other host is down'
       made.start(dead);
       settle(made);
       test.ok(
-        others.every((host) => host.pool!.holding.isValid(made.clock(host))),
+        others.every((host) => host.pool!.view.isValid(made.clock(host))),
         `${what}: it returns`,
       );
       test.equal(made.events.get('lost'), undefined);
@@ -157,7 +157,7 @@ void t.test('a state directory from before a transfer does not resume the lease'
   const made = running(3);
   const [creator, host, other] = made.hosts as [RangeHost, RangeHost, RangeHost];
   const { disk } = host;
-  const [block] = host.pool!.holding.allocation.own;
+  const [block] = host.pool!.view.allocation.own;
   test.ok(takeInTime(made, other, 5_000, block!.base + 40n));
   settle(made);
   made.crash(creator, true);

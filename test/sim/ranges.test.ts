@@ -110,26 +110,26 @@ function wish(cluster: RangeCluster, host: RangeHost): void {
 /** As if the other had asked when it still had room, as the giver knows it. */
 function giveUnasked(cluster: RangeCluster, host: RangeHost, to: RangeHost): void {
   const { pool } = host;
-  const theirs = pool?.holding.peers.get(to.name)?.allocation;
-  if (pool === undefined || theirs === undefined || !pool.holding.sharesLineage(theirs)) return;
-  const { holding, space } = pool;
+  const theirs = pool?.view.peers.get(to.name)?.allocation;
+  if (pool === undefined || theirs === undefined || !pool.view.sharesLineage(theirs)) return;
+  const { view, space } = pool;
   const [piece] = space.toGive(pool.usable(cluster.clock(host)));
   if (piece === undefined) return;
   const { incarnation, session } = theirs;
-  const transfer = { id: holding.random(), block: piece, to: to.name, incarnation, session, isFirst: false };
-  holding.change({
-    own: without(holding.allocation.own, [piece]),
-    transfers: [...holding.allocation.transfers, transfer],
+  const transfer = { id: view.random(), block: piece, to: to.name, incarnation, session, isFirst: false };
+  view.change({
+    own: without(view.allocation.own, [piece]),
+    transfers: [...view.allocation.transfers, transfer],
   });
 }
 
 /** By an operator who knows that the host is down, or has lost its disk. */
 function reclaim(cluster: RangeCluster, host: RangeHost, by: RangeHost): boolean {
   if (by.pool === undefined || by === host) return false;
-  const isGone = host.pool === undefined || !host.pool.holding.hasAllocation;
+  const isGone = host.pool === undefined || !host.pool.view.hasAllocation;
   // His word alone, when there is no second copy: only if nobody else can have had to do with it, and it
   // never comes back.
-  const isWordAlone = by.pool.holding.backupHostsAre(host.name);
+  const isWordAlone = by.pool.view.backupHostsAre(host.name);
   if (!isGone || (isWordAlone && cluster.hosts.length > 2)) return false;
   if (isWordAlone) cluster.wipe(host);
   // Partitions can hide the takeover from the host, so it must not return within its lease. See
@@ -141,7 +141,7 @@ function reclaim(cluster: RangeCluster, host: RangeHost, by: RangeHost): boolean
 }
 
 const rootOf = ({ hosts }: RangeCluster): RangeHost | undefined =>
-  hosts.find(({ pool }) => pool?.holding.allocation.isRoot === true);
+  hosts.find(({ pool }) => pool?.view.allocation.isRoot === true);
 
 /**
  * A host is away for about a lease: cut off, or down. Then it comes together with one that was just started,

@@ -56,16 +56,16 @@ function rangesOf(
     if (subnet === undefined) return [];
     const { block, family } = subnet;
     for (const id of ids) {
-      const holding = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.holding;
+      const saved = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.state;
       // This host has no part in the address pool under this ID.
-      if (holding === undefined || holding.incarnation === 0) continue;
-      if (holding.isEndless === true && holding.allocation.own.length === 0) continue;
-      const replicas = [...holding.replicas].map(([host, { allocation }]) => ({
+      if (saved === undefined || saved.incarnation === 0) continue;
+      if (saved.isLeaseless === true && saved.allocation.own.length === 0) continue;
+      const replicas = [...saved.replicas].map(([host, { allocation }]) => ({
         host,
         isOurs: false,
         allocation,
       }));
-      return [{ host: '', isOurs: true, allocation: holding.allocation }, ...replicas].map(
+      return [{ host: '', isOurs: true, allocation: saved.allocation }, ...replicas].map(
         ({ host, isOurs, allocation: { own, docker } }) => ({
           host,
           isOurs,

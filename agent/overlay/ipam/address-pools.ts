@@ -250,7 +250,7 @@ export class AddressPools implements Addresses {
   /** `hasNewKey`: the host has been reinstalled, so the ranges that it announces now are not meant. */
   unreclaimed(host: string, hasNewKey: boolean): Unreclaimed[] {
     const isInUse = (pool: NetworkPool): boolean =>
-      this.#pools.isAnnounced(pool, host) && pool.pool.holding.peers.get(host)?.allocation?.incarnation !== 0;
+      this.#pools.isAnnounced(pool, host) && pool.pool.view.peers.get(host)?.allocation?.incarnation !== 0;
     const isMeant = (pool: NetworkPool): boolean => !hasNewKey || hasNoLease(pool, host) || !isInUse(pool);
     return unreclaimed([...this.#pools].filter(isMeant), host, hasNewKey);
   }
@@ -277,7 +277,7 @@ export class AddressPools implements Addresses {
   }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
     const now = this.#now();
     const pool = this.#pools.find(network.id, family);
-    pool?.pool.holding.reset(now, 'closed', 'the cluster');
+    pool?.pool.view.reset(now, 'taken-over', 'the cluster');
     pool?.save(now);
   }
 
@@ -346,11 +346,9 @@ export class AddressPools implements Addresses {
     const totals = new Map<string, { owned: number; free: number }>();
     for (const pool of this.#pools) {
       const sum = totals.get(pool.network.name) ?? { owned: 0, free: 0 };
-      const { holding } = pool.pool;
+      const { view } = pool.pool;
       const podCidr = podCidrTotals(pool);
-      sum.owned += Number(
-        podCidr?.owned ?? total(without(holding.allocation.own, holding.allocation.docker)),
-      );
+      sum.owned += Number(podCidr?.owned ?? total(without(view.allocation.own, view.allocation.docker)));
       sum.free += Number(podCidr?.free ?? pool.pool.free(this.#now()));
       totals.set(pool.network.name, sum);
     }
@@ -409,17 +407,17 @@ export class CollisionLog {
 // Lists the ranges of all hosts in a pool.
 
 function* rangesOf(pool: NetworkPool, self: string, now: number): Generator<HostRange> {
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const text = (block: { base: bigint; bits: number }): string => pool.blockText(block);
-  const records = [...holding.peers].flatMap(([name, { allocation }]) =>
+  const records = [...view.peers].flatMap(([name, { allocation }]) =>
     allocation ? [[name, allocation] as const] : [],
   );
-  for (const [host, record] of [[self, holding.record()] as const, ...records]) {
+  for (const [host, record] of [[self, view.record()] as const, ...records]) {
     if (
       record.incarnation === 0 ||
       isEmpty(record) ||
-      holding.newOwners.has(record.incarnation) ||
-      holding.allocation.closed.includes(record.incarnation)
+      view.newOwners.has(record.incarnation) ||
+      view.allocation.takenOver.includes(record.incarnation)
     )
       continue;
     const { own, docker, backupHosts, transfers } = record.allocation;

@@ -15,25 +15,25 @@ export interface Capacity {
 }
 
 export function capacityOf({ pool }: NetworkPool): Capacity {
-  const { holding, space } = pool;
-  if (!holding.hasAllocation) return { unavailable: 0, unowned: 0, record: 0 };
-  const live = holding.owners().filter(({ name }) => name === holding.self || pool.isAlive(name));
+  const { view, space } = pool;
+  if (!view.hasAllocation) return { unavailable: 0, unowned: 0, record: 0 };
+  const live = view.owners().filter(({ name }) => name === view.self || pool.isAlive(name));
   const blocks = merge(
     live.flatMap(({ record: { allocation } }) => without(allocation.own, allocation.docker)),
   );
   const used = [...space.used, ...space.seen].filter((address) => anyHolds(blocks, address));
   return {
-    unavailable: Math.max(0, 1 - (Number(total(blocks)) - used.length) / Number(sizeOf(holding.shared))),
-    unowned: Number(total(holding.unowned())),
-    record: Math.min(1, holding.bytesWith({}) / holding.recordMaxBytes),
+    unavailable: Math.max(0, 1 - (Number(total(blocks)) - used.length) / Number(sizeOf(view.shared))),
+    unowned: Number(total(view.unowned())),
+    record: Math.min(1, view.bytesWith({}) / view.recordMaxBytes),
   };
 }
 
 /** The members that cannot answer a census. */
 export function censusObstacles({ pool }: NetworkPool): { absent: string[]; older: string[] } {
-  const { members, self } = pool.holding;
+  const { members, self } = pool.view;
   const others = [...(members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
-  const older = new Set(pool.holding.olderHosts());
+  const older = new Set(pool.view.olderHosts());
   return {
     absent: others.filter((name) => !pool.isAlive(name) && !older.has(name)),
     older: others.filter((name) => older.has(name)),
@@ -42,11 +42,11 @@ export function censusObstacles({ pool }: NetworkPool): { absent: string[]; olde
 
 /** The fix, if addresses without an owner wait for a census that cannot run. */
 export function pausedHint(pool: NetworkPool): string | undefined {
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const { absent, older } = censusObstacles(pool);
-  if (absent.length + older.length === 0 || !holding.hasAllocation || holding.unowned().length === 0)
+  if (absent.length + older.length === 0 || !view.hasAllocation || view.unowned().length === 0)
     return undefined;
-  const removed = [...holding.formerRecords.values()].find(
+  const removed = [...view.formerRecords.values()].find(
     ({ name }) => pool.pool.reclaimable(name) !== undefined,
   );
   return [
@@ -61,7 +61,7 @@ export function pausedHint(pool: NetworkPool): string | undefined {
 }
 
 export function capacityFindings(pool: NetworkPool): Finding[] {
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const { unavailable, unowned, record } = capacityOf(pool);
   const where = `network "${pool.network.name}"`;
   const { absent, older } = censusObstacles(pool);
@@ -69,7 +69,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
   const findings: Finding[] = [];
   const percent = (share: number): string => `${Math.floor(share * 100)} %`;
   // A host without a range has a finding of its own if no donor is up.
-  if (unavailable >= WARN_SHARE && holding.allocation.own.length > 0 && holding.members !== undefined)
+  if (unavailable >= WARN_SHARE && view.allocation.own.length > 0 && view.members !== undefined)
     findings.push({
       check: 'addresses',
       severity: 'warn',
@@ -90,7 +90,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
     findings.push({
       check: 'addresses',
       severity: 'warn',
-      what: `the list of this host's IPv${pool.family} ranges in ${where} takes ${percent(record)} of its size limit, with ${holding.allocation.own.length} ranges and ${holding.allocation.closed.length} takeovers`,
+      what: `the list of this host's IPv${pool.family} ranges in ${where} takes ${percent(record)} of its size limit, with ${view.allocation.own.length} ranges and ${view.allocation.takenOver.length} takeovers`,
       cure: 'At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without --range-lease. Otherwise remove the network and create it again.',
     });
   return findings;

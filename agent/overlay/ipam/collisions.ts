@@ -98,12 +98,11 @@ interface Owner {
 }
 
 function ownersOf(pool: NetworkPool, self: string): Owner[] {
-  const { holding } = pool.pool;
-  const owners: Owner[] = [{ host: self, own: holding.allocation.own, docker: holding.allocation.docker }];
-  for (const [host, { allocation: record }] of holding.peers) {
-    if (record === undefined || record.incarnation === 0 || holding.newOwners.has(record.incarnation))
-      continue;
-    if (!holding.allocation.closed.includes(record.incarnation))
+  const { view } = pool.pool;
+  const owners: Owner[] = [{ host: self, own: view.allocation.own, docker: view.allocation.docker }];
+  for (const [host, { allocation: record }] of view.peers) {
+    if (record === undefined || record.incarnation === 0 || view.newOwners.has(record.incarnation)) continue;
+    if (!view.allocation.takenOver.includes(record.incarnation))
       owners.push({ host, own: record.allocation.own, docker: record.allocation.docker });
   }
   for (const [host, own] of pool.podCidrs) owners.push({ host, own, docker: [] });

@@ -1,6 +1,6 @@
 /** Explains why this host cannot allocate addresses in a network, for errors and for `overlayd doctor`. */
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
-import type { Owned } from '../../../proto/ipam/holding.ts';
+import type { Owned } from '../../../proto/ipam/pool-state.ts';
 import type { Obstacle } from '../../../proto/ipam/resumption.ts';
 import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -13,8 +13,8 @@ import type { NetworkPool } from './network-pool.ts';
  * "address".
  */
 export function unconfirmed(pool: NetworkPool, now: number, what: string): OverlaydError {
-  const { holding } = pool.pool;
-  const backupHosts = holding.allocation.backupHosts.map(({ name }) => name).join(', ');
+  const { view } = pool.pool;
+  const backupHosts = view.allocation.backupHosts.map(({ name }) => name).join(', ');
   const obstacle = pool.pool.obstacle(now);
   const why =
     obstacle === undefined
@@ -51,14 +51,14 @@ function explain(obstacle: Obstacle): [cause: string, fix: string] {
 }
 
 export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlySet<string>): Finding[] {
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const what = `IPv${pool.family} address`;
-  if (!holding.hasAllocation || isEmpty(holding.record())) return donorFindings(pool, what, alive);
-  if (holding.isEndless) return [];
-  if (holding.isValid(now) || now < holding.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
+  if (!view.hasAllocation || isEmpty(view.record())) return donorFindings(pool, what, alive);
+  if (view.isLeaseless) return [];
+  if (view.isValid(now) || now < view.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
     return [];
   const { message, hint = '' } = unconfirmed(pool, now, what);
-  const backupHosts = holding.allocation.backupHosts.map(({ name }) => name);
+  const backupHosts = view.allocation.backupHosts.map(({ name }) => name);
   const possibleCauses = pool.pool.obstacle(now)?.reason === 'clock' ? [] : causesOf(backupHosts);
   return [
     {
@@ -93,12 +93,12 @@ export function reclaimedFindings(pool: NetworkPool, ownIps: () => readonly stri
 }
 
 /** The other hosts that are known to have ranges. */
-export function otherOwners({ pool: { holding } }: NetworkPool): Owned[] {
-  return [...holding.peers].flatMap(([name, { allocation: record }]) =>
+export function otherOwners({ pool: { view } }: NetworkPool): Owned[] {
+  return [...view.peers].flatMap(([name, { allocation: record }]) =>
     record === undefined ||
     record.incarnation === 0 ||
     isEmpty(record) ||
-    holding.newOwners.has(record.incarnation)
+    view.newOwners.has(record.incarnation)
       ? []
       : { name, record },
   );
@@ -108,7 +108,7 @@ export function otherOwners({ pool: { holding } }: NetworkPool): Owned[] {
  * A host without a range needs a live owner, and that owner needs a live backup host to record the transfer.
  */
 function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<string>): Finding[] {
-  const { self } = pool.pool.holding;
+  const { self } = pool.pool.view;
   const down = new Set<string>();
   for (const { name: owner, record } of otherOwners(pool)) {
     const backupHosts = record.allocation.backupHosts.map(({ name }) => name);
@@ -135,7 +135,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
       check: 'addresses',
       severity: 'warn',
       what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
-      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.holding.isEndless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.view.isLeaseless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
       possibleCauses: causesOf(down),
     },
   ];

@@ -106,7 +106,7 @@ export class HandOut {
     const refused = [...pool.pool.refusals].find(([, reason]) => reason === 'address-taken')?.[0];
     const host = this.#seenOn(pool, address)?.owner ?? refused;
     if (host === undefined) return;
-    const docker = pool.pool.holding.peers.get(host)?.allocation?.allocation.docker ?? [];
+    const docker = pool.pool.view.peers.get(host)?.allocation?.allocation.docker ?? [];
     pool.pool.stopAsking();
     if (anyHolds(docker, address)) throw keptForDocker(pool, address, host);
     throw takenOn(pool, address, host);
@@ -207,7 +207,7 @@ export class HandOut {
     const network = pools.network(networkId);
     const pool = pools.get(networkId, family ?? (network.subnet === undefined ? 6 : 4));
     const { bits, least } = dockerSizes(pool.subnet, size);
-    if (pool.pool.holding.allocation.docker.length === 0) pool.checkWritable(clock.now());
+    if (pool.pool.view.allocation.docker.length === 0) pool.checkWritable(clock.now());
     const found =
       (await pool.until(() => this.#docker(pool, bits, bits), REQUEST_MS / 2)) ??
       (await pool.until(() => this.#docker(pool, bits, least), REQUEST_MS / 2));

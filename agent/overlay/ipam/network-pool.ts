@@ -7,7 +7,7 @@ import { TABLE } from '../../../proto/state/interface.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { anyHolds, blockText, holds, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
-import type { HoldingEvent } from '../../../proto/ipam/holding.ts';
+import type { PoolEvent } from '../../../proto/ipam/pool-state.ts';
 import { RangePool } from '../../../proto/ipam/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
@@ -110,7 +110,7 @@ export class NetworkPool {
         createAfterMs: CREATE_AFTER_MS,
         wall: wallMs,
       },
-      saved?.holding,
+      saved?.state,
     );
     const { space } = this.pool;
     for (const address of saved?.used ?? []) space.use(address, saved?.holders.get(address));
@@ -173,18 +173,18 @@ export class NetworkPool {
    */
   release(address: bigint): boolean {
     const wasReclaimed = this.reclaimed.delete(address);
-    if (wasReclaimed) this.pool.holding.isDirty = true;
+    if (wasReclaimed) this.pool.view.isDirty = true;
     return this.pool.release(address) || wasReclaimed;
   }
 
   /** Sets an address's container; saved with the next change. */
   name(address: bigint, name: string): void {
-    if (this.pool.space.holders.name(address, name)) this.pool.holding.isDirty = true;
+    if (this.pool.space.holders.name(address, name)) this.pool.view.isDirty = true;
   }
 
   /** Reserves exactly these addresses for containers that request them, running or not. */
   keep(fixed: ReadonlyMap<bigint, string>): void {
-    if (this.pool.space.keep(fixed)) this.pool.holding.isDirty = true;
+    if (this.pool.space.keep(fixed)) this.pool.view.isDirty = true;
   }
 
   /** Saves the state. Throws OverlaydError. */
@@ -197,7 +197,7 @@ export class NetworkPool {
    * written.
    */
   checkWritable(now: number): void {
-    this.pool.holding.isDirty = true;
+    this.pool.view.isDirty = true;
     this.save(now);
   }
 
@@ -206,12 +206,12 @@ export class NetworkPool {
     const { pool } = this;
     const { state, send } = this.#deps;
     // Before the flush, so that the file contains these changes.
-    const lost = pool.holding.events.some(({ type }) => type === 'lost');
+    const lost = pool.view.events.some(({ type }) => type === 'lost');
     if (lost) this.#noteLoss();
     const { used, holders, staticBlocks } = pool.space;
-    const writes = pool.flush(now, (holding) =>
+    const writes = pool.flush(now, (saved) =>
       this.#file.write({
-        holding,
+        state: saved,
         used,
         reclaimed: this.reclaimed,
         holders: holders.now,
@@ -219,14 +219,14 @@ export class NetworkPool {
         staticBlocks,
       }),
     );
-    if (pool.holding.events.some(({ type }) => type === 'lost') && !lost) this.#noteLoss();
+    if (pool.view.events.some(({ type }) => type === 'lost') && !lost) this.#noteLoss();
     for (const { table, key, value } of writes) {
       const number = table === 'allocation' ? TABLE.range : TABLE.rangeReplica;
       if (value === undefined) state.delete(now, 0, number, key);
       else this.#put(now, number, key, value);
     }
     if (writes.some(({ table }) => table === 'allocation')) {
-      const { transfers, accepted, backupHosts } = pool.holding.allocation;
+      const { transfers, accepted, backupHosts } = pool.view.allocation;
       const hosts = [
         ...transfers.map(({ to }) => to),
         ...accepted.map(({ donor }) => donor),
@@ -248,7 +248,7 @@ export class NetworkPool {
     try {
       this.#deps.state.put(now, 0, table, key, value);
     } catch (err) {
-      // Holding.fits prevents this. An unannounced change is never committed.
+      // PoolState.fits prevents this. An unannounced change is never committed.
       if (!(err instanceof RangeError)) throw err;
       this.#deps.log.error({ err, network: this.network.name }, 'address ranges could not be announced');
     }
@@ -256,19 +256,19 @@ export class NetworkPool {
 
   /** Remembers addresses in use here whose range was taken over, until they are released or ours again. */
   #noteLoss(): void {
-    const { space, holding } = this.pool;
+    const { space, view } = this.pool;
     const kept = new Set(this.podCidr === undefined ? [] : this.usedInPodCidrs());
     for (const address of space.used) if (!kept.has(address)) this.reclaimed.add(address);
     space.releaseAll();
     for (const address of kept) space.use(address);
-    holding.isDirty = true;
+    view.isDirty = true;
   }
 
-  #logEvent(event: HoldingEvent): void {
+  #logEvent(event: PoolEvent): void {
     const { name } = this.network;
     const { log } = this.#deps;
     if (event.type === 'took-over') {
-      const isRoutine = this.pool.holding.members?.has(event.host) === false;
+      const isRoutine = this.pool.view.members?.has(event.host) === false;
       log[isRoutine ? 'info' : 'warn'](
         { network: name, peer: event.host },
         `taking over the addresses of a host that is gone: ${this.#listed(event.blocks)}`,
@@ -290,11 +290,11 @@ export class NetworkPool {
     return listed(cidrs, NAMED_MAX);
   }
 
-  #logLoss(reason: 'closed' | 'other-lineage', by: string): void {
+  #logLoss(reason: 'taken-over' | 'other-lineage', by: string): void {
     const { name } = this.network;
     const still = [...this.reclaimed].map((address) => this.text(address));
     const why =
-      reason === 'closed'
+      reason === 'taken-over'
         ? 'the addresses of this host were taken over while it was unreachable'
         : 'this host and another created the same address pool separately; the other one is older and is kept';
     const names = still.length === 0 ? '' : `; still in use here: ${listed(still, NAMED_MAX)}`;
@@ -342,11 +342,11 @@ export class NetworkPool {
     const { pool } = this;
     const isBusy = ([host, reason]: readonly [string, string]): boolean =>
       pool.isAlive(host) && ['silent', 'record-full', 'other-lineage'].includes(reason);
-    return pool.holding.members !== undefined && [...pool.refusals].some(isBusy);
+    return pool.view.members !== undefined && [...pool.refusals].some(isBusy);
   }
 
   isOurs(address: bigint): boolean {
-    return anyHolds(this.pool.holding.allocation.own, address);
+    return anyHolds(this.pool.view.allocation.own, address);
   }
 
   /** Key for maps. */
@@ -358,11 +358,11 @@ export class NetworkPool {
   remove(now: number, isGone: boolean): void {
     const { state } = this.#deps;
     this.#isRemoved = true;
-    const { options, holding } = this.pool;
+    const { options, view } = this.pool;
     state.delete(now, 0, TABLE.range, options.pool);
     for (const name of this.pool.answered)
-      state.delete(now, 0, TABLE.rangeReplica, fromHex(holding.replicaKeyHex(name)));
-    const hasBlocks = holding.hasAllocation && !isEmpty(holding.record());
+      state.delete(now, 0, TABLE.rangeReplica, fromHex(view.replicaKeyHex(name)));
+    const hasBlocks = view.hasAllocation && !isEmpty(view.record());
     if (isGone || (!hasBlocks && this.reclaimed.size === 0)) this.#removeFile();
     for (const wake of this.#waiters) wake();
   }

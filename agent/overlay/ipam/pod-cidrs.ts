@@ -31,10 +31,10 @@ export function sharedPartOf(labels: Labels, subnet: string): string | undefined
  * Whether all known ranges keep to a shared part. A host of version 0.3.0 ignores the label, and takes the
  * whole subnet if it has to create the pool again.
  */
-export function leavesRoomForPodCidrs({ shared, pool: { holding } }: NetworkPool): boolean {
+export function leavesRoomForPodCidrs({ shared, pool: { view } }: NetworkPool): boolean {
   if (shared === undefined) return false;
-  const others = Array.from(holding.peers.values(), (peer) => peer.allocation?.allocation.own ?? []);
-  return [holding.allocation.own, ...others].every((own) => own.every((block) => isInside(block, shared)));
+  const others = Array.from(view.peers.values(), (peer) => peer.allocation?.allocation.own ?? []);
+  return [view.allocation.own, ...others].every((own) => own.every((block) => isInside(block, shared)));
 }
 
 /** Returns undefined if the ranges must serve the request. Throws OverlaydError. */
@@ -43,7 +43,7 @@ export function takeFromPodCidr(
   address: bigint | undefined,
   { askers = [], isFixed = false }: Pick<AddressRequest, 'askers' | 'isFixed'>,
 ): Taking | undefined {
-  const { space, holding } = pool.pool;
+  const { space, view } = pool.pool;
   const own = pool.podCidr;
   if (address !== undefined) {
     if (!leavesRoomForPodCidrs(pool) || holds(pool.shared!, address) || !holds(pool.subnet, address))
@@ -55,7 +55,7 @@ export function takeFromPodCidr(
   const found = address ?? space.next(own!.blocks, askers);
   if (found === undefined) throw own!.obstacle ?? exhausted(pool, own!.blocks);
   space.use(found, { name: '', isFixed });
-  holding.isDirty = true;
+  view.isDirty = true;
   return { address: found };
 }
 

@@ -94,7 +94,7 @@ export class PoolSet {
     const outdated: [PoolTable, string][] = [];
     for (const [id, authors] of this.#authors) {
       const [table, keyHex = ''] = id.split(' ');
-      const { peers } = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS))!.pool.holding;
+      const { peers } = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS))!.pool.view;
       // The pool may have ignored or forgotten the records of a host that is a member now.
       const missing = [...authors.keys()].filter(
         (owner) => !peers.has(owner) && owner !== this.#options.self,

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import type { Allocation, BackupHost } from '../../../proto/ipam/allocation.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { parseBlock } from '../../../proto/ipam/block.ts';
-import type { SavedHolding } from '../../../proto/ipam/holding.ts';
+import type { SavedPool } from '../../../proto/ipam/pool-state.ts';
 
 const u32 = z.int().min(0).max(0xffff_ffff);
 const count = z.int().min(0);
@@ -36,8 +36,9 @@ const estate = z
     closed: z.array(u32),
     docker: z.array(block),
   })
-  .transform(({ guardians, gifts, taken: accepted, ...rest }): Allocation => ({
+  .transform(({ guardians, gifts, taken: accepted, closed, ...rest }): Allocation => ({
     ...rest,
+    takenOver: closed,
     backupHosts: guardians,
     transfers: gifts,
     accepted,
@@ -63,7 +64,7 @@ const ward = z
     isReclaimRequested: isWanted,
   }));
 
-export const holdingSchema = z
+export const savedPoolSchema = z
   .object({
     session: count,
     ledger: u32,
@@ -93,10 +94,14 @@ export const holdingSchema = z
       wards,
       endlessReplicas,
       released,
+      isEndless,
+      expendable,
       ...rest
-    }): SavedHolding => ({
+    }): SavedPool => ({
       ...rest,
       ...(released && { released: new Map(Object.entries(released)) }),
+      ...(isEndless !== undefined && { isLeaseless: isEndless }),
+      ...(expendable && { prunable: expendable }),
       storeId: ledger,
       incarnation: life,
       lineage,
@@ -105,9 +110,9 @@ export const holdingSchema = z
     }),
   );
 
-/** Converts the saved state to the format that `holdingSchema` reads, except that blocks remain objects. */
-export function holdingContent(holding: SavedHolding): object {
-  const { storeId, incarnation, allocation, replicas, released, ...rest } = holding;
+/** Converts the saved state to the format that `savedPoolSchema` reads, except that blocks remain objects. */
+export function savedPoolContent(saved: SavedPool): object {
+  const { storeId, incarnation, allocation, replicas, released, isLeaseless, prunable, ...rest } = saved;
   const wards = [...replicas].map(([name, replica]) => {
     const { incarnation: life, allocation: copy, hasEnded, isReclaimRequested, ...flags } = replica;
     const estateOf = allocationContent(copy);
@@ -116,21 +121,24 @@ export function holdingContent(holding: SavedHolding): object {
       { ...flags, life, estate: estateOf, isOver: hasEnded, isWanted: isReclaimRequested },
     ] as const;
   });
-  const endless = wards.filter(([, { ownerKey }]) => ownerKey !== undefined);
+  const leaseless = wards.filter(([, { ownerKey }]) => ownerKey !== undefined);
   return {
     ...rest,
+    isEndless: isLeaseless,
+    expendable: prunable,
     ledger: storeId,
     life: incarnation,
     estate: allocationContent(allocation),
     wards: Object.fromEntries(wards.filter(([, { ownerKey }]) => ownerKey === undefined)),
-    ...(endless.length > 0 && { endlessReplicas: Object.fromEntries(endless) }),
+    ...(leaseless.length > 0 && { endlessReplicas: Object.fromEntries(leaseless) }),
     ...(released && { released: Object.fromEntries(released) }),
   };
 }
 
-function allocationContent({ backupHosts, transfers, accepted, ...rest }: Allocation): object {
+function allocationContent({ backupHosts, transfers, accepted, takenOver, ...rest }: Allocation): object {
   return {
     ...rest,
+    closed: takenOver,
     guardians: backupHosts.map(({ name, incarnation, storeId }) => ({
       name,
       life: incarnation,

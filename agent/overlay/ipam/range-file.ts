@@ -10,17 +10,17 @@ import { z } from 'zod';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { blockText, parseAddress } from '../../../proto/ipam/block.ts';
 import type { Holder } from '../../../proto/ipam/holders.ts';
-import type { SavedHolding } from '../../../proto/ipam/holding.ts';
+import type { SavedPool } from '../../../proto/ipam/pool-state.ts';
 import { addressText } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { holdingContent, holdingSchema } from './range-file-format.ts';
+import { savedPoolContent, savedPoolSchema } from './range-file-format.ts';
 
 const holder = z.tuple([z.string(), z.string(), z.boolean()]);
 const fileSchema = z.object({
   subnet: z.string(),
-  holding: holdingSchema,
+  holding: savedPoolSchema,
   /** Runs of addresses in use: the first one and the length. */
   used: z.array(
     z.tuple([
@@ -48,7 +48,7 @@ type Row = z.infer<typeof holder>;
 const KNOWN_ROWS = new WeakMap<Holder, { readonly address: bigint; readonly row: Row }>();
 
 export interface RangeFileContent {
-  readonly holding: SavedHolding;
+  readonly state: SavedPool;
   readonly used: Iterable<bigint>;
   readonly reclaimed: Iterable<bigint>;
   /** Containers by address in use, and by free address. */
@@ -94,7 +94,7 @@ function decode(file: z.infer<typeof fileSchema>, { family, subnet }: Pool): Ran
   const holdersOf = (rows: readonly z.infer<typeof holder>[]): Map<bigint, Holder> =>
     new Map(rows.map(([address, name, isFixed]) => [addressOf(address), { name, isFixed }]));
   return {
-    holding: file.holding,
+    state: file.holding,
     used: file.used.flatMap(([first, length]) => {
       const from = addressOf(first);
       return Array.from({ length }, (_, i) => from + BigInt(i));
@@ -107,7 +107,7 @@ function decode(file: z.infer<typeof fileSchema>, { family, subnet }: Pool): Ran
 }
 
 function encode(content: RangeFileContent, pool: Pool): object {
-  const { holding, used, reclaimed, holders, past } = content;
+  const { state, used, reclaimed, holders, past } = content;
   const staticBlocks = [...(content.staticBlocks ?? [])];
   const text = (address: bigint): string => addressText(address, pool.family);
   const rows = (of: RangeFileContent['holders']): Row[] => {
@@ -124,7 +124,7 @@ function encode(content: RangeFileContent, pool: Pool): object {
     isBlock(part) ? blockText(part, pool.family) : part;
   return {
     subnet: blockText(pool.subnet, pool.family),
-    holding: JSON.parse(JSON.stringify(holdingContent(holding), blocksAsText)) as unknown,
+    holding: JSON.parse(JSON.stringify(savedPoolContent(state), blocksAsText)) as unknown,
     used: runsOf(used).map(([first, length]) => [text(first), length]),
     reclaimed: [...reclaimed].map(text),
     holders: rows(holders),

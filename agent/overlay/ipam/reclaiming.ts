@@ -41,18 +41,18 @@ export async function reclaim(
 /** The pools in which the ranges of a host have not been taken over, each with the host that can do that. */
 export function unreclaimed(pools: Iterable<NetworkPool>, host: string, hasNewKey = false): Unreclaimed[] {
   return [...pools].flatMap((pool) => {
-    const { holding } = pool.pool;
+    const { view } = pool.pool;
     if (hasNoLease(pool, host)) return unfreed(pool, host, hasNewKey);
     // An observer keeps its replica after the takeover.
-    const replica = holding.replicas.get(host);
-    if (replica !== undefined && holding.newOwners.has(replica.incarnation)) return [];
+    const replica = view.replicas.get(host);
+    if (replica !== undefined && view.newOwners.has(replica.incarnation)) return [];
     // After a restart this host cannot read the records of a revoked host, but still those of its backup
     // hosts.
-    const copy = [...holding.peers.keys()]
-      .map((name) => holding.answerOf(name, host))
-      .find((answer) => answer !== undefined && !holding.mayHaveEnded(answer.incarnation));
+    const copy = [...view.peers.keys()]
+      .map((name) => view.answerOf(name, host))
+      .find((answer) => answer !== undefined && !view.mayHaveEnded(answer.incarnation));
     if (copy === undefined && currentRanges(pool, host) === undefined) return [];
-    const allocation = (replica ?? holding.peers.get(host)?.allocation)?.allocation;
+    const allocation = (replica ?? view.peers.get(host)?.allocation)?.allocation;
     // The takeover of a root needs both of its backup hosts, so a missing one is named first.
     const names = allocation?.backupHosts.map(({ name }) => name) ?? [];
     const backupHost = names.find((name) => !pool.pool.isAlive(name)) ?? names[0] ?? copy?.backupHost.name;
@@ -60,21 +60,20 @@ export function unreclaimed(pools: Iterable<NetworkPool>, host: string, hasNewKe
   });
 }
 
-export function hasNoLease({ pool: { holding } }: NetworkPool, host: string): boolean {
-  const replica = holding.replicas.get(host);
-  return holding.members !== undefined && (replica === undefined || replica.ownerKey !== undefined);
+export function hasNoLease({ pool: { view } }: NetworkPool, host: string): boolean {
+  const replica = view.replicas.get(host);
+  return view.members !== undefined && (replica === undefined || replica.ownerKey !== undefined);
 }
 
 /** A restart forgets the record of a removed host. Any addresses without an owner may then have been its. */
 function unfreed(pool: NetworkPool, host: string, hasNewKey: boolean): Unreclaimed | [] {
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const network = pool.network.name;
-  const records = [...holding.formerRecords.values()].filter(({ name }) => name === host);
-  const blocks =
-    records.length > 0 ? records.flatMap(({ record }) => record.allocation.own) : [holding.shared];
+  const records = [...view.formerRecords.values()].filter(({ name }) => name === host);
+  const blocks = records.length > 0 ? records.flatMap(({ record }) => record.allocation.own) : [view.shared];
   // The pools regard a revoked host as a member until they see its removal record.
-  const isKept = !hasNewKey && holding.others().some(({ name, record }) => name === host && !isEmpty(record));
-  if (!isKept && (!holding.hasAllocation || intersect(blocks, holding.unowned()).length === 0)) return [];
+  const isKept = !hasNewKey && view.others().some(({ name, record }) => name === host && !isEmpty(record));
+  if (!isKept && (!view.hasAllocation || intersect(blocks, view.unowned()).length === 0)) return [];
   const backupHost = records.at(-1)?.record.allocation.backupHosts[0]?.name;
   if (backupHost !== undefined && pool.pool.isAlive(backupHost)) return { network, backupHost };
   const { absent, older } = censusObstacles(pool);
@@ -100,13 +99,13 @@ async function reclaimIn(pool: NetworkPool, host: string, clock: PoolClock): Pro
 
 /** undefined: the host has no range here, or it was taken over already. */
 function currentRanges(pool: NetworkPool, host: string): string[] | undefined {
-  const { peers, replicas, newOwners, allocation: ours } = pool.pool.holding;
+  const { peers, replicas, newOwners, allocation: ours } = pool.pool.view;
   const texts = (blocks: readonly Block[]): string[] => blocks.map((block) => pool.blockText(block));
   const replica = replicas.get(host) ?? pool.pool.reclaimable(host);
   if (replica !== undefined) return texts(replica.allocation.own);
   const had = peers.get(host)?.allocation;
   if (had === undefined || had.incarnation === 0 || isEmpty(had)) return undefined;
-  return newOwners.has(had.incarnation) || ours.closed.includes(had.incarnation)
+  return newOwners.has(had.incarnation) || ours.takenOver.includes(had.incarnation)
     ? undefined
     : texts(had.allocation.own);
 }

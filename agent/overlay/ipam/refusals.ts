@@ -29,7 +29,7 @@ export function refusalOf(
 ): OverlaydError {
   const text = pool.text(address);
   const { name, subnet } = pool.network;
-  if (reason === 'used' && anyHolds(pool.pool.holding.allocation.docker, address))
+  if (reason === 'used' && anyHolds(pool.pool.view.allocation.docker, address))
     return keptForDocker(pool, address, 'this host');
   if (reason === 'used')
     return new OverlaydError(
@@ -108,10 +108,9 @@ export function noAddressError(
 ): OverlaydError {
   const what = address === undefined ? noun : `${noun} ${pool.text(address)}`;
   const { name } = pool.network;
-  const { holding } = pool.pool;
+  const { view } = pool.pool;
   const refusals = [...pool.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
-  if (holding.hasAllocation && !holding.isEndless && !holding.isValid(now))
-    return unconfirmed(pool, now, what);
+  if (view.hasAllocation && !view.isLeaseless && !view.isValid(now)) return unconfirmed(pool, now, what);
   if (refusals.length > 0 && [...pool.pool.refusals.values()].every((reason) => reason === 'nothing-free')) {
     return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
       hint:

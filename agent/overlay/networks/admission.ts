@@ -5,7 +5,7 @@
  */
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
-import type { Holding } from '../../../proto/ipam/holding.ts';
+import type { PoolState } from '../../../proto/ipam/pool-state.ts';
 import {
   NO_SURVEY,
   decodeSurvey,
@@ -28,7 +28,7 @@ import { describeUse } from './uses.ts';
 interface Pool {
   readonly network: { readonly id: string; readonly name: string; readonly vni: number };
   readonly family: 4 | 6;
-  readonly pool: { readonly holding: Holding; readonly space: { readonly used: ReadonlySet<bigint> } };
+  readonly pool: { readonly view: PoolState; readonly space: { readonly used: ReadonlySet<bigint> } };
 }
 
 export interface AdmissionParts {
@@ -143,20 +143,22 @@ export class NetworkAdmission implements NetworkPort {
    */
   #rivalPools({ pools }: Survey): Pool[] {
     const byKey = new Map(pools.map((pool) => [`${pool.network} ${pool.family}`, pool]));
-    return this.#parts.addresses.pools().filter(({ network, family, pool: { holding } }) => {
+    return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
       const theirs = byKey.get(`${network.id} ${family}`);
-      if (theirs === undefined || holding.lineage === undefined) return false;
-      const hasTakenOver = holding.allocation.closed.some((closed) => theirs.incarnations.includes(closed));
-      return hasTakenOver || !isSameLineage(holding.lineage, theirs.lineage);
+      if (theirs === undefined || view.lineage === undefined) return false;
+      const hasTakenOver = view.allocation.takenOver.some((takenOver) =>
+        theirs.incarnations.includes(takenOver),
+      );
+      return hasTakenOver || !isSameLineage(view.lineage, theirs.lineage);
     });
   }
 
   /** The pools in which this host has ranges from an earlier membership that the cluster no longer lists. */
   #freedPools({ pools }: Survey): Pool[] {
-    return this.#parts.addresses.pools().filter(({ network, family, pool: { holding } }) => {
+    return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
       const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
-      if (theirs === undefined || holding.members === undefined || !holding.hasAllocation) return false;
-      return !theirs.incarnations.includes(holding.incarnation);
+      if (theirs === undefined || view.members === undefined || !view.hasAllocation) return false;
+      return !theirs.incarnations.includes(view.incarnation);
     });
   }
 
@@ -165,28 +167,28 @@ export class NetworkAdmission implements NetworkPort {
     const { addresses, definitions } = this.#parts;
     return addresses.pools().filter((pool) => {
       const isConfigured = definitions.find(pool.network.id)?.createdBy === '';
-      return isConfigured && pool.pool.holding.allocation.backupHosts.length === 0 && !this.#isInUse(pool);
+      return isConfigured && pool.pool.view.allocation.backupHosts.length === 0 && !this.#isInUse(pool);
     });
   }
 
   /**
    * Docker allocates from its blocks itself, so any container on the network may have one of their addresses.
    */
-  #isInUse({ network, pool: { space, holding } }: Pool): boolean {
+  #isInUse({ network, pool: { space, view } }: Pool): boolean {
     return (
       space.used.size > 0 ||
-      (holding.allocation.docker.length > 0 && this.#parts.joined.endpointCount(network.vni) > 0)
+      (view.allocation.docker.length > 0 && this.#parts.joined.endpointCount(network.vni) > 0)
     );
   }
 }
 
-function surveyOf({ network, family, pool: { holding } }: Pool): SurveyedPool | [] {
-  const records = [holding.record(), ...Array.from(holding.peers.values(), ({ allocation }) => allocation)];
+function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | [] {
+  const records = [view.record(), ...Array.from(view.peers.values(), ({ allocation }) => allocation)];
   const held = records.flatMap((record) => (record === undefined || record.incarnation === 0 ? [] : record));
   const lineage = held[0]?.lineage;
   if (lineage === undefined) return [];
-  const closed = new Set(held.flatMap(({ allocation }) => allocation.closed));
-  const incarnations = held.map(({ incarnation }) => incarnation).filter((each) => !closed.has(each));
+  const takenOver = new Set(held.flatMap(({ allocation }) => allocation.takenOver));
+  const incarnations = held.map(({ incarnation }) => incarnation).filter((each) => !takenOver.has(each));
   return { network: network.id, family, lineage, incarnations };
 }
 

@@ -296,7 +296,7 @@ export class KubernetesFeature implements Feature {
 
 /** The first and the last address of each block from which this Node's pods get their addresses. */
 function boundsOf(pool: NetworkPool): string[] {
-  const blocks = pool.podCidr?.blocks ?? pool.pool.holding.allocation.own;
+  const blocks = pool.podCidr?.blocks ?? pool.pool.view.allocation.own;
   return blocks.flatMap((block) => [pool.text(block.base), pool.text(endOf(block) - 1n)]);
 }
 

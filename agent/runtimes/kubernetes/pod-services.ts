@@ -33,7 +33,10 @@ export class PodServices {
     });
   }
 
-  /** False for a Service with a backend outside the pod network, whose connections have no second report. */
+  /**
+   * Whether all backends of the Service at this address are pods. A backend outside the pod network has no
+   * port of overlayd, so only the client's port reports a connection to it.
+   */
   leadsToPods(address: string, protocol: string, port: number, isNode: boolean): boolean {
     const serviceAt = (this.#serviceAt ??= new Map(
       objectsOf(this.#collections.services).flatMap((service) =>

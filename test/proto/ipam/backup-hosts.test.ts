@@ -118,7 +118,7 @@ function withBackupHosts(hosts: number): { made: RangeCluster; named: readonly R
     settle(made);
   }
   const root = made.hosts[0]!;
-  const backupHosts = root.pool!.holding.allocation.backupHosts.map(({ name }) => made.host(name));
+  const backupHosts = root.pool!.view.allocation.backupHosts.map(({ name }) => made.host(name));
   const others = made.hosts.filter((host) => host !== root && !backupHosts.includes(host));
   return { made, named: [root, ...backupHosts, ...others] };
 }
@@ -139,12 +139,12 @@ void t.test(
     apart(made, root);
     made.run(DAY_MS * 0.2);
     test.strictSame(
-      root.pool!.holding.allocation.backupHosts.map(({ name }) => name),
+      root.pool!.view.allocation.backupHosts.map(({ name }) => name),
       [observer.name],
       'the creator has given up its successor; its observer has not heard of it',
     );
     made.run(DAY_MS);
-    test.ok(successor.pool!.holding.allocation.isRoot, 'the successor has taken over');
+    test.ok(successor.pool!.view.allocation.isRoot, 'the successor has taken over');
     settle(made);
     made.crash(observer, false);
     made.start(observer);
@@ -175,7 +175,7 @@ function diedDuringChange(count: number): RangeCluster {
   if (count === 2) takeInTime(made, victim);
   settle(made);
   made.take(made.hosts[count]!);
-  for (let ms = 0; ms < 1_000 && root.pool!.holding.allocation.backupHosts.length < count; ms++) made.run(1);
+  for (let ms = 0; ms < 1_000 && root.pool!.view.allocation.backupHosts.length < count; ms++) made.run(1);
   made.crash(victim, true);
   settle(made, 12_000);
   return made;
@@ -190,7 +190,7 @@ for (const [count, which] of [
     void t.test(`${who} reclaims a host that died while the root was adding ${which}`, (test) => {
       const made = diedDuringChange(count);
       const [root, victim] = made.hosts as [RangeHost, RangeHost];
-      test.match(root.pool!.holding, { isSettled: false, allocation: { backupHosts: { length: count } } });
+      test.match(root.pool!.view, { isSettled: false, allocation: { backupHosts: { length: count } } });
       if (isRestarted) {
         made.crash(root, true);
         made.start(root);
@@ -216,14 +216,14 @@ void t.test('reclaim does not revive a root that was taken over while it was add
   apart(made, root);
   made.sync(observer, successor);
   settle(made, 2.2 * DAY_MS);
-  test.ok(successor.pool!.holding.allocation.isRoot, 'the successor has taken over');
+  test.ok(successor.pool!.view.allocation.isRoot, 'the successor has taken over');
   root.pool!.reclaim(made.clock(root), successor.name);
   settle(made);
   test.strictSame(root.pool!.usable(made.clock(root)), []);
   made.partition(() => 0);
   settle(made);
   test.strictSame(
-    made.hosts.filter(({ pool }) => pool!.holding.allocation.isRoot).map(({ name }) => name),
+    made.hosts.filter(({ pool }) => pool!.view.allocation.isRoot).map(({ name }) => name),
     [successor.name],
   );
   for (const host of made.hosts) test.ok(takeInTime(made, host), host.name);
@@ -239,8 +239,7 @@ void t.test('an observer’s promise counts only for the successor that it was g
   root.pool!.setAlive(new Set(named.filter((host) => host !== successor).map(({ name }) => name)));
   made.pump(root);
   made.run(1_000);
-  const backupHostsAt = (host: RangeHost) =>
-    host.pool!.holding.replicas.get(root.name)!.allocation.backupHosts;
+  const backupHostsAt = (host: RangeHost) => host.pool!.view.replicas.get(root.name)!.allocation.backupHosts;
   made.start(observer);
   test.strictSame(
     [next, successor, observer].map((host) => backupHostsAt(host)[0]!.name),
@@ -248,11 +247,11 @@ void t.test('an observer’s promise counts only for the successor that it was g
     'a new successor has been chosen, of which the observer does not know yet',
   );
   const roots = (): string[] =>
-    made.hosts.filter(({ pool }) => pool?.holding.allocation.isRoot === true).map(({ name }) => name);
+    made.hosts.filter(({ pool }) => pool?.view.allocation.isRoot === true).map(({ name }) => name);
   made.crash(successor, true);
   apart(made, root);
   made.run(DAY_MS * 1.2);
-  test.ok(observer.pool!.holding.replicas.get(root.name)!.isPromised);
+  test.ok(observer.pool!.view.replicas.get(root.name)!.isPromised);
   test.strictSame(roots(), [root.name], 'the promise is not to the new one');
   made.start(successor);
   apart(made, root);
@@ -275,13 +274,13 @@ void t.test(
       const made = cluster(2);
       const b = made.hosts[1]!;
       takeInTime(made, b);
-      const { holding } = b.pool!;
+      const { view } = b.pool!;
       const had = owned(b);
-      const { lineage, session, incarnation } = holding;
+      const { lineage, session, incarnation } = view;
       const record = { session: 9, storeId: 9, beat: 1, freeBits: -1, lineage };
       const say = (host: string, said: Omit<AllocationRecord, keyof typeof record>, part = {}): void =>
         b.pool!.learnAllocation(host, encodeAllocationRecord({ ...record, ...said, ...part }, 4));
-      const allocation = { ...NO_ALLOCATION, rev: 5, closed: [7] };
+      const allocation = { ...NO_ALLOCATION, rev: 5, takenOver: [7] };
       say('h8', { incarnation: 8, committedRev: 5, allocation });
       const last = newOwner.hasEnded ? NO_ALLOCATION : { ...allocation, rev: 6 };
       const since = { session: 10, lineage: newOwner.hasEnded ? undefined : lineage };
@@ -312,7 +311,7 @@ void t.test(
     settle(made);
     const { pool } = b;
     const say = (session: number, incarnation: number): void => {
-      const { lineage } = pool!.holding;
+      const { lineage } = pool!.view;
       const record = { session, storeId: 9, beat: 1, freeBits: -1, committedRev: 1, incarnation };
       const allocation = { ...NO_ALLOCATION, rev: 1 };
       const of = incarnation === 0 ? undefined : lineage;

@@ -168,8 +168,8 @@ void t.test(
       fleet.remove(worker, founder);
       fleet.discard(worker);
     }
-    test.notOk(founder.disk!.saved.allocation.closed.includes(incarnation));
-    test.equal(other.disk!.saved.allocation.closed.length, 0);
+    test.notOk(founder.disk!.saved.allocation.takenOver.includes(incarnation));
+    test.equal(other.disk!.saved.allocation.takenOver.length, 0);
     fleet.restore(first);
     fleet.settle();
     fleet.crash(first, true);
@@ -200,13 +200,13 @@ void t.test('after a disk is restored from a backup, one of two owners gives the
 
 void t.test('reclaim takes a dead member over from its record, and tells it at its return', async (test) => {
   const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
-  const [dead, heir] = hosts;
-  test.strictSame(heir.pool!.reclaim(fleet.now, 'h1'), { done: false, reason: 'alive' });
+  const [dead, newOwner] = hosts;
+  test.strictSame(newOwner.pool!.reclaim(fleet.now, 'h1'), { done: false, reason: 'alive' });
   fleet.crash(dead, true);
   fleet.settle();
-  test.strictSame(heir.pool!.reclaim(fleet.now, 'h1'), { done: true });
-  fleet.pump(heir);
-  test.equal(sizeOf(heir), 4_096);
+  test.strictSame(newOwner.pool!.reclaim(fleet.now, 'h1'), { done: true });
+  fleet.pump(newOwner);
+  test.equal(sizeOf(newOwner), 4_096);
   skipDays(fleet, 31);
   fleet.start(dead);
   wait(fleet);
@@ -229,9 +229,9 @@ void t.test('a renamed host keeps its ranges', async (test) => {
 
 void t.test('a full list of takeovers from an earlier release is emptied', async (test) => {
   const { fleet, hosts } = fleetOf([undefined, undefined]);
-  const { holding } = hosts[0].pool!;
-  while (holding.fits({ closed: [...holding.allocation.closed, 1] }))
-    holding.change({ closed: [...holding.allocation.closed, holding.random()] });
+  const { view } = hosts[0].pool!;
+  while (view.fits({ takenOver: [...view.allocation.takenOver, 1] }))
+    view.change({ takenOver: [...view.allocation.takenOver, view.random()] });
   fleet.settle();
   test.notOk(fleet.startContainers(hosts[1], 1), 'with leases, the donor has no room for a transfer');
   for (const host of hosts) {
@@ -240,7 +240,7 @@ void t.test('a full list of takeovers from an earlier release is emptied', async
   }
   wait(fleet);
   test.ok(fleet.startContainers(hosts[1], 1));
-  test.equal(hosts[0].disk!.saved.allocation.closed.length, 8);
+  test.equal(hosts[0].disk!.saved.allocation.takenOver.length, 8);
 });
 
 void t.test('a host with a lease outlives the removal of its backup host', async (test) => {
@@ -283,7 +283,7 @@ void t.test('a census does not free a block that moves between the answers of tw
   fleet.crash(hosts[3], true);
   fleet.remove(hosts[3], hosts[0]);
   fleet.settle();
-  const isLeader = ({ pool }: RangeHost): boolean => pool?.holding.record().census?.isAsking === true;
+  const isLeader = ({ pool }: RangeHost): boolean => pool?.view.record().census?.isAsking === true;
   for (let ms = 0; ms < 10_000 && !hosts.some(isLeader); ms++) fleet.run(1);
   const leader = hosts.find(isLeader)!;
   const [receiver, donor] = fleet.members.filter((host) => host !== leader) as [RangeHost, RangeHost];

@@ -44,7 +44,7 @@ export function takeInTime(made: RangeCluster, host: RangeHost, ms = 5_000, addr
 }
 
 export const owned = (host: RangeHost): string[] =>
-  host.pool!.holding.allocation.own.map((block) => blockText(block, 4));
+  host.pool!.view.allocation.own.map((block) => blockText(block, 4));
 
 export function allocationRecordOf({ name, store }: RangeHost): Uint8Array | undefined {
   return [...store.values()].find(({ owner, table }) => owner === name && table === 'allocation')?.value;

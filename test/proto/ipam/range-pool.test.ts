@@ -26,7 +26,7 @@ void t.test(
     test.ok(takeInTime(made, c));
     test.equal(total(owned(c).map((text) => parseBlock(text)!.block)), 16_384n);
     settle(made);
-    const { backupHosts, isRoot } = a.pool!.holding.allocation;
+    const { backupHosts, isRoot } = a.pool!.view.allocation;
     test.ok(isRoot);
     test.equal(backupHosts.length, 2, 'the creator has a successor and an observer');
     test.end();
@@ -42,7 +42,7 @@ void t.test('each of 64 hosts on a /16 gets a range without renumbering', (test)
   made.pump(made.hosts[0]!);
   made.run(100);
   for (const host of made.hosts) if (!takeInTime(made, host, 20_000)) test.fail(`${host.name} got nothing`);
-  const sizes = made.hosts.map((host) => Number(total(host.pool!.holding.allocation.own)));
+  const sizes = made.hosts.map((host) => Number(total(host.pool!.view.allocation.own)));
   test.ok(Math.min(...sizes) >= 512, `from ${Math.min(...sizes)} to ${Math.max(...sizes)} addresses each`);
   test.equal(
     sizes.reduce((sum, size) => sum + size, 0),
@@ -55,7 +55,7 @@ void t.test('a host that allocates 10,000 addresses of a /16 gets more blocks wh
   const made = cluster(4);
   for (const host of made.hosts) takeInTime(made, host);
   const last = made.hosts[3]!;
-  const before = total(last.pool!.holding.allocation.own);
+  const before = total(last.pool!.view.allocation.own);
   const given = new Set<bigint>();
   for (let i = 0; i < 10_000; i++) {
     const taking = last.pool!.take(made.clock(last));
@@ -68,10 +68,7 @@ void t.test('a host that allocates 10,000 addresses of a /16 gets more blocks wh
   }
   test.ok(given.size >= 9_900, `${given.size} different ones`);
   settle(made, 60_000);
-  test.ok(
-    total(last.pool!.holding.allocation.own) > before || before > 10_000n,
-    'more was asked for in time',
-  );
+  test.ok(total(last.pool!.view.allocation.own) > before || before > 10_000n, 'more was asked for in time');
   test.end();
 });
 
@@ -117,7 +114,7 @@ void t.test(
 );
 
 function coversAll(host: RangeHost, texts: readonly string[]): boolean {
-  const { own } = host.pool!.holding.allocation;
+  const { own } = host.pool!.view.allocation;
   return texts.every((text) => {
     const { base } = parseBlock(text)!.block;
     return own.some((block) => base >= block.base && base < block.base + (1n << BigInt(block.bits)));
@@ -129,7 +126,7 @@ void t.test('reclaim takes over a dead host at once, and is refused for a live o
   for (const host of made.hosts) takeInTime(made, host);
   settle(made);
   const [a, , c] = made.hosts as [RangeHost, RangeHost, RangeHost];
-  const keeper = made.host(c.pool!.holding.allocation.backupHosts[0]!.name);
+  const keeper = made.host(c.pool!.view.allocation.backupHosts[0]!.name);
   const reclaim = (by: RangeHost, host: RangeHost) => by.pool!.reclaim(made.clock(by), host.name);
   test.match(reclaim(keeper, c), { done: false, reason: 'alive' });
   test.match(reclaim(c, keeper), { done: false, reason: /alive|not-our-replica/ });
@@ -137,25 +134,23 @@ void t.test('reclaim takes over a dead host at once, and is refused for a live o
   for (const host of made.hosts) made.reportAlive(host);
   test.match(reclaim(keeper, c), { done: false, reason: 'alive' }, 'it was heard just now');
   made.run(11_000);
-  const had = total(keeper.pool!.holding.allocation.own);
+  const had = total(keeper.pool!.view.allocation.own);
   test.strictSame(reclaim(keeper, c), { done: true });
   made.pump(keeper);
-  test.ok(total(keeper.pool!.holding.allocation.own) > had);
+  test.ok(total(keeper.pool!.view.allocation.own) > had);
   // The creator too: its successor takes it over once its observer agrees.
   made.start(c);
   settle(made);
   takeInTime(made, c);
   settle(made);
-  const [successor] = a.pool!.holding.allocation.backupHosts.map(({ name }) => made.host(name)) as [
-    RangeHost,
-  ];
+  const [successor] = a.pool!.view.allocation.backupHosts.map(({ name }) => made.host(name)) as [RangeHost];
   made.crash(a, true);
   for (const host of made.hosts) made.reportAlive(host);
   made.run(11_000);
   test.match(reclaim(successor, a), { done: false, reason: 'waiting' });
   made.pump(successor);
   settle(made);
-  test.ok(successor.pool!.holding.allocation.isRoot);
+  test.ok(successor.pool!.view.allocation.isRoot);
   test.end();
 });
 
@@ -164,12 +159,12 @@ void t.test('a replayed offer does not bring back a block that has since moved t
   for (const host of made.hosts) takeInTime(made, host);
   settle(made);
   const [a, b, c] = made.hosts as [RangeHost, RangeHost, RangeHost];
-  const wanted = a.pool!.holding.allocation.own[0]!.base + 77n;
+  const wanted = a.pool!.view.allocation.own[0]!.base + 77n;
   const old = [...moveTo(made, b, wanted)].filter((record) => record !== undefined);
   test.ok(old.length > 0, 'there are records that offer it');
   settle(made);
   test.strictSame(
-    [made.ownedBy(wanted), b.pool!.holding.allocation.accepted],
+    [made.ownedBy(wanted), b.pool!.view.allocation.accepted],
     [['h2'], []],
     'it came, and is forgotten',
   );
@@ -196,7 +191,7 @@ void t.test('a transfer in progress completes after its receiver restarts', (tes
   for (const host of made.hosts) takeInTime(made, host);
   settle(made);
   const [a, b] = made.hosts as [RangeHost, RangeHost];
-  const wanted = a.pool!.holding.allocation.own[0]!.base + 77n;
+  const wanted = a.pool!.view.allocation.own[0]!.base + 77n;
   for (const record of moveTo(made, b, wanted)) if (record !== undefined) break;
   made.crash(b, true);
   made.run(1_000);
@@ -204,7 +199,7 @@ void t.test('a transfer in progress completes after its receiver restarts', (tes
   made.start(b);
   settle(made);
   test.strictSame(made.ownedBy(wanted), ['h2']);
-  test.strictSame([a.pool!.holding.allocation.transfers, b.pool!.holding.allocation.accepted], [[], []]);
+  test.strictSame([a.pool!.view.allocation.transfers, b.pool!.view.allocation.accepted], [[], []]);
   test.end();
 });
 
@@ -213,10 +208,10 @@ void t.test('a received block is not used before a backup host has stored it', (
   for (const host of made.hosts) takeInTime(made, host);
   settle(made);
   const [a, b] = made.hosts as [RangeHost, RangeHost];
-  const wanted = a.pool!.holding.allocation.own[0]!.base + 77n;
+  const wanted = a.pool!.view.allocation.own[0]!.base + 77n;
   const steps = [...moveTo(made, b, wanted)].length;
   test.ok(steps > 0);
-  test.strictSame([made.ownedBy(wanted), b.pool!.holding.isCommitted], [['h2'], false]);
+  test.strictSame([made.ownedBy(wanted), b.pool!.view.isCommitted], [['h2'], false]);
   made.partition(({ name }) => Number(name === 'h2'));
   test.notOk(b.pool!.mayHandOut(made.clock(b), wanted), 'while only its own disk knows');
   made.run(1_000);
@@ -233,10 +228,10 @@ void t.test('a receiver remembers a transfer until the donor has committed its c
   settle(made);
   const [a, b] = made.hosts as [RangeHost, RangeHost];
   const before = allocationRecordOf(a)!;
-  for (const _ of moveTo(made, b, a.pool!.holding.allocation.own[0]!.base + 77n));
-  const accepted = (): number => b.pool!.holding.allocation.accepted.length;
-  for (let i = 0; i < 100 && a.pool!.holding.allocation.transfers.length > 0; i++) made.run(1);
-  test.strictSame([accepted(), a.pool!.holding.isCommitted], [1, false]);
+  for (const _ of moveTo(made, b, a.pool!.view.allocation.own[0]!.base + 77n));
+  const accepted = (): number => b.pool!.view.allocation.accepted.length;
+  for (let i = 0; i < 100 && a.pool!.view.allocation.transfers.length > 0; i++) made.run(1);
+  test.strictSame([accepted(), a.pool!.view.isCommitted], [1, false]);
   b.pool!.learnAllocation('h1', allocationRecordOf(a));
   made.pump(b);
   test.equal(accepted(), 1, 'what the donor changed may yet be lost');
@@ -260,7 +255,7 @@ function* moveTo(made: RangeCluster, to: RangeHost, address: bigint): Generator<
   made.pump(to);
   for (let i = 0; i < 1_000 && !made.ownedBy(address).includes(to.name); i++) {
     made.run(1);
-    const { allocation, isCommitted } = donor.pool!.holding;
+    const { allocation, isCommitted } = donor.pool!.view;
     const isOffered = isCommitted && allocation.transfers.some((transfer) => !transfer.isFirst);
     yield isOffered ? allocationRecordOf(donor) : undefined;
   }
@@ -288,7 +283,7 @@ void t.test('of hosts that start together with one configuration, exactly one cr
   for (let seed = 0; seed < 20; seed++) {
     const made = cluster(4, { mayCreate: true, seed });
     for (const host of made.hosts) if (!takeInTime(made, host)) test.fail(`seed ${seed}: ${host.name}`);
-    const lineages = new Set(made.hosts.map((host) => host.pool!.holding.lineage?.origin));
+    const lineages = new Set(made.hosts.map((host) => host.pool!.view.lineage?.origin));
     if (lineages.size !== 1) test.fail(`seed ${seed}: ${[...lineages].join()}`);
   }
   test.pass('20 seeds');

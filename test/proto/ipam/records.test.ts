@@ -67,14 +67,14 @@ const allocation = (family: Family) =>
     accepted: fc.array(fc.record({ id: u32, donor: name, donorIncarnation: u32, donorRev: count }), {
       maxLength: 3,
     }),
-    closed: fc.array(u32, { maxLength: 5 }),
+    takenOver: fc.array(u32, { maxLength: 5 }),
     docker: fc.array(block(family), { maxLength: 2 }).map(merge),
   });
 const lineage = fc.record({ atMs: count, origin: name });
 const closedFields = fc.record(
   {
     role: fc.constantFrom(...ROLES),
-    isEndless: fc.constant(true as const),
+    isLeaseless: fc.constant(true as const),
     wantsRelease: fc.constant(true as const),
     census: fc.record({ id: u32, hash: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), isAsking: fc.boolean() }),
   },

@@ -84,24 +84,24 @@ function full(): { made: RangeCluster; a: RangeHost; c: RangeHost; wanted: bigin
 void t.test('a host whose record is full is refused, and no transfer to it remains', (test) => {
   const { made, a, c, wanted } = full();
   test.strictSame([refusals(c), made.ownedBy(wanted)], [['asker-full'], [a.name]]);
-  test.strictSame(a.pool!.holding.allocation.transfers, []);
+  test.strictSame(a.pool!.view.allocation.transfers, []);
   test.end();
 });
 
 void t.test('a transfer that no longer fits into the receiver’s record returns to the donor', (test) => {
   const { made, a, c, wanted } = full();
   c.pool!.stopAsking();
-  const { holding } = a.pool!;
-  const { incarnation, session } = c.pool!.holding;
+  const { view } = a.pool!;
+  const { incarnation, session } = c.pool!.view;
   const block = { base: wanted, bits: 0 };
   const transfer = { id: 4711, block, to: c.name, incarnation, session, isFirst: false };
   // As if its record had been less full when the giver heard of it.
-  holding.change({ own: subtract(holding.allocation.own, block), transfers: [transfer] });
+  view.change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
   made.pump(a);
   for (let i = 0; i < 200 && made.ownedBy(wanted).length === 0; i++) made.run(5);
   settle(made);
-  test.strictSame([made.ownedBy(wanted), holding.allocation.transfers], [[a.name], []]);
-  test.equal(c.pool!.holding.session, session + 1);
+  test.strictSame([made.ownedBy(wanted), view.allocation.transfers], [[a.name], []]);
+  test.equal(c.pool!.view.session, session + 1);
   test.ok(takeInTime(made, c), 'it goes on with what it has');
   test.end();
 });
@@ -110,14 +110,14 @@ void t.test(
   'a transfer that was offered to an earlier session goes to the current one if it fits',
   (test) => {
     const [made, a, b] = halved();
-    const { holding } = a.pool!;
+    const { view } = a.pool!;
     const block = { base: SUBNET.base + 64n, bits: 4 };
-    const { incarnation, session } = b.pool!.holding;
+    const { incarnation, session } = b.pool!.view;
     const transfer = { id: 4711, block, to: b.name, incarnation, session: session - 1, isFirst: false };
-    holding.change({ own: subtract(holding.allocation.own, block), transfers: [transfer] });
+    view.change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
     made.pump(a);
     settle(made);
-    test.strictSame([made.ownedBy(block.base), holding.allocation.transfers], [[b.name], []]);
+    test.strictSame([made.ownedBy(block.base), view.allocation.transfers], [[b.name], []]);
     test.end();
   },
 );

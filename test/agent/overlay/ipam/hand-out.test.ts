@@ -307,7 +307,7 @@ void t.test('who waits for a pool that is dropped goes on with the next one', as
   await new Promise((resolve) => setImmediate(resolve));
   cluster.run(5_000);
   test.match(await asked, /^10\.44\.0\./);
-  test.strictSame(before.pool.holding.allocation.docker, []);
+  test.strictSame(before.pool.view.allocation.docker, []);
 });
 
 void t.test('an IPv6 network has its addresses too', async (test) => {

@@ -75,9 +75,9 @@ void t.test('a network that was removed for good leaves no file', async (test) =
 void t.test('a pool that comes late hears what was said before, and what is taken back', async (test) => {
   const { cluster, a, b } = await twoHosts(test.testdir());
   const { pool } = cluster.start('c');
-  test.strictSame([...pool.pool.holding.peers.keys()].sort(), ['a', 'b']);
-  test.ok(pool.pool.holding.answerOf('a', 'b'), 'the copy that a keeps of b');
-  const key = pool.pool.holding.replicaKeyHex('b');
+  test.strictSame([...pool.pool.view.peers.keys()].sort(), ['a', 'b']);
+  test.ok(pool.pool.view.answerOf('a', 'b'), 'the copy that a keeps of b');
+  const key = pool.pool.view.replicaKeyHex('b');
   b.pool.remove(cluster.now, false);
   a.pool.remove(cluster.now, false);
   cluster.hosts.get('c')!.pools.handleChanges([
@@ -85,7 +85,7 @@ void t.test('a pool that comes late hears what was said before, and what is take
     { scope: 0, table: TABLE.rangeReplica, keyHex: 'ff'.repeat(33) },
     { scope: 7, table: TABLE.rangeReplica, keyHex: key },
   ]);
-  test.equal(pool.pool.holding.answerOf('a', 'b'), undefined);
+  test.equal(pool.pool.view.answerOf('a', 'b'), undefined);
 });
 
 void t.test('a file that cannot be read stops its own pool alone, and is named in the log', (test) => {

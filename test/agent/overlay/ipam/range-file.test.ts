@@ -24,17 +24,17 @@ void tap.test('what a host holds comes back as it was; a damaged file is put asi
   const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
   const file = new RangeFile(directory, pool, log);
   t.equal(file.read(), undefined, 'none yet');
-  const { saved: holding, used } = a!.disk!;
-  t.ok(holding.replicas.size > 0, 'with a copy of the other');
+  const { saved: state, used } = a!.disk!;
+  t.ok(state.replicas.size > 0, 'with a copy of the other');
   const addresses = [...used, subnet.base + 9n, subnet.base + 10n, subnet.base + 77n];
   const holders = new Map([[subnet.base + 9n, { name: 'web', isFixed: false }]]);
   const past = new Map([
     [subnet.base + 12n, { name: 'db', isFixed: true }],
     [subnet.base + 11n, { name: '', isFixed: false }],
   ]);
-  file.write({ holding, used: addresses, reclaimed: [subnet.base + 5n], holders, past });
+  file.write({ state, used: addresses, reclaimed: [subnet.base + 5n], holders, past });
   const read = file.read()!;
-  t.strictSame(read.holding, holding);
+  t.strictSame(read.state, state);
   t.strictSame([...read.used], addresses);
   t.strictSame([...read.reclaimed], [subnet.base + 5n]);
   t.strictSame([...read.holders], [...holders]);
@@ -95,11 +95,11 @@ void tap.test('the file keeps the names of released versions', (t) => {
   writeFileSync(path, JSON.stringify(content));
   const file = new RangeFile(directory, pool, log);
   const read = file.read()!;
-  t.match(read.holding.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
+  t.match(read.state.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
   file.write(read);
   t.strictSame(JSON.parse(readFileSync(path, 'utf8')), content);
-  file.write({ ...read, holding: { ...read.holding, wasUnbound: true } });
-  t.equal(file.read()!.holding.wasUnbound, true, 'a field that only this version has is kept too');
+  file.write({ ...read, state: { ...read.state, wasUnbound: true } });
+  t.equal(file.read()!.state.wasUnbound, true, 'a field that only this version has is kept too');
   t.end();
 });
 
@@ -115,13 +115,13 @@ void tap.test('a replica without a lease is stored where earlier releases do not
   fleet.crash(workers[2]!, true);
   fleet.start(workers[2]!);
   fleet.settle();
-  const holding = founder.disk!.saved;
-  const { isEndless, expendable, released, replicas } = holding;
-  t.same([isEndless, expendable?.length, released?.size, replicas.size], [true, 1, 1, 1]);
+  const state = founder.disk!.saved;
+  const { isLeaseless, prunable, released, replicas } = state;
+  t.same([isLeaseless, prunable?.length, released?.size, replicas.size], [true, 1, 1, 1]);
   const directory = t.testdir();
   const file = new RangeFile(directory, { id: '0'.repeat(32), family: 4, subnet }, log);
-  file.write({ holding, used: [], reclaimed: [], holders: new Map(), past: new Map() });
-  t.strictSame(file.read()!.holding, holding);
+  file.write({ state, used: [], reclaimed: [], holders: new Map(), past: new Map() });
+  t.strictSame(file.read()!.state, state);
   const text = readFileSync(join(directory, 'ranges', `${'0'.repeat(32)}-4.json`), 'utf8');
   t.strictSame((JSON.parse(text) as { holding: { wards: object } }).holding.wards, {});
   t.end();

@@ -83,7 +83,7 @@ void t.test('only the host with the copy can, and is named', async (test) => {
   const asked = c.handOut.request('blue', { family: 4 });
   cluster.run(10_000);
   await asked;
-  const backupHost = c.pool.pool.holding.allocation.backupHosts[0]!.name;
+  const backupHost = c.pool.pool.view.allocation.backupHosts[0]!.name;
   const [other] = [...cluster.hosts.values()].filter(({ name }) => name !== 'c' && name !== backupHost);
   cluster.stop('c');
   cluster.run(11_000);

@@ -71,14 +71,14 @@ for (const down of ['', 'b', 'c'])
       runRemoved(cluster, 'a', 10);
       expectWholeSubnet(test, cluster);
 
-      const { own } = cluster.hosts.get('a')!.pool.pool.holding.allocation;
+      const { own } = cluster.hosts.get('a')!.pool.pool.view.allocation;
       cluster.stop('a');
       for (const { pool } of cluster.hosts.values()) {
         cluster.run(15_000);
         pool.pool.freeRemoved(cluster.now, [{ name: 'a', hasNewKey: true, isCreator: false }]);
         cluster.run(1_000);
         test.same(
-          intersect(pool.pool.holding.allocation.own, own),
+          intersect(pool.pool.view.allocation.own, own),
           [],
           'the new host keeps its range while it is down',
         );
@@ -91,11 +91,11 @@ void t.test(
   async (test) => {
     const cluster = await hosts(test, 'bc');
     for (const name of 'ac') cluster.stop(name);
-    const { holding } = cluster.hosts.get('b')!.pool.pool;
+    const { view } = cluster.hosts.get('b')!.pool.pool;
     runRemoved(cluster, 'a', 30);
-    test.notOk(holding.allocation.isRoot, 'a and c may be running on the other side of a split');
+    test.notOk(view.allocation.isRoot, 'a and c may be running on the other side of a split');
     runRemoved(cluster, 'ac', 30);
-    test.ok(holding.allocation.isRoot);
+    test.ok(view.allocation.isRoot);
   },
 );
 
@@ -105,7 +105,7 @@ void t.test('a block that the root gave to the absent host unseen stays with tha
   // Host b receives no records while a transfers a block to c.
   const handleChanges = b!.pools.handleChanges.bind(b!.pools);
   b!.pools.handleChanges = () => {};
-  const [block] = a!.pool.pool.holding.allocation.own;
+  const [block] = a!.pool.pool.view.allocation.own;
   const address = block!.base + 9n;
   c!.pool.pool.take(cluster.now, address);
   cluster.run(5_000);
@@ -116,7 +116,7 @@ void t.test('a block that the root gave to the absent host unseen stays with tha
   const { options } = b!.pool.pool;
   b!.pool.pool.learnAllocation(
     'a',
-    encodeAllocationRecord(cluster.hosts.get('a')!.pool.pool.holding.record(), options.family),
+    encodeAllocationRecord(cluster.hosts.get('a')!.pool.pool.view.record(), options.family),
   );
   runRemoved(cluster, 'a', 16);
   test.ok(b!.pool.isOurs(address), 'b has taken over its outdated copy');
@@ -152,13 +152,13 @@ void t.test('the doctor explains why a reinstalled host has no range yet', async
 
 void t.test('the doctor warns before a host has no room for further takeovers', async (test) => {
   const { pool } = (await hosts(test, 'b')).hosts.get('a')!;
-  const { holding } = pool.pool;
-  const withOneMore = (): { closed: number[] } => ({
-    closed: [...holding.allocation.closed, holding.random()],
+  const { view } = pool.pool;
+  const withOneMore = (): { takenOver: number[] } => ({
+    takenOver: [...view.allocation.takenOver, view.random()],
   });
-  while (capacityFindings(pool).length === 0) holding.change(withOneMore());
-  const warnedAt = holding.allocation.closed.length;
-  while (holding.fits(withOneMore())) holding.change(withOneMore());
+  while (capacityFindings(pool).length === 0) view.change(withOneMore());
+  const warnedAt = view.allocation.takenOver.length;
+  while (view.fits(withOneMore())) view.change(withOneMore());
   test.ok(warnedAt > 100, `the warning comes after ${warnedAt} takeovers`);
-  test.equal(holding.allocation.closed.length - warnedAt, 45, 'a fifth of the record is left');
+  test.equal(view.allocation.takenOver.length - warnedAt, 45, 'a fifth of the record is left');
 });

@@ -14,7 +14,7 @@
 import type { AllocationRecord, BackupHost, ReplicaRecord } from './allocation.ts';
 import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from './allocation.ts';
 import { earliestLineage } from './asking.ts';
-import type { Holding, Owned } from './holding.ts';
+import type { PoolState, Owned } from './pool-state.ts';
 import type { Members } from './members.ts';
 import { drop } from './replicas.ts';
 import { richHosts } from './reserve.ts';
@@ -24,41 +24,41 @@ import { bareAnswer } from './resumption.ts';
  * Gives this host an empty allocation in the cluster's pool. It then receives its first block like any other.
  * Since every member stores the lineage, none creates the pool again while the owners are absent.
  */
-export function joinPool(now: number, holding: Holding): void {
-  const lineage = holding.hasAllocation ? undefined : earliestLineage(holding);
+export function joinPool(now: number, state: PoolState): void {
+  const lineage = state.hasAllocation ? undefined : earliestLineage(state);
   if (lineage === undefined) return;
-  holding.adopt(now, holding.random(), lineage, NO_ALLOCATION);
-  holding.becomeIndependent();
+  state.adopt(now, state.random(), lineage, NO_ALLOCATION);
+  state.becomeIndependent();
 }
 
 /** The owner's side: leaves or chooses a backup host. */
-export function chooseIndependence(holding: Holding, members: Members, alive: ReadonlySet<string>): void {
-  if (!holding.hasAllocation) return;
-  const { backupHosts, own } = holding.allocation;
-  if (backupHosts.length === 0 && !holding.isEndless) return holding.becomeIndependent();
-  const isDependent = holding.isEndless && own.length > 0 && !mustBeIndependent(holding, members, alive);
+export function chooseIndependence(state: PoolState, members: Members, alive: ReadonlySet<string>): void {
+  if (!state.hasAllocation) return;
+  const { backupHosts, own } = state.allocation;
+  if (backupHosts.length === 0 && !state.isLeaseless) return state.becomeIndependent();
+  const isDependent = state.isLeaseless && own.length > 0 && !mustBeIndependent(state, members, alive);
   if (backupHosts.length === 0) {
     const chosen =
-      isDependent && holding.counted === holding.available ? bestBackupHost(holding, alive) : undefined;
+      isDependent && state.counted === state.available ? bestBackupHost(state, alive) : undefined;
     if (chosen === undefined) return;
-    holding.isSettled = false;
-    return holding.change({ backupHosts: [chosen] });
+    state.isSettled = false;
+    return state.change({ backupHosts: [chosen] });
   }
   // A root that only one of its backup hosts has released could not settle a change of them.
   const isOlder = ({ name }: BackupHost): boolean =>
-    members.has(name) && holding.peers.get(name)?.allocation?.role === undefined;
-  const mayAsk = holding.isSettled || backupHosts.length === 1 || !backupHosts.some(isOlder);
-  holding.setWantsRelease(mayAsk && (!isDependent || backupHosts.some((each) => hasChanged(holding, each))));
+    members.has(name) && state.peers.get(name)?.allocation?.role === undefined;
+  const mayAsk = state.isSettled || backupHosts.length === 1 || !backupHosts.some(isOlder);
+  state.setWantsRelease(mayAsk && (!isDependent || backupHosts.some((each) => hasChanged(state, each))));
   const hasReleased = ({ name }: BackupHost): boolean => {
-    const answer = holding.answerOf(name, holding.self);
+    const answer = state.answerOf(name, state.self);
     if (answer?.isReleased !== true) return false;
-    return answer.incarnation === holding.incarnation && answer.rev === holding.allocation.rev;
+    return answer.incarnation === state.incarnation && answer.rev === state.allocation.rev;
   };
   // The takeover of a settled root needs both of its backup hosts, so one release is enough.
   const isFree =
     backupHosts.every((each) => hasReleased(each) || !members.has(each.name)) ||
-    (holding.isSettled && backupHosts.some(hasReleased));
-  if (isFree) holding.becomeIndependent();
+    (state.isSettled && backupHosts.some(hasReleased));
+  if (isFree) state.becomeIndependent();
 }
 
 /**
@@ -66,42 +66,42 @@ export function chooseIndependence(holding: Holding, members: Members, alive: Re
  * members are up and upgraded, their records show every takeover, so these hosts can end their leases alone,
  * one at a time.
  */
-export function isNextToEndLease(holding: Holding, members: Members, alive: ReadonlySet<string>): boolean {
-  if (holding.isEndless || !holding.hasAllocation) return false;
-  const all = [{ name: holding.self, record: holding.record() }];
-  for (const [name, { allocation: record }] of holding.peers)
+export function isNextToEndLease(state: PoolState, members: Members, alive: ReadonlySet<string>): boolean {
+  if (state.isLeaseless || !state.hasAllocation) return false;
+  const all = [{ name: state.self, record: state.record() }];
+  for (const [name, { allocation: record }] of state.peers)
     if (record !== undefined) all.push({ name, record });
   const isPresent = ({ name, record }: Owned): boolean => alive.has(name) && record.role !== undefined;
   if (all.length < members.keys.size || !all.every(isPresent)) return false;
-  const isClosed = ({ record: { incarnation } }: Owned): number =>
-    Number(all.some(({ record }) => record.allocation.closed.includes(incarnation)));
+  const isTakenOver = ({ record: { incarnation } }: Owned): number =>
+    Number(all.some(({ record }) => record.allocation.takenOver.includes(incarnation)));
   const [next] = all
-    .filter(({ record }) => record.isEndless !== true)
-    .sort((a, b) => isClosed(a) - isClosed(b) || members.compare(a.name, b.name));
-  return next?.name === holding.self;
+    .filter(({ record }) => record.isLeaseless !== true)
+    .sort((a, b) => isTakenOver(a) - isTakenOver(b) || members.compare(a.name, b.name));
+  return next?.name === state.self;
 }
 
 /** A backup host is independent itself, so that no hosts wait for each other in a census. */
-function mustBeIndependent(holding: Holding, { role }: Members, alive: ReadonlySet<string>): boolean {
-  if (role === 'permanent' || holding.replicas.size > 0) return true;
-  return role === 'node' && richHosts(holding, alive).has(holding.self);
+function mustBeIndependent(state: PoolState, { role }: Members, alive: ReadonlySet<string>): boolean {
+  if (role === 'permanent' || state.replicas.size > 0) return true;
+  return role === 'node' && richHosts(state, alive).has(state.self);
 }
 
 /** Whether the backup host has lost the replica, or uses leases now. */
-function hasChanged(holding: Holding, backupHost: BackupHost): boolean {
-  const record = holding.peers.get(backupHost.name)?.allocation;
+function hasChanged(state: PoolState, backupHost: BackupHost): boolean {
+  const record = state.peers.get(backupHost.name)?.allocation;
   if (record === undefined) return false;
   return record.role === undefined || !isSameBackupHost(backupHost, { ...record, name: backupHost.name });
 }
 
 /** The richest host is usually the donor, in whose allocation the blocks merge again after a takeover. */
-function bestBackupHost(holding: Holding, alive: ReadonlySet<string>): BackupHost | undefined {
-  const rich = richHosts(holding, alive);
-  const isSuitable = (name: string, { role, isEndless, allocation }: AllocationRecord): boolean =>
-    isEndless === true &&
+function bestBackupHost(state: PoolState, alive: ReadonlySet<string>): BackupHost | undefined {
+  const rich = richHosts(state, alive);
+  const isSuitable = (name: string, { role, isLeaseless, allocation }: AllocationRecord): boolean =>
+    isLeaseless === true &&
     allocation.backupHosts.length === 0 &&
     (role === 'permanent' || (role === 'node' && rich.has(name)));
-  const [best] = holding
+  const [best] = state
     .others()
     .filter(({ name, record }) => alive.has(name) && isSuitable(name, record))
     .sort((a, b) => b.record.freeBits - a.record.freeBits || (a.name < b.name ? -1 : 1));
@@ -111,21 +111,20 @@ function bestBackupHost(holding: Holding, alive: ReadonlySet<string>): BackupHos
 /**
  * The backup host's side: drops the replica, and stores the revision so that no older record brings it back.
  */
-export function releaseOwners(holding: Holding): void {
-  for (const [name, { allocation: record }] of holding.peers) {
-    if (record?.wantsRelease !== true || !namesAsBackupHost(record, holding.self)) continue;
+export function releaseOwners(state: PoolState): void {
+  for (const [name, { allocation: record }] of state.peers) {
+    if (record?.wantsRelease !== true || !namesAsBackupHost(record, state.self)) continue;
     // A lease may have ended in a takeover, which only the named incarnation of this host would know.
-    const mayEndLease =
-      holding.members !== undefined && isBackupHost(record.allocation, holding.asBackupHost);
-    if (record.isEndless !== true && !mayEndLease) continue;
+    const mayEndLease = state.members !== undefined && isBackupHost(record.allocation, state.asBackupHost);
+    if (record.isLeaseless !== true && !mayEndLease) continue;
     const { incarnation, allocation } = record;
-    const replica = holding.replicas.get(name);
+    const replica = state.replicas.get(name);
     const isReplicated = replica?.incarnation === incarnation;
     if (isReplicated && (replica.isPromised || replica.allocation.rev > allocation.rev)) continue;
-    if (holding.hasEnded(incarnation) || holding.hasReleased(name, record)) continue;
-    if (isReplicated) drop(holding, name);
-    holding.released.set(name, { incarnation, rev: allocation.rev });
-    holding.touch();
+    if (state.hasEnded(incarnation) || state.hasReleased(name, record)) continue;
+    if (isReplicated) drop(state, name);
+    state.released.set(name, { incarnation, rev: allocation.rev });
+    state.touch();
   }
 }
 
@@ -133,31 +132,30 @@ const namesAsBackupHost = ({ allocation }: AllocationRecord, host: string): bool
   allocation.backupHosts.some(({ name }) => name === host);
 
 /** Tells an owner that it is released, for as long as its record names this host. */
-export function releaseAnswer(holding: Holding, owner: string): ReplicaRecord | undefined {
-  const record = holding.peers.get(owner)?.allocation;
-  if (record?.lineage === undefined || !namesAsBackupHost(record, holding.self)) return undefined;
-  if (!holding.hasReleased(owner, record)) return undefined;
+export function releaseAnswer(state: PoolState, owner: string): ReplicaRecord | undefined {
+  const record = state.peers.get(owner)?.allocation;
+  if (record?.lineage === undefined || !namesAsBackupHost(record, state.self)) return undefined;
+  if (!state.hasReleased(owner, record)) return undefined;
   return {
-    ...bareAnswer(holding, owner, record, record.lineage),
+    ...bareAnswer(state, owner, record, record.lineage),
     isReleased: true,
     rev: record.allocation.rev,
   };
 }
 
 /** Gives a host a lease again after `--range-lease` was set, or after its cluster was opened. */
-export function returnToLease(now: number, holding: Holding, alive: ReadonlySet<string>): void {
-  if (holding.isEndless) holding.needLease(now);
-  const { isRoot, backupHosts } = holding.allocation;
-  if (!holding.hasAllocation || isRoot || backupHosts.length > 0) return;
-  const others = holding.others();
+export function returnToLease(now: number, state: PoolState, alive: ReadonlySet<string>): void {
+  if (state.isLeaseless) state.needLease(now);
+  const { isRoot, backupHosts } = state.allocation;
+  if (!state.hasAllocation || isRoot || backupHosts.length > 0) return;
+  const others = state.others();
   const root = others.find(({ record }) => record.allocation.isRoot);
   if (root === undefined) {
     const rivals = others.filter(({ name, record }) => alive.has(name) && record.role === undefined);
-    if (others.length > 0 && rivals.every(({ name }) => name > holding.self))
-      holding.change({ isRoot: true });
+    if (others.length > 0 && rivals.every(({ name }) => name > state.self)) state.change({ isRoot: true });
   } else if (alive.has(root.name)) {
     const { incarnation, storeId } = root.record;
-    holding.changeBackupHosts(now, [{ name: root.name, incarnation, storeId }]);
-    holding.leaseUntilMs = now + holding.options.leaseMs;
+    state.changeBackupHosts(now, [{ name: root.name, incarnation, storeId }]);
+    state.leaseUntilMs = now + state.options.leaseMs;
   }
 }

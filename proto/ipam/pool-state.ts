@@ -60,7 +60,7 @@ export interface SavedLease {
   readonly hadWitnesses: boolean;
 }
 
-export interface SavedHolding {
+export interface SavedPool {
   readonly session: number;
   readonly storeId: number;
   readonly incarnation: number;
@@ -72,12 +72,12 @@ export interface SavedHolding {
   readonly replicas: ReadonlyMap<string, Readonly<Replica>>;
   readonly lease?: SavedLease;
   readonly inherited?: readonly Block[];
-  readonly isEndless?: boolean;
+  readonly isLeaseless?: boolean;
   readonly released?: ReadonlyMap<string, Release>;
-  readonly expendable?: readonly number[];
+  readonly prunable?: readonly number[];
 }
 
-export interface HoldingOptions {
+export interface PoolStateOptions {
   readonly self: string;
   /** Key of the allocation record: network and family. */
   readonly pool: Uint8Array;
@@ -106,12 +106,12 @@ export interface Owned {
   readonly record: AllocationRecord;
 }
 
-export type HoldingEvent =
+export type PoolEvent =
   /**
-   * This host's allocation was taken over (`closed`), or is void because the pool was created earlier
+   * This host's allocation was taken over, or is void because the pool was created earlier
    * elsewhere.
    */
-  | { readonly type: 'lost'; readonly reason: 'closed' | 'other-lineage'; readonly by: string }
+  | { readonly type: 'lost'; readonly reason: 'taken-over' | 'other-lineage'; readonly by: string }
   | { readonly type: 'took-over'; readonly host: string; readonly blocks: readonly Block[] }
   /**
    * A census has given this host the blocks, or this host has left them to another member that claims them
@@ -123,14 +123,14 @@ export type HoldingEvent =
 /** Limits the cache of replica record keys, which saves hashing the names. */
 const KEYS_MAX = 4_096;
 /** A report matters only while records of its incarnation are still on their way. */
-const CLOSED_REPORTS_MAX = 4_096;
+const TAKEOVER_REPORTS_MAX = 4_096;
 /** Far more hosts than lose their disks without being restored or taken over. */
 const FORMER_MAX = 256;
 /** Far more transfers than are offered at one time. */
 const DECLINED_MAX = 256;
 
-export class Holding {
-  readonly options: HoldingOptions;
+export class PoolState {
+  readonly options: PoolStateOptions;
   session: number;
   storeId: number;
   incarnation = 0;
@@ -154,17 +154,17 @@ export class Holding {
    * Blocks that were taken over within the last lease. Their former owner may come back and resume its lease.
    */
   inherited: readonly Block[] = [];
-  /** The allocation has no lease (endless.ts). */
-  isEndless = false;
+  /** The allocation has no lease (independence.ts). */
+  isLeaseless = false;
   readonly released = new Map<string, Release>();
-  /** The entries of `allocation.closed` that no member needs, oldest first. */
-  expendable: number[] = [];
+  /** The entries of `allocation.takenOver` that no member needs, oldest first. */
+  prunable: number[] = [];
 
   // The fields from here on are not saved.
   /** Undefined in an open cluster, and if `--range-lease` is set. */
   members: Members | undefined;
   /**
-   * The blocks of an endless allocation that no live member claims too. Undefined while this host waits for
+   * The blocks of a leaseless allocation that no live member claims too. Undefined while this host waits for
    * news.
    */
   available: readonly Block[] | undefined;
@@ -178,7 +178,7 @@ export class Holding {
   removed: ReadonlySet<string> = new Set();
   /** The root's other backup host, if this host took the root over without it (removed-root.ts). */
   absentPartner: string | undefined;
-  /** The inherited blocks that were taken from a record instead of a replica (stranded.ts). */
+  /** The inherited blocks that were taken from a record instead of a replica (orphans.ts). */
   unverified: readonly Block[] = [];
   /**
    * The last records of hosts that are no members any more, or have announced another incarnation since, by
@@ -199,26 +199,26 @@ export class Holding {
   /** Counts received allocation records. */
   peersVersion = 0;
   /** Incarnations that were reported as taken over, each with whether a report was committed. */
-  readonly #closedReports = new Map<number, boolean>();
+  readonly #takeoverReports = new Map<number, boolean>();
   readonly #newOwners = new Map<number, string>();
   #newOwnersOf: { peers: number; lineage: Lineage | undefined } = { peers: -1, lineage: undefined };
   #others:
     | {
         peersVersion: number;
         lineage: Lineage | undefined;
-        closed: readonly number[];
+        takenOver: readonly number[];
         found: readonly Owned[];
       }
     | undefined;
   readonly #keys = new Map<string, string>();
   readonly #declined = new Set<number>();
-  events: HoldingEvent[] = [];
+  events: PoolEvent[] = [];
   /** Unsaved changes, which must be on disk before they are announced. */
   isDirty = true;
   /** Counts changes of any kind, for loops that run until nothing changes. */
   version = 0;
 
-  constructor(now: number, options: HoldingOptions, saved: SavedHolding | undefined) {
+  constructor(now: number, options: PoolStateOptions, saved: SavedPool | undefined) {
     this.options = options;
     this.beatSentMs = now;
     this.inheritedMs = now;
@@ -233,8 +233,8 @@ export class Holding {
     this.wasUnbound = saved.wasUnbound ?? false;
     this.savedLease = saved.lease;
     this.inherited = saved.inherited ?? [];
-    this.isEndless = saved.isEndless ?? false;
-    this.expendable = [...(saved.expendable ?? [])];
+    this.isLeaseless = saved.isLeaseless ?? false;
+    this.prunable = [...(saved.prunable ?? [])];
     for (const [name, release] of saved.released ?? []) this.released.set(name, release);
     if (this.hasAllocation && this.allocation.backupHosts.length === 0) this.#goUnbacked();
     for (const [name, replica] of saved.replicas) {
@@ -243,17 +243,17 @@ export class Holding {
     }
   }
 
-  saved(): SavedHolding {
+  saved(): SavedPool {
     const { session, storeId, incarnation, lineage, allocation, isSettled, retained } = this;
     const replicas = new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }]));
-    const { savedLease: lease, wasUnbound, inherited, isEndless, released, expendable } = this;
+    const { savedLease: lease, wasUnbound, inherited, isLeaseless, released, prunable } = this;
     const optional = {
       ...(wasUnbound && { wasUnbound }),
       ...(lease !== undefined && { lease }),
       ...(inherited.length > 0 && { inherited }),
-      ...(isEndless && { isEndless }),
+      ...(isLeaseless && { isLeaseless }),
       ...(released.size > 0 && { released: new Map(released) }),
-      ...(expendable.length > 0 && { expendable: [...expendable] }),
+      ...(prunable.length > 0 && { prunable: [...prunable] }),
     };
     return { session, storeId, incarnation, lineage, allocation, isSettled, retained, replicas, ...optional };
   }
@@ -300,7 +300,7 @@ export class Holding {
 
   /** Whether no other host can have taken over our allocation. */
   isValid(now: number): boolean {
-    if (this.isEndless) return this.available !== undefined;
+    if (this.isLeaseless) return this.available !== undefined;
     return this.hasAllocation && this.isConfirmed && (this.isUnbound || now < this.leaseUntilMs);
   }
 
@@ -312,7 +312,7 @@ export class Holding {
 
   /** Blocks that this host may allocate from now. */
   usable(now: number): Block[] {
-    if (this.isEndless) return intersect(this.allocation.own, this.available ?? []);
+    if (this.isLeaseless) return intersect(this.allocation.own, this.available ?? []);
     if (this.isValid(now)) return intersect(this.allocation.own, this.committedOwn);
     return now < this.resumedUntilMs ? intersect(this.allocation.own, this.savedLease?.blocks ?? []) : [];
   }
@@ -330,7 +330,7 @@ export class Holding {
     this.#newOwnersOf = { peers: this.peersVersion, lineage: this.lineage };
     for (const [name, { allocation: record }] of this.peers) {
       if (record === undefined || !isCommitted(record) || !this.sharesLineage(record)) continue;
-      for (const incarnation of record.allocation.closed)
+      for (const incarnation of record.allocation.takenOver)
         if (!this.#newOwners.has(incarnation)) this.#newOwners.set(incarnation, name);
     }
     return this.#newOwners;
@@ -341,13 +341,13 @@ export class Holding {
     if (former?.incarnation !== record.incarnation) this.#keepFormer(name, former);
     this.formerRecords.delete(record.incarnation);
     peer.allocation = record;
-    for (const incarnation of record.allocation.closed)
-      this.#closedReports.set(
+    for (const incarnation of record.allocation.takenOver)
+      this.#takeoverReports.set(
         incarnation,
-        isCommitted(record) || this.#closedReports.get(incarnation) === true,
+        isCommitted(record) || this.#takeoverReports.get(incarnation) === true,
       );
-    while (this.#closedReports.size > CLOSED_REPORTS_MAX)
-      this.#closedReports.delete(this.#closedReports.keys().next().value!);
+    while (this.#takeoverReports.size > TAKEOVER_REPORTS_MAX)
+      this.#takeoverReports.delete(this.#takeoverReports.keys().next().value!);
     this.peersVersion++;
     this.version++;
   }
@@ -380,11 +380,11 @@ export class Holding {
     if (
       known?.peersVersion === peersVersion &&
       known.lineage === lineage &&
-      known.closed === allocation.closed
+      known.takenOver === allocation.takenOver
     )
       return known.found;
     const found: Owned[] = [];
-    this.#others = { peersVersion, lineage, closed: allocation.closed, found };
+    this.#others = { peersVersion, lineage, takenOver: allocation.takenOver, found };
     for (const [name, { allocation: record }] of this.peers)
       if (record !== undefined && this.sharesLineage(record) && !this.hasEnded(record.incarnation))
         found.push({ name, record });
@@ -433,20 +433,20 @@ export class Holding {
    * record is uncommitted.
    */
   mayHaveEnded(incarnation: number): boolean {
-    return this.#closedReports.has(incarnation) || this.allocation.closed.includes(incarnation);
+    return this.#takeoverReports.has(incarnation) || this.allocation.takenOver.includes(incarnation);
   }
 
   /** Whether this host has taken this incarnation over, or has ever seen a committed takeover of it. */
   hasEnded(incarnation: number): boolean {
-    return this.#closedReports.get(incarnation) === true || this.allocation.closed.includes(incarnation);
+    return this.#takeoverReports.get(incarnation) === true || this.allocation.takenOver.includes(incarnation);
   }
 
   /**
    * Whether to ignore a record's allocation. Uncommitted reports about one without a lease date from its time
    * with one.
    */
-  isOver({ incarnation, isEndless }: AllocationRecord): boolean {
-    return isEndless === true ? this.hasEnded(incarnation) : this.mayHaveEnded(incarnation);
+  isOver({ incarnation, isLeaseless }: AllocationRecord): boolean {
+    return isLeaseless === true ? this.hasEnded(incarnation) : this.mayHaveEnded(incarnation);
   }
 
   /** The answer that `backupHost` gives to the host named `replica`. */
@@ -498,7 +498,7 @@ export class Holding {
 
   /** Continues without a lease and without backup hosts. */
   becomeIndependent(): void {
-    this.isEndless = true;
+    this.isLeaseless = true;
     this.wantsRelease = false;
     this.isSettled = true;
     this.retained = [];
@@ -506,9 +506,9 @@ export class Holding {
     this.change({ backupHosts: [] });
   }
 
-  /** Ends an endless allocation. A backup host, if there is one, must now confirm it. */
+  /** Ends a leaseless allocation. A backup host, if there is one, must now confirm it. */
   needLease(now: number): void {
-    this.isEndless = false;
+    this.isLeaseless = false;
     this.available = undefined;
     this.change({});
     this.invalidateLease(now);
@@ -648,13 +648,13 @@ export class Holding {
    * Discards the allocation and all replicas. The new session makes hosts ignore the messages that are in
    * flight.
    */
-  reset(now: number, reason: 'closed' | 'other-lineage', by: string): void {
+  reset(now: number, reason: 'taken-over' | 'other-lineage', by: string): void {
     if (!isEmpty(this.record())) this.events.push({ type: 'lost', reason, by });
-    this.isEndless = false;
+    this.isLeaseless = false;
     this.available = undefined;
     this.wantsRelease = false;
     this.census = undefined;
-    this.expendable = [];
+    this.prunable = [];
     this.session++;
     this.storeId = this.random();
     this.incarnation = 0;
@@ -699,7 +699,7 @@ export class Holding {
 
   record(): AllocationRecord {
     const { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation } = this;
-    const { needsWitnesses, isEndless, wantsRelease, members, census } = this;
+    const { needsWitnesses, isLeaseless, wantsRelease, members, census } = this;
     return {
       session,
       storeId,
@@ -711,7 +711,7 @@ export class Holding {
       allocation,
       canWitness: true,
       ...(needsWitnesses && { needsWitnesses }),
-      ...(isEndless && { isEndless }),
+      ...(isLeaseless && { isLeaseless }),
       ...(members && { role: members.role }),
       ...(members && wantsRelease && { wantsRelease }),
       ...(members && census && { census }),

@@ -67,7 +67,7 @@ for (const [owners, isReversed, isReinstalled] of withSoak(
           made.take(host);
         }
         runRemoved(made, gone, 100);
-        const roots = running(made).filter(({ pool }) => pool!.holding.allocation.isRoot);
+        const roots = running(made).filter(({ pool }) => pool!.view.allocation.isRoot);
         const isWhole = usable(made) === 65_536n && roots.length === 1;
         if (!isWhole || !running(made).every((host) => takeInTime(made, host, 20_000)))
           failed.push(`without ${gone.map(({ name }) => name).join()}:\n${made.describe()}`);
@@ -79,14 +79,14 @@ for (const [owners, isReversed, isReinstalled] of withSoak(
 
 void t.test('when the root and its backup hosts are removed, only a majority chooses a new root', (test) => {
   const made = withRanges(6);
-  const { backupHosts } = made.hosts[0]!.pool!.holding.allocation;
+  const { backupHosts } = made.hosts[0]!.pool!.view.allocation;
   const gone = [made.hosts[0]!, ...backupHosts.map(({ name }) => made.host(name))];
   const [lowest, next] = made.hosts.filter((host) => !gone.includes(host));
   for (const host of gone) made.wipe(host);
   made.partition((host) => Number(host === lowest));
   runRemoved(made, gone, 100);
   test.same(
-    running(made).flatMap(({ name, pool }) => (pool!.holding.allocation.isRoot ? name : [])),
+    running(made).flatMap(({ name, pool }) => (pool!.view.allocation.isRoot ? name : [])),
     [next!.name],
   );
   made.partition(() => 0);
@@ -96,23 +96,22 @@ void t.test('when the root and its backup hosts are removed, only a majority cho
   test.end();
 });
 
-void t.test('a heir releases a block that the removed host had given away unseen', (test) => {
+void t.test('a new owner releases a block that the removed host had given away unseen', (test) => {
   const made = withRanges(5);
-  const backupOf = ({ pool }: RangeHost): RangeHost =>
-    made.host(pool!.holding.allocation.backupHosts[0]!.name);
+  const backupOf = ({ pool }: RangeHost): RangeHost => made.host(pool!.view.allocation.backupHosts[0]!.name);
   const [root, newcomer] = [made.hosts[0]!, made.hosts.at(-1)!];
   const child = made.hosts.slice(1, -1).find((host) => backupOf(host) !== root)!;
   const gone = [child, backupOf(child)];
   made.partition((host) => Number(host === newcomer || gone.includes(host)));
   settle(made);
-  const address = child.pool!.holding.allocation.own[0]!.base + 100n;
+  const address = child.pool!.view.allocation.own[0]!.base + 100n;
   test.ok(takeInTime(made, newcomer, 5_000, address));
   for (const host of gone) made.wipe(host);
   made.crash(newcomer, true);
   runRemoved(made, gone, 60);
   test.ok(
-    anyHolds(root.pool!.holding.allocation.own, address),
-    'the heir has taken over the outdated record',
+    anyHolds(root.pool!.view.allocation.own, address),
+    'the new owner has taken over the outdated record',
   );
   made.partition(() => 0);
   made.start(newcomer);
