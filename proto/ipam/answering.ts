@@ -43,7 +43,8 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
 
 /** Gives inherited blocks last while the absent partner may still claim them (removed-root.ts). */
 function toGive({ state, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
-  const certain = state.absentPartner === undefined ? [] : space.toGive(without(free, state.inherited), bits);
+  const certain =
+    state.lease.absentPartner === undefined ? [] : space.toGive(without(free, state.inherited), bits);
   return certain.length > 0 ? certain : space.toGive(free, bits);
 }
 

@@ -47,18 +47,18 @@ export function handleBackupAnswers(now: number, state: PoolState): void {
   }
   if (have > 0 && state.isSettled && state.committedRev !== rev) state.commit();
   for (const answer of good) {
-    if (answer.beat !== state.beat) continue;
-    if (!state.isSettled && !state.retained.includes(answer.backupHost.name)) continue;
+    if (answer.beat !== state.lease.beat) continue;
+    if (!state.isSettled && !state.lease.retained.includes(answer.backupHost.name)) continue;
     extendLease(state);
   }
 }
 
 function extendLease(state: PoolState): void {
-  const until = state.beatSentMs + state.options.leaseMs;
-  if (state.isConfirmed && state.leaseUntilMs >= until) return;
-  state.isConfirmed = true;
-  state.leaseUntilMs = Math.max(state.leaseUntilMs, until);
-  state.version++;
+  const until = state.lease.beatSentMs + state.lease.durationMs;
+  if (state.lease.isConfirmed && state.lease.untilMs >= until) return;
+  state.lease.isConfirmed = true;
+  state.lease.untilMs = Math.max(state.lease.untilMs, until);
+  state.changes.note();
 }
 
 /** The backup host's answer to our current session and incarnation. */
@@ -134,7 +134,7 @@ function isLaterFounding(state: PoolState, { lineage }: ReplicaRecord): boolean 
 
 /** Replaces backup hosts that were taken over or lost their disk. */
 export function replaceBackupHosts(now: number, state: PoolState): void {
-  if (!state.hasAllocation || state.isLeaseless) return;
+  if (!state.hasAllocation || state.closed.isLeaseless) return;
   const { backupHosts, isRoot } = state.allocation;
   for (const backupHost of backupHosts) {
     const newOwner = newOwnerOf(state, backupHost.incarnation);
@@ -148,9 +148,8 @@ export function replaceBackupHosts(now: number, state: PoolState): void {
         continue;
       }
       const { incarnation, storeId } = state.peers.get(newOwner)!.allocation!;
-      state.setSavedLease(undefined);
-      state.isConfirmed = false;
-      state.leaseUntilMs = -Infinity;
+      state.lease.setSaved(undefined);
+      state.lease.expire();
       state.setBackupHosts(now, [{ name: newOwner, incarnation, storeId }], [newOwner]);
       return;
     }

@@ -46,11 +46,11 @@ export class Census {
 
   run(now: number, members: Members, alive: ReadonlySet<string>): void {
     const state = this.#state;
-    if (!state.isLeaseless || !state.isValid(now)) return;
+    if (!state.closed.isLeaseless || !state.isValid(now)) return;
     const all = state.owners();
     const isComplete = all.length === members.keys.size && all.every(({ record }) => record.isLeaseless);
     const isLeader = isComplete && all.every(({ name }) => alive.has(name)) && this.#leads(members, all);
-    const mark = state.census;
+    const mark = state.closed.census;
     if (mark?.isAsking === true && (!isLeader || mark.hash !== members.hash)) this.#stopAsking(mark);
     if (isLeader) this.#lead(now, members);
     else {
@@ -58,7 +58,8 @@ export class Census {
       this.#lookedVersion = -1;
       this.#answer(members, alive);
     }
-    if (isComplete && state.census?.hash === members.hash) this.#markPrunable(state.census, all);
+    if (isComplete && state.closed.census?.hash === members.hash)
+      this.#markPrunable(state.closed.census, all);
   }
 
   #leads(members: Members, all: readonly Owned[]): boolean {
@@ -77,8 +78,8 @@ export class Census {
       .filter(({ name, record }) => record.census?.isAsking === true && alive.has(name))
       .sort((a, b) => members.compare(a.name, b.name));
     const mark = leader?.record.census;
-    if (mark?.hash !== members.hash || mark.id === state.census?.id) return;
-    if (this.#settleReplicas(members, mark)) state.setCensus({ ...mark, isAsking: false });
+    if (mark?.hash !== members.hash || mark.id === state.closed.census?.id) return;
+    if (this.#settleReplicas(members, mark)) state.closed.setCensus({ ...mark, isAsking: false });
   }
 
   /** Drops the replicas whose blocks the census will free. The owners of the others must answer first. */
@@ -101,7 +102,7 @@ export class Census {
 
   #lead(now: number, members: Members): void {
     const state = this.#state;
-    const mark = state.census;
+    const mark = state.closed.census;
     if (mark?.isAsking !== true) return this.#startIfNeeded(now, members);
     if (!state.owners().every(({ record }) => record.census?.id === mark.id)) return;
     this.#settleReplicas(members, mark);
@@ -129,11 +130,11 @@ export class Census {
 
   #ask({ hash }: Members, revisions: string): void {
     this.#revisions = revisions;
-    this.#state.setCensus({ id: this.#state.random(), hash, isAsking: true });
+    this.#state.closed.setCensus({ id: this.#state.random(), hash, isAsking: true });
   }
 
   #stopAsking(mark: CensusMark): void {
-    this.#state.setCensus({ ...mark, isAsking: false });
+    this.#state.closed.setCensus({ ...mark, isAsking: false });
   }
 
   /** The largest of the blocks, as many as leave room in this host's record. */
@@ -152,7 +153,7 @@ export class Census {
     const former = abandoned(state, members)
       .map(({ incarnation }) => incarnation)
       .slice(-PRUNABLE_KEPT);
-    state.prunable.push(...former);
+    state.closed.prunable.push(...former);
     state.change({ own: merge([...own, ...blocks]), takenOver: [...takenOver, ...former] });
     state.noteInherited(now, blocks);
     state.events.push({ type: 'freed', blocks });
@@ -160,7 +161,8 @@ export class Census {
 
   /** Once all members have answered, their records show which takeovers concern no member any more. */
   #markPrunable({ id }: CensusMark, all: readonly Owned[]): void {
-    const { allocation, prunable } = this.#state;
+    const { allocation } = this.#state;
+    const { prunable } = this.#state.closed;
     if (allocation.takenOver.length === prunable.length) return;
     if (!all.every(({ record }) => record.census?.id === id)) return;
     const isUnused = (each: number): boolean =>

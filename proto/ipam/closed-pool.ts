@@ -6,16 +6,16 @@
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
  * soon gives it up.
  */
-import type { Block } from './block.ts';
 import { intersect, merge, overlaps, total, without } from './block.ts';
+import type { Block } from './block.ts';
 import { Census } from './census.ts';
-import { chooseIndependence, isNextToEndLease, joinPool } from './independence.ts';
-import type { PoolState, Owned } from './pool-state.ts';
+import { becomeIndependent, chooseIndependence, isNextToEndLease, joinPool } from './independence.ts';
 import type { Members } from './members.ts';
+import { ORPHANED_MS } from './orphans.ts';
+import type { Owned, PoolState } from './pool-state.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
 import { reserveDonor } from './reserve.ts';
 import { RESUME_AFTER_MS } from './resumption.ts';
-import { ORPHANED_MS } from './orphans.ts';
 
 /** The time for a backup host with a lease replica to restore it. */
 const RESTORE_MS = 5_000;
@@ -76,9 +76,9 @@ export class ClosedPool {
     const state = this.#state;
     const mayBeRestored = !state.hasAllocation && state.isReplicated(state.self);
     if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, state);
-    if (state.isLeaseless) this.#updateAvailable(now, members, alive);
+    if (state.closed.isLeaseless) this.#updateAvailable(now, members, alive);
     chooseIndependence(state, members, alive);
-    if (this.#lease.isOver(now, isNextToEndLease(state, members, alive))) state.becomeIndependent();
+    if (this.#lease.isOver(now, isNextToEndLease(state, members, alive))) becomeIndependent(state);
     // A host that is revoked keeps what it has, and takes nothing.
     if (!state.hasAllocation || !members.has(state.self)) return;
     cleanUpRemoved(now, state, members);
@@ -89,7 +89,7 @@ export class ClosedPool {
   /** The host to ask for a share of the reserve, if that is due. */
   pollReserve(now: number, members: Members, alive: ReadonlySet<string>): string | undefined {
     const state = this.#state;
-    const mayAsk = state.isLeaseless && state.isValid(now) && members.role !== 'ephemeral';
+    const mayAsk = state.closed.isLeaseless && state.isValid(now) && members.role !== 'ephemeral';
     const donor = mayAsk ? reserveDonor(state, members, alive) : undefined;
     return this.#reserve.isOver(now, donor !== undefined) ? donor : undefined;
   }
@@ -97,7 +97,7 @@ export class ClosedPool {
   #updateAvailable(now: number, members: Members, alive: ReadonlySet<string>): void {
     const state = this.#state;
     if (now < this.#newsUntilMs && (this.#hasSlept || !this.#hasNews(members, alive)))
-      return state.setAvailable(undefined);
+      return state.closed.setAvailable(undefined);
     this.#newsUntilMs = -Infinity;
     const { own, docker, takenOver } = state.allocation;
     const rivals = state.others().filter(({ name }) => alive.has(name));
@@ -108,7 +108,7 @@ export class ClosedPool {
         ? record.allocation.own
         : [],
     );
-    state.setAvailable(without(own, [...lost, ...pending]));
+    state.closed.setAvailable(without(own, [...lost, ...pending]));
     if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
     state.change({
       own: without(own, lost),
@@ -156,7 +156,7 @@ export class ClosedPool {
       state.others().every(({ record }) => record.isLeaseless) && state.olderHosts().length === 0
         ? []
         : abandoned(state, members).filter(
-            ({ name, allocation }) => !allocation.isRoot || !state.removed.has(name),
+            ({ name, allocation }) => !allocation.isRoot || !state.lease.removed.has(name),
           );
     const live = left.length === 0 ? [] : state.owners().filter(({ name }) => alive.has(name));
     const leaseless = live.flatMap(({ name, record }) => (record.isLeaseless === true ? name : [])).sort();

@@ -67,7 +67,8 @@ export class Demand {
 
   /** Counts the free addresses, and requests more if few are left. */
   count(now: number): void {
-    const { committedOwn, available = committedOwn, hasAllocation } = this.#state;
+    const { committedOwn, closed, hasAllocation } = this.#state;
+    const available = closed.available ?? committedOwn;
     if (now < this.#countedMs + COUNT_MS && available === this.#state.counted) return;
     this.#countedMs = now;
     const blocks = this.#state.forEndpoints(now);
@@ -82,7 +83,8 @@ export class Demand {
   /** The next request, if one is due. */
   poll(now: number, alive: ReadonlySet<string>): { readonly to: string; readonly ask: Ask } | undefined {
     if (!this.#isOpen) return undefined;
-    const { hasAllocation, session, incarnation, options, members } = this.#state;
+    const { hasAllocation, session, incarnation, options } = this.#state;
+    const { members } = this.#state.closed;
     const usable = this.#state.forEndpoints(now);
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
     if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;

@@ -10,13 +10,13 @@ export function renewalMs(leaseMs: number): number {
 }
 
 /** When the next heartbeat is due, if the last one was answered. */
-export function nextBeatMs({ beatSentMs, options: { leaseMs } }: PoolState): number {
-  return beatSentMs + renewalMs(leaseMs);
+export function nextBeatMs({ lease }: PoolState): number {
+  return lease.beatSentMs + renewalMs(lease.durationMs);
 }
 
 /** Sends the next heartbeat once the last one was answered. */
 export function beat(now: number, state: PoolState): void {
-  if (!state.hasAllocation || state.isLeaseless || state.allocation.backupHosts.length === 0) return;
-  const isAnswered = state.leaseUntilMs >= state.beatSentMs + state.options.leaseMs;
-  if (isAnswered && now >= nextBeatMs(state)) state.nextBeat(now);
+  if (!state.hasAllocation || state.closed.isLeaseless || state.allocation.backupHosts.length === 0) return;
+  const isAnswered = state.lease.untilMs >= state.lease.beatSentMs + state.lease.durationMs;
+  if (isAnswered && now >= nextBeatMs(state)) state.lease.nextBeat(now);
 }

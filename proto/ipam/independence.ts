@@ -28,18 +28,28 @@ export function joinPool(now: number, state: PoolState): void {
   const lineage = state.hasAllocation ? undefined : earliestLineage(state);
   if (lineage === undefined) return;
   state.adopt(now, state.random(), lineage, NO_ALLOCATION);
-  state.becomeIndependent();
+  becomeIndependent(state);
+}
+
+/** Continues without a lease and without backup hosts. */
+export function becomeIndependent(state: PoolState): void {
+  state.closed.isLeaseless = true;
+  state.closed.wantsRelease = false;
+  state.isSettled = true;
+  state.lease.retained = [];
+  state.lease.setSaved(undefined);
+  state.change({ backupHosts: [] });
 }
 
 /** The owner's side: leaves or chooses a backup host. */
 export function chooseIndependence(state: PoolState, members: Members, alive: ReadonlySet<string>): void {
   if (!state.hasAllocation) return;
   const { backupHosts, own } = state.allocation;
-  if (backupHosts.length === 0 && !state.isLeaseless) return state.becomeIndependent();
-  const isDependent = state.isLeaseless && own.length > 0 && !mustBeIndependent(state, members, alive);
+  if (backupHosts.length === 0 && !state.closed.isLeaseless) return becomeIndependent(state);
+  const isDependent = state.closed.isLeaseless && own.length > 0 && !mustBeIndependent(state, members, alive);
   if (backupHosts.length === 0) {
     const chosen =
-      isDependent && state.counted === state.available ? bestBackupHost(state, alive) : undefined;
+      isDependent && state.counted === state.closed.available ? bestBackupHost(state, alive) : undefined;
     if (chosen === undefined) return;
     state.isSettled = false;
     return state.change({ backupHosts: [chosen] });
@@ -48,7 +58,9 @@ export function chooseIndependence(state: PoolState, members: Members, alive: Re
   const isOlder = ({ name }: BackupHost): boolean =>
     members.has(name) && state.peers.get(name)?.allocation?.role === undefined;
   const mayAsk = state.isSettled || backupHosts.length === 1 || !backupHosts.some(isOlder);
-  state.setWantsRelease(mayAsk && (!isDependent || backupHosts.some((each) => hasChanged(state, each))));
+  state.closed.setWantsRelease(
+    mayAsk && (!isDependent || backupHosts.some((each) => hasChanged(state, each))),
+  );
   const hasReleased = ({ name }: BackupHost): boolean => {
     const answer = state.answerOf(name, state.self);
     if (answer?.isReleased !== true) return false;
@@ -58,7 +70,7 @@ export function chooseIndependence(state: PoolState, members: Members, alive: Re
   const isFree =
     backupHosts.every((each) => hasReleased(each) || !members.has(each.name)) ||
     (state.isSettled && backupHosts.some(hasReleased));
-  if (isFree) state.becomeIndependent();
+  if (isFree) becomeIndependent(state);
 }
 
 /**
@@ -67,7 +79,7 @@ export function chooseIndependence(state: PoolState, members: Members, alive: Re
  * one at a time.
  */
 export function isNextToEndLease(state: PoolState, members: Members, alive: ReadonlySet<string>): boolean {
-  if (state.isLeaseless || !state.hasAllocation) return false;
+  if (state.closed.isLeaseless || !state.hasAllocation) return false;
   const all = [{ name: state.self, record: state.record() }];
   for (const [name, { allocation: record }] of state.peers)
     if (record !== undefined) all.push({ name, record });
@@ -115,15 +127,16 @@ export function releaseOwners(state: PoolState): void {
   for (const [name, { allocation: record }] of state.peers) {
     if (record?.wantsRelease !== true || !namesAsBackupHost(record, state.self)) continue;
     // A lease may have ended in a takeover, which only the named incarnation of this host would know.
-    const mayEndLease = state.members !== undefined && isBackupHost(record.allocation, state.asBackupHost);
+    const mayEndLease =
+      state.closed.members !== undefined && isBackupHost(record.allocation, state.asBackupHost);
     if (record.isLeaseless !== true && !mayEndLease) continue;
     const { incarnation, allocation } = record;
     const replica = state.replicas.get(name);
     const isReplicated = replica?.incarnation === incarnation;
     if (isReplicated && (replica.isPromised || replica.allocation.rev > allocation.rev)) continue;
-    if (state.hasEnded(incarnation) || state.hasReleased(name, record)) continue;
+    if (state.hasEnded(incarnation) || state.closed.hasReleased(name, record)) continue;
     if (isReplicated) drop(state, name);
-    state.released.set(name, { incarnation, rev: allocation.rev });
+    state.closed.released.set(name, { incarnation, rev: allocation.rev });
     state.touch();
   }
 }
@@ -135,7 +148,7 @@ const namesAsBackupHost = ({ allocation }: AllocationRecord, host: string): bool
 export function releaseAnswer(state: PoolState, owner: string): ReplicaRecord | undefined {
   const record = state.peers.get(owner)?.allocation;
   if (record?.lineage === undefined || !namesAsBackupHost(record, state.self)) return undefined;
-  if (!state.hasReleased(owner, record)) return undefined;
+  if (!state.closed.hasReleased(owner, record)) return undefined;
   return {
     ...bareAnswer(state, owner, record, record.lineage),
     isReleased: true,
@@ -145,7 +158,13 @@ export function releaseAnswer(state: PoolState, owner: string): ReplicaRecord | 
 
 /** Gives a host a lease again after `--range-lease` was set, or after its cluster was opened. */
 export function returnToLease(now: number, state: PoolState, alive: ReadonlySet<string>): void {
-  if (state.isLeaseless) state.needLease(now);
+  if (state.closed.isLeaseless) {
+    // A backup host, if there is one, must now confirm the allocation.
+    state.closed.isLeaseless = false;
+    state.closed.available = undefined;
+    state.change({});
+    state.invalidateLease(now);
+  }
   const { isRoot, backupHosts } = state.allocation;
   if (!state.hasAllocation || isRoot || backupHosts.length > 0) return;
   const others = state.others();
@@ -156,6 +175,6 @@ export function returnToLease(now: number, state: PoolState, alive: ReadonlySet<
   } else if (alive.has(root.name)) {
     const { incarnation, storeId } = root.record;
     state.changeBackupHosts(now, [{ name: root.name, incarnation, storeId }]);
-    state.leaseUntilMs = now + state.options.leaseMs;
+    state.lease.untilMs = now + state.lease.durationMs;
   }
 }

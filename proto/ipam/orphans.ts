@@ -128,14 +128,15 @@ export class Orphans {
     const isNewer = replica?.incarnation === incarnation && replica.allocation.rev > record.allocation.rev;
     const allocation = withoutClaims(state, incarnation, isNewer ? replica.allocation : record.allocation);
     takeOverAllocation(now, state, { name, incarnation }, allocation, allocation.isRoot);
-    if (state.mayHaveEnded(incarnation)) state.unverified = merge([...state.unverified, ...allocation.own]);
+    if (state.mayHaveEnded(incarnation))
+      state.lease.unverified = merge([...state.lease.unverified, ...allocation.own]);
   }
 }
 
 /** Releases the blocks from an outdated record that another host turns out to own. */
 export function yieldUnverified(state: PoolState): void {
-  if (state.unverified.length === 0) return;
-  const ours = intersect(state.unverified, state.allocation.own);
+  if (state.lease.unverified.length === 0) return;
+  const ours = intersect(state.lease.unverified, state.allocation.own);
   const claimed = intersect(ours, merge(othersOf(state).flatMap(({ own }) => own)));
   if (claimed.length > 0) state.change({ own: without(state.allocation.own, claimed) });
 }

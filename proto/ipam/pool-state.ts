@@ -1,81 +1,22 @@
 /**
  * This host's state in one pool: its allocation, the replicas that it keeps, and the records of other hosts.
- * range-pool.ts defines the terms. The rules in the other files of this directory change the allocation
+ * range-pool.ts defines the terms. The rules of both protocols change the allocation
  * through `change`, which raises the revision.
  */
+import { toHex } from '../bytes.ts';
 import type { Rng } from '../env.ts';
-import type { Block } from './block.ts';
-import { intersect, merge, without } from './block.ts';
-import type {
-  Allocation,
-  AllocationRecord,
-  BackupHost,
-  CensusMark,
-  Lineage,
-  ReplicaRecord,
-} from './allocation.ts';
+import type { Family } from '../prefix.ts';
 import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from './allocation.ts';
+import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from './allocation.ts';
+import { intersect, merge, without } from './block.ts';
+import type { Block } from './block.ts';
+import { Changes } from './changes.ts';
+import { ClosedState } from './closed-state.ts';
+import { LeaseState } from './lease-state.ts';
 import type { Members } from './members.ts';
 import { replicaKey } from './records.ts';
 import { RECORD_MAX_BYTES, ROOMY, bytesOf } from './room.ts';
-import { toHex } from '../bytes.ts';
-import type { Family } from '../prefix.ts';
-
-/** A copy of another host's allocation. */
-export interface Replica {
-  incarnation: number;
-  session: number;
-  beat: number;
-  allocation: Allocation;
-  /**
-   * The revision of our allocation that lists the owner's first transfer. We answer the owner only once that
-   * is committed.
-   */
-  fromRev: number;
-  /** The owner has announced this incarnation, so it has received its first block. */
-  isRegistered: boolean;
-  /** This host is the root's observer, and has promised the successor not to renew the root's lease again. */
-  isPromised: boolean;
-  /** Its owner has announced another incarnation. */
-  hasEnded: boolean;
-  /** An operator requested a takeover. */
-  isReclaimRequested: boolean;
-  /** Present if the allocation has no lease. It is taken over when this key is no longer a member. */
-  ownerKey?: string;
-}
-
-/** The latest revision of an allocation whose replica this host has dropped at its owner's request. */
-export interface Release {
-  readonly incarnation: number;
-  readonly rev: number;
-}
-
-/** A lease that is saved for the next run (resumption.ts). Its times are wall-clock times. */
-export interface SavedLease {
-  readonly savedAtMs: number;
-  readonly untilMs: number;
-  /** The committed blocks. */
-  readonly blocks: readonly Block[];
-  /** A host other than this one and its backup host was alive, and would know of a takeover. */
-  readonly hadWitnesses: boolean;
-}
-
-export interface SavedPool {
-  readonly session: number;
-  readonly storeId: number;
-  readonly incarnation: number;
-  readonly lineage: Lineage | undefined;
-  readonly allocation: Allocation;
-  readonly isSettled: boolean;
-  readonly retained: readonly string[];
-  readonly wasUnbound?: boolean;
-  readonly replicas: ReadonlyMap<string, Readonly<Replica>>;
-  readonly lease?: SavedLease;
-  readonly inherited?: readonly Block[];
-  readonly isLeaseless?: boolean;
-  readonly released?: ReadonlyMap<string, Release>;
-  readonly prunable?: readonly number[];
-}
+import type { Replica, SavedPool } from './saved.ts';
 
 export interface PoolStateOptions {
   readonly self: string;
@@ -131,6 +72,9 @@ const DECLINED_MAX = 256;
 
 export class PoolState {
   readonly options: PoolStateOptions;
+  readonly changes = new Changes();
+  readonly lease: LeaseState;
+  readonly closed: ClosedState;
   session: number;
   storeId: number;
   incarnation = 0;
@@ -138,63 +82,25 @@ export class PoolState {
   allocation: Allocation = NO_ALLOCATION;
   /** Every backup host has a replica that names all current backup hosts. */
   isSettled = true;
-  /**
-   * The backup hosts that stayed through the last change. Until `isSettled`, only their answers extend our
-   * lease.
-   */
-  retained: readonly string[] = [];
-  /**
-   * The root has changed its backup hosts once since it was last `isUnbound`, and the change is not settled.
-   * No earlier version of its record allows a takeover after a timeout.
-   */
-  wasUnbound = false;
   readonly replicas = new Map<string, Replica>();
-  savedLease: SavedLease | undefined;
   /**
    * Blocks that were taken over within the last lease. Their former owner may come back and resume its lease.
    */
   inherited: readonly Block[] = [];
-  /** The allocation has no lease (independence.ts). */
-  isLeaseless = false;
-  readonly released = new Map<string, Release>();
-  /** The entries of `allocation.takenOver` that no member needs, oldest first. */
-  prunable: number[] = [];
 
   // The fields from here on are not saved.
-  /** Undefined in an open cluster, and if `--range-lease` is set. */
-  members: Members | undefined;
-  /**
-   * The blocks of a leaseless allocation that no live member claims too. Undefined while this host waits for
-   * news.
-   */
-  available: readonly Block[] | undefined;
-  census: CensusMark | undefined;
-  wantsRelease = false;
   /** The binary logarithm of the number of free addresses at the last count, or -1 if there were none. */
   freeBits = -1;
   /** The `available` or committed blocks at the last count. */
   counted: readonly Block[] | undefined;
-  /** The hosts that an operator has removed, and whose allocations are to be freed. */
-  removed: ReadonlySet<string> = new Set();
-  /** The root's other backup host, if this host took the root over without it (removed-root.ts). */
-  absentPartner: string | undefined;
-  /** The inherited blocks that were taken from a record instead of a replica (orphans.ts). */
-  unverified: readonly Block[] = [];
   /**
    * The last records of hosts that are no members any more, or have announced another incarnation since, by
    * incarnation.
    */
   readonly formerRecords = new Map<number, Owned>();
   inheritedMs: number;
-  resumedUntilMs = -Infinity;
-  needsWitnesses = false;
   committedRev = 0;
   committedOwn: readonly Block[] = [];
-  isConfirmed = false;
-  leaseUntilMs = -Infinity;
-  beat = 1;
-  beatSentMs: number;
-  readonly lastSeenMs = new Map<string, number>();
   readonly peers = new Map<string, Peer>();
   /** Counts received allocation records. */
   peersVersion = 0;
@@ -213,14 +119,11 @@ export class PoolState {
   readonly #keys = new Map<string, string>();
   readonly #declined = new Set<number>();
   events: PoolEvent[] = [];
-  /** Unsaved changes, which must be on disk before they are announced. */
-  isDirty = true;
-  /** Counts changes of any kind, for loops that run until nothing changes. */
-  version = 0;
 
   constructor(now: number, options: PoolStateOptions, saved: SavedPool | undefined) {
     this.options = options;
-    this.beatSentMs = now;
+    this.lease = new LeaseState(now, options.leaseMs, this.changes, saved);
+    this.closed = new ClosedState(this.changes, saved);
     this.inheritedMs = now;
     this.storeId = saved?.storeId ?? this.random();
     this.session = Math.max(options.session, (saved?.session ?? 0) + 1);
@@ -229,33 +132,20 @@ export class PoolState {
     this.lineage = saved.lineage;
     this.allocation = saved.allocation;
     this.isSettled = saved.isSettled;
-    this.retained = saved.retained;
-    this.wasUnbound = saved.wasUnbound ?? false;
-    this.savedLease = saved.lease;
     this.inherited = saved.inherited ?? [];
-    this.isLeaseless = saved.isLeaseless ?? false;
-    this.prunable = [...(saved.prunable ?? [])];
-    for (const [name, release] of saved.released ?? []) this.released.set(name, release);
     if (this.hasAllocation && this.allocation.backupHosts.length === 0) this.#goUnbacked();
-    for (const [name, replica] of saved.replicas) {
-      this.replicas.set(name, { ...replica });
-      this.lastSeenMs.set(name, now);
-    }
+    for (const [name, replica] of saved.replicas) this.replicas.set(name, { ...replica });
   }
 
   saved(): SavedPool {
-    const { session, storeId, incarnation, lineage, allocation, isSettled, retained } = this;
+    const { session, storeId, incarnation, lineage, allocation, isSettled, inherited } = this;
     const replicas = new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }]));
-    const { savedLease: lease, wasUnbound, inherited, isLeaseless, released, prunable } = this;
-    const optional = {
-      ...(wasUnbound && { wasUnbound }),
-      ...(lease !== undefined && { lease }),
+    const parts = {
+      ...this.lease.toSave(),
+      ...this.closed.toSave(),
       ...(inherited.length > 0 && { inherited }),
-      ...(isLeaseless && { isLeaseless }),
-      ...(released.size > 0 && { released: new Map(released) }),
-      ...(prunable.length > 0 && { prunable: [...prunable] }),
     };
-    return { session, storeId, incarnation, lineage, allocation, isSettled, retained, replicas, ...optional };
+    return { session, storeId, incarnation, lineage, allocation, isSettled, replicas, ...parts };
   }
 
   get self(): string {
@@ -285,11 +175,6 @@ export class PoolState {
     return backupHosts.length > 0 && backupHosts.every((backupHost) => backupHost.name === name);
   }
 
-  /** How long a host must be silent before we take it over: its lease plus a margin for clock drift. */
-  get patienceMs(): number {
-    return this.options.leaseMs + this.options.leaseMs / 64 + 1;
-  }
-
   /**
    * A root with fewer than two backup hosts needs no lease. With two hosts, neither can tell a partition from
    * a failure of the other, so the backup host never takes over after a timeout.
@@ -300,21 +185,17 @@ export class PoolState {
 
   /** Whether no other host can have taken over our allocation. */
   isValid(now: number): boolean {
-    if (this.isLeaseless) return this.available !== undefined;
-    return this.hasAllocation && this.isConfirmed && (this.isUnbound || now < this.leaseUntilMs);
-  }
-
-  setSavedLease(lease: SavedLease | undefined): void {
-    this.savedLease = lease;
-    this.resumedUntilMs = -Infinity;
-    this.touch();
+    if (this.closed.isLeaseless) return this.closed.available !== undefined;
+    return this.hasAllocation && this.lease.isConfirmed && (this.isUnbound || now < this.lease.untilMs);
   }
 
   /** Blocks that this host may allocate from now. */
   usable(now: number): Block[] {
-    if (this.isLeaseless) return intersect(this.allocation.own, this.available ?? []);
+    if (this.closed.isLeaseless) return intersect(this.allocation.own, this.closed.available ?? []);
     if (this.isValid(now)) return intersect(this.allocation.own, this.committedOwn);
-    return now < this.resumedUntilMs ? intersect(this.allocation.own, this.savedLease?.blocks ?? []) : [];
+    return now < this.lease.resumedUntilMs
+      ? intersect(this.allocation.own, this.lease.saved?.blocks ?? [])
+      : [];
   }
 
   /** The usable blocks, without those that are reserved for Docker's own IPAM. */
@@ -349,7 +230,7 @@ export class PoolState {
     while (this.#takeoverReports.size > TAKEOVER_REPORTS_MAX)
       this.#takeoverReports.delete(this.#takeoverReports.keys().next().value!);
     this.peersVersion++;
-    this.version++;
+    this.changes.note();
   }
 
   #keepFormer(name: string, record: AllocationRecord | undefined): void {
@@ -361,8 +242,8 @@ export class PoolState {
 
   /** Sets the members, and forgets the hosts that are none or have another key now. */
   setMembers(members: Members | undefined): void {
-    const before = this.members;
-    this.members = members;
+    const before = this.closed.members;
+    this.closed.members = members;
     for (const [name, { allocation }] of members === undefined ? [] : this.peers) {
       const key = members?.keys.get(name);
       if (key !== undefined && key === (before?.keys.get(name) ?? key)) continue;
@@ -370,7 +251,7 @@ export class PoolState {
       this.peers.delete(name);
     }
     this.peersVersion++;
-    this.version++;
+    this.changes.note();
   }
 
   /** The other hosts with an allocation in this pool that no host has taken over. */
@@ -423,7 +304,7 @@ export class PoolState {
     this.formerRecords.delete(record.incarnation);
     if (this.peers.get(name)?.allocation === record) this.peers.delete(name);
     this.peersVersion++;
-    this.version++;
+    this.changes.note();
   }
 
   /**
@@ -464,11 +345,6 @@ export class PoolState {
     return this.replicas.has(name) || [...this.peers.keys()].some(hasAnswer);
   }
 
-  hasReleased(name: string, { incarnation, allocation }: AllocationRecord): boolean {
-    const release = this.released.get(name);
-    return release?.incarnation === incarnation && release.rev >= allocation.rev;
-  }
-
   replicaKeyHex(replica: string): string {
     let hex = this.#keys.get(replica);
     if (hex === undefined) {
@@ -491,51 +367,15 @@ export class PoolState {
   }
 
   #goUnbacked(): void {
-    this.isConfirmed = true;
-    this.leaseUntilMs = Infinity;
+    this.lease.isConfirmed = true;
+    this.lease.untilMs = Infinity;
     this.commit();
   }
 
-  /** Continues without a lease and without backup hosts. */
-  becomeIndependent(): void {
-    this.isLeaseless = true;
-    this.wantsRelease = false;
-    this.isSettled = true;
-    this.retained = [];
-    this.setSavedLease(undefined);
-    this.change({ backupHosts: [] });
-  }
-
-  /** Ends a leaseless allocation. A backup host, if there is one, must now confirm it. */
-  needLease(now: number): void {
-    this.isLeaseless = false;
-    this.available = undefined;
-    this.change({});
-    this.invalidateLease(now);
-  }
-
-  setAvailable(blocks: readonly Block[] | undefined): void {
-    const isAt = ({ base, bits }: Block, i: number): boolean =>
-      this.available?.[i]?.base === base && this.available[i].bits === bits;
-    if (blocks?.length === this.available?.length && (blocks?.every(isAt) ?? true)) return;
-    this.available = blocks;
-    this.version++;
-  }
-
-  setWantsRelease(wantsRelease: boolean): void {
-    if (wantsRelease !== this.wantsRelease) this.version++;
-    this.wantsRelease = wantsRelease;
-  }
-
   setCount(counted: readonly Block[], freeBits: number): void {
-    if (freeBits !== this.freeBits || counted !== this.counted) this.version++;
+    if (freeBits !== this.freeBits || counted !== this.counted) this.changes.note();
     this.counted = counted;
     this.freeBits = freeBits;
-  }
-
-  setCensus(mark: CensusMark): void {
-    this.census = mark;
-    this.version++;
   }
 
   noteInherited(now: number, blocks: readonly Block[]): void {
@@ -545,15 +385,14 @@ export class PoolState {
 
   /** Marks a change that must be saved but has no revision. */
   touch(): void {
-    this.isDirty = true;
-    this.version++;
+    this.changes.touch();
   }
 
   commit(): void {
     this.committedRev = this.allocation.rev;
     this.committedOwn = this.allocation.own;
-    this.wasUnbound = false;
-    this.version++;
+    this.lease.wasUnbound = false;
+    this.changes.note();
   }
 
   /**
@@ -569,7 +408,7 @@ export class PoolState {
 
   #kept(next: readonly BackupHost[]): BackupHost[] {
     const { backupHosts } = this.allocation;
-    const sure = backupHosts.filter(({ name }) => this.isSettled || this.retained.includes(name));
+    const sure = backupHosts.filter(({ name }) => this.isSettled || this.lease.retained.includes(name));
     return next.filter((each) => sure.includes(each));
   }
 
@@ -594,7 +433,7 @@ export class PoolState {
   renewBackupHosts(now: number, next: readonly BackupHost[]): void {
     const { backupHosts, isRoot } = this.allocation;
     const kept = this.#kept(next);
-    const isUntakable = this.isSettled ? backupHosts.length === 1 : this.retained.length === 0;
+    const isUntakable = this.isSettled ? backupHosts.length === 1 : this.lease.retained.length === 0;
     if (isRoot && kept.length === 0 && !isUntakable && !this.isValid(now)) return;
     this.setBackupHosts(
       now,
@@ -605,20 +444,20 @@ export class PoolState {
 
   setBackupHosts(now: number, backupHosts: readonly BackupHost[], retained: readonly string[]): void {
     const hadNoLease = this.allocation.isRoot && this.allocation.backupHosts.length < 2;
-    this.wasUnbound = this.isUnbound;
+    this.lease.wasUnbound = this.isUnbound;
     this.isSettled = backupHosts.length === 0;
-    this.retained = retained;
+    this.lease.retained = retained;
     this.change({ backupHosts });
     // The root needs a lease from now on. It gets a full one, because no takeover timeout can have started
     // earlier.
-    if (hadNoLease && backupHosts.length > 1) this.leaseUntilMs = now + this.options.leaseMs;
+    if (hadNoLease && backupHosts.length > 1) this.lease.untilMs = now + this.lease.durationMs;
   }
 
   /** Creates the pool: this host owns all of its shared part. */
   create(atMs: number): void {
     this.#begin(this.random(), { atMs: Math.floor(atMs), origin: this.self });
     this.isSettled = true;
-    this.retained = [];
+    this.lease.retained = [];
     this.allocation = { ...NO_ALLOCATION, isRoot: true };
     this.change({ own: [this.shared] });
   }
@@ -628,20 +467,19 @@ export class PoolState {
     this.#begin(incarnation, lineage);
     this.allocation = allocation;
     this.isSettled = false;
-    this.retained = allocation.backupHosts.map(({ name }) => name);
+    this.lease.retained = allocation.backupHosts.map(({ name }) => name);
     this.committedRev = 0;
     this.committedOwn = [];
-    this.nextBeat(now);
+    this.lease.nextBeat(now);
     this.touch();
   }
 
   #begin(incarnation: number, lineage: Lineage): void {
     this.incarnation = incarnation;
     this.lineage = lineage;
-    this.wasUnbound = false;
-    this.setSavedLease(undefined);
-    this.isConfirmed = false;
-    this.leaseUntilMs = -Infinity;
+    this.lease.wasUnbound = false;
+    this.lease.setSaved(undefined);
+    this.lease.expire();
   }
 
   /**
@@ -650,43 +488,25 @@ export class PoolState {
    */
   reset(now: number, reason: 'taken-over' | 'other-lineage', by: string): void {
     if (!isEmpty(this.record())) this.events.push({ type: 'lost', reason, by });
-    this.isLeaseless = false;
-    this.available = undefined;
-    this.wantsRelease = false;
-    this.census = undefined;
-    this.prunable = [];
+    this.closed.reset();
+    this.lease.reset(now);
     this.session++;
     this.storeId = this.random();
     this.incarnation = 0;
     this.lineage = undefined;
     this.allocation = NO_ALLOCATION;
     this.isSettled = true;
-    this.retained = [];
-    this.wasUnbound = false;
     this.replicas.clear();
-    this.lastSeenMs.clear();
-    this.setSavedLease(undefined);
     this.inherited = [];
-    this.unverified = [];
     this.committedRev = 0;
     this.committedOwn = [];
-    this.isConfirmed = false;
-    this.leaseUntilMs = -Infinity;
-    this.nextBeat(now);
     this.touch();
   }
 
   invalidateLease(now: number): void {
     if (this.allocation.backupHosts.length === 0) return;
-    this.isConfirmed = false;
-    this.leaseUntilMs = -Infinity;
-    this.nextBeat(now);
-  }
-
-  nextBeat(now: number): void {
-    this.beat++;
-    this.beatSentMs = now;
-    this.version++;
+    this.lease.expire();
+    this.lease.nextBeat(now);
   }
 
   sharesLineage(record: AllocationRecord): boolean {
@@ -698,8 +518,9 @@ export class PoolState {
   }
 
   record(): AllocationRecord {
-    const { session, storeId, incarnation, lineage, beat, committedRev, freeBits, allocation } = this;
-    const { needsWitnesses, isLeaseless, wantsRelease, members, census } = this;
+    const { session, storeId, incarnation, lineage, committedRev, freeBits, allocation } = this;
+    const { beat, needsWitnesses } = this.lease;
+    const { isLeaseless, wantsRelease, members, census } = this.closed;
     return {
       session,
       storeId,

@@ -1,9 +1,10 @@
 /** Writes this host's records of a pool when their content has changed. */
 import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from './allocation.ts';
 import { releaseAnswer } from './independence.ts';
-import type { PoolState, Replica } from './pool-state.ts';
+import type { PoolState } from './pool-state.ts';
 import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from './records.ts';
 import { witnessAnswer } from './resumption.ts';
+import type { Replica } from './saved.ts';
 
 /** A `value` of undefined withdraws the record. */
 export interface RecordWrite {
@@ -41,7 +42,7 @@ export class Publication {
     const names = new Set([
       ...this.#answers.keys(),
       ...this.#state.replicas.keys(),
-      ...this.#state.released.keys(),
+      ...this.#state.closed.released.keys(),
     ]);
     for (const [name, { allocation }] of this.#state.peers) if (allocation?.needsWitnesses) names.add(name);
     for (const name of names) {

@@ -45,44 +45,45 @@
  * and returns the records to write. Then poll messages and events until undefined, and sleep until
  * `nextDeadline`.
  */
-import type { Rng } from '../env.ts';
 import { WireError } from '../bytes.ts';
+import type { Rng } from '../env.ts';
 import type { Family } from '../prefix.ts';
-import type { Ask, Refusal, Refuse } from './ask.ts';
-import { encodeAsk, encodeRefuse } from './ask.ts';
-import { answerAsk } from './answering.ts';
-import type { Block } from './block.ts';
-import { anyHolds, intersect, isInside, without } from './block.ts';
-import type { AllocationRecord } from './allocation.ts';
 import { isEmpty } from './allocation.ts';
+import type { AllocationRecord } from './allocation.ts';
+import { answerAsk } from './answering.ts';
+import { encodeAsk, encodeRefuse } from './ask.ts';
+import type { Ask, Refusal, Refuse } from './ask.ts';
 import {
-  restoreOrAcceptRange,
   handleBackupAnswers,
-  resetIfTakenOver,
   replaceBackupHosts,
+  resetIfTakenOver,
+  restoreOrAcceptRange,
   yieldToEarlierPool,
 } from './backup-hosts.ts';
-import { forgetAccepted, settleTransfers, acceptTransfers } from './transfers.ts';
+import { anyHolds, intersect, isInside, without } from './block.ts';
+import type { Block } from './block.ts';
 import { ClosedPool } from './closed-pool.ts';
 import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
 import { Demand } from './demand.ts';
-import { releaseOwners, returnToLease } from './independence.ts';
 import { beat, nextBeatMs } from './heartbeat.ts';
 import type { Askers } from './holders.ts';
-import type { PoolEvent, Owned, Peer, SavedPool } from './pool-state.ts';
-import { PoolState } from './pool-state.ts';
+import { releaseOwners, returnToLease } from './independence.ts';
 import type { Members } from './members.ts';
-import type { RecordWrite } from './publication.ts';
+import { Orphans, yieldUnverified } from './orphans.ts';
+import { PoolState } from './pool-state.ts';
+import type { Owned, Peer, PoolEvent } from './pool-state.ts';
 import { Publication } from './publication.ts';
+import type { RecordWrite } from './publication.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
 import { takeOverLeaseless } from './removals.ts';
 import { yieldToPartner } from './removed-root.ts';
+import { SILENT_MS, chooseBackupHosts, findNewerClaim, takeOver, updateReplicas } from './replicas.ts';
 import { Resumption } from './resumption.ts';
 import type { Obstacle } from './resumption.ts';
-import { Orphans, yieldUnverified } from './orphans.ts';
+import type { SavedPool } from './saved.ts';
 import { Space } from './space.ts';
-import { SILENT_MS, chooseBackupHosts, findNewerClaim, updateReplicas, takeOver } from './replicas.ts';
+import { acceptTransfers, forgetAccepted, settleTransfers } from './transfers.ts';
 
 export interface RangePoolOptions extends CreationOptions {
   readonly self: string;
@@ -194,12 +195,12 @@ export class RangePool {
       if (!isGood) throw new WireError('a replica record under a key that is not its own');
       if (peer.replicas.size < PEERS_MAX) peer.replicas.set(keyHex, record);
     }
-    this.#state.version++;
+    this.#state.changes.note();
   }
 
   #peer(name: string): Peer | undefined {
-    const { peers, members } = this.#state;
-    if (members?.has(name) === false) return undefined;
+    const { peers, closed } = this.#state;
+    if (closed.members?.has(name) === false) return undefined;
     let peer = peers.get(name);
     if (peer === undefined && peers.size < PEERS_MAX) {
       peer = { allocation: undefined, replicas: new Map() };
@@ -219,7 +220,7 @@ export class RangePool {
   /** Live hosts according to membership. */
   setAlive(alive: ReadonlySet<string>): void {
     this.#alive = alive;
-    this.#state.version++;
+    this.#state.changes.note();
   }
 
   /**
@@ -243,8 +244,8 @@ export class RangePool {
   nextDeadline(): number {
     // A command can change the state after the last flush, for example by creating the pool. Flush again at
     // once.
-    if (this.#state.version !== this.#flushedVersion || this.#messages.length > 0) return this.#nowMs;
-    const { lastSeenMs, patienceMs } = this.#state;
+    if (this.#state.changes.version !== this.#flushedVersion || this.#messages.length > 0) return this.#nowMs;
+    const { lastSeenMs, patienceMs } = this.#state.lease;
     let next = this.#nowMs + REST_MS;
     // Overdue work that could not be done waits for the next input.
     const consider = (atMs: number): void => {
@@ -282,7 +283,7 @@ export class RangePool {
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
     this.space.use(found, { name, isFixed: false });
-    this.#state.isDirty = true;
+    this.#state.changes.isDirty = true;
     return { address: found };
   }
 
@@ -293,7 +294,7 @@ export class RangePool {
       return { reason: 'used' };
     if (!anyHolds(this.#state.forEndpoints(now), address)) return this.#wait(now, address);
     this.space.use(address, { name: '', isFixed });
-    this.#state.isDirty = true;
+    this.#state.changes.isDirty = true;
     return { address };
   }
 
@@ -310,7 +311,7 @@ export class RangePool {
 
   release(address: bigint): boolean {
     const isUsed = this.space.release(address);
-    if (isUsed) this.#state.isDirty = true;
+    if (isUsed) this.#state.changes.isDirty = true;
     return isUsed;
   }
 
@@ -338,13 +339,13 @@ export class RangePool {
   reclaim(now: number, host: string): ReclaimAnswer {
     const replica = this.#state.replicas.get(host);
     const theirs = this.#state.peers.get(host)?.allocation;
-    const leaseless = this.#state.members && this.reclaimable(host);
+    const leaseless = this.#state.closed.members && this.reclaimable(host);
     if (leaseless !== undefined) return this.#reclaimLeaseless(now, host, leaseless);
     if (replica === undefined)
       return { done: false, reason: 'not-our-replica', backupHost: theirs?.allocation.backupHosts[0]?.name };
     // A host that was reset no longer uses the incarnation that is taken over.
     const isAlive = this.#alive.has(host) && theirs?.incarnation !== 0;
-    if (isAlive || now < (this.#state.lastSeenMs.get(host) ?? now) + SILENT_MS)
+    if (isAlive || now < (this.#state.lease.lastSeenMs.get(host) ?? now) + SILENT_MS)
       return { done: false, reason: 'alive' };
     if (!replica.isReclaimRequested) this.#state.touch();
     replica.isReclaimRequested = true;
@@ -407,8 +408,8 @@ export class RangePool {
       state.peers.get(name)?.allocation?.incarnation === 0 &&
       state.replicas.get(name)?.isRegistered !== false;
     const removed = hosts.filter(({ name, hasNewKey }) => !hasNewKey || isFormer(name));
-    state.removed = new Set(removed.map(({ name }) => name));
-    const { members } = state;
+    state.lease.removed = new Set(removed.map(({ name }) => name));
+    const { members } = state.closed;
     const hasCensus = members !== undefined && state.olderHosts().length === 0;
     for (const { name, isCreator } of hasCensus ? hosts : [])
       if (isCreator) this.#closedPool.takeOverSoleOwner(now, members!, name);
@@ -468,7 +469,8 @@ export class RangePool {
     const state = this.#state;
     this.#nowMs = now;
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const { version, members } = state;
+      const { version } = state.changes;
+      const { members } = state.closed;
       yieldToEarlierPool(now, state);
       resetIfTakenOver(now, state);
       restoreOrAcceptRange(now, state);
@@ -486,18 +488,19 @@ export class RangePool {
       takeOver(now, state, this.#alive);
       yieldToPartner(state);
       yieldUnverified(state);
-      if (state.version === version) break;
+      if (state.changes.version === version) break;
     }
     beat(now, state);
     this.#resumption.run(now, this.#alive);
     const request = this.#demand.poll(now, this.#alive) ?? this.#askForReserve(now);
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
-    this.#ranVersion = state.version;
+    this.#ranVersion = state.changes.version;
   }
 
   #askForReserve(now: number): { readonly to: string; readonly ask: Ask } | undefined {
-    const { members, session, incarnation } = this.#state;
+    const { session, incarnation } = this.#state;
+    const { members } = this.#state.closed;
     const to = members && this.#closedPool.pollReserve(now, members, this.#alive);
     if (to === undefined) return undefined;
     return { to, ask: { kind: 'ask', pool: this.options.pool, session, incarnation, address: undefined } };
@@ -508,16 +511,16 @@ export class RangePool {
   /** Saves the state if it has changed, then returns the records to write. */
   flush(now: number, save: (saved: SavedPool) => void): RecordWrite[] {
     const state = this.#state;
-    if (state.version !== this.#ranVersion) this.#run(now);
+    if (state.changes.version !== this.#ranVersion) this.#run(now);
     this.#demand.count(now);
-    if (state.version !== this.#ranVersion) this.#run(now);
-    this.#flushedVersion = state.version;
-    if (state.isDirty) {
+    if (state.changes.version !== this.#ranVersion) this.#run(now);
+    this.#flushedVersion = state.changes.version;
+    if (state.changes.isDirty) {
       save(state.saved());
-      state.isDirty = false;
+      state.changes.isDirty = false;
     }
-    if (state.version === this.#publishedVersion) return [];
-    this.#publishedVersion = state.version;
+    if (state.changes.version === this.#publishedVersion) return [];
+    this.#publishedVersion = state.changes.version;
     return this.#publication.take(now);
   }
 
@@ -554,7 +557,7 @@ export class RangePool {
    * lease.
    */
   obstacle(now: number): Obstacle | undefined {
-    return now < this.#state.resumedUntilMs ? undefined : this.#resumption.obstacle(now, this.#alive);
+    return now < this.#state.lease.resumedUntilMs ? undefined : this.#resumption.obstacle(now, this.#alive);
   }
 
   /** The hosts for which this host publishes a replica record. */

@@ -25,8 +25,8 @@ export function cleanUpRemoved(now: number, state: PoolState, members: Members):
       if (record.incarnation !== replica.incarnation) drop(state, name);
     }
   }
-  for (const name of state.released.keys())
-    if (!members.has(name) && state.released.delete(name)) state.touch();
+  for (const name of state.closed.released.keys())
+    if (!members.has(name) && state.closed.released.delete(name)) state.touch();
   repeatTakeovers(state);
 
   const { transfers, accepted, takenOver } = state.allocation;
@@ -34,7 +34,7 @@ export function cleanUpRemoved(now: number, state: PoolState, members: Members):
   if (open.length < transfers.length) state.change({ transfers: open });
   const offered = accepted.filter((entry) => mayBeOffered(state, members, entry));
   if (offered.length < accepted.length) state.change({ accepted: offered });
-  const outdated = state.prunable.splice(0, state.prunable.length - PRUNABLE_KEPT);
+  const outdated = state.closed.prunable.splice(0, state.closed.prunable.length - PRUNABLE_KEPT);
   if (outdated.length > 0) state.change({ takenOver: takenOver.filter((each) => !outdated.includes(each)) });
 }
 
@@ -45,7 +45,7 @@ function repeatTakeovers(state: PoolState): void {
   for (const { allocation: record } of state.peers.values()) {
     if (record?.isLeaseless !== true || !state.hasEnded(record.incarnation)) continue;
     if (takenOver.includes(record.incarnation) || state.newOwners.has(record.incarnation)) continue;
-    state.prunable.push(record.incarnation);
+    state.closed.prunable.push(record.incarnation);
     return state.change({ takenOver: [...takenOver, record.incarnation] });
   }
 }
@@ -88,7 +88,7 @@ export function takeOverLeaseless(
   if (!state.hasRoomFor(own)) return false;
   takeOverAllocation(now, state, { name, incarnation }, left);
   if (!state.allocation.takenOver.includes(incarnation)) return false;
-  if (isRemoved && !state.prunable.includes(incarnation)) state.prunable.push(incarnation);
+  if (isRemoved && !state.closed.prunable.includes(incarnation)) state.closed.prunable.push(incarnation);
   return true;
 }
 
@@ -106,7 +106,7 @@ export function abandoned(state: PoolState, members: Members): Abandoned[] {
       const isGone =
         !members.has(name) || (current?.isLeaseless === true && current.incarnation !== incarnation);
       const former = state.formerRecords.get(incarnation)?.record;
-      const isOrphaned = former !== undefined && former.isLeaseless !== true && state.removed.has(name);
+      const isOrphaned = former !== undefined && former.isLeaseless !== true && state.lease.removed.has(name);
       const hasNewOwner = state.olderHosts().length > 0 && (state.isReplicated(name) || isOrphaned);
       const isListed = state.newOwners.has(incarnation) || state.allocation.takenOver.includes(incarnation);
       if (isGone && !isListed && (!hasNewOwner || state.hasEnded(incarnation)))

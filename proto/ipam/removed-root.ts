@@ -11,7 +11,8 @@
  *    and releases those that the partner claims when it returns.
  */
 import { intersect, without } from './block.ts';
-import type { PoolState, Replica } from './pool-state.ts';
+import type { PoolState } from './pool-state.ts';
+import type { Replica } from './saved.ts';
 
 /** The name of the absent partner, if this host may take over the root without it. */
 export function absentPartner(
@@ -22,10 +23,10 @@ export function absentPartner(
   alive: ReadonlySet<string>,
 ): string | undefined {
   const partner = replica.allocation.backupHosts.find((each) => each.name !== state.self);
-  if (partner === undefined || !state.removed.has(name) || !state.isSettled) return undefined;
+  if (partner === undefined || !state.lease.removed.has(name) || !state.isSettled) return undefined;
   if (!replica.isReclaimRequested || replica.isPromised) return undefined;
   const theirs = state.peers.get(partner.name)?.allocation;
-  const isRemoved = state.removed.has(partner.name);
+  const isRemoved = state.lease.removed.has(partner.name);
   const isReinstalled = alive.has(name) && state.peers.get(name)?.allocation?.incarnation === 0;
   if (!isRemoved && !(isReinstalled && theirs !== undefined && !alive.has(partner.name))) return undefined;
   if ((state.answerOf(partner.name, name)?.rev ?? 0) > replica.allocation.rev) return undefined;
@@ -42,7 +43,7 @@ export function absentPartner(
  * Releases the inherited blocks that the root had transferred to the partner without this host's knowledge.
  */
 export function yieldToPartner(state: PoolState): void {
-  const record = state.peers.get(state.absentPartner ?? '')?.allocation;
+  const record = state.peers.get(state.lease.absentPartner ?? '')?.allocation;
   if (record === undefined || !state.sharesLineage(record) || state.mayHaveEnded(record.incarnation)) return;
   const claimed = intersect(intersect(record.allocation.own, state.inherited), state.allocation.own);
   if (claimed.length > 0) state.change({ own: without(state.allocation.own, claimed) });

@@ -10,12 +10,13 @@
  * - The root is taken over by its successor, but only after the observer has promised not to renew the root's
  *   lease again. The successor uses the newer of their two replicas. removed-root.ts has the exception.
  */
-import { intersect, isInside } from './block.ts';
-import type { Allocation, AllocationRecord, BackupHost } from './allocation.ts';
 import { inherit, isBackupHost, isSameBackupHost } from './allocation.ts';
+import type { Allocation, AllocationRecord, BackupHost } from './allocation.ts';
 import { newOwnerOf } from './backup-hosts.ts';
-import type { PoolState, Replica } from './pool-state.ts';
+import { intersect, isInside } from './block.ts';
+import type { PoolState } from './pool-state.ts';
 import { absentPartner } from './removed-root.ts';
+import type { Replica } from './saved.ts';
 
 /** An operator can request a takeover only after the host has been silent for this long. */
 export const SILENT_MS = 10_000;
@@ -44,13 +45,13 @@ function addReplica(now: number, state: PoolState, name: string, record: Allocat
   const { incarnation, session, beat, allocation } = record;
   if (incarnation === 0 || !state.hasAllocation || !state.sharesLineage(record)) return;
   if (!isBackupHost(allocation, state.asBackupHost) || state.isOver(record)) return;
-  if (state.replicas.size >= REPLICAS_MAX || state.hasReleased(name, record)) return;
-  const ownerKey = record.isLeaseless && state.members?.keys.get(name);
+  if (state.replicas.size >= REPLICAS_MAX || state.closed.hasReleased(name, record)) return;
+  const ownerKey = record.isLeaseless && state.closed.members?.keys.get(name);
   if (record.isLeaseless === true && ownerKey === undefined) return;
   const flags = { isRegistered: true, isPromised: false, hasEnded: false, isReclaimRequested: false };
   const owner = ownerKey !== undefined && { ownerKey };
   state.replicas.set(name, { incarnation, session, beat, allocation, fromRev: 0, ...flags, ...owner });
-  state.lastSeenMs.set(name, now);
+  state.lease.lastSeenMs.set(name, now);
   state.touch();
 }
 
@@ -80,7 +81,7 @@ function receive(
   if (replica.isPromised) return;
   const isNewer = session > replica.session || beat > replica.beat || allocation.rev > replica.allocation.rev;
   if (!isNewer) return;
-  state.lastSeenMs.set(name, now);
+  state.lease.lastSeenMs.set(name, now);
   const isKeptOnDisk =
     session > replica.session || (incarnation !== 0 && allocation.rev > replica.allocation.rev);
   replica.session = session;
@@ -92,22 +93,22 @@ function receive(
     replica.isRegistered = true;
     replica.isReclaimRequested = false;
   } else if (isKeptOnDisk) state.touch();
-  state.version++;
+  state.changes.note();
 }
 
 export function drop(state: PoolState, name: string): void {
   state.replicas.delete(name);
-  state.lastSeenMs.delete(name);
+  state.lease.lastSeenMs.delete(name);
   state.touch();
 }
 
 /** Takes over the allocations of hosts that are gone. */
 export function takeOver(now: number, state: PoolState, alive: ReadonlySet<string>): void {
   if (!state.hasAllocation) return;
-  if (state.inherited.length > 0 && now >= state.inheritedMs + state.patienceMs) {
+  if (state.inherited.length > 0 && now >= state.inheritedMs + state.lease.patienceMs) {
     state.inherited = [];
-    state.unverified = [];
-    state.absentPartner = undefined;
+    state.lease.unverified = [];
+    state.lease.absentPartner = undefined;
     state.touch();
   }
   for (const [name, replica] of state.replicas) {
@@ -123,7 +124,7 @@ export function takeOver(now: number, state: PoolState, alive: ReadonlySet<strin
       const partner = state.replicas.has(name) ? absentPartner(now, state, name, replica, alive) : undefined;
       if (partner === undefined || findNewerClaim(state, name, replica) !== undefined) continue;
       takeOverAllocation(now, state, { name, ...replica }, replica.allocation, true);
-      if (!state.replicas.has(name)) state.absentPartner = partner;
+      if (!state.replicas.has(name)) state.lease.absentPartner = partner;
     } else if (
       isDue(now, state, name, replica) &&
       (state.isValid(now) || isReclaimable(state, name, replica))
@@ -149,7 +150,7 @@ function isReclaimable(state: PoolState, name: string, replica: Replica): boolea
   const isMissing = ({ incarnation }: BackupHost): boolean => incarnation === replica.incarnation;
   const isNeeded = state.isSettled
     ? backupHosts.every(isMissing)
-    : state.wasUnbound && backupHosts.some(isMissing);
+    : state.lease.wasUnbound && backupHosts.some(isMissing);
   const isMeant = replica.isReclaimRequested && (replica.allocation.isRoot || isRoot);
   return isMeant && isNeeded && findNewerClaim(state, name, replica) === undefined;
 }
@@ -169,7 +170,7 @@ export function findNewerClaim(state: PoolState, name: string, { allocation }: R
 }
 
 const isSilent = (now: number, state: PoolState, name: string): boolean =>
-  now >= (state.lastSeenMs.get(name) ?? now) + state.patienceMs;
+  now >= (state.lease.lastSeenMs.get(name) ?? now) + state.lease.patienceMs;
 
 /** Takes over the root: the observer promises, then the successor takes over. */
 function takeOverRoot(now: number, state: PoolState, name: string, replica: Replica): void {
@@ -183,7 +184,7 @@ function takeOverRoot(now: number, state: PoolState, name: string, replica: Repl
     isSameBackupHost(answer.backupHost, other);
   if (!isSuccessor) {
     const isAsked =
-      isTheirs && answer.isReclaimRequested && now >= (state.lastSeenMs.get(name) ?? now) + SILENT_MS;
+      isTheirs && answer.isReclaimRequested && now >= (state.lease.lastSeenMs.get(name) ?? now) + SILENT_MS;
     if (replica.isPromised || !(replica.hasEnded || isAsked || isSilent(now, state, name))) return;
     replica.isPromised = true;
     return state.touch();
@@ -232,7 +233,7 @@ export function takeOverAllocation(
   );
   const isBackupHostOfOurs = backupHosts.length < state.allocation.backupHosts.length;
   // An unbound root may drop its backup host. It must still be able to if that host died during a change.
-  const mayDrop = state.wasUnbound || state.canKeep(backupHosts);
+  const mayDrop = state.lease.wasUnbound || state.canKeep(backupHosts);
   if (isBackupHostOfOurs && !isOurRoot && !mayDrop) return;
   const transfers = state.allocation.transfers.filter(
     (transfer) => !(transfer.isFirst && transfer.incarnation === incarnation),
@@ -261,7 +262,7 @@ export function takeOverAllocation(
 /** The root chooses a successor among the hosts whose replicas it keeps, and an observer. */
 export function chooseBackupHosts(now: number, state: PoolState, alive: ReadonlySet<string>): void {
   const { isRoot, backupHosts } = state.allocation;
-  if (!state.hasAllocation || !isRoot || state.isLeaseless || !state.isValid(now)) return;
+  if (!state.hasAllocation || !isRoot || state.closed.isLeaseless || !state.isValid(now)) return;
   const [successor, observer] = backupHosts;
   const others = candidates(state, alive).filter(
     ({ name }) => name !== successor?.name && name !== observer?.name,

@@ -19,7 +19,8 @@
 import type { AllocationRecord, Lineage, ReplicaRecord } from './allocation.ts';
 import { intersect } from './block.ts';
 import { renewalMs } from './heartbeat.ts';
-import type { PoolState, SavedLease } from './pool-state.ts';
+import type { PoolState } from './pool-state.ts';
+import type { SavedLease } from './saved.ts';
 
 /** The time for a restarted host to join the cluster, and for a live backup host to answer. */
 export const RESUME_AFTER_MS = 3_000;
@@ -49,44 +50,42 @@ export class Resumption {
   }
 
   nextDeadline(): number {
-    const { savedLease, isConfirmed, options } = this.#state;
-    if (savedLease === undefined) return Infinity;
+    const { saved, isConfirmed, durationMs } = this.#state.lease;
+    if (saved === undefined) return Infinity;
     if (!isConfirmed && !this.#isResumed) return this.#atMs;
-    return hasInfiniteLease(this.#state)
-      ? this.#savedUntilMs - options.leaseMs + renewalMs(options.leaseMs)
-      : Infinity;
+    return hasInfiniteLease(this.#state) ? this.#savedUntilMs - durationMs + renewalMs(durationMs) : Infinity;
   }
 
   run(now: number, alive: ReadonlySet<string>): void {
     const state = this.#state;
-    if (state.isLeaseless) return this.#setWaiting(false);
-    if (state.isConfirmed) {
+    if (state.closed.isLeaseless) return this.#setWaiting(false);
+    if (state.lease.isConfirmed) {
       this.#setWaiting(false);
       return this.#save(now, alive);
     }
-    if (state.savedLease !== undefined && this.#isTakeoverReported()) state.setSavedLease(undefined);
-    if (state.savedLease === undefined) return this.#setWaiting(false);
+    if (state.lease.saved !== undefined && this.#isTakeoverReported()) state.lease.setSaved(undefined);
+    if (state.lease.saved === undefined) return this.#setWaiting(false);
     if (now < this.#atMs) return;
     this.#setWaiting(true);
-    if (now >= state.resumedUntilMs) {
+    if (now >= state.lease.resumedUntilMs) {
       if (this.obstacle(now, alive) !== undefined) return;
-      const remainingMs = Math.min(state.savedLease.untilMs - this.#wall(), state.options.leaseMs);
-      state.resumedUntilMs = this.#savedUntilMs = now + remainingMs;
-      state.version++;
+      const remainingMs = Math.min(state.lease.saved.untilMs - this.#wall(), state.lease.durationMs);
+      state.lease.resumedUntilMs = this.#savedUntilMs = now + remainingMs;
+      state.changes.note();
     }
     if (!state.isUnbound || now < this.nextDeadline()) return;
-    this.#write(now, now + state.options.leaseMs, state.savedLease);
-    state.resumedUntilMs = this.#savedUntilMs;
+    this.#write(now, now + state.lease.durationMs, state.lease.saved);
+    state.lease.resumedUntilMs = this.#savedUntilMs;
   }
 
   get #isResumed(): boolean {
-    return this.#state.resumedUntilMs !== -Infinity;
+    return this.#state.lease.resumedUntilMs !== -Infinity;
   }
 
   /** Returns undefined if the lease can be resumed. */
   obstacle(now: number, alive: ReadonlySet<string>): Obstacle | undefined {
     const state = this.#state;
-    const { savedLease: lease, isConfirmed } = state;
+    const { saved: lease, isConfirmed } = state.lease;
     if (!isConfirmed && now < this.#atMs) return { reason: 'starting' };
     if (isConfirmed || lease === undefined || this.#wall() >= lease.untilMs) return { reason: 'no-lease' };
     if (this.#wall() < lease.savedAtMs) return { reason: 'clock' };
@@ -113,7 +112,7 @@ export class Resumption {
       answer?.status === 'stored' &&
       answer.session === state.session &&
       answer.incarnation === state.incarnation &&
-      answer.beat === state.beat
+      answer.beat === state.lease.beat
     );
   }
 
@@ -128,23 +127,24 @@ export class Resumption {
 
   #setWaiting(needsWitnesses: boolean): void {
     const state = this.#state;
-    if (!needsWitnesses) state.resumedUntilMs = -Infinity;
-    if (state.needsWitnesses === needsWitnesses) return;
-    state.needsWitnesses = needsWitnesses;
-    state.version++;
+    if (!needsWitnesses) state.lease.resumedUntilMs = -Infinity;
+    if (state.lease.needsWitnesses === needsWitnesses) return;
+    state.lease.needsWitnesses = needsWitnesses;
+    state.changes.note();
   }
 
   #save(now: number, alive: ReadonlySet<string>): void {
     const state = this.#state;
-    const { savedLease: saved, committedOwn: blocks, options } = state;
+    const { saved, durationMs } = state.lease;
+    const blocks = state.committedOwn;
     if (!state.isValid(now) || state.allocation.backupHosts.length === 0) {
-      if (saved !== undefined) state.setSavedLease(undefined);
+      if (saved !== undefined) state.lease.setSaved(undefined);
       return;
     }
     // An infinite lease is saved like a normal one, and this host renews it itself.
     const isFresh = saved !== undefined && now < this.nextDeadline();
-    const renewedUntilMs = isFresh ? this.#savedUntilMs : now + options.leaseMs;
-    const untilMs = hasInfiniteLease(state) ? renewedUntilMs : state.leaseUntilMs;
+    const renewedUntilMs = isFresh ? this.#savedUntilMs : now + durationMs;
+    const untilMs = hasInfiniteLease(state) ? renewedUntilMs : state.lease.untilMs;
     const hadWitnesses = [...alive].some((name) => name !== state.self && !state.backupHostsAre(name));
     const isSame = saved?.blocks === blocks && untilMs === this.#savedUntilMs;
     if (isSame && (saved.hadWitnesses || !hadWitnesses)) return;
@@ -154,13 +154,13 @@ export class Resumption {
   #write(now: number, untilMs: number, lease: Pick<SavedLease, 'blocks' | 'hadWitnesses'>): void {
     this.#savedUntilMs = untilMs;
     const savedAtMs = Math.floor(this.#wall());
-    this.#state.setSavedLease({ ...lease, savedAtMs, untilMs: savedAtMs + Math.floor(untilMs - now) });
+    this.#state.lease.setSaved({ ...lease, savedAtMs, untilMs: savedAtMs + Math.floor(untilMs - now) });
   }
 }
 
 /** No host takes over a root with a single backup host by timeout. */
-function hasInfiniteLease({ isUnbound, leaseUntilMs }: PoolState): boolean {
-  return isUnbound || leaseUntilMs === Infinity;
+function hasInfiniteLease({ isUnbound, lease }: PoolState): boolean {
+  return isUnbound || lease.untilMs === Infinity;
 }
 
 function isBackupHostName({ allocation }: PoolState, host: string): boolean {

@@ -204,7 +204,7 @@ export function offerFirst(
     fromRev: state.allocation.rev,
     ...flags,
   });
-  state.lastSeenMs.set(to, now);
+  state.lease.lastSeenMs.set(to, now);
   return undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Loads the address pool of a release for the simulations, and translates the names that have changed. */
 import { pathToFileURL } from 'node:url';
-import type { SavedPool } from '../../proto/ipam/pool-state.ts';
+import type { SavedPool } from '../../proto/ipam/saved.ts';
 import type { RecordWrite } from '../../proto/ipam/publication.ts';
 import type { RangePool, RangePoolOptions } from '../../proto/ipam/range-pool.ts';
 
@@ -31,7 +31,9 @@ export async function releasedPoolClass(program: string): Promise<typeof RangePo
     }
 
     override get view(): RangePool['view'] {
-      return this.holding;
+      // These releases keep the state of both protocols in one object.
+      const { holding } = this;
+      return Object.assign(holding, { lease: holding, closed: holding });
     }
 
     override flush(now: number, save: (saved: SavedPool) => void): RecordWrite[] {

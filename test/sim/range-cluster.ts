@@ -10,7 +10,7 @@ import { decodeRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Block } from '../../proto/ipam/block.ts';
 import { anyHolds, intersect } from '../../proto/ipam/block.ts';
 import { isSameLineage } from '../../proto/ipam/allocation.ts';
-import type { SavedPool } from '../../proto/ipam/pool-state.ts';
+import type { SavedPool } from '../../proto/ipam/saved.ts';
 import { RangePool } from '../../proto/ipam/range-pool.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { toHex } from '../../proto/bytes.ts';
@@ -244,7 +244,7 @@ export class RangeCluster {
     if (clash !== undefined)
       throw new Error(`${taking.address} is in use at ${clash.name}, not at ${host.name}`);
     host.inUse.add(taking.address);
-    if (!host.pool.view.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
+    if (!host.pool.view.lease.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
     return true;
   }
 
@@ -404,8 +404,8 @@ export class RangeCluster {
       incarnation,
       committedRev,
       isSettled,
-      isLeaseless: pool.view.isLeaseless,
-      census: pool.view.census?.id,
+      isLeaseless: pool.view.closed.isLeaseless,
+      census: pool.view.closed.census?.id,
       isValid: pool.view.isValid(this.clock(host)),
       backupHosts: backupHosts.map((backupHost) => `${backupHost.name}/${backupHost.incarnation}`),
       own: own.map(block),

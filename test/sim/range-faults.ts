@@ -83,7 +83,7 @@ function expectRecovery(fleet: RangeFleet): void {
   if (fleet.unowned > 0n) throw new Error(`${fleet.unowned} addresses have no owner\n${fleet.describe()}`);
   for (const host of fleet.hosts) while (host.inUse.size > 0) fleet.release(host);
   for (const host of fleet.hosts)
-    if (!host.pool!.view.isLeaseless || !fleet.startContainers(host, 1))
+    if (!host.pool!.view.closed.isLeaseless || !fleet.startContainers(host, 1))
       throw new Error(`${host.name} has a lease, or gets no address\n${fleet.describe()}`);
 }
 

@@ -31,8 +31,8 @@ export function capacityOf({ pool }: NetworkPool): Capacity {
 
 /** The members that cannot answer a census. */
 export function censusObstacles({ pool }: NetworkPool): { absent: string[]; older: string[] } {
-  const { members, self } = pool.view;
-  const others = [...(members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
+  const { closed, self } = pool.view;
+  const others = [...(closed.members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
   const older = new Set(pool.view.olderHosts());
   return {
     absent: others.filter((name) => !pool.isAlive(name) && !older.has(name)),
@@ -69,7 +69,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
   const findings: Finding[] = [];
   const percent = (share: number): string => `${Math.floor(share * 100)} %`;
   // A host without a range has a finding of its own if no donor is up.
-  if (unavailable >= WARN_SHARE && view.allocation.own.length > 0 && view.members !== undefined)
+  if (unavailable >= WARN_SHARE && view.allocation.own.length > 0 && view.closed.members !== undefined)
     findings.push({
       check: 'addresses',
       severity: 'warn',

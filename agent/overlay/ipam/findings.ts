@@ -54,8 +54,8 @@ export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlyS
   const { view } = pool.pool;
   const what = `IPv${pool.family} address`;
   if (!view.hasAllocation || isEmpty(view.record())) return donorFindings(pool, what, alive);
-  if (view.isLeaseless) return [];
-  if (view.isValid(now) || now < view.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
+  if (view.closed.isLeaseless) return [];
+  if (view.isValid(now) || now < view.lease.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
     return [];
   const { message, hint = '' } = unconfirmed(pool, now, what);
   const backupHosts = view.allocation.backupHosts.map(({ name }) => name);
@@ -135,7 +135,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
       check: 'addresses',
       severity: 'warn',
       what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
-      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.view.isLeaseless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.view.closed.isLeaseless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
       possibleCauses: causesOf(down),
     },
   ];

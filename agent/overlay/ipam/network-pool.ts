@@ -173,18 +173,18 @@ export class NetworkPool {
    */
   release(address: bigint): boolean {
     const wasReclaimed = this.reclaimed.delete(address);
-    if (wasReclaimed) this.pool.view.isDirty = true;
+    if (wasReclaimed) this.pool.view.changes.isDirty = true;
     return this.pool.release(address) || wasReclaimed;
   }
 
   /** Sets an address's container; saved with the next change. */
   name(address: bigint, name: string): void {
-    if (this.pool.space.holders.name(address, name)) this.pool.view.isDirty = true;
+    if (this.pool.space.holders.name(address, name)) this.pool.view.changes.isDirty = true;
   }
 
   /** Reserves exactly these addresses for containers that request them, running or not. */
   keep(fixed: ReadonlyMap<bigint, string>): void {
-    if (this.pool.space.keep(fixed)) this.pool.view.isDirty = true;
+    if (this.pool.space.keep(fixed)) this.pool.view.changes.isDirty = true;
   }
 
   /** Saves the state. Throws OverlaydError. */
@@ -197,7 +197,7 @@ export class NetworkPool {
    * written.
    */
   checkWritable(now: number): void {
-    this.pool.view.isDirty = true;
+    this.pool.view.changes.isDirty = true;
     this.save(now);
   }
 
@@ -261,14 +261,14 @@ export class NetworkPool {
     for (const address of space.used) if (!kept.has(address)) this.reclaimed.add(address);
     space.releaseAll();
     for (const address of kept) space.use(address);
-    view.isDirty = true;
+    view.changes.isDirty = true;
   }
 
   #logEvent(event: PoolEvent): void {
     const { name } = this.network;
     const { log } = this.#deps;
     if (event.type === 'took-over') {
-      const isRoutine = this.pool.view.members?.has(event.host) === false;
+      const isRoutine = this.pool.view.closed.members?.has(event.host) === false;
       log[isRoutine ? 'info' : 'warn'](
         { network: name, peer: event.host },
         `taking over the addresses of a host that is gone: ${this.#listed(event.blocks)}`,
@@ -342,7 +342,7 @@ export class NetworkPool {
     const { pool } = this;
     const isBusy = ([host, reason]: readonly [string, string]): boolean =>
       pool.isAlive(host) && ['silent', 'record-full', 'other-lineage'].includes(reason);
-    return pool.view.members !== undefined && [...pool.refusals].some(isBusy);
+    return pool.view.closed.members !== undefined && [...pool.refusals].some(isBusy);
   }
 
   isOurs(address: bigint): boolean {

@@ -55,7 +55,7 @@ export function takeFromPodCidr(
   const found = address ?? space.next(own!.blocks, askers);
   if (found === undefined) throw own!.obstacle ?? exhausted(pool, own!.blocks);
   space.use(found, { name: '', isFixed });
-  view.isDirty = true;
+  view.changes.isDirty = true;
   return { address: found };
 }
 

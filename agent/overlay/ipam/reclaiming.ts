@@ -62,7 +62,7 @@ export function unreclaimed(pools: Iterable<NetworkPool>, host: string, hasNewKe
 
 export function hasNoLease({ pool: { view } }: NetworkPool, host: string): boolean {
   const replica = view.replicas.get(host);
-  return view.members !== undefined && (replica === undefined || replica.ownerKey !== undefined);
+  return view.closed.members !== undefined && (replica === undefined || replica.ownerKey !== undefined);
 }
 
 /** A restart forgets the record of a removed host. Any addresses without an owner may then have been its. */

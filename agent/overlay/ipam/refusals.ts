@@ -110,7 +110,8 @@ export function noAddressError(
   const { name } = pool.network;
   const { view } = pool.pool;
   const refusals = [...pool.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
-  if (view.hasAllocation && !view.isLeaseless && !view.isValid(now)) return unconfirmed(pool, now, what);
+  if (view.hasAllocation && !view.closed.isLeaseless && !view.isValid(now))
+    return unconfirmed(pool, now, what);
   if (refusals.length > 0 && [...pool.pool.refusals.values()].every((reason) => reason === 'nothing-free')) {
     return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
       hint:

@@ -157,7 +157,7 @@ export class NetworkAdmission implements NetworkPort {
   #freedPools({ pools }: Survey): Pool[] {
     return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
       const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
-      if (theirs === undefined || view.members === undefined || !view.hasAllocation) return false;
+      if (theirs === undefined || view.closed.members === undefined || !view.hasAllocation) return false;
       return !theirs.incarnations.includes(view.incarnation);
     });
   }
