@@ -1,8 +1,8 @@
 /** Loads the address pool of a release for the simulations, and translates the names that have changed. */
 import { pathToFileURL } from 'node:url';
-import type { SavedPool } from '../../proto/ipam/saved.ts';
-import type { RecordWrite } from '../../proto/ipam/publication.ts';
-import type { RangePool, RangePoolOptions } from '../../proto/ipam/range-pool.ts';
+import type { SavedPool } from '../../proto/ipam/state/saved.ts';
+import type { RecordWrite } from '../../proto/ipam/pool/publication.ts';
+import type { RangePool, RangePoolOptions } from '../../proto/ipam/pool/range-pool.ts';
 
 const NEW_NAMES = new Map([
   ['closed', 'takenOver'],

@@ -6,7 +6,7 @@
 import type { Role } from '../../proto/ipam/allocation.ts';
 import { merge, total } from '../../proto/ipam/block.ts';
 import { Members } from '../../proto/ipam/members.ts';
-import { RangePool } from '../../proto/ipam/range-pool.ts';
+import { RangePool } from '../../proto/ipam/pool/range-pool.ts';
 import { RangeCluster, RangeHost } from './range-cluster.ts';
 import type { Held, RangeClusterOptions } from './range-cluster.ts';
 

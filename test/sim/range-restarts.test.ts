@@ -3,7 +3,7 @@
  * that no address has two owners, and at every allocation that the address is in use nowhere else.
  */
 import t from 'tap';
-import { RESUME_AFTER_MS } from '../../proto/ipam/resumption.ts';
+import { RESUME_AFTER_MS } from '../../proto/ipam/leases/resumption.ts';
 import { parseBlock } from '../../proto/ipam/block.ts';
 import { DAY_MS, cluster, settle, takeInTime } from '../proto/ipam/pool-cluster.ts';
 import type { RangeCluster, RangeHost } from './range-cluster.ts';

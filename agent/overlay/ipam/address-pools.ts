@@ -11,7 +11,7 @@ import type { StateChange } from '../../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../../proto/ipam/ask.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { total, without } from '../../../proto/ipam/block.ts';
-import type { RemovedOwner } from '../../../proto/ipam/range-pool.ts';
+import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';

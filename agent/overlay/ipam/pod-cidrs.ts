@@ -7,7 +7,7 @@
  */
 import type { Block } from '../../../proto/ipam/block.ts';
 import { anyHolds, holds, isInside, total } from '../../../proto/ipam/block.ts';
-import type { Taking } from '../../../proto/ipam/range-pool.ts';
+import type { Taking } from '../../../proto/ipam/pool/range-pool.ts';
 import { isWithin, parseSubnet } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Labels } from '../networks/options.ts';

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import type { Allocation, BackupHost } from '../../../proto/ipam/allocation.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { parseBlock } from '../../../proto/ipam/block.ts';
-import type { SavedPool } from '../../../proto/ipam/saved.ts';
+import type { SavedPool } from '../../../proto/ipam/state/saved.ts';
 
 const u32 = z.int().min(0).max(0xffff_ffff);
 const count = z.int().min(0);

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { blockText, parseAddress } from '../../../proto/ipam/block.ts';
 import type { Holder } from '../../../proto/ipam/holders.ts';
-import type { SavedPool } from '../../../proto/ipam/saved.ts';
+import type { SavedPool } from '../../../proto/ipam/state/saved.ts';
 import { addressText } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { StateFile } from '../../platform/store/state-file.ts';

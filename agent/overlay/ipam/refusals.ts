@@ -1,6 +1,6 @@
 /** Error messages for refused addresses and takeovers. */
 import { anyHolds } from '../../../proto/ipam/block.ts';
-import type { ReclaimAnswer } from '../../../proto/ipam/range-pool.ts';
+import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { pausedHint } from './capacity.ts';

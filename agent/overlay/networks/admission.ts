@@ -5,7 +5,7 @@
  */
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
-import type { PoolState } from '../../../proto/ipam/pool-state.ts';
+import type { PoolState } from '../../../proto/ipam/state/pool-state.ts';
 import {
   NO_SURVEY,
   decodeSurvey,

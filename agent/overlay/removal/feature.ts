@@ -8,7 +8,7 @@
  */
 import { z } from 'zod';
 import { encodeText, fromHex, toHex } from '../../../proto/bytes.ts';
-import type { RemovedOwner } from '../../../proto/ipam/range-pool.ts';
+import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
 import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KEY_MAX_BYTES } from '../../../proto/state/records/record.ts';

@@ -15,12 +15,12 @@
  * and for the time of a lease releases those that they claim later. Records are not saved, so a new owner
  * that has restarted since the removal takes nothing over.
  */
-import { isSameLineage } from './allocation.ts';
-import type { Allocation, AllocationRecord, BackupHost } from './allocation.ts';
-import { intersect, merge, without } from './block.ts';
-import type { Block } from './block.ts';
-import type { PoolState, Owned } from './pool-state.ts';
-import { takeOverAllocation } from './replicas.ts';
+import { isSameLineage } from '../allocation.ts';
+import type { Allocation, AllocationRecord, BackupHost } from '../allocation.ts';
+import { intersect, merge, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import { takeOverAllocation } from '../replication/replicas.ts';
+import type { Owned, PoolState } from '../state/pool-state.ts';
 
 /** The backup hosts go first, and all hosts learn of the same removals meanwhile. */
 export const ORPHANED_MS = 15_000;

@@ -1,7 +1,7 @@
 /**
  * IPAM without a coordinator. At any time, at most one host may allocate a given address of a subnet.
  *
- * Terms used in this directory:
+ * Terms:
  *
  * - Pool: one subnet of one network. Block: an aligned prefix within the pool.
  * - Allocation: the blocks that one host owns. Only that host changes it, and each change has a new revision.
@@ -19,6 +19,14 @@
  *   ignored.
  * - Lineage: when and by which host the pool was created.
  *
+ * The directories, lowest first:
+ *
+ * - The files of ipam/ itself have the values and their encodings.
+ * - state/ has this host's state, and the read-only view of it.
+ * - replication/ has the mechanisms that both protocols use.
+ * - leases/ and closed/ have the rules of one protocol each.
+ * - pool/ drives these rules, and requests and allocates addresses.
+ *
  * In a closed cluster, allocations have no lease, and closed-pool.ts has the rules. With leases, the steps
  * are:
  *
@@ -29,7 +37,7 @@
  * 4. The receiver saves and publishes its allocation (publication.ts). Its backup host stores the replica and
  *    answers (replicas.ts). The answer commits the revision and starts the lease (backup-hosts.ts).
  * 5. The host allocates addresses from its committed blocks (space.ts), and renews its lease (heartbeat.ts).
- * 6. If the host is silent for longer than its lease, its backup host takes it over (replicas.ts). The root
+ * 6. If the host is silent for longer than its lease, its backup host takes it over (takeovers.ts). The root
  *    is taken over by its successor, after the observer has promised not to renew the root's lease.
  *
  * Recovery:
@@ -45,45 +53,47 @@
  * and returns the records to write. Then poll messages and events until undefined, and sleep until
  * `nextDeadline`.
  */
-import { WireError } from '../bytes.ts';
-import type { Rng } from '../env.ts';
-import type { Family } from '../prefix.ts';
-import { isEmpty } from './allocation.ts';
-import type { AllocationRecord } from './allocation.ts';
-import { answerAsk } from './answering.ts';
-import { encodeAsk, encodeRefuse } from './ask.ts';
-import type { Ask, Refusal, Refuse } from './ask.ts';
+import { WireError } from '../../bytes.ts';
+import type { Rng } from '../../env.ts';
+import type { Family } from '../../prefix.ts';
+import { isEmpty } from '../allocation.ts';
+import type { AllocationRecord } from '../allocation.ts';
+import { encodeAsk, encodeRefuse } from '../ask.ts';
+import type { Ask, Refusal, Refuse } from '../ask.ts';
+import { anyHolds, intersect, isInside, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import { ClosedPool } from '../closed/closed-pool.ts';
+import { releaseOwners } from '../closed/independence.ts';
+import { takeOverLeaseless } from '../closed/removals.ts';
+import { returnToLease } from '../closed/transition.ts';
+import type { Askers } from '../holders.ts';
+import { chooseBackupHosts, replaceBackupHosts } from '../leases/backup-tree.ts';
+import { beat, nextBeatMs } from '../leases/heartbeat.ts';
+import { Orphans, yieldUnverified } from '../leases/orphans.ts';
+import { yieldToPartner } from '../leases/removed-root.ts';
+import { Resumption } from '../leases/resumption.ts';
+import type { Obstacle } from '../leases/resumption.ts';
+import { SILENT_MS, findNewerClaim, takeOver } from '../leases/takeovers.ts';
+import type { Members } from '../members.ts';
+import { decodeAllocationRecord, decodeReplicaRecord } from '../records.ts';
 import {
   handleBackupAnswers,
-  replaceBackupHosts,
   resetIfTakenOver,
   restoreOrAcceptRange,
   yieldToEarlierPool,
-} from './backup-hosts.ts';
-import { anyHolds, intersect, isInside, without } from './block.ts';
-import type { Block } from './block.ts';
-import { ClosedPool } from './closed-pool.ts';
+} from '../replication/backup-hosts.ts';
+import { updateReplicas } from '../replication/replicas.ts';
+import { acceptTransfers, forgetAccepted, settleTransfers } from '../replication/transfers.ts';
+import { Space } from '../space.ts';
+import { PoolState } from '../state/pool-state.ts';
+import type { Owned, Peer, PoolEvent } from '../state/pool-state.ts';
+import type { SavedPool } from '../state/saved.ts';
+import { answerAsk } from './answering.ts';
 import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
 import { Demand } from './demand.ts';
-import { beat, nextBeatMs } from './heartbeat.ts';
-import type { Askers } from './holders.ts';
-import { releaseOwners, returnToLease } from './independence.ts';
-import type { Members } from './members.ts';
-import { Orphans, yieldUnverified } from './orphans.ts';
-import { PoolState } from './pool-state.ts';
-import type { Owned, Peer, PoolEvent } from './pool-state.ts';
 import { Publication } from './publication.ts';
 import type { RecordWrite } from './publication.ts';
-import { decodeAllocationRecord, decodeReplicaRecord } from './records.ts';
-import { takeOverLeaseless } from './removals.ts';
-import { yieldToPartner } from './removed-root.ts';
-import { SILENT_MS, chooseBackupHosts, findNewerClaim, takeOver, updateReplicas } from './replicas.ts';
-import { Resumption } from './resumption.ts';
-import type { Obstacle } from './resumption.ts';
-import type { SavedPool } from './saved.ts';
-import { Space } from './space.ts';
-import { acceptTransfers, forgetAccepted, settleTransfers } from './transfers.ts';
 
 export interface RangePoolOptions extends CreationOptions {
   readonly self: string;
@@ -412,7 +422,7 @@ export class RangePool {
     const { members } = state.closed;
     const hasCensus = members !== undefined && state.olderHosts().length === 0;
     for (const { name, isCreator } of hasCensus ? hosts : [])
-      if (isCreator) this.#closedPool.takeOverSoleOwner(now, members!, name);
+      if (isCreator) this.#closedPool.takeOverSoleOwner(now, name);
     for (const { name, isCreator } of removed) {
       // If the configuration lets hosts create the pool, `Creation` does it. Otherwise exactly one host must.
       if (forgetUnsharedPool(state, name) && isCreator && !this.options.mayCreate) this.create(now);

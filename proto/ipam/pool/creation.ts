@@ -2,8 +2,8 @@
  * Creates the pool if none exists. Only one host does this, and it first waits for records of an existing
  * pool.
  */
-import { isSameLineage } from './allocation.ts';
-import type { PoolState } from './pool-state.ts';
+import { isSameLineage } from '../allocation.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 export interface CreationOptions {
   /**

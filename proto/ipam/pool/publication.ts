@@ -1,10 +1,10 @@
 /** Writes this host's records of a pool when their content has changed. */
-import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from './allocation.ts';
-import { releaseAnswer } from './independence.ts';
-import type { PoolState } from './pool-state.ts';
-import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from './records.ts';
-import { witnessAnswer } from './resumption.ts';
-import type { Replica } from './saved.ts';
+import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from '../allocation.ts';
+import { releaseAnswer } from '../closed/independence.ts';
+import { witnessAnswer } from '../leases/resumption.ts';
+import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from '../records.ts';
+import type { PoolState } from '../state/pool-state.ts';
+import type { Replica } from '../state/saved.ts';
 
 /** A `value` of undefined withdraws the record. */
 export interface RecordWrite {

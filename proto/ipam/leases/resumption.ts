@@ -16,11 +16,12 @@
  * A resumed lease only allows allocating from the blocks that were usable before. Transfers and takeovers
  * need `PoolState.isValid`.
  */
-import type { AllocationRecord, Lineage, ReplicaRecord } from './allocation.ts';
-import { intersect } from './block.ts';
+import type { AllocationRecord, ReplicaRecord } from '../allocation.ts';
+import { intersect } from '../block.ts';
+import { bareAnswer } from '../replication/replicas.ts';
+import type { PoolState } from '../state/pool-state.ts';
+import type { SavedLease } from '../state/saved.ts';
 import { renewalMs } from './heartbeat.ts';
-import type { PoolState } from './pool-state.ts';
-import type { SavedLease } from './saved.ts';
 
 /** The time for a restarted host to join the cluster, and for a live backup host to answer. */
 export const RESUME_AFTER_MS = 3_000;
@@ -179,19 +180,4 @@ export function witnessAnswer(state: PoolState, owner: string): ReplicaRecord | 
     ...bareAnswer(state, owner, record, record.lineage),
     status: isTakenOver ? 'promised' : 'stored',
   };
-}
-
-/**
- * An answer without a replica. The author's incarnation is 0, so that it is not mistaken for that of a backup
- * host.
- */
-export function bareAnswer(
-  { self }: PoolState,
-  owner: string,
-  { session, incarnation, beat }: AllocationRecord,
-  lineage: Lineage,
-): ReplicaRecord {
-  const backupHost = { name: self, incarnation: 0, storeId: 0 };
-  const replica = { isReclaimRequested: false, rev: 0, allocation: undefined };
-  return { owner, status: 'stored', session, incarnation, lineage, backupHost, beat, ...replica };
 }

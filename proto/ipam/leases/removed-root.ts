@@ -2,7 +2,7 @@
  * Lets one backup host take over a root that an operator has removed, although the root's other backup host,
  * the partner, is absent.
  *
- * A takeover of the root normally needs both backup hosts (replicas.ts), for two reasons:
+ * A takeover of the root normally needs both backup hosts (takeovers.ts), for two reasons:
  *
  * 1. Only one side of a partition may take over. That also holds if the partner was removed too, or if the
  *    root has been reinstalled and this host can reach it.
@@ -10,9 +10,9 @@
  *    claims none of the blocks. That record may be outdated. So this host gives inherited blocks away last,
  *    and releases those that the partner claims when it returns.
  */
-import { intersect, without } from './block.ts';
-import type { PoolState } from './pool-state.ts';
-import type { Replica } from './saved.ts';
+import { intersect, without } from '../block.ts';
+import type { PoolState } from '../state/pool-state.ts';
+import type { Replica } from '../state/saved.ts';
 
 /** The name of the absent partner, if this host may take over the root without it. */
 export function absentPartner(

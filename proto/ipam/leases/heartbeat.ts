@@ -1,5 +1,5 @@
 /** Heartbeats of this host to its backup hosts, whose answers renew its lease. */
-import type { PoolState } from './pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 const BEAT_MIN_MS = 200;
 const BEAT_MAX_MS = 3_600_000;

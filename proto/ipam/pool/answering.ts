@@ -2,12 +2,12 @@
  * Handles another host's request for addresses: starts a transfer to that host, or returns the reason for a
  * refusal.
  */
-import type { Ask, Refusal } from './ask.ts';
-import { anyHolds, without } from './block.ts';
-import type { Block } from './block.ts';
-import type { PoolState } from './pool-state.ts';
-import type { Space } from './space.ts';
-import { offer, offerFirst } from './transfers.ts';
+import type { Ask, Refusal } from '../ask.ts';
+import { anyHolds, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import { offer, offerFirst } from '../replication/transfers.ts';
+import type { Space } from '../space.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 export interface Owner {
   readonly state: PoolState;

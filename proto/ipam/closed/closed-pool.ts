@@ -1,21 +1,22 @@
 /**
  * The rules that a pool follows in a closed cluster, and their timers. Read the parts in this order:
- * independence.ts, reserve.ts, removals.ts, census.ts.
+ * independence.ts, reserve.ts, removals.ts, census.ts, transition.ts.
  *
  * Two members can own the same block only after an operator has overridden these rules, for example with
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
  * soon gives it up.
  */
-import { intersect, merge, overlaps, total, without } from './block.ts';
-import type { Block } from './block.ts';
+import { intersect, merge, overlaps, total, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import { RESUME_AFTER_MS } from '../leases/resumption.ts';
+import type { Members } from '../members.ts';
+import type { Owned, PoolState } from '../state/pool-state.ts';
 import { Census } from './census.ts';
-import { becomeIndependent, chooseIndependence, isNextToEndLease, joinPool } from './independence.ts';
-import type { Members } from './members.ts';
-import { ORPHANED_MS } from './orphans.ts';
-import type { Owned, PoolState } from './pool-state.ts';
+import { chooseIndependence, joinPool } from './independence.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
 import { reserveDonor } from './reserve.ts';
-import { RESUME_AFTER_MS } from './resumption.ts';
+import { Transition } from './transition.ts';
+import { Wait } from './wait.ts';
 
 /** The time for a backup host with a lease replica to restore it. */
 const RESTORE_MS = 5_000;
@@ -24,31 +25,13 @@ const OVERLAP_MS = 30_000;
 /** The time for hosts that join together to agree on which of them holds the reserve. */
 const RESERVE_MS = 3_000;
 
-/** Tells when a condition has held for some time. */
-class Wait {
-  readonly #ms: number;
-  untilMs = Infinity;
-
-  constructor(ms: number) {
-    this.#ms = ms;
-  }
-
-  isOver(now: number, holds: boolean): boolean {
-    this.untilMs = holds ? Math.min(this.untilMs, now + this.#ms) : Infinity;
-    if (now < this.untilMs) return false;
-    this.untilMs = now + this.#ms;
-    return true;
-  }
-}
-
 export class ClosedPool {
   readonly #state: PoolState;
   readonly #census: Census;
+  readonly #transition: Transition;
   readonly #restore = new Wait(RESTORE_MS);
   readonly #overlap = new Wait(OVERLAP_MS);
   readonly #reserve = new Wait(RESERVE_MS);
-  readonly #lease = new Wait(OVERLAP_MS);
-  readonly #standIn = new Wait(ORPHANED_MS);
   /** For the blocks of another host, our blocks when the two were last found not to overlap. */
   readonly #compared = new WeakMap<readonly Block[], readonly Block[]>();
   /** Until then, a host that has started waits for news of a `reclaim`. */
@@ -58,6 +41,7 @@ export class ClosedPool {
   constructor(now: number, state: PoolState) {
     this.#state = state;
     this.#census = new Census(state);
+    this.#transition = new Transition(state);
     this.#newsUntilMs = state.allocation.own.length > 0 ? now + RESUME_AFTER_MS : -Infinity;
   }
 
@@ -68,8 +52,13 @@ export class ClosedPool {
   }
 
   deadlines(): number[] {
-    const waits = [this.#restore, this.#overlap, this.#reserve, this.#lease, this.#standIn];
-    return [this.#newsUntilMs, this.#census.nextDeadline(), ...waits.map(({ untilMs }) => untilMs)];
+    const waits = [this.#restore, this.#overlap, this.#reserve];
+    return [
+      this.#newsUntilMs,
+      this.#census.nextDeadline(),
+      ...this.#transition.deadlines(),
+      ...waits.map(({ untilMs }) => untilMs),
+    ];
   }
 
   run(now: number, members: Members, alive: ReadonlySet<string>): void {
@@ -78,11 +67,11 @@ export class ClosedPool {
     if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, state);
     if (state.closed.isLeaseless) this.#updateAvailable(now, members, alive);
     chooseIndependence(state, members, alive);
-    if (this.#lease.isOver(now, isNextToEndLease(state, members, alive))) becomeIndependent(state);
+    this.#transition.endStuckLease(now, members, alive);
     // A host that is revoked keeps what it has, and takes nothing.
     if (!state.hasAllocation || !members.has(state.self)) return;
     cleanUpRemoved(now, state, members);
-    this.#standInForCensus(now, members, alive);
+    this.#transition.standInForCensus(now, members, alive);
     this.#census.run(now, members, alive);
   }
 
@@ -146,36 +135,13 @@ export class ClosedPool {
   }
 
   /**
-   * Members with leases answer no census, and lose their leases unless a host takes over their backup host.
-   * While there are any, one host therefore takes removed hosts over from their last records, as orphans.ts
-   * does for the root.
-   */
-  #standInForCensus(now: number, members: Members, alive: ReadonlySet<string>): void {
-    const state = this.#state;
-    const left =
-      state.others().every(({ record }) => record.isLeaseless) && state.olderHosts().length === 0
-        ? []
-        : abandoned(state, members).filter(
-            ({ name, allocation }) => !allocation.isRoot || !state.lease.removed.has(name),
-          );
-    const live = left.length === 0 ? [] : state.owners().filter(({ name }) => alive.has(name));
-    const leaseless = live.flatMap(({ name, record }) => (record.isLeaseless === true ? name : [])).sort();
-    // Earlier releases do not accept a host as the new owner of its own former allocation.
-    const newOwner = leaseless.find((name) => !left.some((each) => each.name === name)) ?? leaseless[0];
-    const isNewOwner =
-      newOwner === state.self && live.length * 2 > state.owners().length && state.isValid(now);
-    if (!this.#standIn.isOver(now, isNewOwner)) return;
-    for (const each of left) takeOverLeaseless(now, state, each.name, each, true);
-  }
-
-  /**
    * Takes over a removed host that had never given an address away. Otherwise one absent member would block
    * the network.
    */
-  takeOverSoleOwner(now: number, members: Members, host: string): void {
+  takeOverSoleOwner(now: number, host: string): void {
     const state = this.#state;
     if (state.olderHosts().length > 0 || !state.isValid(now)) return;
-    for (const each of abandoned(state, members))
+    for (const each of abandoned(state))
       if (each.name === host && total(each.allocation.own) >= total([state.shared]))
         takeOverLeaseless(now, state, host, each, true);
   }

@@ -1,6 +1,6 @@
 /** The part of a host's state in a pool that survives a restart. */
-import type { Allocation, Lineage } from './allocation.ts';
-import type { Block } from './block.ts';
+import type { Allocation, Lineage } from '../allocation.ts';
+import type { Block } from '../block.ts';
 
 /** A copy of another host's allocation. */
 export interface Replica {

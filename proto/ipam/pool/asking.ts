@@ -2,13 +2,13 @@
  * Chooses the next host to request addresses from, starting with the one that announces the most free space.
  * When all have refused or timed out, it starts over after a pause that doubles each time.
  */
-import { backoffMs } from '../backoff.ts';
-import type { Block } from './block.ts';
-import { anyHolds } from './block.ts';
-import type { Refusal } from './ask.ts';
-import { isEarlier, isEmpty, isSameLineage } from './allocation.ts';
-import type { Lineage } from './allocation.ts';
-import type { PoolState } from './pool-state.ts';
+import { backoffMs } from '../../backoff.ts';
+import { isEmpty, isSameLineage } from '../allocation.ts';
+import type { Refusal } from '../ask.ts';
+import { anyHolds } from '../block.ts';
+import type { Block } from '../block.ts';
+import { earliestLineage } from '../replication/backup-hosts.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 /** How long to wait for a donor. A transfer needs two disk writes and three messages. */
 const ANSWER_MS = 1_500;
@@ -107,13 +107,4 @@ export class Asking {
       .sort((a, b) => b.freeBits - a.freeBits || (a.name < b.name ? -1 : 1))
       .map(({ name }) => name);
   }
-}
-
-export function earliestLineage({ peers }: PoolState): Lineage | undefined {
-  let first: Lineage | undefined;
-  for (const { allocation } of peers.values()) {
-    const lineage = allocation?.lineage;
-    if (lineage !== undefined && (first === undefined || isEarlier(lineage, first))) first = lineage;
-  }
-  return first;
 }

@@ -1,5 +1,5 @@
 /** The state of the protocol with leases, whose rules are in ../leases/. */
-import type { Block } from './block.ts';
+import type { Block } from '../block.ts';
 import type { Changes } from './changes.ts';
 import type { SavedLease, SavedPool } from './saved.ts';
 

@@ -1,11 +1,11 @@
 /** Counts this host's free addresses, and requests more from other hosts when few are left. */
-import type { Ask, Refusal } from './ask.ts';
+import type { Ask, Refusal } from '../ask.ts';
+import { anyHolds, total } from '../block.ts';
+import type { Block } from '../block.ts';
+import { nextBlockBits } from '../closed/reserve.ts';
+import type { Space } from '../space.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { Asking } from './asking.ts';
-import type { Block } from './block.ts';
-import { anyHolds, total } from './block.ts';
-import type { PoolState } from './pool-state.ts';
-import { nextBlockBits } from './reserve.ts';
-import type { Space } from './space.ts';
 
 /** `empty`: none is left; `low`: few are left. */
 type Shortage = 'empty' | 'low';

@@ -18,14 +18,14 @@
  * - The receiver's record has no room. The receiver then starts a new session (PoolState.decline), whose
  *   committed record proves that the transfer was not accepted.
  */
-import type { Block } from './block.ts';
-import { isInside, merge, without } from './block.ts';
-import type { Refusal } from './ask.ts';
-import type { Allocation, AllocationRecord, Transfer, AcceptedTransfer } from './allocation.ts';
-import { NO_ALLOCATION, isCommitted } from './allocation.ts';
+import { NO_ALLOCATION, isCommitted } from '../allocation.ts';
+import type { AcceptedTransfer, Allocation, AllocationRecord, Transfer } from '../allocation.ts';
+import type { Refusal } from '../ask.ts';
+import { isInside, merge, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import { ROOMY, bytesOf, withTransfer } from '../room.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { newOwnerOf } from './backup-hosts.ts';
-import type { PoolState } from './pool-state.ts';
-import { ROOMY, bytesOf, withTransfer } from './room.ts';
 
 /** Limited because each takes space in the record. */
 const TRANSFERS_MAX = 16;

@@ -11,14 +11,13 @@
  * could be taken over. The same release ends the lease of an upgraded host. Hosts that use leases release
  * none.
  */
-import type { AllocationRecord, BackupHost, ReplicaRecord } from './allocation.ts';
-import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from './allocation.ts';
-import { earliestLineage } from './asking.ts';
-import type { PoolState, Owned } from './pool-state.ts';
-import type { Members } from './members.ts';
-import { drop } from './replicas.ts';
+import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from '../allocation.ts';
+import type { AllocationRecord, BackupHost, ReplicaRecord } from '../allocation.ts';
+import type { Members } from '../members.ts';
+import { earliestLineage } from '../replication/backup-hosts.ts';
+import { bareAnswer, drop } from '../replication/replicas.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { richHosts } from './reserve.ts';
-import { bareAnswer } from './resumption.ts';
 
 /**
  * Gives this host an empty allocation in the cluster's pool. It then receives its first block like any other.
@@ -71,26 +70,6 @@ export function chooseIndependence(state: PoolState, members: Members, alive: Re
     backupHosts.every((each) => hasReleased(each) || !members.has(each.name)) ||
     (state.isSettled && backupHosts.some(hasReleased));
   if (isFree) becomeIndependent(state);
-}
-
-/**
- * Takeovers that overlapped can leave hosts with leases that no backup host can renew or release. If all
- * members are up and upgraded, their records show every takeover, so these hosts can end their leases alone,
- * one at a time.
- */
-export function isNextToEndLease(state: PoolState, members: Members, alive: ReadonlySet<string>): boolean {
-  if (state.closed.isLeaseless || !state.hasAllocation) return false;
-  const all = [{ name: state.self, record: state.record() }];
-  for (const [name, { allocation: record }] of state.peers)
-    if (record !== undefined) all.push({ name, record });
-  const isPresent = ({ name, record }: Owned): boolean => alive.has(name) && record.role !== undefined;
-  if (all.length < members.keys.size || !all.every(isPresent)) return false;
-  const isTakenOver = ({ record: { incarnation } }: Owned): number =>
-    Number(all.some(({ record }) => record.allocation.takenOver.includes(incarnation)));
-  const [next] = all
-    .filter(({ record }) => record.isLeaseless !== true)
-    .sort((a, b) => isTakenOver(a) - isTakenOver(b) || members.compare(a.name, b.name));
-  return next?.name === state.self;
 }
 
 /** A backup host is independent itself, so that no hosts wait for each other in a census. */
@@ -154,27 +133,4 @@ export function releaseAnswer(state: PoolState, owner: string): ReplicaRecord | 
     isReleased: true,
     rev: record.allocation.rev,
   };
-}
-
-/** Gives a host a lease again after `--range-lease` was set, or after its cluster was opened. */
-export function returnToLease(now: number, state: PoolState, alive: ReadonlySet<string>): void {
-  if (state.closed.isLeaseless) {
-    // A backup host, if there is one, must now confirm the allocation.
-    state.closed.isLeaseless = false;
-    state.closed.available = undefined;
-    state.change({});
-    state.invalidateLease(now);
-  }
-  const { isRoot, backupHosts } = state.allocation;
-  if (!state.hasAllocation || isRoot || backupHosts.length > 0) return;
-  const others = state.others();
-  const root = others.find(({ record }) => record.allocation.isRoot);
-  if (root === undefined) {
-    const rivals = others.filter(({ name, record }) => alive.has(name) && record.role === undefined);
-    if (others.length > 0 && rivals.every(({ name }) => name > state.self)) state.change({ isRoot: true });
-  } else if (alive.has(root.name)) {
-    const { incarnation, storeId } = root.record;
-    state.changeBackupHosts(now, [{ name: root.name, incarnation, storeId }]);
-    state.lease.untilMs = now + state.lease.durationMs;
-  }
 }

@@ -1,8 +1,8 @@
 /** The state of the protocol of closed clusters, whose rules are in ../closed/. */
-import type { AllocationRecord, CensusMark } from './allocation.ts';
-import type { Block } from './block.ts';
+import type { AllocationRecord, CensusMark } from '../allocation.ts';
+import type { Block } from '../block.ts';
+import type { Members } from '../members.ts';
 import type { Changes } from './changes.ts';
-import type { Members } from './members.ts';
 import type { Release, SavedPool } from './saved.ts';
 
 export class ClosedState {

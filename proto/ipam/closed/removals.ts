@@ -2,12 +2,12 @@
  * Frees the blocks of hosts that are no members any more, and forgets these hosts. Where it is unclear who
  * has a block, nobody takes it, and a census finds it later (census.ts).
  */
-import type { AcceptedTransfer, Allocation, Transfer } from './allocation.ts';
-import { NO_ALLOCATION } from './allocation.ts';
-import { without } from './block.ts';
-import type { PoolState } from './pool-state.ts';
-import type { Members } from './members.ts';
-import { takeOverAllocation, drop } from './replicas.ts';
+import { NO_ALLOCATION } from '../allocation.ts';
+import type { AcceptedTransfer, Allocation, Transfer } from '../allocation.ts';
+import { without } from '../block.ts';
+import type { Members } from '../members.ts';
+import { drop, takeOverAllocation } from '../replication/replicas.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 /** The latest takeovers stay listed, for older hosts and for a host whose removal is undone. */
 export const PRUNABLE_KEPT = 8;
@@ -94,25 +94,10 @@ export function takeOverLeaseless(
 
 /**
  * The allocations that only this host's memory or a census can free: those of independent hosts that were
- * removed or have lost their range file. An unknown one is listed as empty if a host with a lease depends on
- * it.
+ * removed or have lost their range file. `unknown` adds allocations of which this host may have no record.
  */
-export function abandoned(state: PoolState, members: Members): Abandoned[] {
-  const found = new Map<number, Abandoned>();
-  for (const { record } of state.others()) {
-    if (record.isLeaseless === true) continue;
-    for (const { name, incarnation } of record.allocation.backupHosts) {
-      const current = name === state.self ? state.record() : state.peers.get(name)?.allocation;
-      const isGone =
-        !members.has(name) || (current?.isLeaseless === true && current.incarnation !== incarnation);
-      const former = state.formerRecords.get(incarnation)?.record;
-      const isOrphaned = former !== undefined && former.isLeaseless !== true && state.lease.removed.has(name);
-      const hasNewOwner = state.olderHosts().length > 0 && (state.isReplicated(name) || isOrphaned);
-      const isListed = state.newOwners.has(incarnation) || state.allocation.takenOver.includes(incarnation);
-      if (isGone && !isListed && (!hasNewOwner || state.hasEnded(incarnation)))
-        found.set(incarnation, { name, incarnation, allocation: NO_ALLOCATION });
-    }
-  }
+export function abandoned(state: PoolState, unknown: readonly Abandoned[] = []): Abandoned[] {
+  const found = new Map(unknown.map((each) => [each.incarnation, each]));
   for (const [incarnation, { name, record }] of state.formerRecords) {
     const { allocation, isLeaseless } = record;
     const isIndependent = isLeaseless === true && allocation.backupHosts.length === 0;
@@ -124,7 +109,7 @@ export function abandoned(state: PoolState, members: Members): Abandoned[] {
   return [...found.values()];
 }
 
-interface Abandoned {
+export interface Abandoned {
   readonly name: string;
   readonly incarnation: number;
   readonly allocation: Allocation;

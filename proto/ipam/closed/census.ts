@@ -12,13 +12,14 @@
  * A record either asks or answers, so of two leaders, one sees the result of the other. A census waits for
  * absent and older members, but no allocation waits for a census.
  */
-import type { CensusMark } from './allocation.ts';
-import type { Block } from './block.ts';
-import { merge } from './block.ts';
-import type { PoolState, Owned } from './pool-state.ts';
-import type { Members } from './members.ts';
+import type { CensusMark } from '../allocation.ts';
+import { merge } from '../block.ts';
+import type { Block } from '../block.ts';
+import type { Members } from '../members.ts';
+import { drop } from '../replication/replicas.ts';
+import type { Owned, PoolState } from '../state/pool-state.ts';
 import { PRUNABLE_KEPT, abandoned } from './removals.ts';
-import { drop } from './replicas.ts';
+import { lostBackupHosts } from './transition.ts';
 
 /** The leader looks for unowned addresses this long after a change, so that backup hosts can act first. */
 const LOOK_AFTER_MS = 2_000;
@@ -150,7 +151,7 @@ export class Census {
     const blocks = this.#fitting(state.unowned());
     if (blocks.length === 0) return;
     const { own, takenOver } = state.allocation;
-    const former = abandoned(state, members)
+    const former = abandoned(state, lostBackupHosts(state, members))
       .map(({ incarnation }) => incarnation)
       .slice(-PRUNABLE_KEPT);
     state.closed.prunable.push(...former);

@@ -3,19 +3,19 @@
  * range-pool.ts defines the terms. The rules of both protocols change the allocation
  * through `change`, which raises the revision.
  */
-import { toHex } from '../bytes.ts';
-import type { Rng } from '../env.ts';
-import type { Family } from '../prefix.ts';
-import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from './allocation.ts';
-import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from './allocation.ts';
-import { intersect, merge, without } from './block.ts';
-import type { Block } from './block.ts';
+import { toHex } from '../../bytes.ts';
+import type { Rng } from '../../env.ts';
+import type { Family } from '../../prefix.ts';
+import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from '../allocation.ts';
+import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from '../allocation.ts';
+import { intersect, merge, without } from '../block.ts';
+import type { Block } from '../block.ts';
+import type { Members } from '../members.ts';
+import { replicaKey } from '../records.ts';
+import { RECORD_MAX_BYTES, ROOMY, bytesOf } from '../room.ts';
 import { Changes } from './changes.ts';
 import { ClosedState } from './closed-state.ts';
 import { LeaseState } from './lease-state.ts';
-import type { Members } from './members.ts';
-import { replicaKey } from './records.ts';
-import { RECORD_MAX_BYTES, ROOMY, bytesOf } from './room.ts';
 import type { Replica, SavedPool } from './saved.ts';
 
 export interface PoolStateOptions {

@@ -1,19 +1,16 @@
 /**
- * The owner's side of replication: handles the answers of this host's backup hosts, and replaces those that
- * are gone. replicas.ts is the other side.
+ * The owner's side of replication: handles the answers of this host's backup hosts. replicas.ts is the other
+ * side.
  *
  * - An answer for our session and incarnation shows which revision is stored, and extends our lease from the
  *   time when we sent the heartbeat. After a change of backup hosts, all of them must store the new list.
  *   From then on, one answer is enough.
  * - If another host lists our incarnation as taken over, this host starts
  *   again without an allocation.
- * - If another host lists our backup host as taken over but not us, it becomes our new backup host. That is
- *   safe, because it inherited the old backup host's list of takeovers, which would name us if we had been
- *   taken over.
  */
-import type { Allocation, BackupHost, ReplicaRecord } from './allocation.ts';
-import { isEarlier, isSameBackupHost } from './allocation.ts';
-import type { PoolState } from './pool-state.ts';
+import { isEarlier, isSameBackupHost } from '../allocation.ts';
+import type { Allocation, BackupHost, Lineage, ReplicaRecord } from '../allocation.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 /** Discards our allocation if another host belongs to a pool that was created separately and earlier. */
 export function yieldToEarlierPool(now: number, state: PoolState): void {
@@ -132,38 +129,11 @@ function isLaterFounding(state: PoolState, { lineage }: ReplicaRecord): boolean 
   return false;
 }
 
-/** Replaces backup hosts that were taken over or lost their disk. */
-export function replaceBackupHosts(now: number, state: PoolState): void {
-  if (!state.hasAllocation || state.closed.isLeaseless) return;
-  const { backupHosts, isRoot } = state.allocation;
-  for (const backupHost of backupHosts) {
-    const newOwner = newOwnerOf(state, backupHost.incarnation);
-    const theirs = state.peers.get(backupHost.name)?.allocation;
-    if (newOwner !== undefined && newOwner !== backupHost.name) {
-      if (isRoot) {
-        // The root continues with its other backup host. If it has none, it keeps this one, because it needs
-        // a replica.
-        const left = backupHosts.filter((each) => each !== backupHost);
-        if (left.length > 0) return state.changeBackupHosts(now, left);
-        continue;
-      }
-      const { incarnation, storeId } = state.peers.get(newOwner)!.allocation!;
-      state.lease.setSaved(undefined);
-      state.lease.expire();
-      state.setBackupHosts(now, [{ name: newOwner, incarnation, storeId }], [newOwner]);
-      return;
-    }
-    if (
-      theirs !== undefined &&
-      theirs.incarnation === backupHost.incarnation &&
-      theirs.storeId !== backupHost.storeId
-    ) {
-      const renewed = { ...backupHost, storeId: theirs.storeId };
-      state.renewBackupHosts(
-        now,
-        backupHosts.map((each) => (each === backupHost ? renewed : each)),
-      );
-      if (state.allocation.backupHosts !== backupHosts) return;
-    }
+export function earliestLineage({ peers }: PoolState): Lineage | undefined {
+  let first: Lineage | undefined;
+  for (const { allocation } of peers.values()) {
+    const lineage = allocation?.lineage;
+    if (lineage !== undefined && (first === undefined || isEarlier(lineage, first))) first = lineage;
   }
+  return first;
 }
