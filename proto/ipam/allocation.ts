@@ -119,6 +119,12 @@ export interface AllocationRecord {
   readonly allocation: Allocation;
 }
 
+/** A record with the name of its author. */
+export interface Owned {
+  readonly name: string;
+  readonly record: AllocationRecord;
+}
+
 /**
  * A backup host's answer to the owner of a replica.
  * - `stored`: the backup host has stored the revision that it names.

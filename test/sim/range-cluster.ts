@@ -10,7 +10,9 @@ import { decodeRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Block } from '../../proto/ipam/block.ts';
 import { anyHolds, intersect } from '../../proto/ipam/block.ts';
 import { isSameLineage } from '../../proto/ipam/allocation.ts';
+import type { PoolState } from '../../proto/ipam/state/pool-state.ts';
 import type { SavedPool } from '../../proto/ipam/state/saved.ts';
+import type { PoolView } from '../../proto/ipam/state/view.ts';
 import { RangePool } from '../../proto/ipam/pool/range-pool.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { toHex } from '../../proto/bytes.ts';
@@ -58,6 +60,9 @@ const CHECKED_HOSTS = 8;
 const OLD_MAX = 16;
 
 export const POOL = new Uint8Array(17).fill(4);
+
+/** The state behind a view, for tests that plant a situation. */
+export const stateOf = (view: PoolView): PoolState => view as PoolState;
 
 export class RangeHost {
   readonly name: string;

@@ -5,7 +5,7 @@
 import t from 'tap';
 import { parseBlock, without } from '../../proto/ipam/block.ts';
 import { IS_SOAK } from '../soak.ts';
-import { RangeCluster } from './range-cluster.ts';
+import { RangeCluster, stateOf } from './range-cluster.ts';
 import type { RangeHost } from './range-cluster.ts';
 
 t.setTimeout(1_800_000);
@@ -116,8 +116,15 @@ function giveUnasked(cluster: RangeCluster, host: RangeHost, to: RangeHost): voi
   const [piece] = space.toGive(pool.usable(cluster.clock(host)));
   if (piece === undefined) return;
   const { incarnation, session } = theirs;
-  const transfer = { id: view.random(), block: piece, to: to.name, incarnation, session, isFirst: false };
-  view.change({
+  const transfer = {
+    id: stateOf(view).random(),
+    block: piece,
+    to: to.name,
+    incarnation,
+    session,
+    isFirst: false,
+  };
+  stateOf(view).change({
     own: without(view.allocation.own, [piece]),
     transfers: [...view.allocation.transfers, transfer],
   });

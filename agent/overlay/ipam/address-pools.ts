@@ -277,7 +277,7 @@ export class AddressPools implements Addresses {
   }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
     const now = this.#now();
     const pool = this.#pools.find(network.id, family);
-    pool?.pool.view.reset(now, 'taken-over', 'the cluster');
+    pool?.pool.giveUp(now);
     pool?.save(now);
   }
 

@@ -1,6 +1,6 @@
 /** Explains why this host cannot allocate addresses in a network, for errors and for `overlayd doctor`. */
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
-import type { Owned } from '../../../proto/ipam/state/pool-state.ts';
+import type { Owned } from '../../../proto/ipam/allocation.ts';
 import type { Obstacle } from '../../../proto/ipam/leases/resumption.ts';
 import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';

@@ -7,7 +7,7 @@ import { TABLE } from '../../../proto/state/interface.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { anyHolds, blockText, holds, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
-import type { PoolEvent } from '../../../proto/ipam/state/pool-state.ts';
+import type { PoolEvent } from '../../../proto/ipam/events.ts';
 import { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
@@ -173,18 +173,18 @@ export class NetworkPool {
    */
   release(address: bigint): boolean {
     const wasReclaimed = this.reclaimed.delete(address);
-    if (wasReclaimed) this.pool.view.changes.isDirty = true;
+    if (wasReclaimed) this.pool.markUnsaved();
     return this.pool.release(address) || wasReclaimed;
   }
 
   /** Sets an address's container; saved with the next change. */
   name(address: bigint, name: string): void {
-    if (this.pool.space.holders.name(address, name)) this.pool.view.changes.isDirty = true;
+    if (this.pool.space.holders.name(address, name)) this.pool.markUnsaved();
   }
 
   /** Reserves exactly these addresses for containers that request them, running or not. */
   keep(fixed: ReadonlyMap<bigint, string>): void {
-    if (this.pool.space.keep(fixed)) this.pool.view.changes.isDirty = true;
+    if (this.pool.space.keep(fixed)) this.pool.markUnsaved();
   }
 
   /** Saves the state. Throws OverlaydError. */
@@ -197,7 +197,7 @@ export class NetworkPool {
    * written.
    */
   checkWritable(now: number): void {
-    this.pool.view.changes.isDirty = true;
+    this.pool.markUnsaved();
     this.save(now);
   }
 
@@ -256,12 +256,12 @@ export class NetworkPool {
 
   /** Remembers addresses in use here whose range was taken over, until they are released or ours again. */
   #noteLoss(): void {
-    const { space, view } = this.pool;
+    const { space } = this.pool;
     const kept = new Set(this.podCidr === undefined ? [] : this.usedInPodCidrs());
     for (const address of space.used) if (!kept.has(address)) this.reclaimed.add(address);
     space.releaseAll();
     for (const address of kept) space.use(address);
-    view.changes.isDirty = true;
+    this.pool.markUnsaved();
   }
 
   #logEvent(event: PoolEvent): void {

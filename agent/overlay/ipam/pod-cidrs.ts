@@ -43,7 +43,7 @@ export function takeFromPodCidr(
   address: bigint | undefined,
   { askers = [], isFixed = false }: Pick<AddressRequest, 'askers' | 'isFixed'>,
 ): Taking | undefined {
-  const { space, view } = pool.pool;
+  const { space } = pool.pool;
   const own = pool.podCidr;
   if (address !== undefined) {
     if (!leavesRoomForPodCidrs(pool) || holds(pool.shared!, address) || !holds(pool.subnet, address))
@@ -55,7 +55,7 @@ export function takeFromPodCidr(
   const found = address ?? space.next(own!.blocks, askers);
   if (found === undefined) throw own!.obstacle ?? exhausted(pool, own!.blocks);
   space.use(found, { name: '', isFixed });
-  view.changes.isDirty = true;
+  pool.pool.markUnsaved();
   return { address: found };
 }
 

@@ -5,7 +5,7 @@
  */
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
-import type { PoolState } from '../../../proto/ipam/state/pool-state.ts';
+import type { PoolView } from '../../../proto/ipam/state/view.ts';
 import {
   NO_SURVEY,
   decodeSurvey,
@@ -28,7 +28,7 @@ import { describeUse } from './uses.ts';
 interface Pool {
   readonly network: { readonly id: string; readonly name: string; readonly vni: number };
   readonly family: 4 | 6;
-  readonly pool: { readonly view: PoolState; readonly space: { readonly used: ReadonlySet<bigint> } };
+  readonly pool: { readonly view: PoolView; readonly space: { readonly used: ReadonlySet<bigint> } };
 }
 
 export interface AdmissionParts {

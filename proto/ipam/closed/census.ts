@@ -12,12 +12,12 @@
  * A record either asks or answers, so of two leaders, one sees the result of the other. A census waits for
  * absent and older members, but no allocation waits for a census.
  */
-import type { CensusMark } from '../allocation.ts';
+import type { CensusMark, Owned } from '../allocation.ts';
 import { merge } from '../block.ts';
 import type { Block } from '../block.ts';
 import type { Members } from '../members.ts';
 import { drop } from '../replication/replicas.ts';
-import type { Owned, PoolState } from '../state/pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { PRUNABLE_KEPT, abandoned } from './removals.ts';
 import { lostBackupHosts } from './transition.ts';
 

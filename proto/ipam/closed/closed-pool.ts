@@ -6,11 +6,12 @@
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
  * soon gives it up.
  */
+import type { Owned } from '../allocation.ts';
 import { intersect, merge, overlaps, total, without } from '../block.ts';
 import type { Block } from '../block.ts';
 import { RESUME_AFTER_MS } from '../leases/resumption.ts';
 import type { Members } from '../members.ts';
-import type { Owned, PoolState } from '../state/pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { Census } from './census.ts';
 import { chooseIndependence, joinPool } from './independence.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';

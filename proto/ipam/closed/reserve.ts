@@ -3,9 +3,10 @@
  * subnet stays free with a few hosts. That part is the reserve. Up to three hosts hold it, so that it
  * outlives the failure of two.
  */
+import type { Owned } from '../allocation.ts';
 import { total } from '../block.ts';
 import type { Members } from '../members.ts';
-import type { Owned, PoolState } from '../state/pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 const HOLDERS = 3;
 /**

@@ -5,9 +5,10 @@
  * (independence.ts). This file has the cases in which that is not enough, and the way back to leases.
  */
 import { NO_ALLOCATION } from '../allocation.ts';
+import type { Owned } from '../allocation.ts';
 import { ORPHANED_MS } from '../leases/orphans.ts';
 import type { Members } from '../members.ts';
-import type { Owned, PoolState } from '../state/pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 import { becomeIndependent } from './independence.ts';
 import { abandoned, takeOverLeaseless } from './removals.ts';
 import type { Abandoned } from './removals.ts';

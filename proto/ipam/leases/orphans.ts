@@ -16,11 +16,11 @@
  * that has restarted since the removal takes nothing over.
  */
 import { isSameLineage } from '../allocation.ts';
-import type { Allocation, AllocationRecord, BackupHost } from '../allocation.ts';
+import type { Allocation, AllocationRecord, BackupHost, Owned } from '../allocation.ts';
 import { intersect, merge, without } from '../block.ts';
 import type { Block } from '../block.ts';
 import { takeOverAllocation } from '../replication/replicas.ts';
-import type { Owned, PoolState } from '../state/pool-state.ts';
+import type { PoolState } from '../state/pool-state.ts';
 
 /** The backup hosts go first, and all hosts learn of the same removals meanwhile. */
 export const ORPHANED_MS = 15_000;

@@ -57,7 +57,7 @@ import { WireError } from '../../bytes.ts';
 import type { Rng } from '../../env.ts';
 import type { Family } from '../../prefix.ts';
 import { isEmpty } from '../allocation.ts';
-import type { AllocationRecord } from '../allocation.ts';
+import type { AllocationRecord, Owned } from '../allocation.ts';
 import { encodeAsk, encodeRefuse } from '../ask.ts';
 import type { Ask, Refusal, Refuse } from '../ask.ts';
 import { anyHolds, intersect, isInside, without } from '../block.ts';
@@ -66,6 +66,7 @@ import { ClosedPool } from '../closed/closed-pool.ts';
 import { releaseOwners } from '../closed/independence.ts';
 import { takeOverLeaseless } from '../closed/removals.ts';
 import { returnToLease } from '../closed/transition.ts';
+import type { PoolEvent } from '../events.ts';
 import type { Askers } from '../holders.ts';
 import { chooseBackupHosts, replaceBackupHosts } from '../leases/backup-tree.ts';
 import { beat, nextBeatMs } from '../leases/heartbeat.ts';
@@ -86,8 +87,9 @@ import { updateReplicas } from '../replication/replicas.ts';
 import { acceptTransfers, forgetAccepted, settleTransfers } from '../replication/transfers.ts';
 import { Space } from '../space.ts';
 import { PoolState } from '../state/pool-state.ts';
-import type { Owned, Peer, PoolEvent } from '../state/pool-state.ts';
+import type { Peer } from '../state/pool-state.ts';
 import type { SavedPool } from '../state/saved.ts';
+import type { PoolView } from '../state/view.ts';
 import { answerAsk } from './answering.ts';
 import { Creation, forgetUnsharedPool } from './creation.ts';
 import type { CreationOptions } from './creation.ts';
@@ -313,6 +315,16 @@ export class RangePool {
     else this.#demand.needMore(now, 'empty');
     this.#run(now);
     return { reason: 'wait' };
+  }
+
+  /** Makes the next `flush` save. Call it after a change of anything that is saved with the state. */
+  markUnsaved(): void {
+    this.#state.changes.isDirty = true;
+  }
+
+  /** Discards this host's allocation, because the other hosts have freed it. */
+  giveUp(now: number): void {
+    this.#state.reset(now, 'taken-over', 'the cluster');
   }
 
   stopAsking(): void {
@@ -575,7 +587,7 @@ export class RangePool {
     return this.#publication.answered;
   }
 
-  get view(): PoolState {
+  get view(): PoolView {
     return this.#state;
   }
 

@@ -7,9 +7,17 @@ import { toHex } from '../../bytes.ts';
 import type { Rng } from '../../env.ts';
 import type { Family } from '../../prefix.ts';
 import { NO_ALLOCATION, isCommitted, isEmpty, isSameLineage } from '../allocation.ts';
-import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from '../allocation.ts';
+import type {
+  Allocation,
+  AllocationRecord,
+  BackupHost,
+  Lineage,
+  Owned,
+  ReplicaRecord,
+} from '../allocation.ts';
 import { intersect, merge, without } from '../block.ts';
 import type { Block } from '../block.ts';
+import type { PoolEvent } from '../events.ts';
 import type { Members } from '../members.ts';
 import { replicaKey } from '../records.ts';
 import { RECORD_MAX_BYTES, ROOMY, bytesOf } from '../room.ts';
@@ -41,25 +49,6 @@ export interface Peer {
   /** The host's answers about the replicas that it keeps, by record key. */
   readonly replicas: Map<string, ReplicaRecord>;
 }
-
-export interface Owned {
-  readonly name: string;
-  readonly record: AllocationRecord;
-}
-
-export type PoolEvent =
-  /**
-   * This host's allocation was taken over, or is void because the pool was created earlier
-   * elsewhere.
-   */
-  | { readonly type: 'lost'; readonly reason: 'taken-over' | 'other-lineage'; readonly by: string }
-  | { readonly type: 'took-over'; readonly host: string; readonly blocks: readonly Block[] }
-  /**
-   * A census has given this host the blocks, or this host has left them to another member that claims them
-   * too.
-   */
-  | { readonly type: 'freed' | 'yielded'; readonly blocks: readonly Block[] }
-  | { readonly type: 'restored'; readonly from: string };
 
 /** Limits the cache of replica record keys, which saves hashing the names. */
 const KEYS_MAX = 4_096;

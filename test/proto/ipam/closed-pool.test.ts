@@ -6,6 +6,7 @@ import t from 'tap';
 import type { Role } from '../../../proto/ipam/allocation.ts';
 import { parseBlock, total } from '../../../proto/ipam/block.ts';
 import { Members } from '../../../proto/ipam/members.ts';
+import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import { RangeFleet } from '../../sim/range-fleet.ts';
 import { DAY_MS, takeInTime } from './pool-cluster.ts';
@@ -231,7 +232,7 @@ void t.test('a full list of takeovers from an earlier release is emptied', async
   const { fleet, hosts } = fleetOf([undefined, undefined]);
   const { view } = hosts[0].pool!;
   while (view.fits({ takenOver: [...view.allocation.takenOver, 1] }))
-    view.change({ takenOver: [...view.allocation.takenOver, view.random()] });
+    stateOf(view).change({ takenOver: [...view.allocation.takenOver, stateOf(view).random()] });
   fleet.settle();
   test.notOk(fleet.startContainers(hosts[1], 1), 'with leases, the donor has no room for a transfer');
   for (const host of hosts) {

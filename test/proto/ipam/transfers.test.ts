@@ -1,6 +1,7 @@
 /** Transfers of certain addresses, and what becomes of records that get full of pieces. */
 import t from 'tap';
 import { parseBlock, subtract } from '../../../proto/ipam/block.ts';
+import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeCluster, RangeHost } from '../../sim/range-cluster.ts';
 import { SUBNET, cluster, settle, takeInTime } from './pool-cluster.ts';
 
@@ -96,7 +97,7 @@ void t.test('a transfer that no longer fits into the receiver’s record returns
   const block = { base: wanted, bits: 0 };
   const transfer = { id: 4711, block, to: c.name, incarnation, session, isFirst: false };
   // As if its record had been less full when the giver heard of it.
-  view.change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
+  stateOf(view).change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
   made.pump(a);
   for (let i = 0; i < 200 && made.ownedBy(wanted).length === 0; i++) made.run(5);
   settle(made);
@@ -114,7 +115,7 @@ void t.test(
     const block = { base: SUBNET.base + 64n, bits: 4 };
     const { incarnation, session } = b.pool!.view;
     const transfer = { id: 4711, block, to: b.name, incarnation, session: session - 1, isFirst: false };
-    view.change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
+    stateOf(view).change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
     made.pump(a);
     settle(made);
     test.strictSame([made.ownedBy(block.base), view.allocation.transfers], [[b.name], []]);

@@ -8,6 +8,7 @@ import { capacityFindings } from '../../../../agent/overlay/ipam/capacity.ts';
 import { addressFindings } from '../../../../agent/overlay/ipam/findings.ts';
 import { intersect, total } from '../../../../proto/ipam/block.ts';
 import { encodeAllocationRecord } from '../../../../proto/ipam/records.ts';
+import { stateOf } from '../../../sim/range-cluster.ts';
 import { PoolHosts } from './pool-hosts.ts';
 
 /** Host a is the root, and the others have ranges. */
@@ -154,11 +155,11 @@ void t.test('the doctor warns before a host has no room for further takeovers', 
   const { pool } = (await hosts(test, 'b')).hosts.get('a')!;
   const { view } = pool.pool;
   const withOneMore = (): { takenOver: number[] } => ({
-    takenOver: [...view.allocation.takenOver, view.random()],
+    takenOver: [...view.allocation.takenOver, stateOf(view).random()],
   });
-  while (capacityFindings(pool).length === 0) view.change(withOneMore());
+  while (capacityFindings(pool).length === 0) stateOf(view).change(withOneMore());
   const warnedAt = view.allocation.takenOver.length;
-  while (view.fits(withOneMore())) view.change(withOneMore());
+  while (view.fits(withOneMore())) stateOf(view).change(withOneMore());
   test.ok(warnedAt > 100, `the warning comes after ${warnedAt} takeovers`);
   test.equal(view.allocation.takenOver.length - warnedAt, 45, 'a fifth of the record is left');
 });
