@@ -1,0 +1,94 @@
+/**
+ * Generates a history from a seed. Uniform choice seldom lets two hosts touch one object during one mishap.
+ * So each round separates hosts, decides about one network on both sides, disturbs a host, and heals.
+ */
+import { SeededRng, below } from '../../proto/rng.ts';
+import { NETWORKS } from './steps.ts';
+
+const CLUSTERS = ['a b', 'a b', 'a b c', 'a b c', 'a w', 'a b w', 'a b w x', 'a b c w'];
+const UPDATES = [
+  'policy=deny',
+  'policy=deny',
+  'policy=labels',
+  'policy=off',
+  'mesh=true',
+  'mesh=false',
+  'routed=true',
+  'guard=strict',
+  'guard=default',
+];
+
+export function generate(seed: number): string {
+  const rng = new SeededRng(seed).fork('history');
+  const pick = <T>(choices: readonly T[]): T => choices[below(rng, choices.length)]!;
+  const times = (most: number, make: () => string[]): string[] =>
+    Array.from({ length: below(rng, most + 1) }, make).flat();
+  const hosts = pick(CLUSTERS).split(' ');
+  let count = 0;
+
+  const create = (on: string): string =>
+    `create ${on} ${pick(['', '', 'policy=labels', 'policy=labels', 'mesh=true'])}`.trim();
+  const run = (on: string): string => `run ${on} box${++count}${pick(['', '', '', '', '', ' 10'])}`;
+  /** `on` is a host and a network. */
+  const decisions: ((on: string) => string[])[] = [
+    (on) => [run(on)],
+    (on) => [`create ${on}`, run(on)],
+    (on) => [create(on), run(on)],
+    (on) => [`update ${on} ${pick(UPDATES)}`],
+    (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
+    (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`])],
+    (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on)])],
+  ];
+  const disturb = (host: string): string[] =>
+    pick([
+      [`restart ${host}`],
+      [`restart ${host}`],
+      [`stop ${host}`, `start ${host}`],
+      [`damage ${host}`],
+      [`restore ${host}`],
+      [`reinstall ${host}`],
+      [`reinstall ${host}`, `cut ${host}`],
+      [`clock ${host} ${pick([-300, -30, 30, 300])}`],
+      [`retire ${host} ${pick(hosts)}`],
+    ]);
+
+  function round(): string[] {
+    const network = pick(['red', 'red', ...NETWORKS]);
+    const apart = [...new Set([pick(hosts), ...times(1, () => [pick(hosts)])])];
+    const other = pick(hosts.filter((host) => host !== apart[0]));
+    const [subject, disturbed] = [pick(decisions), pick([apart[0]!, other])];
+    const decide = (host: string): string[] => pick([subject, pick(decisions)])(`${host} ${network}`);
+    return [
+      pick([
+        `cut ${apart.join(' ')}`,
+        `cut ${apart.join(' ')}`,
+        `cut ${apart[0]}`,
+        `kill ${apart[0]}`,
+        `stop ${apart[0]}`,
+      ]),
+      `wait ${pick([0, 2, 15, 40, 110])}`,
+      ...decide(apart[0]!),
+      ...decide(other),
+      ...times(2, () => [...disturb(disturbed), ...decide(disturbed)]),
+      `wait ${pick([0, 2, 15])}`,
+      'heal',
+      `start ${apart[0]}`,
+      ...times(1, () => [...disturb(disturbed), ...decide(disturbed)]),
+    ];
+  }
+
+  const creator = pick(hosts);
+  return [
+    `cluster ${seed} ${hosts.join(' ')}`,
+    create(`${creator} red`),
+    ...times(1, () => [`rules ${creator} red 80`]),
+    'wait 1',
+    ...hosts.flatMap((host) => [
+      ...times(1, () => [`backup ${host}`]),
+      ...times(2, () => [run(`${host} red`)]),
+    ]),
+    'wait 12',
+    ...round(),
+    ...times(1, () => [`wait ${pick([1, 10, 75])}`, ...round()]),
+  ].join('; ');
+}

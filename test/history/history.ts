@@ -1,0 +1,152 @@
+/**
+ * Runs a history against simulated daemons (substitutes.ts), and shrinks one that breaks a promise
+ * (promises.ts). A history is text, with a step (steps.ts) on each line or after each semicolon:
+ *
+ *   cluster 7 a b w       the seed and the hosts. The first founds the cluster, and w to z are ephemeral.
+ *   create a red
+ *   wait 15               seconds
+ *   cut b
+ *   update b red policy=deny
+ *   heal
+ *
+ * After the last step all hosts run and reach each other. They must then agree, and start a container on
+ * each network. `npm run history` runs, traces and shrinks histories.
+ */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import type { Line } from '../agent/recording-log.ts';
+import { Host } from './host.ts';
+import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
+import type { Program } from './program.ts';
+import { Promises } from './promises.ts';
+import { NETWORKS, STEPS, join, start } from './steps.ts';
+import { Refusal, World } from './world.ts';
+
+export interface RunOptions {
+  /** The version of the daemon on each host. */
+  readonly programOf: (host: string) => Program;
+  /** Gets each step, its result and the daemons' logs. */
+  readonly trace?: ((line: string) => void) | undefined;
+  /** Further checks at the end. */
+  readonly inspect?: (world: World) => void | Promise<void>;
+}
+
+/** The user needs this long to type the next command. */
+const PAUSE_MS = 100;
+
+const linesOf = (history: string): string[] => history.split(/[;\n]/).flatMap((line) => line.trim() || []);
+
+/** Resolves to the broken promise or the crash, if there is one. */
+export async function runHistory(history: string, options: RunOptions): Promise<Error | undefined> {
+  const [header = '', ...lines] = linesOf(history);
+  const [, seed, ...names] = header.split(' ');
+  const directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
+  try {
+    const run = new Run(Number(seed), options);
+    await run.form(names, directory);
+    for (const line of lines) await run.step(line);
+    await run.finish();
+    return undefined;
+  } catch (error) {
+    return error as Error;
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+/** Removes steps and hosts for as long as the failure is of the same kind. */
+export async function shrink(history: string, failure: Error, options: RunOptions): Promise<[string, Error]> {
+  const kindOf = (error: Error | undefined) => error?.message.replaceAll(/\S+ on \w\b|\d+|\{.*/g, '');
+  let [lines, last] = [linesOf(history), failure];
+  const attempt = async (shorter: string[]): Promise<void> => {
+    const error = await runHistory(shorter.join('\n'), options);
+    if (kindOf(error) === kindOf(failure)) [lines, last] = [shorter, error!];
+  };
+  for (let size = lines.length >> 1; size >= 1; size >>= 1)
+    for (let at = lines.length - size; at >= 1; at -= size) await attempt(lines.toSpliced(at, size));
+  for (const name of lines[0]!.split(' ').slice(3))
+    await attempt(lines.with(0, lines[0]!.replace(` ${name}`, '')));
+  return [lines.join('; '), last];
+}
+
+class Run {
+  readonly #world: World;
+  readonly #promises: Promises;
+  readonly #options: RunOptions;
+
+  constructor(seed: number, options: RunOptions) {
+    this.#options = options;
+    this.#world = new World(seed);
+    this.#promises = new Promises(this.#world);
+    this.#world.check = () => this.#promises.check();
+  }
+
+  async form(names: readonly string[], directory: string): Promise<void> {
+    const world = this.#world;
+    world.hosts = names.map((name) => this.#newHost(name, directory));
+    const [founder, ...others] = world.hosts as [Host, ...Host[]];
+    founder.environment = { OVERLAYD_INIT: 'true' };
+    await start(world, founder);
+    for (const host of others) {
+      const request = { reusable: host.isWorker, ephemeral: host.isWorker };
+      const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
+      if (invited instanceof Refusal) throw new Error(invited.message);
+      await join(world, host, invited.token);
+      await world.wait(1_000);
+    }
+    await world.wait(SPREAD_MS);
+    world.knowledge.settle();
+  }
+
+  async step(line: string): Promise<void> {
+    const world = this.#world;
+    const [verb = '', name, ...words] = line.split(' ');
+    const host = world.hosts.find((each) => each.name === name);
+    this.#trace(`> ${line}`);
+    if (verb === 'wait') return world.wait(Number(name) * 1_000);
+    if (verb === 'heal') {
+      world.sides.clear();
+      return world.scheduler.network.heal();
+    }
+    const step = STEPS[verb];
+    if (step === undefined) throw new Error(`"${line}" is not a step`);
+    const result = host && (await step({ world, promises: this.#promises, host }, ...words));
+    if (result !== undefined) this.#trace(`= ${JSON.stringify(result)}`);
+    // A newcomer is most vulnerable before its first gossip.
+    if (verb !== 'reinstall') await world.wait(PAUSE_MS);
+  }
+
+  async finish(): Promise<void> {
+    const world = this.#world;
+    await this.step('heal');
+    for (const host of world.hosts) await start(world, host);
+    // A worker that was removed restarts once, to join again.
+    for (let ms = 0; ms < 3 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
+    await world.wait(SPREAD_MS + 4_000);
+    await this.#promises.checkAgreement();
+    await this.#options.inspect?.(world);
+    for (const { name } of world.hosts)
+      for (const network of NETWORKS) await this.step(`run ${name} ${network} last-${network}-${name}`);
+  }
+
+  #newHost(name: string, directory: string): Host {
+    const { scheduler } = this.#world;
+    const onLog = (line: Line): void => {
+      if (this.#options.trace) this.#trace(`  ${name} ${line.level}: ${line.message} ${textOf(line.fields)}`);
+      this.#promises.noteLog(host, line);
+    };
+    const options = { name, ip: `192.0.2.${name.charCodeAt(0)}`, isWorker: name >= 'w' };
+    const host = new Host({ ...options, directory, scheduler, onLog }, this.#options.programOf(name));
+    host.machine.onPolicy = () => this.#promises.notePolicies(host);
+    return host;
+  }
+
+  #trace(text: string): void {
+    this.#options.trace?.(`${(this.#world.scheduler.now / 1_000).toFixed(1).padStart(6)} ${text}`);
+  }
+}
+
+function textOf(fields: Line['fields']): string {
+  return JSON.stringify(fields, (_, value: unknown) => (value instanceof Error ? value.message : value));
+}

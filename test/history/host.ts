@@ -1,0 +1,170 @@
+/** A simulated host: starts and stops the real daemon's layers, and calls their admin API. */
+import { cpSync, existsSync, rmSync, truncateSync } from 'node:fs';
+import { join } from 'node:path';
+import type { RuleCommands } from '../../agent/inspect/flows/rule-commands.ts';
+import type { RouteSpec } from '../../agent/platform/api/route.ts';
+import type { Log } from '../../agent/platform/base/log.ts';
+import type { RuntimesLayer } from '../../agent/run/layers/runtimes.ts';
+import { machine as underlay } from '../agent/platform/config/machine.ts';
+import type { Line } from '../agent/recording-log.ts';
+import { Machine, dataplaneOf, inert } from './machine.ts';
+import { Process } from './process.ts';
+import type { Scheduler } from './process.ts';
+import type { Program } from './program.ts';
+
+export const EPHEMERAL_TIMEOUT_MS = 60_000;
+
+export interface HostOptions {
+  readonly name: string;
+  readonly ip: string;
+  readonly isWorker: boolean;
+  readonly directory: string;
+  readonly scheduler: Scheduler;
+  readonly onLog: (line: Line) => void;
+}
+
+export interface Daemon extends RuntimesLayer {
+  readonly ruleCommands: RuleCommands;
+  api<Answer, Body>(spec: RouteSpec<Answer, Body>, body?: Body, name?: string): Promise<Answer>;
+}
+
+export class Host {
+  readonly name: string;
+  readonly ip: string;
+  readonly isWorker: boolean;
+  readonly machine = new Machine();
+  /** These two take effect at the next start. */
+  program: Program;
+  environment: Record<string, string> = {};
+  process: Process | undefined;
+  /** Undefined until the process serves its API. */
+  daemon: Daemon | undefined;
+  readonly #options: HostOptions;
+  readonly #stateDir: string;
+  #runs = 0;
+
+  constructor(options: HostOptions, program: Program) {
+    ({ name: this.name, ip: this.ip, isWorker: this.isWorker } = options);
+    this.program = program;
+    this.#options = options;
+    this.#stateDir = join(options.directory, this.name);
+  }
+
+  start(): void {
+    this.process = new Process(this.#options.scheduler, this.machine, `${this.name} ${this.#runs++}`);
+    this.#spawn(() => this.#serve());
+  }
+
+  /** Like SIGTERM. */
+  stop(): void {
+    this.#spawn(() => this.#close(false));
+  }
+
+  /** Like SIGKILL. The containers keep their interfaces. */
+  kill(): void {
+    if (this.process !== undefined) this.process.isRunning = false;
+    this.process = this.daemon = undefined;
+    this.#options.scheduler.network.unlisten({ ip: this.ip, port: 7946 });
+    for (const each of this.machine.interfaces.values()) each.port = undefined;
+  }
+
+  backUp(): void {
+    rmSync(`${this.#stateDir}.backup`, { recursive: true, force: true });
+    cpSync(this.#stateDir, `${this.#stateDir}.backup`, { recursive: true });
+  }
+
+  /** Switches the machine off, and gives it an empty disk or its backup. */
+  replaceDisk(isRestored: boolean): void {
+    this.kill();
+    this.machine.reboot();
+    rmSync(this.#stateDir, { recursive: true, force: true });
+    if (isRestored) cpSync(`${this.#stateDir}.backup`, this.#stateDir, { recursive: true });
+  }
+
+  damage(file: string): void {
+    if (existsSync(join(this.#stateDir, file))) truncateSync(join(this.#stateDir, file), 10);
+  }
+
+  /** A rejection ends the history. */
+  #spawn(task: () => Promise<void>): void {
+    const { timers, now } = this.#options.scheduler;
+    const fail = (error: unknown): void =>
+      void timers.at(now, () => {
+        throw error;
+      });
+    this.process!.post(() => void task().catch(fail));
+  }
+
+  async #serve(): Promise<void> {
+    const failure = await (this.daemon = await this.#open()).failed;
+    if (!(failure instanceof this.program.RestartRequest)) throw failure;
+    await this.#close(failure.removesTaps);
+    this.start();
+  }
+
+  async #close(removeTaps: boolean): Promise<void> {
+    const { daemon } = this;
+    this.daemon = undefined;
+    await daemon?.features.close({ removeTaps });
+    if (removeTaps) this.machine.interfaces.clear();
+    this.kill();
+  }
+
+  /** The steps of agent/run/daemon.ts, without the layers `datapath` and `inspect`. */
+  async #open(): Promise<Daemon> {
+    const { program } = this;
+    const log = logTo(this.#options.onLog);
+    const { config } = await this.#loadConfig();
+    const features = new program.FeatureStack(log);
+    const platform = program.openPlatform({ config, descriptors: program.NO_DESCRIPTORS, features, log });
+    const credentials = await program.readCredentials(platform);
+    const datapath = {
+      ...platform,
+      dataplane: dataplaneOf(this.machine),
+      tapMtus: program.openTapMtus(config, log),
+      fastPath: { mode: 'off' } as never,
+      tapFilter: { check: () => [] } as never,
+      interfaces: inert,
+      kernelTunnel: inert,
+    };
+    const recovered = await program.recoverRuntimes(datapath);
+    const overlay = await program.openOverlay(await program.openCluster(datapath, credentials), recovered);
+    const layers = await program.openRuntimes(overlay, recovered, undefined);
+    const { routes } = features;
+    return {
+      ...layers,
+      ruleCommands: new program.RuleCommands({
+        ...layers,
+        definitions: layers.networks.open.definitions,
+        modeChanges: layers.policy.modeChanges,
+        evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
+      }),
+      async api({ method, path }, body, name) {
+        const route = routes.find(({ spec }) => spec.method === method && spec.path === path)!;
+        const parameters = { name, id: name };
+        return route.handle({ parameters, query: {}, body: route.spec.body?.parse(body) }) as never;
+      },
+    };
+  }
+
+  #loadConfig(): ReturnType<Program['loadConfig']> {
+    const environment = {
+      OVERLAYD_NODE_NAME: this.name,
+      OVERLAYD_ADVERTISE_ADDR: this.ip,
+      OVERLAYD_STATE_DIR: this.#stateDir,
+      OVERLAYD_SOCKET: '/nonexistent/overlayd.sock',
+      OVERLAYD_DOCKER_SOCKET: 'none',
+      OVERLAYD_DOCKER_PLUGIN: 'none',
+      OVERLAYD_EPHEMERAL_TIMEOUT: `${EPHEMERAL_TIMEOUT_MS / 1_000}s`,
+      ...this.environment,
+    };
+    const machine = underlay({ addresses: () => [{ ip: this.ip, interfaceName: 'eth0' }] });
+    return this.program.loadConfig({ flags: {}, environment, configFile: '' }, machine);
+  }
+}
+
+function logTo(onLog: (line: Line) => void): Log {
+  const at = (level: Line['level']) => (fields: Line['fields'], message: string) =>
+    onLog({ level, fields, message });
+  return { debug() {}, info: at('info'), warn: at('warn'), error: at('error') } as unknown as Log;
+}

@@ -1,0 +1,101 @@
+/**
+ * Models what each host must know by now, from the history alone. A host knows its own commands at once, and
+ * all that another host knows once the two have been in contact for long enough. It may know more.
+ */
+import { getOrInsert } from '../../proto/maps.ts';
+
+/** The deadline for two hosts to find each other after a start or a partition, and to catch up. */
+export const CONTACT_MS = 60_000;
+/** The deadline for a change to pass between two hosts that have caught up. */
+export const SPREAD_MS = 10_000;
+
+export class Knowledge {
+  /** Since when each host has known each fact. A fact is any object. */
+  readonly #facts = new Map<string, Map<object, number>>();
+  /** The start of each uninterrupted contact, by the two names. */
+  #contacts = new Map<string, number>();
+  #now = 0;
+
+  /** Each group lists running members that can reach each other. */
+  advance(now: number, groups: readonly (readonly string[])[]): void {
+    const pairs = groups.flatMap((group) => group.flatMap((a) => group.map((b) => [a, b] as const)));
+    this.#now = now;
+    this.#contacts = new Map(pairs.map((pair) => [pair.join(), this.#contacts.get(pair.join()) ?? now]));
+    for (const [from, to] of pairs) {
+      if (!this.areInContact(from, to)) continue;
+      for (const [fact, sinceMs] of this.#of(from)) if (now - sinceMs >= SPREAD_MS) this.learn(to, fact);
+    }
+  }
+
+  /** Declares that the hosts of a new cluster have found each other. */
+  settle(): void {
+    for (const pair of this.#contacts.keys()) this.#contacts.set(pair, -Infinity);
+  }
+
+  areInContact(a: string, b: string, forMs = CONTACT_MS): boolean {
+    return this.#now - (this.#contacts.get(`${a},${b}`) ?? Infinity) >= forMs;
+  }
+
+  learn(host: string, fact: object): void {
+    getOrInsert(this.#of(host), fact, () => this.#now);
+  }
+
+  knows(host: string, fact: object): boolean {
+    return this.#of(host).has(fact);
+  }
+
+  factsOf(host: string): object[] {
+    return [...this.#of(host).keys()];
+  }
+
+  replace(host: string, facts: readonly object[]): void {
+    this.#facts.set(host, new Map(facts.map((fact) => [fact, this.#now])));
+  }
+
+  #of(host: string): Map<object, number> {
+    return getOrInsert(this.#facts, host, () => new Map());
+  }
+}
+
+interface Change {
+  readonly value: string;
+  /** The latest time that an author's clock has shown, up to this change. */
+  readonly latestClockMs: number;
+  readonly replaces: readonly Change[];
+}
+
+/**
+ * One setting that any host can change. A change replaces those that its author knew, and those that were
+ * earlier by the authors' clocks too.
+ */
+export class Setting {
+  readonly changes: Change[];
+  readonly #knowledge: Knowledge;
+
+  constructor(knowledge: Knowledge, initial: string) {
+    this.#knowledge = knowledge;
+    this.changes = [{ value: initial, latestClockMs: -Infinity, replaces: [] }];
+  }
+
+  /** Call when a command starts. Its author learns the returned fact when the command has succeeded. */
+  begin(host: string, clockMs: number, value: string): Change {
+    const replaces = this.changes.filter(
+      (change) => change.latestClockMs < clockMs || this.#knowledge.knows(host, change),
+    );
+    const latestClockMs = Math.max(clockMs, this.changes.at(-1)!.latestClockMs);
+    this.changes.push({ value, latestClockMs, replaces });
+    return this.changes.at(-1)!;
+  }
+
+  /** Call when the command was refused. */
+  cancel(): void {
+    this.changes.pop();
+  }
+
+  /** The values that the host may have now. */
+  valuesOn(host: string): string[] {
+    const known = this.changes.filter((change) => this.#knowledge.knows(host, change));
+    const replaced = new Set(known.flatMap(({ replaces }) => replaces));
+    return this.changes.flatMap((change) => (replaced.has(change) ? [] : change.value));
+  }
+}

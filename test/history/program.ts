@@ -1,0 +1,64 @@
+/**
+ * Bundles the daemon's source with the substitutes in place of what they replace. No global of the test's
+ * own process changes, and the source of a release can run beside the current one.
+ */
+import { readFileSync, realpathSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join, relative, resolve } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { compileFunction } from 'node:vm';
+import { build } from 'esbuild';
+import type { Plugin } from 'esbuild';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import type * as Layers from './layers.ts';
+import { GLOBALS, MODULES } from './substitutes.ts';
+
+export type Program = typeof Layers;
+
+const ROOT = fileURLToPath(PROGRAM_ROOT);
+const require = createRequire(import.meta.url);
+
+/** `root` is a checkout. */
+export async function loadProgram(root = ROOT): Promise<Program> {
+  const contents = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
+  const { outputFiles } = await build({
+    stdin: { contents: contents.replaceAll('../../', './'), resolveDir: realpathSync(root) },
+    define: { 'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))) },
+    plugins: [substituting(realpathSync(join(root, 'agent')))],
+    bundle: true,
+    packages: 'external',
+    platform: 'node',
+    format: 'cjs',
+    write: false,
+  });
+  const module = { exports: {} as Program };
+  const scope = {
+    ...GLOBALS,
+    MODULES,
+    module,
+    require: (name: string): unknown =>
+      name in MODULES ? { ...require(name), ...MODULES[name] } : require(name),
+  };
+  const source = `'use strict';${outputFiles[0]!.text}`;
+  compileFunction(source, Object.keys(scope), { filename: 'daemon' })(...Object.values(scope));
+  await module.exports.ready;
+  return module.exports;
+}
+
+function substituting(agent: string): Plugin {
+  return {
+    name: 'substitutes',
+    setup(bundler) {
+      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir }) => {
+        const name = relative(agent, resolve(resolveDir, path)).replace(/\.ts$/, '');
+        return name in MODULES ? { path: name, namespace: 'substitute' } : undefined;
+      });
+      bundler.onLoad({ filter: /./, namespace: 'substitute' }, ({ path }) => ({
+        resolveDir: agent,
+        contents: `
+          export * from ${JSON.stringify(join(agent, `${path}.ts`))};
+          export const { ${Object.keys(MODULES[path]!).join()} } = MODULES['${path}'];`,
+      }));
+    },
+  };
+}

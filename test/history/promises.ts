@@ -1,0 +1,213 @@
+/** Checks the promises of docs/reference/promises.md, with the same deadlines and exceptions. */
+import { isDeepStrictEqual } from 'node:util';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
+import type { Labels } from '../../agent/overlay/networks/options.ts';
+import type { Line } from '../agent/recording-log.ts';
+import type { Daemon, Host } from './host.ts';
+import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
+import type { Container, Network, Refusal, World } from './world.ts';
+
+export const PROMISES = {
+  unique: 'no address has two holders',
+  closed: 'nothing closed opens',
+  connected: 'no running container loses its network',
+  available: 'a healthy host can start a container',
+  durable: 'no acknowledged change is lost',
+  agreed: 'all hosts agree in the end',
+} as const;
+
+export class Broken extends Error {
+  readonly promise: keyof typeof PROMISES;
+
+  constructor(promise: keyof typeof PROMISES, detail: string) {
+    super(`"${PROMISES[promise]}" is broken: ${detail}`);
+    this.promise = promise;
+  }
+}
+
+export function optionsIn(network: { labels?: Labels | undefined }): Record<string, string> {
+  return Object.fromEntries(UPDATABLE_KEYS.map((key) => [key, `${optionOf(network, key) ?? 'default'}`]));
+}
+
+const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
+const rulesOn = ({ rules }: Daemon, name: string): string => rules.get(name)?.entries[0]?.allow ?? '';
+const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
+
+export class Promises {
+  readonly #world: World;
+  /** The first promise that was broken between two checks. */
+  #broken: Broken | undefined;
+  /** Since when each temporary fault has lasted. */
+  #faults = new Map<string, number>();
+  #faultsBefore = new Map<string, number>();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  async check(): Promise<void> {
+    [this.#faultsBefore, this.#faults] = [this.#faults, new Map()];
+    for (const host of this.#world.hosts) this.notePolicies(host);
+    if (this.#broken !== undefined) throw this.#broken;
+    this.checkAddresses();
+    for (const container of this.#world.containers) await this.#checkInterface(container);
+    for (const host of this.#world.hosts) this.#checkChanges(host);
+  }
+
+  noteLog(host: Host, { message }: Line): void {
+    const { exceptions } = this.#world;
+    if (/^remov\w+ .*an ephemeral host/.test(message)) exceptions.add('removal');
+    if (message.includes('same address pool separately') && !exceptions.has('restore'))
+      this.#broken ??= new Broken('unique', `${host.name} has logged "${message}"`);
+  }
+
+  /** Call at each change of a port, because this promise has no deadline. */
+  notePolicies(host: Host): void {
+    for (const container of this.#world.containers) {
+      const { port, policy } = interfaceOf(container) ?? {};
+      if (container.host !== host || port === undefined) continue;
+      if (policy !== undefined && policy.isAudit !== true && policy.ingress !== 'open') continue;
+      const { network } = container;
+      const hasRules = !this.#world.rulesOf(network.name).exist.valuesOn(host.name).includes('no');
+      const modes = this.#twinsOf(network).flatMap(({ options }) => options['policy']!.valuesOn(host.name));
+      if (modes.every((mode) => mode === 'deny' || (mode === 'labels' && hasRules)))
+        this.#broken ??= new Broken('closed', `${describe(container)} accepts all connections`);
+    }
+  }
+
+  checkAddresses(): void {
+    const { containers, exceptions, isWhole } = this.#world;
+    const holders = containers.filter(
+      (each) => each.attachment && interfaceOf(each) && !each.network.removal,
+    );
+    for (const [index, a] of holders.entries()) {
+      for (const b of holders.slice(0, index).filter((each) => each.attachment!.ip === a.attachment!.ip)) {
+        const fault = `${describe(b)} and ${describe(a)} both have ${a.attachment!.ip}`;
+        const areTwins = a.network !== b.network;
+        const mayCollide = areTwins && (a.isFixed || b.isFixed || exceptions.has('reinstallation'));
+        if (!mayCollide && !exceptions.has('restore') && !exceptions.has('removal'))
+          throw new Broken('unique', fault);
+        a.mayLoseNetwork = b.mayLoseNetwork = true;
+        const isOneNetwork = this.#idOn(a.host, a.network) === this.#idOn(a.host, b.network);
+        if (isWhole && isOneNetwork && this.#hasLasted(fault, SPREAD_MS))
+          throw new Broken('unique', `${fault}, and that does not end`);
+      }
+    }
+  }
+
+  /** Call before a container starts. Returns the check for its refusal. */
+  expectStart(container: Container): (refusal: Refusal) => void {
+    const { knowledge, exceptions, isWhole, hosts } = this.#world;
+    const { host, network, isFixed } = container;
+    const hasTwin = this.#twinsOf(network).length > 1;
+    const hasBlock = (other: Host): boolean =>
+      other === network.creator || (!other.isWorker && knowledge.knows(other.name, network));
+    const reachesBlock = hosts.some(
+      (other) =>
+        hasBlock(other) &&
+        (other === host || (!other.isWorker && knowledge.areInContact(host.name, other.name))),
+    );
+    const hasSameOwners = [...exceptions].every((each) => each === 'damage');
+    const isHealthy = isWhole || (reachesBlock && hasSameOwners);
+    return ({ code, message }) => {
+      if (isFixed || network.removal || code === undefined || (hasTwin && code === 'OVL_NETWORK_AMBIGUOUS'))
+        return;
+      if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);
+    };
+  }
+
+  /** Call when the cluster has been whole for the deadline. */
+  async checkAgreement(): Promise<void> {
+    const { hosts, containers, exceptions } = this.#world;
+    const names = hosts.map(({ name }) => name).sort();
+    let first: unknown;
+    for (const host of hosts) {
+      const view = await this.#world.read(host, viewOf);
+      first ??= { ...view, members: names, alive: names };
+      if (!isDeepStrictEqual(view, first))
+        throw new Broken(
+          'agreed',
+          `${host.name} has ${JSON.stringify(view)}, and not ${JSON.stringify(first)}`,
+        );
+    }
+    const connected = containers.filter(interfaceOf);
+    for (const container of connected) {
+      const { network, attachment } = container;
+      const mayHaveLostRules = exceptions.size > 0 && rulesOn(container.host.daemon!, network.name) === '';
+      if (interfaceOf(container)!.policy?.isPending && !mayHaveLostRules)
+        throw new Broken('connected', `${describe(container)} still waits for its rules`);
+      for (const { host, network: other } of connected) {
+        if (this.#idOn(host, other) !== this.#idOn(host, network)) continue;
+        const rows = await this.#world.read(host, (daemon) => daemon.api(networksApi.fdb));
+        if (!rows!.some(({ ips }) => ips.includes(attachment!.ip)))
+          throw new Broken('agreed', `${host.name} has no route to ${describe(container)}`);
+      }
+    }
+  }
+
+  async #checkInterface(container: Container): Promise<void> {
+    const { host, name, attachment, network } = container;
+    const link = interfaceOf(container);
+    if (attachment === undefined || link?.port !== undefined) return;
+    const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
+    if (link === undefined && !container.mayLoseNetwork) throw new Broken('connected', fault);
+    if (host.daemon === undefined || !this.#hasLasted(fault, SPREAD_MS)) return;
+    if (link !== undefined && !network.removal) throw new Broken('connected', fault);
+    const findings = await this.#world.read(host, ({ features }) => features.findings());
+    if (findings?.some(({ severity, what }) => severity === 'error' && what.includes(name)) === false)
+      throw new Broken('connected', `${fault}, and the doctor does not name it`);
+  }
+
+  #checkChanges(host: Host): void {
+    const { networks, knowledge } = this.#world;
+    const { daemon, name } = host;
+    if (daemon === undefined) return;
+    const expect = (what: string, value: string, values: readonly string[]): void => {
+      if (!values.includes(value))
+        throw new Broken('durable', `${what} on ${name} is "${value}", and not "${values.join('" or "')}"`);
+    };
+    for (const network of networks.values()) {
+      const found = daemon.networks.open.definitions.find(network.id);
+      const state = found ? 'present' : 'absent';
+      if (network.removal && knowledge.knows(name, network.removal)) expect(network.name, state, ['absent']);
+      if (knowledge.knows(name, network) && this.#twinsOf(network).every(({ removal }) => !removal))
+        expect(network.name, state, ['present']);
+      if (found?.id !== network.id) continue;
+      for (const [key, value] of Object.entries(optionsIn(found)))
+        expect(`${key} of ${network.name}`, value, network.options[key]!.valuesOn(name));
+      expect(
+        `the rule of ${network.name}`,
+        rulesOn(daemon, network.name),
+        this.#world.rulesOf(network.name).content.valuesOn(name),
+      );
+    }
+  }
+
+  /** The networks that may merge with this one, including itself. */
+  #twinsOf(network: Network): Network[] {
+    return [...this.#world.networks.values()].filter(({ name }) => name === network.name);
+  }
+
+  #idOn({ daemon }: Host, { id }: Network): string | undefined {
+    return daemon?.networks.open.definitions.find(id)?.id;
+  }
+
+  #hasLasted(fault: string, ms = CONTACT_MS): boolean {
+    const { now } = this.#world.scheduler;
+    this.#faults.set(fault, this.#faultsBefore.get(fault) ?? now);
+    return now - this.#faults.get(fault)! > ms;
+  }
+}
+
+function viewOf(daemon: Daemon): object {
+  const { cluster, swim, networks } = daemon;
+  return {
+    members: [...cluster.node.members().keys()].sort(),
+    alive: swim
+      .members()
+      .flatMap(({ name, state }) => (state === 'alive' ? name : []))
+      .sort(),
+    networks: networks.open.definitions.all().map((each) => ({ ...each, rules: rulesOn(daemon, each.name) })),
+  };
+}

@@ -1,0 +1,278 @@
+/**
+ * The steps of a history. A line is a verb, a host and further words, such as `update a red policy=deny`. A
+ * step that is impossible or refused changes nothing, so any selection of a history's lines is valid.
+ */
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { removalApi } from '../../agent/overlay/removal/api.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import type { Daemon, Host } from './host.ts';
+import { SPREAD_MS, Setting } from './knowledge.ts';
+import { optionsIn } from './promises.ts';
+import type { Promises } from './promises.ts';
+import { Refusal } from './world.ts';
+import type { Container, Network, World } from './world.ts';
+
+export const NETWORKS = ['red', 'blue'];
+
+interface Context {
+  readonly world: World;
+  readonly promises: Promises;
+  readonly host: Host;
+}
+
+/** The result is shown in the trace. */
+type Step = (context: Context, ...words: string[]) => unknown;
+
+const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
+
+const COMMANDS: Record<string, Step> = {
+  /** `create HOST NETWORK [OPTION=VALUE ...]` */
+  async create({ world, host }, name, ...given) {
+    const labels = Object.fromEntries(given.map((option) => `overlayd.${option}`.split('=')));
+    const request = { name, subnets: [`${prefixOf(name)}.0/24`], labels };
+    const created = await world.command(host, (daemon) => daemon.api(networksApi.create, request));
+    if (created instanceof Refusal) return created;
+    if (world.networks.has(created.id!)) return 'exists';
+    const settings = Object.entries(optionsIn(created)).map(([key, value]) => [
+      key,
+      new Setting(world.knowledge, value),
+    ]);
+    const network = { id: created.id!, name, creator: host, options: Object.fromEntries(settings) };
+    world.networks.set(network.id, network);
+    world.knowledge.learn(host.name, network);
+    return network.id;
+  },
+
+  /** `update HOST NETWORK OPTION=VALUE` */
+  update(context, name, option) {
+    const [key = '', value = ''] = option.split('=');
+    const network = networkOn(context, name);
+    const update = { [key]: { true: true, false: false }[value] ?? value };
+    return (
+      network &&
+      change(context, [[network.options[key]!, value]], (daemon) =>
+        daemon.api(networksApi.update, update, network.id),
+      )
+    );
+  },
+
+  /** `rm HOST NETWORK`, without --force. */
+  async rm({ world, host }, name) {
+    const { id, aliases = [] } = host.daemon?.networks.open.definitions.resolve(name) ?? {};
+    const removed = await world.read(host, (daemon) => daemon.api(networksApi.remove, undefined, name));
+    if (removed === undefined) return 'refused';
+    for (const network of [id!, ...aliases].map((each) => world.networks.get(each)!)) {
+      world.knowledge.learn(host.name, (network.removal ??= {}));
+      for (const container of world.containers.filter((each) => each.network.name === name)) {
+        const isForgotten = container.host.isWorker && world.exceptions.has('removal');
+        if (isForgotten || !world.knowledge.knows(host.name, container)) container.mayLoseNetwork = true;
+      }
+    }
+    return id;
+  },
+
+  /** `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. */
+  rules(context, name, port) {
+    const { content, exist } = context.world.rulesOf(name);
+    const rule = port === undefined ? '' : `host:${port}`;
+    return change(
+      context,
+      [
+        [content, rule],
+        [exist, rule === '' ? 'no' : 'yes'],
+      ],
+      ({ ruleCommands }) =>
+        rule === ''
+          ? ruleCommands.remove(name, false)
+          : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }] }),
+    );
+  },
+
+  /** `run HOST NETWORK CONTAINER [LAST BYTE OF ITS FIXED ADDRESS]` */
+  async run(context, networkName, name, fixed) {
+    const { world, promises, host } = context;
+    const network = networkOn(context, networkName);
+    if (network === undefined) return 'no network';
+    const netns = `/run/netns/${name}`;
+    const container: Container = { name, host, network, netns, isFixed: fixed !== undefined };
+    if (network.removal) container.mayLoseNetwork = true;
+    const checkRefusal = promises.expectStart(container);
+    world.containers.push(container);
+    host.machine.namespaces.add(netns);
+    const ips = fixed === undefined ? [] : [`${prefixOf(networkName)}.${fixed}`];
+    const request = {
+      runtime: 'test',
+      network: networkName,
+      container: name,
+      name,
+      interface: 'eth0',
+      netns,
+    };
+    const result = await world.command(host, (daemon) =>
+      daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db' }),
+    );
+    if (result instanceof Refusal) {
+      checkRefusal(result);
+      forget(world, container);
+      return result;
+    }
+    container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
+    world.knowledge.learn(host.name, container);
+    promises.checkAddresses();
+    return container.attachment.ip;
+  },
+
+  /** `down HOST NETWORK` ends the host's containers on the network. */
+  async down({ world, host }, name) {
+    for (const container of world.containers) {
+      if (container.host !== host || container.network.name !== name || host.daemon === undefined) continue;
+      forget(world, container);
+      await world.command(host, (daemon) =>
+        daemon.api(attachmentsApi.remove, undefined, container.attachment!.id),
+      );
+    }
+  },
+
+  /** `retire HOST OTHER` switches the other host off for ever, and runs `peers rm`. */
+  async retire({ world, host }, name) {
+    const other = world.hosts.find((each) => each.name === name);
+    if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
+    wipe(world, other, false);
+    world.hosts = world.hosts.filter((each) => each !== other);
+    world.exceptions.add('removal');
+    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+  },
+};
+
+const MISHAPS: Record<string, Step> = {
+  /** `cut HOST...` separates these hosts from all others. */
+  cut({ world, host }, ...others) {
+    const side = Math.max(0, ...world.sides.values()) + 1;
+    for (const each of world.hosts)
+      if (each === host || others.includes(each.name)) world.sides.set(each, side);
+    const sides = [...new Set(world.hosts.map((each) => world.sides.get(each)))];
+    world.scheduler.network.heal();
+    world.scheduler.network.partition(
+      sides.map((number) => world.hosts.flatMap((each) => (world.sides.get(each) === number ? each.ip : []))),
+    );
+  },
+
+  kill: ({ host }) => host.kill(),
+
+  async stop({ world, host }) {
+    if (host.daemon === undefined) return;
+    host.stop();
+    await world.wait(SPREAD_MS, () => host.process === undefined);
+  },
+
+  start: ({ world, host }) => start(world, host),
+
+  restart({ world, host }) {
+    host.kill();
+    return start(world, host);
+  },
+
+  /** Restarts the host with a truncated rules.json. */
+  damage({ world, host }) {
+    host.kill();
+    host.damage('rules.json');
+    world.exceptions.add('damage');
+    world.knowledge.replace(host.name, world.factsWithoutRules(host));
+    return start(world, host);
+  },
+
+  /** `clock HOST SECONDS` sets the error of the host's clock. */
+  clock: ({ host }, seconds) => void (host.machine.clockErrorMs = Number(seconds) * 1_000),
+
+  backup({ world, host }) {
+    host.backUp();
+    world.backups.set(host, world.knowledge.factsOf(host.name));
+  },
+
+  restore({ world, host }) {
+    if (!world.backups.has(host)) return 'impossible';
+    wipe(world, host, true);
+    world.exceptions.add('restore');
+    world.knowledge.replace(host.name, world.backups.get(host)!);
+    return start(world, host);
+  },
+
+  /** `reinstall HOST` erases a permanent host, which then joins with a token from `invite --replace`. */
+  async reinstall({ world, host }) {
+    const issuer = world.besides(host).find((each) => each !== host && mayExclude(world, each, host));
+    if (issuer === undefined || host.isWorker) return 'impossible';
+    const invited = await world.command(issuer, (daemon) =>
+      daemon.api(clusterApi.invite, { replace: host.name }),
+    );
+    if (invited instanceof Refusal) return invited;
+    wipe(world, host, false);
+    world.exceptions.add('reinstallation');
+    world.backups.delete(host);
+    world.knowledge.replace(host.name, []);
+    await join(world, host, invited.token);
+    const containers = new Set<object>(world.containers);
+    world.knowledge.replace(
+      host.name,
+      world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact)),
+    );
+    return `admitted by ${issuer.name}`;
+  },
+};
+
+export const STEPS = { ...COMMANDS, ...MISHAPS };
+
+export async function start(world: World, host: Host): Promise<void> {
+  world.noteContacts();
+  if (host.process === undefined) host.start();
+  await world.wait(SPREAD_MS, () => host.daemon !== undefined);
+}
+
+export async function join(world: World, host: Host, token: string): Promise<void> {
+  const isAdmitted = (): boolean => host.daemon?.cluster.control.isMember === true;
+  host.environment = host.isWorker ? { OVERLAYD_JOIN: token } : {};
+  await start(world, host);
+  // The history continues before `overlayd join` returns, as after an unattended start.
+  const { daemon, process } = host;
+  if (!host.isWorker)
+    process!.post(() => void daemon!.api(clusterApi.join, { token }).catch(() => undefined));
+  await world.wait(60_000, isAdmitted);
+  if (!isAdmitted()) throw new Error(`${host.name} was not admitted`);
+}
+
+/** Excluding a permanent host cancels the workers' token. The operator does it once, on a permanent host. */
+function mayExclude({ hosts, exceptions }: World, host: Host, other: Host): boolean {
+  if (host.isWorker || host.daemon === undefined) return false;
+  const isFirst = !exceptions.has('removal') && !exceptions.has('reinstallation');
+  return other.isWorker || (isFirst && !hosts.some(({ isWorker }) => isWorker));
+}
+
+function wipe(world: World, host: Host, isRestored: boolean): void {
+  world.containers = world.containers.filter((each) => each.host !== host);
+  host.replaceDisk(isRestored);
+}
+
+function forget(world: World, container: Container): void {
+  world.containers = world.containers.filter((each) => each !== container);
+  container.host.machine.namespaces.delete(container.netns);
+}
+
+function networkOn({ world, host }: Context, name: string): Network | undefined {
+  return world.networks.get(host.daemon?.networks.open.definitions.find(name)?.id ?? '');
+}
+
+async function change(
+  { world, host }: Context,
+  values: readonly [Setting, string][],
+  command: (daemon: Daemon) => Promise<unknown>,
+): Promise<Refusal | undefined> {
+  const clockMs = world.scheduler.now + host.machine.clockErrorMs;
+  const facts = values.map(([setting, value]) => setting.begin(host.name, clockMs, value));
+  const result = await world.command(host, command);
+  if (result instanceof Refusal) {
+    if (result.code !== undefined) for (const [setting] of values) setting.cancel();
+    return result;
+  }
+  for (const fact of facts) world.knowledge.learn(host.name, fact);
+  return undefined;
+}

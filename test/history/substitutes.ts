@@ -1,0 +1,143 @@
+/**
+ * Lists everything that a simulated daemon does not run itself: clocks, randomness, sockets, the kernel, and
+ * the features that only move packets. All other code is real, and so are the files of the state directory.
+ */
+import type { Endpoint } from '../../agent/overlay/endpoints/endpoint.ts';
+import { below } from '../../proto/rng.ts';
+import { inert, partly } from './machine.ts';
+import { Timeout, current } from './process.ts';
+import { openGossipTransport } from './transport.ts';
+
+type Work = (...values: unknown[]) => void;
+
+const clear = (timer: Timeout | undefined): void => timer?.close();
+
+function repeat(work: Work, ms: number): Timeout {
+  const timer = new Timeout(() => {
+    timer.refresh();
+    work();
+  }, ms);
+  return timer;
+}
+
+export const GLOBALS = {
+  setTimeout: (work: Work, ms = 0, ...values: unknown[]) =>
+    new Timeout(() => work(...values), Math.max(1, ms)),
+  setImmediate: (work: Work, ...values: unknown[]) => new Timeout(() => work(...values), 0),
+  setInterval: repeat,
+  clearTimeout: clear,
+  clearImmediate: clear,
+  clearInterval: clear,
+};
+
+function randomBytes(length: number): Buffer {
+  const bytes = Buffer.alloc(length);
+  current.rng.fill(bytes);
+  return bytes;
+}
+
+function refuse(what: string): () => never {
+  return () => {
+    throw new Error(`a simulated daemon has called ${what}; add the caller to test/history/substitutes.ts`);
+  };
+}
+
+class NoNamespace extends Error {}
+
+class Namespaces {
+  async with<T>(path: string, use: (interfaces: never) => T): Promise<T> {
+    if (!current.machine.namespaces.has(path)) throw new NoNamespace(path);
+    return use(partly({ path }));
+  }
+
+  close(): void {}
+}
+
+const interfaceOf = ({ link }: Endpoint) => current.machine.interfaces.get((link as { tap: string }).tap);
+const identityOf = (path: string): string => (current.machine.namespaces.has(path) ? path : '');
+const nothing = (): undefined => undefined;
+
+/** The exports to replace, by built-in module or by path below agent/. */
+export const MODULES: Record<string, Record<string, unknown>> = {
+  'node:child_process': { spawn: refuse('spawn'), execFile: refuse('execFile') },
+  'node:crypto': { randomBytes, randomInt: (bound: number) => below(current.rng, bound) },
+  'node:dgram': { createSocket: refuse('createSocket') },
+  'node:fs': { fsyncSync: nothing, fdatasyncSync: nothing },
+  'node:net': { connect: refuse('connect'), createServer: refuse('createServer') },
+  'node:timers/promises': {
+    setTimeout: (ms: number) => new Promise((resolve) => GLOBALS.setTimeout(resolve, ms)),
+    setImmediate: () => new Promise((resolve) => GLOBALS.setImmediate(resolve)),
+  },
+  'platform/base/beat': {
+    everySeconds(seconds: number, work: Work) {
+      const timer = repeat(work, seconds * 1_000);
+      return () => timer.close();
+    },
+  },
+  'platform/base/boot-id': { bootId: () => `boot ${current.machine.boots}` },
+  'platform/base/clock': { monotonicMs: () => current.monotonicMs(), wallMs: () => current.wallMs() },
+  'platform/base/entropy': { systemRng: () => current.rng },
+  'platform/config/underlay': { thisMachine: { addresses: () => [], mtu: async () => undefined } },
+  'platform/crypto/ed25519': { newSeed: () => randomBytes(32) },
+  'platform/io/endpoint-veth': { findHostEnd: nothing },
+  'platform/io/ffi': { koffi: partly({ load: () => ({ func: refuse }) }) },
+  'platform/io/ifreq': { interfaceIndex: nothing },
+  'platform/io/netlink-monitor': { monitorNetlink: inert },
+  'platform/io/netns': { namespaceExists: (path: string) => !!current.machine.interfaceIn(path) },
+  'platform/io/source-route': { removeSourceRules: nothing },
+  'platform/io/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
+  'platform/store/checks': { checkStateDir: () => [] },
+  'platform/store/directory-lock': { lockDirectory: () => nothing },
+  'cluster/gossip/transport': { openGossipTransport },
+  'cluster/peers/links': {
+    PeerLinks: function () {
+      return partly({ paths: { mtusOf: () => [] } });
+    },
+  },
+  'cluster/underlay/home-router': { HomeRouter: inert },
+  'cluster/underlay/nat': { NatFeature: inert },
+  'cluster/underlay/open-host-address': { openHostAddress: inert },
+  'cluster/underlay/own-address-port': { ownAddressPort: () => ({ otherIps: () => [], check: nothing }) },
+  'cluster/underlay/path-guard': { PathGuard: inert },
+  'overlay/endpoints/container-checks': { checkContainers: () => [] },
+  'overlay/endpoints/container-end': {
+    findInterface: (_: unknown, endpoint: Endpoint) => interfaceOf(endpoint),
+    isInterfaceLost: (_: unknown, endpoint: Endpoint) => interfaceOf(endpoint) === undefined,
+  },
+  'overlay/endpoints/probe-tuning': { ProbeTuning: inert },
+  'overlay/gateway/feature': { GatewayFeature: inert },
+  'overlay/gateway/isolation/feature': { IsolationFeature: inert },
+  'overlay/gateway/neighbour-limits': { NeighbourLimitsFeature: inert },
+  'overlay/gateway/source-routing': { SourceRouting: inert },
+  'overlay/names/feature': { NamesFeature: inert },
+  'overlay/networks/local-routes': { localRoutes: () => [], hostLinkRoutes: () => [] },
+  'overlay/networks/networkd': {
+    Networkd: function () {
+      return { findings: () => [], close: nothing };
+    },
+  },
+  'overlay/networks/remote-addresses': { remoteAddresses: () => [] },
+  'overlay/ports/mesh-targets': { hasMeshRoute: () => false },
+  'overlay/ports/open-ports': { openPorts: inert },
+  'overlay/services/feature': { ServicesFeature: inert },
+  'runtimes/attachments/container-interface': {
+    checkNameIsFree: nothing,
+    bringLoopbackUp: nothing,
+    configureInterface({ path }: { path: string }, endpoint: Endpoint) {
+      interfaceOf(endpoint)!.netns = path;
+      current.machine.onPolicy();
+    },
+  },
+  'runtimes/attachments/namespaces': {
+    Namespaces,
+    isUnusable: (error: unknown) => error instanceof NoNamespace,
+    namespaceIdentity: identityOf,
+    fileIdentity: identityOf,
+  },
+  'runtimes/docker/docker': { openDocker: () => ({}) },
+  'runtimes/plugins/feature': { PluginsFeature: inert },
+  'runtimes/podman/bridge-names': { BridgeNames: inert },
+  'runtimes/podman/health-watcher': { HealthWatcher: inert },
+  'overlay/endpoints/tap-recovery': { TapRecovery: inert },
+  'run/clones/origin-file': { machineOf: () => ({}) },
+};
