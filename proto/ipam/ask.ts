@@ -38,7 +38,8 @@ export interface Ask {
   readonly incarnation: number;
   readonly address: bigint | undefined;
   /**
-   * The size of the block. Without it, and on earlier releases, the donor gives half of its free addresses.
+   * The size of the block. Without it, and on earlier releases, the donor gives half of its free addresses,
+   * or an eighth of its block around `address`.
    */
   readonly bits?: number;
 }
@@ -63,11 +64,13 @@ const begin = (kind: number, pool: Uint8Array, session: number): ByteWriter =>
 
 export function encodeAsk({ pool, session, incarnation, address, bits }: Ask, family: Family): Uint8Array {
   const out = begin(KIND_ASK, pool, session).u32(incarnation);
-  if (address === undefined) return (bits === undefined ? out.u8(0) : out.u8(2).u8(bits)).finish();
-  const length = widthOf(family) / 8;
-  out.u8(1).u8(length);
-  for (let i = length - 1; i >= 0; i--) out.u8(Number((address >> BigInt(i * 8)) & 0xffn));
-  return out.finish();
+  out.u8((address === undefined ? 0 : 1) | (bits === undefined ? 0 : 2));
+  if (address !== undefined) {
+    const length = widthOf(family) / 8;
+    out.u8(length);
+    for (let i = length - 1; i >= 0; i--) out.u8(Number((address >> BigInt(i * 8)) & 0xffn));
+  }
+  return (bits === undefined ? out : out.u8(bits)).finish();
 }
 
 export const encodeRefuse = ({ pool, session, reason }: Refuse): Uint8Array =>

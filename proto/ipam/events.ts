@@ -13,4 +13,10 @@ export type PoolEvent =
    * too.
    */
   | { readonly type: 'freed' | 'yielded'; readonly blocks: readonly Block[] }
+  /** This host owns all addresses of its containers again (regaining.ts). */
+  | { readonly type: 'regained' }
+  /** A container of this host has an address that its owner has given to another container. */
+  | { readonly type: 'duplicate'; readonly address: bigint }
+  /** This host cannot regain the block that its Docker allocates from. */
+  | { readonly type: 'docker-lost'; readonly blocks: readonly Block[] }
   | { readonly type: 'restored'; readonly from: string };

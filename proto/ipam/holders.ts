@@ -64,12 +64,6 @@ export class Holders {
     this.#kept.delete(address);
   }
 
-  clear(): void {
-    this.#now.clear();
-    this.#past.clear();
-    this.#kept.clear();
-  }
-
   /** Sets the container of an address in use. Returns whether that changed anything. */
   name(address: bigint, name: string): boolean {
     const holder = this.#now.get(address);

@@ -35,6 +35,8 @@ const NOBODY: Holder = { name: '', isFixed: false };
 
 export class Space {
   readonly holders = new Holders();
+  /** The addresses that containers of this host use outside its blocks. They are not in `used`. */
+  readonly reclaimed = new Set<bigint>();
   readonly #family: Family;
   readonly #self: string | undefined;
   readonly #special: readonly bigint[];
@@ -88,6 +90,10 @@ export class Space {
     return this.#used.has(address);
   }
 
+  isSeenElsewhere(address: bigint): boolean {
+    return this.#seen.has(address) && this.#seen.get(address) !== this.#self;
+  }
+
   isSpecial(address: bigint): boolean {
     return this.#special.includes(address);
   }
@@ -102,6 +108,7 @@ export class Space {
   }
 
   use(address: bigint, holder = NOBODY): void {
+    this.reclaimed.delete(address);
     this.#used.add(address);
     this.holders.take(address, holder);
     this.#sortedTaken = undefined;
@@ -110,12 +117,13 @@ export class Space {
   release(address: bigint): boolean {
     this.#sortedTaken = undefined;
     this.holders.release(address);
-    return this.#used.delete(address);
+    return this.#used.delete(address) || this.reclaimed.delete(address);
   }
 
-  releaseAll(): void {
-    this.#used.clear();
-    this.holders.clear();
+  /** Records that this host no longer owns an address in use. */
+  disown(address: bigint): void {
+    this.#used.delete(address);
+    this.reclaimed.add(address);
     this.#sortedTaken = undefined;
   }
 
@@ -264,10 +272,10 @@ export class Space {
   /**
    * The blocks that could be transferred for a requested address, each twice the size of the one before.
    * Cutting out only the address would leave the donor one fragment per host bit, so the smallest choice is
-   * an eighth of the donor's block where that much is free. The largest is the whole free block, or half of
-   * all free addresses.
+   * an eighth of the donor's block where that much is free, unless the requester names a size. The largest is
+   * the whole free block, or half of all free addresses.
    */
-  toGiveAt(blocks: readonly Block[], address: bigint, to: string): Block[] {
+  toGiveAt(blocks: readonly Block[], address: bigint, to: string, wantedBits?: number): Block[] {
     const { kept } = this.holders;
     const taken = this.#ascending().filter(
       (each) =>
@@ -286,7 +294,7 @@ export class Space {
       if (!this.#isFree(block, taken) || (bits > 0 && isMoreThanHalf(block, free))) break;
       around.push(block);
     }
-    return around.slice(Math.max(0, Math.min(around.length - 1, piece.bits - EIGHTH_BITS)));
+    return around.slice(Math.max(0, Math.min(around.length - 1, wantedBits ?? piece.bits - EIGHTH_BITS)));
   }
 }
 

@@ -63,14 +63,13 @@ netnsTest('a member needs no other host for its addresses', ['iptables', 'sysctl
   t.match(await laptop.client('leave', '--forget'), { status: 0 });
   const token = tokenIn((await survivor.client('invite')).stdout);
   await until('h3 has joined again', WAIT_MS, async () => (await laptop.client('join', token)).status === 0);
-  await finding(
-    laptop,
-    /containers of this host use addresses in network "overlay" that belong to another host/,
+  await until('h3 has regained its address', WAIT_MS, () =>
+    laptop.log().includes('owns the addresses of its containers again'),
   );
   t.match(
     laptop.log(),
     /"peer":"the cluster".*taken over/,
     'a removed host gives up its ranges as it joins again',
   );
-  await ownedBy(survivor, ['h2', 'h4']);
+  await ownedBy(survivor, ['h2', 'h3', 'h4']);
 });

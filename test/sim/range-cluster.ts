@@ -76,6 +76,8 @@ export class RangeHost {
   store = new Map<string, Held>();
   /** What its containers have, whatever the daemon knows. */
   inUse = new Set<bigint>();
+  /** The addresses that its pool has reported as duplicates. */
+  readonly duplicates: bigint[] = [];
   hadDiskLoss = false;
   /** The error of its wall clock. */
   wallOffsetMs = 0;
@@ -104,6 +106,8 @@ export class RangeCluster {
   isBatched = false;
   /** Hosts that start hear old records first, one time in two. */
   isStale = false;
+  /** Containers keep running when their host loses its ranges. */
+  keepsContainers = false;
   #side = new Map<string, number>();
   readonly #last = new Map<string, string>();
   readonly #timers = new TimerHeap();
@@ -319,8 +323,10 @@ export class RangeCluster {
         this.events.set(event.type, (this.events.get(event.type) ?? 0) + 1);
       // What still runs there are the duplicates that the operator is told of.
       if (event.type === 'took-over') this.tookOver(event.host);
-      if (event.type === 'lost') host.inUse.clear();
-      if (event.type === 'lost') for (const address of pool.space.used) pool.space.release(address);
+      if (event.type === 'duplicate') host.duplicates.push(event.address);
+      if (event.type !== 'lost' || this.keepsContainers) continue;
+      for (const address of [...pool.space.used, ...host.inUse]) pool.space.release(address);
+      host.inUse.clear();
     }
     if (this.crashIn > 0 && writes.length > 0 && this.dice(this.crashIn) === 0) {
       this.crash(host, this.dice(4) > 0, this.dice(2) > 0);

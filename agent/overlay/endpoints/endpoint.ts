@@ -199,6 +199,7 @@ export type EndpointUpdate = Partial<
   Pick<
     Endpoint,
     | 'workload'
+    | 'network'
     | 'networkName'
     | 'dns'
     | 'wantedPorts'

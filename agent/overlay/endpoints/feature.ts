@@ -1,5 +1,6 @@
 /** Opens the endpoint store with its links and its guard, and restores the endpoints of the earlier run. */
 import type { Finding } from '../../platform/base/finding.ts';
+import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { checkContainers } from './container-checks.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -7,6 +8,7 @@ import { Endpoints } from './endpoints.ts';
 import type { EndpointsOptions } from './endpoints.ts';
 import { Links } from './links.ts';
 import type { LinksOptions } from './links.ts';
+import { followMergedNetworks } from './merged-networks.ts';
 import { PortGuard } from './port-guard.ts';
 import type { PortGuardOptions } from './port-guard.ts';
 
@@ -45,6 +47,7 @@ export class EndpointsFeature implements Feature {
   readonly endpoints: Endpoints;
   readonly links: Links;
   readonly #guard: PortGuard;
+  readonly #unwatch: Unwatch;
 
   constructor(options: EndpointsFeatureOptions) {
     const { runtimes, networks, addresses } = options;
@@ -57,6 +60,7 @@ export class EndpointsFeature implements Feature {
     const isNetAdmin = async (endpoint: Endpoint): Promise<boolean> =>
       (await runtimes.find(({ name }) => name === endpoint.runtime)?.isNetAdmin?.(endpoint)) ?? false;
     this.#guard = new PortGuard({ ...options, endpoints, links, isNetAdmin });
+    this.#unwatch = followMergedNetworks(endpoints, networks.local, options.log);
   }
 
   async findings(): Promise<Finding[]> {
@@ -65,6 +69,7 @@ export class EndpointsFeature implements Feature {
 
   /** The TAPs stay, so that containers keep their interfaces. */
   close(): void {
+    this.#unwatch();
     this.#guard.close();
     this.links.stop();
   }

@@ -19,7 +19,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import { Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
@@ -59,6 +59,8 @@ const PUMP_MAX_MS = 60_000;
 const SLEPT_MS = 5_000;
 
 export class AddressPools implements Addresses {
+  /** The owner of an address that a local container uses has given it to another container. */
+  readonly duplicate = new Signal<{ network: string; ip: string }>();
   /** The adapter for Kubernetes sets this before the API opens. */
   podCidrs: PodCidrs | undefined;
   readonly #options: AddressPoolsOptions;
@@ -78,7 +80,11 @@ export class AddressPools implements Addresses {
   constructor(options: AddressPoolsOptions) {
     this.#options = options;
     const { self, endpoints, networks, log } = options;
-    this.#pools = new PoolSet({ ...options, podCidrs: () => this.podCidrs });
+    this.#pools = new PoolSet({
+      ...options,
+      podCidrs: () => this.podCidrs,
+      onDuplicate: (network, ip) => this.duplicate.emit({ network, ip }),
+    });
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
     const memberKeys = polled(() => options.membership?.keys(monotonicMs()));

@@ -87,7 +87,7 @@ export function reclaimedFindings(pool: NetworkPool, ownIps: () => readonly stri
       check: 'addresses',
       severity: 'warn',
       what: `containers of this host use addresses in network "${pool.network.name}" that belong to another host now: ${addresses}`,
-      cure: 'Restart these containers, so that they get new addresses. "overlayd containers" shows their names.',
+      cure: `${pool.pool.view.closed.isLeaseless ? 'Start the hosts that are down, so that this host can get the addresses back. Or restart' : 'Restart'} these containers, so that they get new addresses. "overlayd containers" shows their names.`,
     },
   ];
 }

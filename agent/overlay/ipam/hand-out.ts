@@ -91,7 +91,6 @@ export class HandOut {
         this.#refuseSeen(pool, address);
         pool.pool.space.noteStatic(address);
       }
-      pool.reclaimed.delete(taking.address);
       pool.save(now);
     } catch (error) {
       pool.pool.release(taking.address);
@@ -143,7 +142,7 @@ export class HandOut {
     const pool = pools.find(networkId, family);
     const address = pool && parseAddress(ip, family);
     if (pool === undefined || address === undefined) return;
-    if (pool.release(address)) pool.save(clock.now());
+    if (pool.pool.release(address)) pool.save(clock.now());
     clock.soon();
   }
 
@@ -158,18 +157,18 @@ export class HandOut {
       const family = ipFamily(ip);
       const pool = pools.find(network, family);
       const address = parseAddress(ip, family);
-      if (pool === undefined || address === undefined || pool.reclaimed.has(address)) continue;
+      if (pool === undefined || address === undefined) continue;
       kept.set(pool, (kept.get(pool) ?? new Set()).add(address));
     }
     for (const pool of pools) {
       const { space } = pool.pool;
       const keep = kept.get(pool) ?? new Set();
-      for (const address of space.used) {
+      for (const address of [...space.used, ...space.reclaimed]) {
         if (keep.has(address)) continue;
         pool.pool.release(address);
         space.holders.forget(address);
       }
-      for (const address of keep) if (!space.isUsed(address)) space.use(address);
+      for (const address of keep) pool.pool.noteInUse(address);
     }
     clock.soon();
   }

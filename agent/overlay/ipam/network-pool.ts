@@ -60,6 +60,8 @@ export interface PoolDeps {
   /** Whether a host has created the network, or has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
   readonly podCidrs?: () => PodCidrs | undefined;
+  /** A container of this host has an address that its owner has given to another container. */
+  readonly onDuplicate?: (network: string, ip: string) => void;
   readonly log: Log;
 }
 
@@ -73,8 +75,6 @@ export class NetworkPool {
   readonly subnet: Block;
   readonly shared: Block | undefined;
   readonly pool: RangePool;
-  /** Addresses allocated here, in ranges that were taken over since. */
-  readonly reclaimed: Set<bigint>;
   readonly #deps: PoolDeps;
   readonly #file: RangeFile;
   readonly #waiters = new Set<() => void>();
@@ -91,7 +91,6 @@ export class NetworkPool {
     this.#deps = deps;
     this.#file = new RangeFile(deps.stateDir, { id: network.id, family, subnet: block }, deps.log);
     const saved = this.#file.read();
-    this.reclaimed = new Set(saved?.reclaimed);
     this.pool = new RangePool(
       now,
       {
@@ -113,9 +112,16 @@ export class NetworkPool {
       saved?.state,
     );
     const { space } = this.pool;
-    for (const address of saved?.used ?? []) space.use(address, saved?.holders.get(address));
+    for (const address of [...(saved?.used ?? []), ...(saved?.reclaimed ?? [])])
+      space.use(address, saved?.holders.get(address));
+    for (const address of saved?.reclaimed ?? []) space.disown(address);
     for (const [address, holder] of saved?.past ?? []) space.holders.keep(address, holder);
     for (const address of saved?.staticBlocks ?? []) space.noteStatic(address);
+  }
+
+  /** The addresses that containers of this host use outside its ranges. */
+  get reclaimed(): ReadonlySet<bigint> {
+    return this.pool.space.reclaimed;
   }
 
   /** The network's gateway, or by default the first address, which is reserved. */
@@ -166,15 +172,6 @@ export class NetworkPool {
     this.pool.handleMessage(now, from, message);
     // The sender may have missed our offer, or have refused us because it lacks our record.
     this.#deps.announceTo?.(from);
-  }
-
-  /**
-   * Releases an address, even if another host now owns its range. Returns whether the state must be saved.
-   */
-  release(address: bigint): boolean {
-    const wasReclaimed = this.reclaimed.delete(address);
-    if (wasReclaimed) this.pool.markUnsaved();
-    return this.pool.release(address) || wasReclaimed;
   }
 
   /** Sets an address's container; saved with the next change. */
@@ -235,7 +232,7 @@ export class NetworkPool {
       for (const host of new Set(hosts)) this.#deps.announceTo?.(host);
     }
     for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage()) send(out.to, out.bytes);
-    for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#logEvent(event);
+    for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#report(event);
     if (wakes) for (const wake of this.#waiters) wake();
   }
 
@@ -258,13 +255,11 @@ export class NetworkPool {
   #noteLoss(): void {
     const { space } = this.pool;
     const kept = new Set(this.podCidr === undefined ? [] : this.usedInPodCidrs());
-    for (const address of space.used) if (!kept.has(address)) this.reclaimed.add(address);
-    space.releaseAll();
-    for (const address of kept) space.use(address);
+    for (const address of space.used) if (!kept.has(address) && !this.isOurs(address)) space.disown(address);
     this.pool.markUnsaved();
   }
 
-  #logEvent(event: PoolEvent): void {
+  #report(event: PoolEvent): void {
     const { name } = this.network;
     const { log } = this.#deps;
     if (event.type === 'took-over') {
@@ -276,6 +271,14 @@ export class NetworkPool {
     } else if (event.type === 'restored') {
       log.info({ network: name, peer: event.from }, 'received address ranges from another host');
     } else if (event.type === 'lost') this.#logLoss(event.reason, event.by);
+    else if (event.type === 'duplicate') this.#deps.onDuplicate?.(this.network.id, this.text(event.address));
+    else if (event.type === 'regained')
+      log.info({ network: name }, 'this host owns the addresses of its containers again');
+    else if (event.type === 'docker-lost')
+      log.warn(
+        { network: name },
+        `this host no longer owns Docker's --ip-range ${this.#listed(event.blocks)}. Recreate the Docker network with "overlayd docker-command"`,
+      );
     else if (event.type === 'freed')
       log.info({ network: name }, `took the addresses that no member owned: ${this.#listed(event.blocks)}`);
     else
@@ -297,10 +300,14 @@ export class NetworkPool {
       reason === 'taken-over'
         ? 'the addresses of this host were taken over while it was unreachable'
         : 'this host and another created the same address pool separately; the other one is older and is kept';
+    const next =
+      this.pool.view.closed.members === undefined
+        ? '. Restart these containers to give them new addresses'
+        : '. This host requests them from their new owner';
     const names = still.length === 0 ? '' : `; still in use here: ${listed(still, NAMED_MAX)}`;
     this.#deps.log.warn(
       { network: name, peer: by, ...(still.length > 0 && { ips: still.slice(0, NAMED_MAX) }) },
-      `${why}${names}${still.length === 0 ? '' : '. Restart these containers to give them new addresses'}`,
+      `${why}${names}${still.length === 0 ? '' : next}`,
     );
   }
 

@@ -136,7 +136,13 @@ export class PoolSet {
         this.#open(now, key, next, keys);
       }
     }
-    for (const [key, pool] of this.#pools) if (!wanted.has(key)) this.#drop(now, key, pool);
+    for (const [key, pool] of this.#pools) {
+      if (wanted.has(key)) continue;
+      this.#pools.delete(key);
+      // The ID of a network that has merged into another one leads to that network.
+      this.find(pool.network.id, pool.family)?.pool.mergeFrom(pool.pool);
+      this.#drop(now, key, pool);
+    }
     for (const key of this.#broken.keys()) if (!wanted.has(key)) this.#broken.delete(key);
   }
 

@@ -1,6 +1,6 @@
 /**
  * The rules that a pool follows in a closed cluster, and their timers. Read the parts in this order:
- * independence.ts, reserve.ts, removals.ts, census.ts, transition.ts.
+ * independence.ts, reserve.ts, removals.ts, census.ts, regaining.ts, transition.ts.
  *
  * Two members can own the same block only after an operator has overridden these rules, for example with
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
@@ -100,6 +100,7 @@ export class ClosedPool {
     );
     state.closed.setAvailable(without(own, [...lost, ...pending]));
     if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
+    state.closed.formerDocker ??= docker.find((each) => intersect([each], lost).length > 0);
     state.change({
       own: without(own, lost),
       docker: docker.filter((each) => intersect([each], lost).length === 0),

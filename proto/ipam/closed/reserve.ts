@@ -18,7 +18,7 @@ const FIRST_SHARE_MAX_BITS = 7;
 /** A holder has at least a quarter of the richest host's free addresses, and at least four first blocks. */
 const QUARTER_BITS = 2;
 
-function firstBits({ shared: { bits } }: PoolState): number {
+export function firstBits({ shared: { bits } }: PoolState): number {
   const wanted = Math.max(FIRST_BITS, bits - FIRST_SHARE_MIN_BITS);
   // One of two addresses may be the broadcast address.
   return Math.max(1, Math.min(wanted, bits - FIRST_SHARE_MAX_BITS));

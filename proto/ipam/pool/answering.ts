@@ -33,7 +33,9 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
   if (ask.address !== undefined && !anyHolds(free, ask.address))
     return anyHolds(docker, ask.address) ? 'address-taken' : 'not-mine';
   const blocks =
-    ask.address === undefined ? toGive(owner, free, ask.bits) : space.toGiveAt(free, ask.address, from);
+    ask.address === undefined
+      ? toGive(owner, free, ask.bits)
+      : space.toGiveAt(free, ask.address, from, ask.bits);
   const [block] = blocks;
   if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';
   return isFirst || record === undefined
@@ -41,11 +43,18 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
     : offer(state, from, record, blocks);
 }
 
-/** Gives inherited blocks last while the absent partner may still claim them (removed-root.ts). */
+/**
+ * Gives inherited blocks last. A removed host may still use their addresses, and an absent partner may still
+ * claim them (removed-root.ts).
+ */
 function toGive({ state, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
-  const certain =
-    state.lease.absentPartner === undefined ? [] : space.toGive(without(free, state.inherited), bits);
-  return certain.length > 0 ? certain : space.toGive(free, bits);
+  const [any] = space.toGive(free, bits);
+  if (any === undefined) return [];
+  const [certain] = space.toGive(without(free, state.inherited), bits);
+  if (certain === undefined) return [any];
+  // Ever smaller blocks would fill the records of a fleet.
+  const isLargeEnough = state.closed.members !== undefined && certain.bits >= (bits ?? any.bits - 1);
+  return [isLargeEnough || state.lease.absentPartner !== undefined ? certain : any];
 }
 
 /** Whether a live backup host can commit a change. */

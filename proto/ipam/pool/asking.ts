@@ -44,6 +44,10 @@ export class Asking {
     return this.#rounds;
   }
 
+  get awaitsAnswer(): boolean {
+    return this.#asked !== undefined;
+  }
+
   reset(): void {
     this.#tried.clear();
     this.#reasons.clear();

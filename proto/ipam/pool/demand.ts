@@ -35,6 +35,10 @@ export class Demand {
     return this.#asking.reasons;
   }
 
+  get awaitsAnswer(): boolean {
+    return this.#asking.awaitsAnswer;
+  }
+
   nextDeadline(): number {
     return this.#asking.nextDeadline();
   }

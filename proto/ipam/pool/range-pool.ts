@@ -60,14 +60,15 @@ import { isEmpty } from '../allocation.ts';
 import type { AllocationRecord, Owned } from '../allocation.ts';
 import { encodeAsk, encodeRefuse } from '../ask.ts';
 import type { Ask, Refusal, Refuse } from '../ask.ts';
-import { anyHolds, intersect, isInside, without } from '../block.ts';
+import { anyHolds, holds, intersect, isInside, without } from '../block.ts';
 import type { Block } from '../block.ts';
 import { ClosedPool } from '../closed/closed-pool.ts';
 import { releaseOwners } from '../closed/independence.ts';
+import { Regaining } from '../closed/regaining.ts';
 import { takeOverLeaseless } from '../closed/removals.ts';
 import { returnToLease } from '../closed/transition.ts';
 import type { PoolEvent } from '../events.ts';
-import type { Askers } from '../holders.ts';
+import type { Askers, Holder } from '../holders.ts';
 import { chooseBackupHosts, replaceBackupHosts } from '../leases/backup-tree.ts';
 import { beat, nextBeatMs } from '../leases/heartbeat.ts';
 import { Orphans, yieldUnverified } from '../leases/orphans.ts';
@@ -155,6 +156,7 @@ export class RangePool {
   readonly #resumption: Resumption;
   readonly #orphans: Orphans;
   readonly #closedPool: ClosedPool;
+  readonly #regaining: Regaining;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
   #ranVersion = -1;
@@ -173,6 +175,7 @@ export class RangePool {
     this.#resumption = new Resumption(now, this.#state, options.wall);
     this.#orphans = new Orphans(this.#state);
     this.#closedPool = new ClosedPool(now, this.#state);
+    this.#regaining = new Regaining(this.#state, this.space);
   }
 
   // Input
@@ -246,6 +249,7 @@ export class RangePool {
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
     if (message.kind === 'ask') this.#handleAsk(now, from, message);
     else if (message.session === this.#state.session) this.#demand.refused(now, from, message.reason);
+    else this.#regaining.refused(now, from, message);
     this.#run(now);
   }
 
@@ -268,6 +272,7 @@ export class RangePool {
     consider(this.#resumption.nextDeadline());
     consider(nextBeatMs(this.#state));
     this.#closedPool.deadlines().forEach(consider);
+    this.#regaining.deadlines().forEach(consider);
     for (const atMs of lastSeenMs.values()) consider(atMs + patienceMs);
     return next;
   }
@@ -302,7 +307,11 @@ export class RangePool {
   #takeExactly(now: number, address: bigint, isFixed: boolean): Taking {
     if (!anyHolds([this.options.subnet], address)) return { reason: 'outside' };
     if (this.space.isSpecial(address)) return { reason: 'special' };
-    if (this.space.isUsed(address) || anyHolds(this.#state.allocation.docker, address))
+    if (
+      this.space.isUsed(address) ||
+      this.space.reclaimed.has(address) ||
+      anyHolds(this.#state.allocation.docker, address)
+    )
       return { reason: 'used' };
     if (!anyHolds(this.#state.forEndpoints(now), address)) return this.#wait(now, address);
     this.space.use(address, { name: '', isFixed });
@@ -317,6 +326,25 @@ export class RangePool {
     return { reason: 'wait' };
   }
 
+  /** Records an address that a container has, although this pool may not have allocated it. */
+  noteInUse(address: bigint, holder?: Holder): void {
+    if (this.space.isUsed(address) || this.space.reclaimed.has(address)) return;
+    this.space.use(address, holder);
+    this.#regaining.compareAgain();
+    this.#state.touch();
+  }
+
+  /** Takes on the containers of a pool whose network has merged into this one's. */
+  mergeFrom(twin: RangePool): void {
+    const { used, reclaimed, holders } = twin.space;
+    for (const address of [...used, ...reclaimed])
+      if (holds(this.options.subnet, address)) this.noteInUse(address, holders.now.get(address));
+    const docker = twin.#state.allocation.docker[0] ?? twin.#state.closed.formerDocker;
+    if (docker !== undefined && isInside(docker, this.#state.shared))
+      this.#state.closed.formerDocker ??= docker;
+    this.#state.touch();
+  }
+
   /** Makes the next `flush` save. Call it after a change of anything that is saved with the state. */
   markUnsaved(): void {
     this.#state.changes.isDirty = true;
@@ -329,6 +357,7 @@ export class RangePool {
 
   stopAsking(): void {
     this.#demand.stop();
+    this.#state.changes.note();
   }
 
   release(address: bigint): boolean {
@@ -480,7 +509,8 @@ export class RangePool {
     const reason = answerAsk(now, owner, from, ask);
     if (this.#state.allocation.rev !== rev) this.#demand.countSoon();
     if (reason === undefined) {
-      if (ask.address !== undefined && this.#state.allocation.rev !== rev) this.space.noteStatic(ask.address);
+      if (ask.address !== undefined && ask.bits === undefined && this.#state.allocation.rev !== rev)
+        this.space.noteStatic(ask.address);
       return;
     }
     const { pool, session } = ask;
@@ -514,7 +544,12 @@ export class RangePool {
     }
     beat(now, state);
     this.#resumption.run(now, this.#alive);
-    const request = this.#demand.poll(now, this.#alive) ?? this.#askForReserve(now);
+    this.#regaining.update(now);
+    // A donor serves one request of a host at a time, and a container that waits for its address goes first.
+    const request =
+      this.#demand.poll(now, this.#alive) ??
+      (this.#demand.awaitsAnswer ? undefined : this.#regaining.poll(now, this.#alive)) ??
+      this.#askForReserve(now);
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
     this.#ranVersion = state.changes.version;

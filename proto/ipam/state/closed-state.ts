@@ -11,6 +11,8 @@ export class ClosedState {
   readonly released = new Map<string, Release>();
   /** The entries of `allocation.takenOver` that no member needs, oldest first. */
   prunable: number[] = [];
+  /** A block that this host has lost, although its Docker still allocates from it (regaining.ts). */
+  formerDocker: Block | undefined;
 
   // The fields from here on are not saved.
   /** Undefined in an open cluster, and if `--range-lease` is set. */
@@ -28,15 +30,17 @@ export class ClosedState {
     this.#changes = changes;
     this.isLeaseless = saved?.isLeaseless ?? false;
     this.prunable = [...(saved?.prunable ?? [])];
+    this.formerDocker = saved?.formerDocker;
     for (const [name, release] of saved?.released ?? []) this.released.set(name, release);
   }
 
-  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable'> {
-    const { isLeaseless, released, prunable } = this;
+  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable' | 'formerDocker'> {
+    const { isLeaseless, released, prunable, formerDocker } = this;
     return {
       ...(isLeaseless && { isLeaseless }),
       ...(released.size > 0 && { released: new Map(released) }),
       ...(prunable.length > 0 && { prunable: [...prunable] }),
+      ...(formerDocker && { formerDocker }),
     };
   }
 

@@ -477,6 +477,7 @@ export class PoolState {
    */
   reset(now: number, reason: 'taken-over' | 'other-lineage', by: string): void {
     if (!isEmpty(this.record())) this.events.push({ type: 'lost', reason, by });
+    if (this.closed.isLeaseless) this.closed.formerDocker ??= this.allocation.docker[0];
     this.closed.reset();
     this.lease.reset(now);
     this.session++;

@@ -56,4 +56,5 @@ export interface SavedPool {
   readonly isLeaseless?: boolean;
   readonly released?: ReadonlyMap<string, Release>;
   readonly prunable?: readonly number[];
+  readonly formerDocker?: Block;
 }

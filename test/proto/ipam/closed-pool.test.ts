@@ -4,51 +4,23 @@
  */
 import t from 'tap';
 import type { Role } from '../../../proto/ipam/allocation.ts';
-import { parseBlock, total } from '../../../proto/ipam/block.ts';
+import { total } from '../../../proto/ipam/block.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
-import { RangeFleet } from '../../sim/range-fleet.ts';
+import type { RangeFleet } from '../../sim/range-fleet.ts';
+import { dropPackets, fleetOf, restart, sizeOf, use, wait } from './closed-fleet.ts';
 import { DAY_MS, takeInTime } from './pool-cluster.ts';
 
 t.setTimeout(600_000);
 
-const sizeOf = (host: RangeHost): number => Number(total(host.disk!.saved.allocation.own));
 const backupsOf = (host: RangeHost): string[] =>
   host.disk!.saved.allocation.backupHosts.map(({ name }) => name);
-
-/** Hosts h1, h2 and so on, of which the first creates the pool. */
-function fleetOf(roles: readonly (Role | undefined)[], subnet = '10.42.0.0/20') {
-  const fleet = new RangeFleet(1, { subnet: parseBlock(subnet)!.block });
-  const hosts = roles.map((role, i) => fleet.admit(`h${i + 1}`, role, fleet.hosts[0]));
-  fleet.settle();
-  return { fleet, hosts: hosts as [RangeHost, RangeHost, RangeHost, RangeHost, ...RangeHost[]] };
-}
-
-function use(fleet: RangeFleet, hosts: readonly RangeHost[]): void {
-  for (const host of hosts)
-    if (!fleet.startContainers(host, 1)) throw new Error(`${host.name} gets no address`);
-  wait(fleet);
-}
-
-function wait(fleet: RangeFleet, ms = 20_000): void {
-  for (let i = 0; i < 4; i++) fleet.settle(ms / 4);
-}
 
 /** For hosts without leases, which have no timer that must fire on the way. */
 function skipDays(fleet: RangeFleet, days: number): void {
   fleet.now += days * DAY_MS;
   wait(fleet);
-}
-
-/** Drops the packets in one direction, and no others. Both hosts still count as alive. */
-function dropPackets(fleet: RangeFleet, from: RangeHost, to: RangeHost): void {
-  fleet.reach = (a, b) => a !== from.name || b !== to.name;
-}
-
-function restart(fleet: RangeFleet, host: RangeHost): void {
-  fleet.crash(host, true);
-  fleet.start(host);
 }
 
 void t.test('a member allocates alone, after a restart and after a month', async (test) => {

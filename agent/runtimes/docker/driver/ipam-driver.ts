@@ -296,7 +296,9 @@ export class IpamDriver {
    * Allocated by an earlier run that ended before Docker got the answer, or before it got Docker's release.
    */
   #isOrphan(pool: PoolRecord, address: AddressRecord, { id }: NetworkDefinition): boolean {
-    return address.claimedIn === id && this.#isUnused(pool, address);
+    // The address may have been claimed in a network that has merged into this one.
+    const claimedIn = address.claimedIn && this.#deps.networks.find(address.claimedIn)?.id;
+    return claimedIn === id && this.#isUnused(pool, address);
   }
 
   /** Claimed in an earlier network, and in use. */

@@ -69,7 +69,7 @@ void t.test('an address that Docker of its owner may hand out is worse than one 
 void t.test('what was handed out here and is another host’s now', async (test) => {
   const { cluster, a, b, atB } = await twoHosts(test.testdir());
   const [address = ''] = atB.split('/');
-  b.pool.reclaimed.add(parseAddress(address, 4)!);
+  b.pool.pool.space.disown(parseAddress(address, 4)!);
   test.match(findCollisions(b.pool, cluster.endpoints, 'b'), [{ address, hosts: ['b'], kind: 'reclaimed' }]);
   test.strictSame(findCollisions(a.pool, cluster.endpoints, 'a'), [], 'each host says its own');
 });

@@ -56,7 +56,7 @@ void t.test('after a restart what is held stays held, and the rest is free again
 void t.test('what another host took over meanwhile is not ours again by a restart', async (test) => {
   const { b, atB } = await twoHosts(test.testdir());
   const [ip = ''] = atB.split('/');
-  b.pool.reclaimed.add(parseAddress(ip, 4)!);
+  b.pool.pool.space.disown(parseAddress(ip, 4)!);
   b.handOut.restore([{ network: 'blue', ip }]);
   test.strictSame([...b.pool.pool.space.used], []);
 });
