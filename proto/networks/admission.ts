@@ -16,6 +16,8 @@ import { ByteReader, ByteWriter, fromHex, toHex } from '../bytes.ts';
 import { NETWORK_ID_BYTES, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
 import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
 import { OWNER_MAX_BYTES } from '../state/wire/messages.ts';
+import { rulesMarkOf, withRulesMark, withoutTimes } from './change-times.ts';
+import type { Labels } from './change-times.ts';
 import { NETWORKS_MAX } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
 import { subnetsOf } from './resolve.ts';
@@ -135,7 +137,12 @@ export function admittedNetworks(saved: SavedNetworks, survey: Survey, nowHlc: b
     // A copy in the cluster that the survey lacks beats revision 0 with a later time.
     .map((network, index) => ({
       ...network,
-      made: { ...network.made, revision: 0, hlc: latest + BigInt(index + 1) },
+      made: {
+        ...network.made,
+        labels: undated(network.made.labels),
+        revision: 0,
+        hlc: latest + BigInt(index + 1),
+      },
     }));
   return {
     made: [...shared.values(), ...own],
@@ -144,4 +151,10 @@ export function admittedNetworks(saved: SavedNetworks, survey: Survey, nowHlc: b
       -NETWORKS_MAX,
     ),
   };
+}
+
+/** The newcomer's stored rules get the time 0 too (policy/rule-store.ts). */
+function undated(labels: Labels): Labels {
+  const hasRules = rulesMarkOf(labels)?.hasRules === true;
+  return withRulesMark(withoutTimes(labels), hasRules ? { atMs: 0, hasRules } : undefined);
 }

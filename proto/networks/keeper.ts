@@ -7,16 +7,20 @@
  */
 import { toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
+import { getOrInsert } from '../maps.ts';
 import { TABLE } from '../state/interface.ts';
 import { decodeInterest, vniOfKeyHex } from '../state/values/interest.ts';
-import { decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
+import { REVISION_MAX, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import { decodeGone, encodeGone } from '../state/values/network-gone.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { admittedNetworks } from './admission.ts';
 import type { Survey } from './admission.ts';
+import { TIMES_LABEL, rulesMarkOf, withRulesMark } from './change-times.ts';
+import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
 import { nextProtection, supersedes } from './last-protection.ts';
+import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
 import { NetworkRegistry } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
@@ -30,6 +34,7 @@ import type {
 } from './resolve.ts';
 import { SharedRecords, unlessMalformed } from './shared-records.ts';
 import type { RecordType, SharedRecordsHost } from './shared-records.ts';
+import { withMissedUpdates } from './successors.ts';
 
 export interface KeeperOptions extends SharedRecordsHost {
   /** ms since 1970. */
@@ -38,6 +43,17 @@ export interface KeeperOptions extends SharedRecordsHost {
   /** The prefixes that this host reaches outside the overlay. A chosen subnet avoids them where it can. */
   readonly routes: () => Iterable<string>;
   readonly keep: (networks: SavedNetworks) => void;
+  /** Gets the uses that are in force, and returns the last uses of absent hosts. */
+  readonly absentUses?: (uses: readonly HostUse[]) => readonly HostUse[];
+  /** Two versions of a network have met that were made without knowledge of each other. */
+  readonly onMerge?: (merge: Merge) => void;
+}
+
+export interface Merge {
+  /** `updates`: of one network. `twin`: `before` has become an alias. `successor`: see successors.ts. */
+  readonly kind: 'updates' | 'twin' | 'successor';
+  readonly before: MadeNetwork;
+  readonly after: MadeNetwork;
 }
 
 /** Records of hosts that use the network may still be on their way. */
@@ -55,7 +71,9 @@ const DEFINITION: RecordType<MadeNetwork> = {
   },
   encode: encodeNetwork,
   authorOf: ({ made }) => made.creator,
-  isOutdated: (announced, known) => announced.made.revision < known.made.revision,
+  isOutdated: ({ made: announced }, { made: known }) =>
+    announced.revision < known.revision ||
+    withRulesMark(announced.labels, rulesMarkOf(known.labels)) !== announced.labels,
 };
 
 const REMOVAL: RecordType<GoneNetwork> = {
@@ -96,7 +114,7 @@ export class NetworkKeeper {
     return this.#uses;
   }
 
-  get registry(): Pick<NetworkRegistry, 'made' | 'gone' | 'isGone' | 'saved' | 'counters'> {
+  get registry(): Pick<NetworkRegistry, 'made' | 'gone' | 'isGone' | 'saved' | 'counters' | 'version'> {
     return this.#registry;
   }
 
@@ -110,11 +128,15 @@ export class NetworkKeeper {
     const removals = this.#removals.received();
     const definitions = this.#definitions.received();
     for (const { key, value } of removals) registry.remove(key, value, wallMs);
-    for (const { value } of definitions) registry.merge(value);
+    const versions = [...registry.made.values(), ...definitions.map(({ value }) => value)];
+    for (const { value } of definitions) this.#merge(value);
     // A removal that looks too old counts only once its network is known.
     for (const { key, value } of removals) if (registry.made.has(key)) registry.remove(key, value, wallMs);
     registry.forgetOld(this.#expiry.read(now, wallMs));
+    const standing = this.#all();
     this.#resolve();
+    this.#reportTwins(standing);
+    this.#updateSuccessors(versions);
     const renumberMs = this.#renumber(now);
     this.#keep();
     this.#nextMs = Math.min(
@@ -141,13 +163,12 @@ export class NetworkKeeper {
     this.step(now);
   }
 
-  /**
-   * Stores changed networks as new revisions, which win on all hosts. If `keep` throws, nothing has changed.
-   */
-  revise(now: number, networks: readonly MadeNetwork[]): void {
+  /** Stores and announces a new revision of a network. If `keep` throws, nothing has changed. */
+  revise(now: number, next: MadeNetwork): void {
+    const { aliases = [] } = this.#all().find(({ id }) => id === next.made.id) ?? {};
+    const networks = [next, ...this.#trimAliases(aliases, next)];
     const before = networks.flatMap(({ made }) => this.#registry.made.get(made.id) ?? []);
-    for (const network of networks)
-      this.#registry.merge({ ...network, made: { ...network.made, revision: network.made.revision + 1 } });
+    for (const network of networks) this.#registry.merge(network);
     try {
       this.#keep();
     } catch (error) {
@@ -157,6 +178,16 @@ export class NetworkKeeper {
     for (const { made } of before)
       this.#definitions.announce(now, made.id, this.#registry.made.get(made.id)!);
     this.step(now);
+  }
+
+  /**
+   * Corrects the marks of stored rules that are behind. `markOf` takes the name of a network. Returns whether
+   * there is a change, which the next step stores and announces.
+   */
+  markRules(markOf: (name: string) => RulesMark | undefined): boolean {
+    const { version } = this.#registry;
+    for (const { id, value } of this.#all()) this.#mark(id, markOf(value.name));
+    return this.#registry.version !== version;
   }
 
   /**
@@ -240,6 +271,65 @@ export class NetworkKeeper {
     return [...this.#resolution.networks, ...this.#resolution.apart];
   }
 
+  #merge(received: MadeNetwork): void {
+    const known = this.#registry.made.get(received.made.id);
+    if (!this.#registry.merge(received) || known === undefined) return;
+    const after = this.#registry.made.get(received.made.id)!;
+    if (after.made.revision > Math.max(known.made.revision, received.made.revision))
+      for (const before of [known, received]) this.#options.onMerge?.({ kind: 'updates', before, after });
+  }
+
+  #mark(id: string, mark: RulesMark | undefined): void {
+    const network = this.#registry.made.get(id);
+    if (network === undefined) return;
+    const labels = withRulesMark(network.made.labels, mark);
+    if (labels !== network.made.labels)
+      this.#registry.merge({ ...network, made: { ...network.made, labels } });
+  }
+
+  /**
+   * Hosts of 0.4.0 merge an alias only while the network has all of its labels. Returns new revisions of the
+   * aliases that have times, or any label that the network lacks.
+   */
+  #trimAliases(ids: readonly string[], { made: { labels } }: MadeNetwork): MadeNetwork[] {
+    return ids
+      .flatMap((id) => this.#registry.made.get(id) ?? [])
+      .flatMap((alias) => {
+        const all = Object.entries(alias.made.labels);
+        const shared = all.filter(([key, text]) => key !== TIMES_LABEL && labels[key] === text);
+        const revision = Math.min(Math.max(alias.made.revision + 1, UNTIMED_REVISION), REVISION_MAX);
+        return shared.length === all.length
+          ? []
+          : { ...alias, made: { ...alias.made, revision, labels: Object.fromEntries(shared) } };
+      });
+  }
+
+  #reportTwins(standing: readonly ResolvedNetwork[]): void {
+    for (const { made: after, aliases } of this.#resolution.networks) {
+      for (const alias of aliases) {
+        const before = standing.find(({ id }) => id === alias)?.made;
+        if (before && after) this.#options.onMerge?.({ kind: 'twin', before, after });
+      }
+    }
+  }
+
+  /** `versions` has the definitions from before this step's merges. */
+  #updateSuccessors(versions: readonly MadeNetwork[]): void {
+    const registry = this.#registry;
+    const { version } = registry;
+    const removals = new Map<string, GoneNetwork[]>();
+    for (const gone of registry.gone.values()) getOrInsert(removals, gone.name, () => []).push(gone);
+    for (const { made: before, aliases } of this.#resolution.networks) {
+      if (before === undefined) continue;
+      const twins = aliases.flatMap((id) => versions.filter(({ made }) => made.id === id));
+      const after = withMissedUpdates(before, twins, removals.get(before.name) ?? []);
+      if (after && registry.merge(after)) this.#options.onMerge?.({ kind: 'successor', before, after });
+      for (const alias of this.#trimAliases(aliases, after ?? before)) registry.merge(alias);
+      for (const { made } of twins) this.#mark(before.made.id, rulesMarkOf(made.labels));
+    }
+    if (registry.version !== version) this.#resolve();
+  }
+
   #resolve(): void {
     const { state } = this.#options;
     const configured = this.configured();
@@ -250,7 +340,8 @@ export class NetworkKeeper {
       if (vni !== undefined && use !== undefined) uses.push({ owner, vni, ...use });
     }
     this.#uses = uses;
-    this.#resolution = resolveNetworks({ made: this.#registry.made.values(), configured, uses });
+    const all = [...uses, ...(this.#options.absentUses?.(uses) ?? [])];
+    this.#resolution = resolveNetworks({ made: this.#registry.made.values(), configured, uses: all });
   }
 
   /**

@@ -4,7 +4,14 @@
  */
 import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
+import { labelsFit } from '../state/values/network.ts';
 import type { NetworkOrigin } from '../state/values/network.ts';
+import { rulesMarkOf, withRulesMark, withTimesOf } from './change-times.ts';
+import type { Labels } from './change-times.ts';
+import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
+
+/** The other options only open a network, so losing them exposes nothing. */
+export const PROTECTIVE_OPTIONS = ['policy', 'guard'] as const;
 
 /**
  * The protection of the network of this name that was removed last. The result has several entries if that
@@ -23,11 +30,34 @@ export function nextProtection(
   { revision, labels }: Pick<NetworkOrigin, 'revision' | 'labels'>,
 ): LastProtection {
   const [last] = lastProtections(removals, name);
-  const protective = Object.entries(labels).filter(
-    ([key, text]) => key === 'overlayd.policy' || (key === 'overlayd.guard' && text === 'strict'),
-  );
   const generation = Math.min((last?.generation ?? 0) + 1, GENERATION_MAX);
-  return { generation, revision, labels: Object.fromEntries(protective) };
+  return { generation, revision, labels: protectiveLabels(labels) };
+}
+
+/** The labels that a network passes on. They include its times, and so the mark of its stored rules. */
+export function protectiveLabels(labels: Labels): Labels {
+  const keys: string[] = PROTECTIVE_OPTIONS.flatMap((option) =>
+    strictness(labels, option) > 0 ? OPTION_LABELS[option] : [],
+  );
+  return withTimesOf(
+    Object.fromEntries(Object.entries(labels).filter(([key]) => keys.includes(key))),
+    labels,
+  );
+}
+
+/** Merges two versions of one removal, like two versions of a network. Returns one of them if it can. */
+export function mergeProtections(
+  known: LastProtection | undefined,
+  other: LastProtection | undefined,
+): LastProtection | undefined {
+  if (known === undefined || other === undefined) return known ?? other;
+  const [winner, loser] = supersedes(other, known) ? [other, known] : [known, other];
+  if (winner.revision >= UNTIMED_REVISION) return winner;
+  const later = laterOptions(winner.labels, loser.labels, winner.revision === loser.revision);
+  const labels = withRulesMark(later, rulesMarkOf(loser.labels));
+  return labels === winner.labels || !labelsFit(labels)
+    ? winner
+    : { ...winner, labels, revision: winner.revision + 1 };
 }
 
 /** A total order of the versions of one removal, so that all hosts keep the same version. */

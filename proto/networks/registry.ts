@@ -1,17 +1,18 @@
 /**
  * All known networks created at run time, and all removed ones.
  *
- * Merging is commutative and idempotent. A removal beats every definition, and is kept as long as a host may
- * have been away. Of two versions of a network the higher revision wins, then the lower bytes. Above the
- * limits new networks are refused and counted, and the oldest removals are dropped.
+ * A removal beats every definition, and is kept as long as a host may have been away. option-merge.ts merges
+ * two versions of a network. Above the limits new networks are refused and counted, and the oldest removals
+ * are dropped.
  */
 import { ipToBytes } from '../address.ts';
 import { parsePrefix } from '../prefix.ts';
 import type { Family } from '../prefix.ts';
-import { encodeNetwork } from '../state/values/network.ts';
+import { labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
-import { nextProtection, supersedes } from './last-protection.ts';
+import { mergeProtections, nextProtection } from './last-protection.ts';
+import { UNTIMED_REVISION, mergeVersions } from './option-merge.ts';
 
 export const NETWORKS_MAX = 4_096;
 export const GONE_MAX = 4_096;
@@ -68,8 +69,9 @@ export class NetworkRegistry {
     if (!isSound(network)) return this.#refuse('bad-network');
     const known = this.#made.get(id);
     if (known === undefined && this.#made.size >= NETWORKS_MAX) return this.#refuse('networks-full');
-    if (known !== undefined && !isNewer(network, known)) return false;
-    this.#made.set(id, network);
+    const merged = known === undefined ? network : mergeVersions(known, network);
+    if (merged === known) return false;
+    this.#made.set(id, merged);
     this.#version++;
     return true;
   }
@@ -95,8 +97,9 @@ export class NetworkRegistry {
     const isKnown = this.#made.has(id);
     const before = this.#gone.get(id);
     if (before !== undefined) {
-      if (!supersedes(gone.protection, before.protection)) return false;
-      this.#gone.set(id, { ...before, protection: gone.protection });
+      const protection = mergeProtections(before.protection, gone.protection);
+      if (protection === before.protection) return false;
+      this.#gone.set(id, { ...before, protection });
       this.#version++;
       return true;
     }
@@ -131,10 +134,13 @@ export class NetworkRegistry {
   /** The host that removed the network may have missed an update, or run a version that records nothing. */
   #protectionOf(id: string, { name, protection }: GoneNetwork): GoneNetwork['protection'] {
     const known = this.#made.get(id)?.made;
-    if (known === undefined || known.revision <= (protection?.revision ?? -1)) return protection;
+    if (known === undefined) return protection;
     const own = nextProtection(this.#gone.values(), name, known);
-    // A definition without options may be an alias, whose options are those of another definition.
-    return Object.keys(own.labels).length > 0 ? own : protection;
+    // A definition without options or times may be an alias, whose options are those of another definition.
+    const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;
+    if (isUntimed || Object.keys(own.labels).length === 0) return protection;
+    const isLater = protection === undefined || known.revision > protection.revision;
+    return mergeProtections(protection, isLater ? own : { ...own, generation: protection.generation });
   }
 
   #limitGone(most: number): void {
@@ -163,20 +169,12 @@ export class NetworkRegistry {
   }
 }
 
-function isNewer(a: MadeNetwork, b: MadeNetwork): boolean {
-  if (a.made.revision !== b.made.revision) return a.made.revision > b.made.revision;
-  const [bytesA, bytesB] = [encodeNetwork(a), encodeNetwork(b)];
-  for (let i = 0; i < Math.min(bytesA.length, bytesB.length); i++) {
-    if (bytesA[i] !== bytesB[i]) return bytesA[i]! < bytesB[i]!;
-  }
-  return bytesA.length < bytesB.length;
-}
-
 /** Definitions of other hosts get into files, command lines and tables here, so check their syntax. */
 function isSound({ name, subnet, gateway, mtu, made }: MadeNetwork): boolean {
   return (
     /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/.test(name) &&
     mtu >= MTU_MIN &&
+    labelsFit(made.labels) &&
     isSubnet(subnet, 4) &&
     isSubnet(made.subnet6, 6) &&
     isAddress(gateway, 4) &&

@@ -17,6 +17,7 @@ import { Hash64 } from '../state/records/hash.ts';
 import type { InterestValue } from '../state/values/interest.ts';
 import { isMade } from '../state/values/network.ts';
 import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
+import { withoutTimes } from './change-times.ts';
 import { SubnetTree } from './subnet-tree.ts';
 
 /** A network in the configuration of a host. */
@@ -243,7 +244,7 @@ function hasAllOf({ made: first }: MadeNetwork, later: MadeNetwork['made']): boo
   return (
     first.internal === later.internal &&
     (later.gateway6 === '' || first.gateway6 === later.gateway6) &&
-    Object.entries(later.labels).every(([key, text]) => first.labels[key] === text)
+    Object.entries(withoutTimes(later.labels)).every(([key, text]) => first.labels[key] === text)
   );
 }
 

@@ -32,6 +32,8 @@ export interface Placement {
   /** The container sends its DNS queries to the gateway address. */
   readonly hasGatewayDns?: boolean | undefined;
   readonly stored?: StoredRules | undefined;
+  /** The network has stored rules, and this host lacks them. */
+  readonly areRulesMissing?: boolean;
 }
 
 /** A rule as its author wrote it. */
@@ -80,6 +82,7 @@ export type BuiltInSet =
   | { readonly kind: 'any' | 'host' | 'outside' | 'internet'; readonly network: string };
 
 export const TOO_MANY_RULES = `the container has more than ${RULES_MAX} rules, its own and the stored ones together`;
+export const MISSING_RULES = 'this host lacks the stored rules of the network';
 const KEY_PREFIX = 'overlayd';
 const DNS_RULE = { direction: 'out', id: 0, text: 'DNS queries to the gateway', sets: [] } as const;
 
@@ -130,6 +133,8 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
   if (declared.pending !== undefined) return { ...closed, state: 'pending', problem: declared.pending };
   if (parsed === undefined) return { ...closed, state: 'invalid', problem: error.message };
 
+  if (placement.areRulesMissing === true && !isPod)
+    return { ...closed, state: 'pending', problem: MISSING_RULES };
   const flags = {
     ...(mode === 'audit' && { isAudit: true }),
     ...(mode !== 'labels' && { refusesOldHosts: true }),

@@ -85,11 +85,12 @@ export class RuleStore {
   }
 
   /**
-   * Replaces the rules of a network. Throws what `keep` throws, and RangeError if the cluster has no room.
+   * Replaces the rules of a network, including a version of the time `afterMs` that this host lacks. Throws
+   * what `keep` throws, and RangeError if the cluster has no room.
    */
-  change(now: number, wanted: Omit<RuleSet, 'atMs' | 'by'>): void {
+  change(now: number, wanted: Omit<RuleSet, 'atMs' | 'by'>, afterMs = 0): void {
     const { wall, self, keep } = this.#options;
-    const atMs = Math.max(Math.floor(wall()), (this.get(wanted.network)?.atMs ?? 0) + 1);
+    const atMs = Math.max(Math.floor(wall()), (this.get(wanted.network)?.atMs ?? 0) + 1, afterMs + 1);
     if (!this.hasRoomFor(wanted)) throw new RangeError('the stored rules of all networks are too large');
     const sets = new Map(this.#sets).set(wanted.network, known({ ...wanted, atMs, by: self }));
     keep([...sets.values()]);

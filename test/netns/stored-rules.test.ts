@@ -2,7 +2,7 @@
  * Rules that are stored with a network, on two hosts: they change while containers run, and outlive the
  * daemons.
  */
-import { writeFileSync } from 'node:fs';
+import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run, until } from '../../agent/demo/process.ts';
 import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
@@ -13,7 +13,7 @@ import { IS_SOAK } from '../soak.ts';
 import { attach } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
-import { WAIT_MS, apiOf } from './tokens.ts';
+import { WAIT_MS, apiOf, problemsOf, stateOf } from './tokens.ts';
 
 const RULES = `services:
   db:
@@ -126,6 +126,29 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
         );
       },
     );
+
+  await t.test(
+    'a host with a damaged rule file keeps its containers closed until the rules arrive',
+    async (sub) => {
+      await apiOf(a).ask(networksApi.update, { parameters: { name: 'blue' }, body: { policy: 'labels' } });
+      await Promise.all([a.stop('SIGKILL'), b.stop('SIGKILL')]);
+      truncateSync(join(stateOf(a.host), 'rules.json'), 10);
+      a = await bed.start(a.host);
+      sub.same(await wrongVerdicts(api.place, targets(backup.ips, 80, false)), [], 'api does not get out');
+      sub.match(
+        (await problemsOf(a)).map(({ what }) => what).join(),
+        'lacks the stored rules of network "blue"',
+      );
+      sub.match(await a.client('policy', 'suggest', 'blue'), { status: 1, stdout: /^$/ });
+      b = await bed.start(b.host);
+      await until('the rules are back', WAIT_MS, () =>
+        apiOf(a)
+          .ask(rulesApi.show, { parameters: { name: 'blue' } })
+          .catch(() => undefined),
+      );
+      sub.same(await wrong(true), []);
+    },
+  );
 
   await t.test(
     'the rules outlive both daemons, and a host that was down learns of their removal',

@@ -4,6 +4,7 @@
  */
 import type { Test } from 'tap';
 import { lastProtections } from '../../proto/networks/last-protection.ts';
+import { revised } from '../../proto/networks/option-merge.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
 import { GOOD_LINK } from './network.ts';
 import { addNetworksHost, agree, create, names, networksOf, remove, use } from './networks-layer.ts';
@@ -257,9 +258,7 @@ scenario('a change of labels reaches all hosts, also from a host that stops at o
   const relabel = (node: SimNode, mode: string): void => {
     const { keeper } = networksOf(node);
     const network = keeper.registry.made.get(id)!;
-    node.do((_swim, now) =>
-      keeper.revise(now, [{ ...network, made: { ...network.made, labels: { mode } } }]),
-    );
+    node.do((_swim, now) => keeper.revise(now, revised(network, { mode })!));
   };
   const allHave = (mode: string): boolean =>
     nodes.every((node) => networksOf(node).keeper.registry.made.get(id)?.made.labels['mode'] === mode);

@@ -117,6 +117,11 @@ export class DownHosts implements Feature {
     }));
   }
 
+  hasLeft(name: string): boolean {
+    this.#update();
+    return this.#hosts.get(name)?.state === 'left';
+  }
+
   /** Saves the list, and asks another host whether the hosts that are down have left. */
   sync(): void {
     this.#save();

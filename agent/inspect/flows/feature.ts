@@ -168,6 +168,7 @@ export class FlowsFeature implements Feature {
     const { rules } = this.#options;
     const { lost, missing, ...evidence } = await this.#evidence(network, { withinMs });
     rules.refresh();
+    rules.refuseMissing(network);
     const { entries, declined } = rules.get(network) ?? {};
     const { added: _, ...suggested } = await suggest({
       ...evidence,

@@ -32,7 +32,7 @@ export interface Evidence extends Pick<RulesChange, 'missing'> {
 
 export interface RuleCommandsOptions {
   readonly definitions: Pick<NetworkDefinitions, 'known' | 'resolve' | 'refresh'>;
-  readonly rules: Pick<KeptRules, 'get' | 'refresh' | 'checkRoom' | 'change'>;
+  readonly rules: Pick<KeptRules, 'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing'>;
   readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'confirmRules'>;
   readonly evidenceOf: (network: string) => Promise<Evidence>;
   readonly log: Log;
@@ -48,6 +48,7 @@ export class RuleCommands {
   /** Throws OverlaydError. */
   show(nameOrId: string): RuleSetJson {
     const { name: network } = this.#find(nameOrId);
+    this.#options.rules.refuseMissing(network);
     const set = this.#options.rules.get(network);
     return {
       network,
@@ -120,6 +121,10 @@ export class RuleCommands {
     const unconfirmed = dryRun || network === undefined ? [] : await modeChanges.confirmRules(network);
 
     const warnings = entries.length === 0 ? [] : warningsOf(name, mode, entries, evidence.containers, next);
+    if (!dryRun && rules.gapOf(name) === 'unmarked')
+      warnings.push(
+        `the labels of network "${name}" leave no room to record that it has rules, so a host that lacks them leaves its containers open. To prevent that, create the network again with fewer labels.`,
+      );
     const winner = rules.get(name);
     if (!dryRun && winner && !isDeepStrictEqual(winner.entries.map(entryJson), entries.map(entryJson)))
       warnings.push(

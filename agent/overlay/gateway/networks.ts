@@ -115,7 +115,8 @@ function sourcePortsOf(
   { id }: NetworkDefinition,
 ): GatewayNetwork['sourcePorts'] {
   const network = definitions.resolve(id);
-  const uses = network === undefined ? [] : definitions.usesOf(network);
+  // The hosts must agree, and they may remember different absent ones.
+  const uses = network === undefined ? [] : definitions.usesOf(network).filter(({ away }) => !away);
   const hosts = [...new Set([self, ...uses.map(({ host }) => host)])].sort();
   if (hosts.length === 1) return undefined;
   const count = Math.floor(PORT_COUNT / hosts.length);

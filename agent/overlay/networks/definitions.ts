@@ -5,7 +5,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import type { Survey } from '../../../proto/networks/admission.ts';
+import { withoutTimes } from '../../../proto/networks/change-times.ts';
+import type { RulesMark } from '../../../proto/networks/change-times.ts';
 import { NetworkKeeper } from '../../../proto/networks/keeper.ts';
+import type { Merge } from '../../../proto/networks/keeper.ts';
 import { lastProtections } from '../../../proto/networks/last-protection.ts';
 import type { SavedNetworks } from '../../../proto/networks/registry.ts';
 import type {
@@ -18,15 +21,17 @@ import { reservedSubnets } from '../../../proto/networks/reserved-subnets.ts';
 import { subnetsOf } from '../../../proto/networks/resolve.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { hlcMs } from '../../../proto/state/records/hlc.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal } from '../../platform/base/signal.ts';
+import type { ProtectionFile } from './protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter, lostProtection, protectionOf } from './conflicts.ts';
 import { listSubnets, needsHostGateway } from './host-gateway.ts';
-import { inherit } from './inheritance.ts';
+import { inherit, inheritTimes } from './inheritance.ts';
 import type { OptionChange } from './inheritance.ts';
 import type { NetworkDefinition, NetworkSpec, Networks } from './interface.ts';
 import { networkNotFound } from './not-found.ts';
@@ -39,9 +44,10 @@ import type { OwnSubnets } from './own-subnets.ts';
 import { RecordTimer } from './record-timer.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
+import type { StoredUses } from './stored-uses.ts';
 import { routedPrefixes } from './subnets.ts';
-import { updatedLabels, withLabels, withoutOptions } from './update.ts';
-import { AwayHosts, describeUse } from './uses.ts';
+import { updatedRecord } from './update.ts';
+import { inUse, useOf } from './uses.ts';
 
 export interface DefinitionsOptions {
   readonly self: string;
@@ -53,8 +59,8 @@ export interface DefinitionsOptions {
   readonly isEncryptedByDefault?: () => boolean;
   /** Whether this host opens mesh ports. */
   readonly isIngress?: boolean;
-  /** Whether a host failed without leaving. */
-  readonly isAway: (host: string) => boolean;
+  readonly storedUses?: Pick<StoredUses, 'absent' | 'note' | 'unknownHosts' | 'beginAt'>;
+  readonly protections?: ProtectionFile;
   readonly log: Log;
 }
 
@@ -70,10 +76,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly succeeded = new Signal<{ network: NetworkDefinition; changes: readonly OptionChange[] }>();
   /** This host has accepted an update, which may have changed nothing. */
   readonly updated = new Signal<{ network: NetworkDefinition; update: NetworkUpdate }>();
+  readonly merged = new Signal<Merge>();
+  /** The merges of the running step. */
+  readonly #merges: Merge[] = [];
   readonly #options: DefinitionsOptions;
   readonly #keeper: NetworkKeeper;
   readonly #reporter: ConflictReporter;
-  readonly #away: AwayHosts;
   readonly #timer: RecordTimer;
   #reported = '';
   #version = 0;
@@ -83,7 +91,6 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#options = options;
     const { self, state, file, log } = options;
     this.#reporter = new ConflictReporter(log);
-    this.#away = new AwayHosts(options.isAway);
     this.#keeper = new NetworkKeeper(monotonicMs(), {
       self,
       state,
@@ -91,6 +98,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       saved: file.read(),
       routes: routedPrefixes,
       keep: (networks) => file.write(networks),
+      absentUses: (uses) => options.storedUses?.note(uses) ?? [],
+      onMerge: (merge) => this.#merges.push(merge),
     });
     const afterStep = (): void => this.#afterStep();
     this.#timer = new RecordTimer({ protocol: this.#keeper, subject: 'networks', afterStep, log });
@@ -188,8 +197,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** Call when a cluster admits this host. Throws OverlaydError. */
   yieldTo(survey: Survey): void {
+    const dates = survey.networks.map(({ made }) => hlcMs(made?.hlc ?? 0n));
+    this.#options.storedUses?.beginAt(Math.max(0, ...dates));
     this.#keeper.yieldTo(monotonicMs(), survey);
     this.#timer.afterCommand();
+  }
+
+  /** Records with each network the version of its stored rules that this host has, unless that is older. */
+  markRules(markOf: (name: string) => RulesMark | undefined): void {
+    if (this.#keeper.markRules(markOf)) this.#timer.step();
   }
 
   /** Finds a network by name, or else by its ID or a unique prefix of it. */
@@ -244,11 +260,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       if (spec.isRestored !== true) this.confirmSubnets(listSubnets(spec));
       return standing;
     }
-    const formers = lastProtections(this.#keeper.registry.gone.values(), spec.name);
-    const { labels, changes } = inherit(
-      spec,
-      formers.map((former) => former.labels),
-    );
+    const { labels, changes } = this.#inherit(spec);
     // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
     // check is repeated.
     const complete = {
@@ -256,7 +268,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       labels,
       encrypted: spec.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
     };
-    checkSpec(complete, this.#options.limits);
+    checkSpec({ ...complete, labels: withoutTimes(labels) }, this.#options.limits);
     try {
       const network = this.#newNetwork(complete);
       if (spec.isRestored !== true)
@@ -307,15 +319,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         { hint: 'Use a network created with "overlayd networks create" or "docker network create".' },
       );
     }
-    const labels = updatedLabels(definition, update);
-    if (labels === definition.labels) return definition;
-    // An alias is merged only while the first definition has all of its labels, so aliases lose their
-    // options.
-    const aliases = network.aliases
-      .flatMap((id) => this.#keeper.registry.made.get(id) ?? [])
-      .map((alias) => withLabels(alias, withoutOptions(alias.made.labels)));
-    this.#keeper.revise(monotonicMs(), [...aliases, withLabels(network.made, labels)]);
-    this.#options.log.info({ network: definition.name }, 'the options of a network were changed');
+    const wallMs = this.#options.state.clock.read();
+    this.#keeper.revise(monotonicMs(), updatedRecord(definition, network.made, update, wallMs));
+    this.#options.log.info({ network: definition.name }, 'the options of a network were set');
     this.#timer.afterCommand();
     return definitionOf(this.known(network.id));
   }
@@ -335,7 +341,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
     const used = this.usersOf(network);
-    if (used.length > 0 && !force) throw inUse(name, used);
+    const unknown = this.#options.storedUses?.unknownHosts(hlcMs(network.made!.made.hlc)) ?? [];
+    if (used.length + unknown.length > 0 && !force) throw inUse(name, used, unknown);
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
     this.#timer.afterCommand();
@@ -358,17 +365,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.usesOf(network).filter(({ endpoints = 0, attached }) => endpoints > 0 || attached);
   }
 
-  /** The hosts that are attached to the network, including failed ones, sorted by name. */
+  /** The hosts that are attached to the network, including absent ones, sorted by name. */
   usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
     const ids = new Set([id, ...aliases]);
     const isPart = (use: HostUse): boolean =>
       use.isReading !== true &&
       (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
     const here = this.#keeper.uses.filter(isPart).map((use) => useOf(use, false));
-    const away = this.#away
-      .uses()
-      .filter(isPart)
-      .map((use) => useOf(use, true));
+    const away = (this.#options.storedUses?.absent ?? []).filter(isPart).map((use) => useOf(use, true));
     return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
   }
 
@@ -385,6 +389,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   close(): void {
     this.#timer.close();
+  }
+
+  #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
+    const removals = [...this.#keeper.registry.gone.values()].filter(({ name }) => name === spec.name);
+    const lost = this.#options.protections?.lost(spec.name) ?? [];
+    const last = lastProtections(removals, spec.name).map((former) => former.labels);
+    const { labels, changes } = inherit(spec, [...last, ...lost]);
+    const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
+    return { labels: inheritTimes(spec, labels, all), changes };
   }
 
   #newNetwork(spec: NetworkSpec): MadeNetwork {
@@ -440,7 +453,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   #afterStep(): void {
     this.#version++;
     this.#reporter.check(this.resolution);
-    this.#away.note(this.#keeper.uses, monotonicMs());
+    this.#options.protections?.follow(this.#keeper.registry);
+    for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
     this.resolved.emit();
     const now = JSON.stringify(this.all());
     if (now === this.#reported) return;
@@ -465,7 +479,7 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
     mtu: value.mtu,
     encrypted: value.encrypted,
     internal: origin?.internal ?? false,
-    labels: origin?.labels ?? {},
+    labels: withoutTimes(origin?.labels ?? {}),
     createdBy: origin?.creator ?? '',
   };
 }
@@ -477,21 +491,4 @@ function refuseDifferent(spec: NetworkSpec, standing: NetworkDefinition): void {
   throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
     hint: 'Use it as it is, remove it first, or choose another name.',
   });
-}
-
-function inUse(name: string, uses: readonly NetworkUse[]): OverlaydError {
-  const lines = uses.map(describeUse);
-  return new OverlaydError(
-    'OVL_NETWORK_IN_USE',
-    `network "${name}" is in use:\n    ${lines.join('\n    ')}`,
-    {
-      hint: 'Stop these containers, and run "overlayd networks detach" on the hosts that are attached. Or use --force, which removes the network and its interfaces on every host.',
-      details: { uses },
-    },
-  );
-}
-
-function useOf({ owner, id, endpoints, names, isAttached }: HostUse, away: boolean): NetworkUse {
-  const count = id === undefined ? {} : { endpoints };
-  return { host: owner, ...count, names: [...names], attached: isAttached, away };
 }

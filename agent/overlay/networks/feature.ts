@@ -1,6 +1,7 @@
 /** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
+import { TIMES_LABEL } from '../../../proto/networks/change-times.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -35,6 +36,9 @@ const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
   'Remove unused networks.',
 );
+
+const NO_ROOM_FOR_TIMES =
+  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels.';
 
 export interface NetworksFeatureOptions extends NetworkParts {
   readonly clusterRecords: Watchable<unknown>;
@@ -98,6 +102,10 @@ export class NetworksFeature implements Feature {
       await docker?.sync();
       return knownNetwork(commands, nameOrId);
     };
+    const updated = async (id: string): Promise<NetworkDetail> => {
+      const hasTimes = TIMES_LABEL in definitions.known(id).made!.made.labels;
+      return withWarnings(await changed(id), hasTimes ? [] : [NO_ROOM_FOR_TIMES]);
+    };
     const commands: NetworkCommands = {
       list: () => this.view.list(),
       find: (nameOrId) => this.#detail(nameOrId, docker),
@@ -107,12 +115,12 @@ export class NetworksFeature implements Feature {
         return withWarnings(await changed(id), notes);
       },
       async update(nameOrId, update) {
-        if (update.policy === undefined) return changed(definitions.update(nameOrId, update).id);
+        if (update.policy === undefined) return updated(definitions.update(nameOrId, update).id);
         definitions.refresh();
         await modes.check(nameOrId, update.policy);
         const { id } = definitions.update(nameOrId, update);
         const unconfirmed = await modes.confirm(id);
-        return withUnconfirmed(await changed(id), unconfirmed);
+        return withUnconfirmed(await updated(id), unconfirmed);
       },
       remove: async (nameOrId, force) => {
         const removal = await local.removeNetwork(nameOrId, force);

@@ -5,18 +5,14 @@
  * That default is not written into the definition. So hosts of all releases agree on the record, and a chosen
  * subnet can still change.
  */
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL } from '../../../proto/networks/option-merge.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, optionOf } from './options.ts';
 import type { GivenOptions } from './options.ts';
 
-/**
- * Marks the gateway addresses that are reserved for the hosts, because no user named them. The value is
- * `true` for both address families, or `4` or `6` for one.
- */
-export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
-export const BOTH_FAMILIES = 'true';
+export { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL };
 
 /** The address fields of a network in the cluster's records, the configuration or the admin API. */
 export type Addressing = {

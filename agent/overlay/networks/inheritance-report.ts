@@ -1,9 +1,13 @@
 /**
- * Reports what became of a removed network's protection when this host created the next network of its name.
- * Docker and Podman show no message of a successful call, so the report stays until the operator has set
- * the option.
+ * Reports the options that a network has got without a command: from a removed network of its name, or by a
+ * merge after a partition. Docker and Podman show no message of a successful call, so the report stays until
+ * the operator has set the option.
  */
 import { z } from 'zod';
+import { TIMED_OPTIONS, timeOf } from '../../../proto/networks/change-times.ts';
+import type { TimedOption } from '../../../proto/networks/change-times.ts';
+import type { Merge } from '../../../proto/networks/keeper.ts';
+import { strictness } from '../../../proto/networks/option-merge.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -11,27 +15,34 @@ import type { Log } from '../../platform/base/log.ts';
 import { StateFile, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { NetworkDefinitions } from './definitions.ts';
-import { INHERITED_KEYS } from './inheritance.ts';
-import type { OptionChange } from './inheritance.ts';
 import { optionOf } from './options.ts';
-
-type Entry = OptionChange & { readonly id: string };
+import type { Labels } from './options.ts';
 
 const entrySchema = z.object({
   id: z.string(),
-  key: z.enum(INHERITED_KEYS),
+  key: z.enum(TIMED_OPTIONS),
   former: z.string(),
   value: z.string(),
+  /** Absent for an option that the network got at its creation. `atMs` is the option's time. */
+  merge: z.object({ kind: z.enum(['updates', 'twin', 'successor']), atMs: z.number() }).optional(),
 });
+type Entry = z.infer<typeof entrySchema>;
+
+const CAUSES = {
+  updates: 'hosts that could not reach each other have both updated it',
+  twin: 'it has merged with an older network of that name',
+  successor: 'another host has set that on a network of that name during a partition',
+} as const;
+
 const FILE: StateFormat<readonly Entry[]> = {
   name: 'inherited-options.json',
   subject: 'the list of options that networks have inherited',
-  ...listUnder('options', z.array(entrySchema).max(NETWORKS_MAX * INHERITED_KEYS.length)),
+  ...listUnder('options', z.array(entrySchema).max(NETWORKS_MAX * TIMED_OPTIONS.length)),
   writing: 'best-effort',
   ifDamaged: 'ignore',
 };
 
-type Definitions = Pick<NetworkDefinitions, 'find' | 'succeeded' | 'updated'>;
+type Definitions = Pick<NetworkDefinitions, 'find' | 'resolve' | 'merged' | 'succeeded' | 'updated'>;
 
 export class InheritanceReport {
   readonly #definitions: Definitions;
@@ -42,11 +53,20 @@ export class InheritanceReport {
     this.#definitions = definitions;
     this.#file = new StateFile(stateDir, FILE, log);
     this.#entries = this.#file.read();
-    definitions.succeeded.watch(({ network: { id, name }, changes }) => {
-      this.#store([...this.#entries, ...changes.map((change) => ({ ...change, id }))]);
-      for (const { severity, what, cure } of this.findings(id))
+    const add = (name: string, added: readonly Entry[]): void => {
+      const isReplaced = ({ id, key }: Entry): boolean =>
+        added.some((each) => each.id === id && each.key === key);
+      if (added.length > 0) this.#store([...this.#entries.filter((entry) => !isReplaced(entry)), ...added]);
+      for (const { severity, what, cure } of added.map((entry) => findingOf(name, entry)))
         log[severity]({ network: name }, `${what}. ${cure}`);
-    });
+    };
+    definitions.succeeded.watch(({ network: { id, name }, changes }) =>
+      add(
+        name,
+        changes.map((change) => ({ ...change, id })),
+      ),
+    );
+    definitions.merged.watch((merge) => add(merge.after.name, entriesOf(merge)));
     definitions.updated.watch(({ network, update }) => {
       const isOpen = ({ id, key }: Entry): boolean =>
         update[key] === undefined || definitions.find(id)?.id !== network.id;
@@ -66,9 +86,10 @@ export class InheritanceReport {
   }
 
   /** Undefined if the network was removed, or if any host has changed the option since. */
-  #nameIfCurrent({ id, key, value }: Entry): string | undefined {
-    const network = this.#definitions.find(id);
-    return network !== undefined && optionOf(network, key) === value ? network.name : undefined;
+  #nameIfCurrent({ id, key, value, merge }: Entry): string | undefined {
+    const network = this.#definitions.resolve(id)?.made;
+    if (network === undefined || textOf(network.made.labels, key) !== value) return undefined;
+    return merge === undefined || merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
   }
 
   #store(entries: readonly Entry[]): void {
@@ -77,11 +98,32 @@ export class InheritanceReport {
   }
 }
 
-function findingOf(name: string, { key, former, value }: OptionChange): Finding {
+const textOf = (labels: Labels, key: TimedOption): string => `${optionOf({ labels }, key) ?? 'default'}`;
+
+/** A merge of updates gives each option a value that an operator has set, so only a weaker one is reported. */
+function entriesOf({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
+  return TIMED_OPTIONS.flatMap((key) => {
+    const [former, value] = [textOf(before.labels, key), textOf(after.labels, key)];
+    const isWeaker = strictness(after.labels, key) < strictness(before.labels, key);
+    if (kind === 'updates' ? !isWeaker : former === value) return [];
+    return { id: after.id, key, former, value, merge: { kind, atMs: timeOf(after.labels, key) } };
+  });
+}
+
+function findingOf(name: string, { key, former, value, merge }: Entry): Finding {
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${key}=${to}"`;
+  const check = key === 'policy' || key === 'guard' ? key : 'network';
+  if (merge !== undefined) {
+    return {
+      check,
+      severity: 'warn',
+      what: `network "${name}" has changed from ${key}=${former} to ${key}=${value}, because ${CAUSES[merge.kind]}`,
+      cure: `Run ${update(former)}. If the change is intended, run ${update(value)}.`,
+    };
+  }
   if (value === former) {
     return {
-      check: key,
+      check,
       severity: 'info',
       what: `network "${name}" has kept ${key}=${value} from the removed network of that name`,
       cure:
@@ -91,7 +133,7 @@ function findingOf(name: string, { key, former, value }: OptionChange): Finding 
     };
   }
   return {
-    check: key,
+    check,
     severity: 'warn',
     what: `network "${name}" was created with the option ${key}=${value}, but the removed network of that name had ${key}=${former}`,
     cure: `Run ${update(former)}, and change the option where the network is created, such as driver_opts in a Compose file. If ${value} is intended, run ${update(value)} on this host.`,

@@ -1,7 +1,9 @@
 /**
  * Gives a new network the policy mode and the strict guard of the last removed network with its name, unless
- * the request names these options. Other options only open a network, so losing them exposes nothing.
+ * the request names these options.
  */
+import { rulesMarkOf, timeOf, withRulesMark, withTime } from '../../../proto/networks/change-times.ts';
+import { PROTECTIVE_OPTIONS } from '../../../proto/networks/last-protection.ts';
 import { isStricter } from '../../../proto/policy/declared.ts';
 import { labelsFit } from '../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -9,11 +11,9 @@ import type { NetworkSpec } from './interface.ts';
 import { NETWORK_OPTIONS, optionLabels, optionOf } from './options.ts';
 import type { Labels } from './options.ts';
 
-export const INHERITED_KEYS = ['policy', 'guard'] as const;
-
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
 export interface OptionChange {
-  readonly key: (typeof INHERITED_KEYS)[number];
+  readonly key: (typeof PROTECTIVE_OPTIONS)[number];
   /** The value of the removed network. */
   readonly former: string;
   /** The value of the new network. It equals `former` if the option was inherited. */
@@ -42,7 +42,7 @@ export function inherit(
   }
   if (isRestored && policy !== 'off' && guard === 'off') guard = undefined;
   const others = Object.entries(given).filter(
-    ([label]) => !INHERITED_KEYS.some((key) => label === NETWORK_OPTIONS[key].label),
+    ([label]) => !PROTECTIVE_OPTIONS.some((key) => label === NETWORK_OPTIONS[key].label),
   );
   const labels = { ...Object.fromEntries(others), ...optionLabels({ policy, guard }) };
   if (policy !== 'off' && guard === 'off') {
@@ -58,4 +58,25 @@ export function inherit(
     `network "${name}" has too many labels to keep the options of the removed network of that name`,
     { hint: 'Create it with fewer labels, or with another name.', exitCode: 2 },
   );
+}
+
+/**
+ * Adds the latest mark of stored rules, and a time for each option that the request leaves open. An update of
+ * a predecessor with a later time is one that this host has missed (proto/networks/successors.ts). `formers`
+ * has the labels of all known predecessors.
+ */
+export function inheritTimes(
+  { labels: given = {}, isRestored }: NetworkSpec,
+  labels: Labels,
+  formers: readonly Labels[],
+): Labels {
+  const marked = formers.map(rulesMarkOf).reduce(withRulesMark, labels);
+  const open = PROTECTIVE_OPTIONS.filter(
+    (key) => isRestored === true || !(NETWORK_OPTIONS[key].label in given),
+  );
+  const timed = open.reduce(
+    (all, key) => withTime(all, key, Math.max(0, ...formers.map((former) => timeOf(former, key)))),
+    marked,
+  );
+  return formers.length > 0 && labelsFit(timed) ? timed : marked;
 }

@@ -1,5 +1,8 @@
 /** Creates and connects the objects that manage networks on this host. */
+import { TABLE } from '../../../proto/state/interface.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
+import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
@@ -24,6 +27,9 @@ import { LocalNetworks } from './local-networks.ts';
 import { NETWORK_FILE } from './network-file.ts';
 import { Networkd } from './networkd.ts';
 import { OwnSubnets } from './own-subnets.ts';
+import { ProtectionFile } from './protection-file.ts';
+import { StoredUses } from './stored-uses.ts';
+import type { OtherHosts } from './stored-uses.ts';
 
 /** Limit of local MACs per TAP: far more than a host runs, and few enough not to harm other hosts. */
 export const MAC_QUOTA = 8_192;
@@ -39,7 +45,9 @@ export interface NetworkParts {
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathMtuDriver, 'mtusOf'>;
   readonly keys: { readonly isEncrypted: boolean };
-  readonly cluster: { isEncryptedByDefault(): boolean };
+  readonly cluster: Pick<ClusterFeature, 'isEncryptedByDefault' | 'node'>;
+  /** Whether the other host, or this one, has left the cluster. */
+  readonly hasLeft: (host: string) => boolean;
   readonly log: Log;
 }
 
@@ -49,6 +57,7 @@ export interface OpenNetworks {
   readonly local: LocalNetworks;
   readonly configured: ConfiguredNetworks;
   readonly ownSubnets: OwnSubnets;
+  readonly storedUses: StoredUses;
   readonly egress: EgressTable;
   readonly networkd: Networkd;
   readonly ports: HostPorts;
@@ -58,7 +67,7 @@ export interface OpenNetworks {
 
 /** Restores the TAPs of whole networks from an earlier run. */
 export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
-  const { config, state, swim, reconciler, dataplane, descriptors, tapMtus, paths, log } = parts;
+  const { config, state, reconciler, dataplane, descriptors, tapMtus, paths, log } = parts;
   const family = ipFamily(config.dataPathAddr);
   // This host may have moved to another interface since the start.
   const largestMtu = (encrypted: boolean): number =>
@@ -68,6 +77,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     made.creator === config.nodeName ? [subnet, made.subnet6].filter(Boolean) : [],
   );
   const ownSubnets = new OwnSubnets(config.stateDir, createdHere, log);
+  const storedUses = new StoredUses(config.stateDir, otherHostsOf(parts), state.clock.read(), log);
   const definitions = new NetworkDefinitions({
     self: config.nodeName,
     state,
@@ -81,7 +91,8 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     ownSubnets,
     isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
     isIngress: config.isIngress,
-    isAway: (host) => swim.member(host)?.state === 'dead',
+    storedUses,
+    protections: new ProtectionFile(config.stateDir, log),
     log,
   });
   const joined = new JoinedNetworks({
@@ -128,6 +139,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const close = (): void => {
     local.close();
     definitions.close();
+    storedUses.close();
   };
   try {
     await local.start();
@@ -142,10 +154,25 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     local,
     configured,
     ownSubnets,
+    storedUses,
     egress: new EgressTable(),
     networkd,
     ports,
     close,
+  };
+}
+
+function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHosts {
+  const isOther = (name: string): boolean => name !== swim.self.name;
+  return {
+    present: () => Array.from(state.records(0, TABLE.vtep), ({ owner }) => owner).filter(isOther),
+    members: () => [...cluster.node.members().keys()].filter(isOther),
+    keyOf: (host) => state.identities.usableKeyOf(host),
+    hasLeft,
+    capabilitiesOf(host) {
+      const member = swim.member(host);
+      return member && (decodeMeta(member.meta)?.capabilities ?? 0);
+    },
   };
 }
 

@@ -6,6 +6,7 @@
  * version keeps a label that it does not know, and behaves as with the default.
  */
 import { z } from 'zod';
+import { OPTION_LABELS } from '../../../proto/networks/option-merge.ts';
 import { POLICY_MODES } from '../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -54,9 +55,8 @@ interface OptionRow<V> {
 export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValues[K]> } = {
   routed: {
     name: 'routed',
-    label: 'overlayd.routed',
-    // The name in docker-drouter, whose networks work unchanged.
-    alias: 'drouter',
+    label: OPTION_LABELS.routed[0],
+    alias: OPTION_LABELS.routed[1],
     default: false,
     values: [{ value: true, help: 'containers can reach all other routed networks' }],
     cliValues: ['', 'true'],
@@ -64,7 +64,7 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
   },
   mesh: {
     name: 'mesh',
-    label: 'overlayd.mesh',
+    label: OPTION_LABELS.mesh[0],
     default: false,
     values: [{ value: true, help: 'published ports are open on every host' }],
     cliValues: ['', 'true'],
@@ -79,7 +79,7 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
   },
   guard: {
     name: 'guard',
-    label: 'overlayd.guard',
+    label: OPTION_LABELS.guard[0],
     default: undefined,
     values: [
       {
@@ -92,7 +92,7 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
   },
   policy: {
     name: 'policy',
-    label: 'overlayd.policy',
+    label: OPTION_LABELS.policy[0],
     default: 'off',
     ifUnknown: 'deny',
     values: [

@@ -1,48 +1,36 @@
-/** Validates a change of the options of an existing network, and computes the network's new labels. */
-import { firstAddress } from '../../../proto/prefix.ts';
-import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../../proto/state/values/network.ts';
+/** Validates a change of the options of an existing network, and computes the network's next revision. */
+import { timeOf, withTime, withoutLabels } from '../../../proto/networks/change-times.ts';
+import { OPTION_LABELS, revised } from '../../../proto/networks/option-merge.ts';
+import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, needsHostGateway, userGatewayOf } from './host-gateway.ts';
+import { userGatewayOf } from './host-gateway.ts';
 import type { NetworkDefinition } from './interface.ts';
-import {
-  NETWORK_OPTIONS,
-  OPTION_KEYS,
-  UPDATABLE_KEYS,
-  optionLabels,
-  optionOf,
-  optionsOf,
-  refuseUnguardedPolicy,
-} from './options.ts';
-import type { GivenOptions, Labels, NetworkUpdate, OptionKey } from './options.ts';
+import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionLabels, optionOf, refuseUnguardedPolicy } from './options.ts';
+import type { NetworkUpdate, OptionKey } from './options.ts';
 
-const UPDATABLE_LABELS = new Set(
-  UPDATABLE_KEYS.flatMap((key) => [NETWORK_OPTIONS[key].label, NETWORK_OPTIONS[key].alias]),
-);
-
-/** Returns the labels without those of the options that an update can change. */
-export function withoutOptions(labels: Labels): Labels {
-  return Object.fromEntries(Object.entries(labels).filter(([key]) => !UPDATABLE_LABELS.has(key)));
-}
-
-/** Returns the network's own labels if the update changes nothing. Throws OverlaydError. */
-export function updatedLabels(network: NetworkDefinition, update: NetworkUpdate): Labels {
-  const before = optionsOf(network, UPDATABLE_KEYS);
-  const after: GivenOptions = Object.fromEntries(
-    UPDATABLE_KEYS.map((key) => [key, update[key] === 'default' ? undefined : (update[key] ?? before[key])]),
-  );
-  const changed = OPTION_KEYS.filter((key) => after[key] !== before[key]);
-  if (changed.length === 0) return network.labels;
-  for (const key of changed) if (after[key] === true) checkHostsAreGateway(network, key);
-  const labels = {
-    ...withoutOptions(network.labels),
-    // `mesh` and `routed` imply that the hosts are the gateway, which must stay so when these options are
-    // turned off.
-    ...(needsHostGateway(network) && { [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES }),
-    ...optionLabels(after),
-  };
-  refuseUnguardedPolicy(network.name, { labels });
-  if (labelsFit(labels)) return labels;
+/**
+ * `record` is the record of `network`. An option gets a new time even if its value stays, so that it wins
+ * against an earlier change which has not arrived yet. Throws OverlaydError.
+ */
+export function updatedRecord(
+  network: NetworkDefinition,
+  record: MadeNetwork,
+  update: NetworkUpdate,
+  wallMs: number,
+): MadeNetwork {
+  let { labels } = record.made;
+  for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
+    const value = update[key] === 'default' ? undefined : update[key];
+    labels = withTime(labels, key, Math.max(Math.floor(wallMs), timeOf(labels, key) + 1));
+    if (value === optionOf(network, key)) continue;
+    if (value === true) checkHostsAreGateway(network, key);
+    labels = { ...withoutLabels(labels, OPTION_LABELS[key]), ...optionLabels({ [key]: value }) };
+  }
+  // A merge can combine a mode with guard=off, which must not block the other options.
+  if ((update.policy ?? update.guard) !== undefined) refuseUnguardedPolicy(network.name, { labels });
+  const next = revised(record, labels);
+  if (next !== undefined) return next;
   throw new OverlaydError(
     'OVL_NETWORK_INVALID',
     `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in total`,
@@ -67,20 +55,4 @@ function gatewayObstacle(network: NetworkDefinition): string | undefined {
   // A router of the user may hold an address that the user named.
   const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
   return named === undefined ? undefined : `was created with --gateway ${named}`;
-}
-
-/**
- * Returns the record with the new labels. A network whose hosts are its only gateway names the gateway
- * addresses in its record, as at creation, so its subnet cannot be chosen again.
- */
-export function withLabels(network: MadeNetwork, labels: Labels): MadeNetwork {
-  const { subnet, gateway, made } = network;
-  if (!needsHostGateway({ labels })) return { ...network, made: { ...made, labels } };
-  const gateway6 = made.gateway6 || firstAddress(made.subnet6);
-  const chosen = { ...made.chosen, subnet: false };
-  return {
-    ...network,
-    gateway: gateway || firstAddress(subnet),
-    made: { ...made, labels, gateway6, chosen },
-  };
 }

@@ -1,39 +1,31 @@
-/** Describes which hosts use a network, including hosts that are down. */
+/** Describes how hosts use a network, and why that prevents its removal. */
 import type { HostUse } from '../../../proto/networks/resolve.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkUse } from './schemas.ts';
 
-/** A dead host is remembered for as long as the replicated state keeps its records. */
-const KEEP_MS = 24 * 3_600_000;
+export function useOf({ owner, id, endpoints, names, isAttached }: HostUse, away: boolean): NetworkUse {
+  const count = id === undefined ? {} : { endpoints };
+  return { host: owner, ...count, names: [...names], attached: isAttached, away };
+}
 
-/**
- * The last records of dead hosts. They may return with their containers, or still run after a network split,
- * so removing a network that they use needs confirmation.
- */
-export class AwayHosts {
-  readonly #isAway: (host: string) => boolean;
-  readonly #last = new Map<string, { readonly uses: readonly HostUse[]; readonly seenMs: number }>();
-  #present: ReadonlySet<string> = new Set();
-
-  constructor(isAway: (host: string) => boolean) {
-    this.#isAway = isAway;
-  }
-
-  /** Records the current uses, which come from the hosts that are alive. */
-  note(uses: readonly HostUse[], nowMs: number): void {
-    const byHost = new Map<string, HostUse[]>();
-    for (const use of uses) byHost.set(use.owner, [...(byHost.get(use.owner) ?? []), use]);
-    for (const [host, { seenMs }] of this.#last) {
-      if (!byHost.has(host) && (!this.#isAway(host) || nowMs - seenMs > KEEP_MS)) this.#last.delete(host);
-    }
-    for (const [host, its] of byHost) this.#last.set(host, { uses: its, seenMs: nowMs });
-    this.#present = new Set(byHost.keys());
-  }
-
-  uses(): HostUse[] {
-    return [...this.#last].flatMap(([host, { uses }]) =>
-      this.#present.has(host) || !this.#isAway(host) ? [] : uses,
-    );
-  }
+/** `unknown` has the members whose uses this host has never seen. */
+export function inUse(name: string, uses: readonly NetworkUse[], unknown: readonly string[]): OverlaydError {
+  const lines = [
+    ...uses.map(describeUse),
+    ...unknown.map((host) => `${host}: unknown, currently unreachable`),
+  ];
+  const fixes = [
+    uses.length > 0 &&
+      'Stop these containers, and run "overlayd networks detach" on the hosts that are attached.',
+    (unknown.length > 0 || uses.some(({ away }) => away)) &&
+      'Reconnect the unreachable hosts, or remove them with "overlayd peers rm HOST" if they are permanently gone.',
+    'Or use --force, which removes the network and its interfaces on every host.',
+  ];
+  const message = `network "${name}" ${uses.length > 0 ? 'is' : 'may be'} in use:\n    ${lines.join('\n    ')}`;
+  return new OverlaydError('OVL_NETWORK_IN_USE', message, {
+    hint: fixes.filter(Boolean).join(' '),
+    details: { uses },
+  });
 }
 
 /** Describes a host's use, for example "host-b: 3 endpoints (web 10.43.0.2, 02:42:0a:2b:00:03, …)". */

@@ -51,7 +51,7 @@ export interface PolicyOptions {
   readonly stateDir: string;
   readonly policyNetworks: PolicyNetworks;
   readonly rules: Pick<KeptRules, 'get' | 'changed'>;
-  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'>;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'> & Partial<Pick<OpenNetworks, 'storedUses'>>;
   readonly links: Pick<Links, 'onPort' | 'listOpen' | 'portChanged'>;
   readonly state: StateNode;
   readonly gossip: Gossip;
@@ -97,7 +97,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
    */
   constructor(options: PolicyOptions) {
     const { policyNetworks: networks, links, state, gossip, known, linkAddresses, log } = options;
-    const { definitions, joined } = options.networks;
+    const { definitions, joined, storedUses } = options.networks;
     const { view } = options.reconciler;
     const dataplane = options.dataplane.policy;
     this.#options = options;
@@ -105,7 +105,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     const saved = this.#file.read();
     this.#modes = saved.modes;
     this.#definitions = new Map(Object.entries(saved.sets));
-    this.#hosts = new Hosts({ swim: gossip.swim, known, view, ownAddresses });
+    this.#hosts = new Hosts({ swim: gossip.swim, known, view, ownAddresses, storedUses });
     this.#index = new NameIndex(state, view, (vni, key) => this.#sets.markName(vni, key));
     this.#sets = new Sets({
       index: this.#index,

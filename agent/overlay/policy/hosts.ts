@@ -6,11 +6,14 @@ import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
+import type { StoredUses } from '../networks/stored-uses.ts';
 
 export interface HostsOptions {
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly known: Pick<KnownPeers, 'hosts'>;
   readonly view: Pick<ForwardingView, 'vteps' | 'peerRows'>;
+  /** Remembers the capabilities of absent hosts. */
+  readonly storedUses: Pick<StoredUses, 'capabilitiesOf'> | undefined;
   /** The addresses of this host's interfaces. */
   readonly ownAddresses: () => readonly string[];
 }
@@ -48,7 +51,7 @@ export class Hosts {
 
   /** True if the host is known to run a release without policy, or without stored rules. */
   lacks(host: string, capability: PolicyCapability): boolean {
-    const capabilities = this.#capabilities.get(host);
+    const capabilities = this.#capabilities.get(host) ?? this.#options.storedUses?.capabilitiesOf(host);
     return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;
   }
 

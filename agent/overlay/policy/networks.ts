@@ -1,7 +1,6 @@
 /** Derives the facts that policy needs from the cluster's network definitions. */
 import { compilePolicy } from '../../../proto/policy/compile.ts';
 import type { CompiledPolicy, Placement, PolicyNetwork } from '../../../proto/policy/compile.ts';
-import type { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { policyOf } from '../endpoints/endpoint.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import { definitionOf } from '../networks/definitions.ts';
@@ -9,6 +8,7 @@ import type { NetworkDefinitions } from '../networks/definitions.ts';
 import { hostAddressOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { optionOf } from '../networks/options.ts';
+import type { KeptRules } from './rule-store.ts';
 
 export type Definitions = Pick<NetworkDefinitions, 'resolution' | 'routing' | 'resolve' | 'all'>;
 
@@ -18,14 +18,13 @@ export interface PlacedNetwork extends Placement {
 
 export class PolicyNetworks {
   readonly #definitions: Definitions;
-  readonly #storedRules: (network: string) => StoredRules | undefined;
+  readonly #rules: Pick<KeptRules, 'get' | 'gapOf'>;
   /** The results of `find`, by the text that was looked up. They are valid for this resolution. */
   #found = new Map<string, PlacedNetwork | undefined>();
   #resolution: Definitions['resolution'] | undefined;
 
-  /** `storedRules` takes the name of a network. */
-  constructor(definitions: Definitions, storedRules: (network: string) => StoredRules | undefined) {
-    this.#storedRules = storedRules;
+  constructor(definitions: Definitions, rules: Pick<KeptRules, 'get' | 'gapOf'>) {
+    this.#rules = rules;
     this.#definitions = definitions;
   }
 
@@ -60,8 +59,13 @@ export class PolicyNetworks {
   compile(endpoint: Endpoint): CompiledPolicy | undefined {
     const placed = this.find(endpoint.network);
     if (placed === undefined) return undefined;
-    const stored = this.#storedRules(placed.network.name);
-    return compilePolicy(policyOf(endpoint), { ...placed, stored, hasGatewayDns: endpoint.hasGatewayDns });
+    const { name } = placed.network;
+    return compilePolicy(policyOf(endpoint), {
+      ...placed,
+      stored: this.#rules.get(name)?.rules,
+      areRulesMissing: this.#rules.gapOf(name) === 'missing',
+      hasGatewayDns: endpoint.hasGatewayDns,
+    });
   }
 
   #place(nameOrId: string): PlacedNetwork | undefined {

@@ -6,7 +6,7 @@
  * later policy.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { setsOf } from '../../../proto/policy/compile.ts';
+import { MISSING_RULES, setsOf } from '../../../proto/policy/compile.ts';
 import { encodeNames } from '../../../proto/policy/names-record.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
@@ -93,8 +93,14 @@ export class PolicedPorts {
       definition: network,
       network: { mode },
     } = placed;
-    const policed = { ...compiled, endpoint, network, port, mode, declared: policyOf(endpoint) };
     const before = this.#open.get(port);
+    const declared = policyOf(endpoint);
+    // The mark of a network's first rules may arrive before them, which must not interrupt its containers.
+    const isKept =
+      compiled.problem === MISSING_RULES &&
+      before?.policed.mode === mode &&
+      isDeepStrictEqual(before.policed.declared, declared);
+    const policed = { ...(isKept ? before.policed : compiled), endpoint, network, port, mode, declared };
     sets.acquire(setsOf(policed.rows));
     dataplane.setPort(port, policed.rows);
     sets.release(setsOf(before?.policed.rows));

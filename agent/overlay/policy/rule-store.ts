@@ -1,8 +1,15 @@
 /**
  * Keeps the stored rules of all networks (proto/policy/rule-store.ts) in the state directory, and in step
  * with other hosts.
+ *
+ * The definition of each network has a mark with the time of its latest rules. A host can therefore tell
+ * missing rules from none. Every host with later rules corrects the mark, so it follows a crash, an upgrade
+ * and a command on 0.4.0.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
+import { rulesMarkOf } from '../../../proto/networks/change-times.ts';
+import type { RulesMark } from '../../../proto/networks/change-times.ts';
 import type { RuleSet } from '../../../proto/policy/rule-set-record.ts';
 import { RuleStore } from '../../../proto/policy/rule-store.ts';
 import type { KnownSet } from '../../../proto/policy/rule-store.ts';
@@ -10,6 +17,8 @@ import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -24,7 +33,7 @@ export interface KeptRulesOptions {
   readonly stateDir: string;
   readonly state: StateNode;
   readonly changed: Pick<Gossip['changed'], 'clusterRecords' | 'members'>;
-  readonly definitions: Pick<NetworkDefinitions, 'all' | 'saved'>;
+  readonly definitions: Pick<NetworkDefinitions, 'all' | 'saved' | 'resolution' | 'resolved' | 'markRules'>;
   readonly log: Log;
 }
 
@@ -42,6 +51,9 @@ export class KeptRules {
   readonly changed = new Signal();
   readonly #store: RuleStore;
   readonly #timer: RecordTimer;
+  readonly #definitions: KeptRulesOptions['definitions'];
+  /** By the name of the network. */
+  #marks = new Map<string, RulesMark>();
   readonly #unwatch: Unwatch;
 
   /** Throws OverlaydError. */
@@ -56,9 +68,13 @@ export class KeptRules {
       keep: (sets) => file.write(sets),
       onChange: () => this.changed.emit(),
     });
-    this.#timer = new RecordTimer({ protocol: this.#store, subject: 'policy rules', log });
+    this.#definitions = definitions;
+    this.#readMarks();
+    const afterStep = (): void => definitions.markRules((name) => this.#ownMark(name));
+    this.#timer = new RecordTimer({ protocol: this.#store, subject: 'policy rules', afterStep, log });
     this.#timer.stepSoon();
     this.#unwatch = unwatchAll(
+      definitions.resolved.watch(() => this.#readMarks()),
       changed.members.watch(() => this.#timer.stepSoon()),
       changed.clusterRecords.watch((changes) => {
         if (changes.some(({ table }) => RELEVANT.has(table))) this.#timer.stepSoon();
@@ -69,6 +85,32 @@ export class KeptRules {
   /** `network` is a name. The set has no entries after its rules were removed. */
   get(network: string): KnownSet | undefined {
     return this.#store.get(network);
+  }
+
+  /**
+   * Compares this host's rules for a network with the mark. `missing`: the network has rules, and this host
+   * has none. `outdated`: this host has older ones. `unmarked`: the network's labels have no room for a mark.
+   */
+  gapOf(network: string): 'missing' | 'outdated' | 'unmarked' | undefined {
+    const [own, mark] = [this.#ownMark(network), this.#marks.get(network)];
+    if (mark === undefined) return own?.hasRules === true ? 'unmarked' : undefined;
+    if (own !== undefined && own.atMs >= mark.atMs) return undefined;
+    if (own?.hasRules === true) return 'outdated';
+    return mark.hasRules ? 'missing' : undefined;
+  }
+
+  /** Call before the rules are shown for editing. Throws OverlaydError. */
+  refuseMissing(network: string): void {
+    if (this.gapOf(network) !== 'missing') return;
+    const { what, cure } = gapFinding(network, 'missing');
+    throw new OverlaydError('OVL_RULES_MISSING', what, { hint: cure });
+  }
+
+  findings(): Finding[] {
+    const gaps = Array.from(this.#marks.keys(), (name) => [name, this.gapOf(name)] as const);
+    return limited(
+      gaps.flatMap(([name, gap]) => (gap === 'missing' || gap === 'outdated' ? gapFinding(name, gap) : [])),
+    );
   }
 
   /** Applies the records that have arrived, without the usual delay. */
@@ -91,7 +133,7 @@ export class KeptRules {
   /** Throws OverlaydError, and then changes nothing. */
   change(change: RuleChange): void {
     this.checkRoom(change);
-    this.#store.change(monotonicMs(), change);
+    this.#store.change(monotonicMs(), change, this.#marks.get(change.network)?.atMs);
     this.#timer.afterCommand();
   }
 
@@ -105,6 +147,35 @@ export class KeptRules {
     this.#unwatch();
     this.#timer.close();
   }
+
+  #ownMark(network: string): RulesMark | undefined {
+    const set = this.get(network);
+    return set && { atMs: set.atMs, hasRules: set.entries.length > 0 };
+  }
+
+  #readMarks(): void {
+    const missing = (): string[] => [...this.#marks.keys()].filter((name) => this.gapOf(name) === 'missing');
+    const before = missing();
+    const { networks, apart } = this.#definitions.resolution;
+    this.#marks = new Map();
+    for (const { value, made } of [...networks, ...apart]) {
+      const mark = rulesMarkOf(made?.made.labels ?? {});
+      if (mark && mark.atMs > (this.#marks.get(value.name)?.atMs ?? -1)) this.#marks.set(value.name, mark);
+    }
+    if (!isDeepStrictEqual(before, missing())) this.changed.emit();
+  }
+}
+
+function gapFinding(network: string, gap: 'missing' | 'outdated'): Finding & { readonly cure: string } {
+  return {
+    check: 'policy',
+    severity: gap === 'missing' ? 'error' : 'warn',
+    what:
+      gap === 'missing'
+        ? `this host lacks the stored rules of network "${network}", so an enforcing policy mode keeps its containers here closed`
+        : `this host has an outdated version of the stored rules of network "${network}", which stays in force`,
+    cure: `The rules arrive when a host that has them is reachable. If none has them, run "overlayd policy apply ${network} FILE" or "overlayd policy rm ${network}".`,
+  };
 }
 
 function lastUses(definitions: KeptRulesOptions['definitions']): Map<string, number> {
@@ -133,5 +204,5 @@ const RULES_FILE: StateFormat<readonly RuleSet[]> = {
   writing: 'durable',
   ifDamaged: 'set-aside',
   failsOnReadError: true,
-  consequence: 'they are restored from other hosts, or else must be applied again',
+  consequence: 'their containers stay closed until the rules arrive from another host, or are applied again',
 };

@@ -180,8 +180,8 @@ export const CHECKS = {
     'See the cause that the finding names, and [names](../reference/names.md#where-names-do-not-work).',
   ],
   network: [
-    'Hosts have different definitions of a network.',
-    'Give the network the same VNI, subnet and encryption on all hosts.',
+    'Hosts have different definitions of a network, or a merge after a partition has changed an option.',
+    'Give the network the same VNI, subnet and encryption on all hosts, or set the option that the finding names.',
   ],
   networkd: [
     'systemd-networkd manages a TAP, so a DHCP server in a container could give this host a default route.',
@@ -204,7 +204,7 @@ export const CHECKS = {
     'Run `systemctl enable --now podman.socket`; see [health checks](../guides/podman.md#health-checks).',
   ],
   policy: [
-    'Network policy closes a container or a published port, or rules are ignored, match nothing or several Compose projects, differ between backends or can be bypassed, or a new network has kept or lost the mode of a removed one.',
+    'Network policy closes a container or a published port, or rules are ignored, match nothing or several Compose projects, differ between backends or can be bypassed, or stored rules are missing, or a network has got its mode from a removed one or by a merge.',
     'Apply the fix that the finding prints; see [network policy](../reference/policy.md).',
   ],
   port: [

@@ -135,6 +135,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       paths: links.paths,
       keys,
       cluster,
+      hasLeft: (host) => gossip.hasLeftOnRequest || below.downHosts.hasLeft(host),
       log,
     }),
   );
@@ -165,7 +166,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
-  const policyNetworks = new PolicyNetworks(definitions, (name) => rules.get(name)?.rules);
+  const policyNetworks = new PolicyNetworks(definitions, rules);
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,

@@ -63,7 +63,7 @@ const NAME_MAX_BYTES = 64;
 const TEXT_MAX_BYTES = 64;
 const CREATOR_MAX_BYTES = 255;
 const MTU_MAX = 65_535;
-const REVISION_MAX = 0xffff_ffff;
+export const REVISION_MAX = 0xffff_ffff;
 export const NETWORK_ID_BYTES = 16;
 export const LABELS_MAX = 16;
 /** Limit for all keys and values of one network, so that the definition fits one record. */

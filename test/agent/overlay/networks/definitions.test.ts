@@ -34,7 +34,6 @@ function host(test: Test, directory: string): Host {
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: false },
     file: new StateFile(directory, NETWORK_FILE, log),
-    isAway: () => false,
     log,
   });
   test.teardown(() => definitions.close());

@@ -201,7 +201,6 @@ export async function localHost(
     limits: { largestMtu: () => 1_450, hasKeyring: true },
     file: new StateFile(directory, NETWORK_FILE, log),
     isIngress: more.isIngress ?? false,
-    isAway: () => false,
     log,
   });
   // As Cluster and the daemon do it: a write is handed out as a change.

@@ -30,7 +30,11 @@ void t.test('options change, other labels stay, and the result is stored', async
   const revision = (): number => definitions.known('blue').made!.made.revision;
   const before = revision();
   definitions.update('blue', { mesh: true });
-  test.equal(revision(), before, 'an update that changes nothing is not announced');
+  test.equal(
+    revision(),
+    before + 1,
+    'a repeated value is announced, because another host may have changed it',
+  );
 });
 
 void t.test('an impossible update is refused and changes nothing', async (test) => {

@@ -1,29 +1,52 @@
 import t from 'tap';
-import { AwayHosts, describeUse } from '../../../../agent/overlay/networks/uses.ts';
+import { StoredUses } from '../../../../agent/overlay/networks/stored-uses.ts';
+import { describeUse } from '../../../../agent/overlay/networks/uses.ts';
 import type { HostUse } from '../../../../proto/networks/resolve.ts';
+import { recordingLog } from '../../recording-log.ts';
+import { directoryOf } from './local-host.ts';
 
 const use = (owner: string, endpoints: number): HostUse => {
   return { owner, vni: 7, id: 'ab'.repeat(16), isAttached: false, endpoints, names: [] };
 };
 
-void t.test('what a dead host said last counts until it is back, left, or long gone', async (test) => {
-  const away = new Set<string>();
-  const hosts = new AwayHosts((host) => away.has(host));
-  hosts.note([use('b', 2), use('c', 1)], 0);
-  test.same(hosts.uses(), [], 'they are here');
-  away.add('b');
-  hosts.note([use('c', 1)], 1_000);
-  test.same(hosts.uses(), [use('b', 2)], 'b died');
-  hosts.note([], 2_000);
-  test.same(hosts.uses(), [use('b', 2)], 'c has left, which is its word that it is done');
-  away.delete('b');
-  hosts.note([use('b', 3)], 3_000);
-  test.same(hosts.uses(), [], 'b is back');
-  away.add('b');
-  hosts.note([], 4_000);
-  test.same(hosts.uses(), [use('b', 3)]);
-  hosts.note([], 25 * 3_600_000);
-  test.same(hosts.uses(), [], 'after a day nobody waits for it');
+void t.test('the uses of an absent host count until it returns, leaves or loses its key', async (test) => {
+  const directory = directoryOf(test);
+  const names = ['b', 'c', 'd', 'e', 'f'];
+  const keys = new Map(names.map((name) => [name, `key ${name}`]));
+  let [present, left] = [names, ''];
+  const others = {
+    present: () => present,
+    members: () => [...keys.keys()],
+    keyOf: (host: string) => keys.get(host),
+    hasLeft: (host: string) => host === left,
+    capabilitiesOf: (host: string) => (present.includes(host) ? 5 : undefined),
+  };
+  const all = names.map((name) => use(name, 2));
+  const first = new StoredUses(directory, others, 100, recordingLog().log);
+  test.same(first.note(all), []);
+  first.close();
+
+  present = [];
+  const uses = new StoredUses(directory, others, 900, recordingLog().log);
+  const absent = () =>
+    uses
+      .note([])
+      .map(({ owner }) => owner)
+      .join('');
+  test.same(uses.note([]), all, 'they survive a restart');
+  test.equal(uses.capabilitiesOf('b'), 5);
+  left = 'b';
+  test.equal(absent(), 'cdef', 'b has left');
+  keys.delete('c');
+  test.equal(absent(), 'def', 'c was removed');
+  keys.set('d', 'new key');
+  test.equal(absent(), 'ef', 'd was reinstalled');
+  keys.set('g', 'key e').delete('e');
+  present = ['f', 'g'];
+  test.equal(absent(), '', 'e was renamed, and f has returned without containers');
+  test.same(uses.unknownHosts(100), ['d'], 'a member that was never seen may use an older network');
+  test.same(uses.unknownHosts(101), []);
+  uses.close();
 });
 
 void t.test('uses in words', async (test) => {

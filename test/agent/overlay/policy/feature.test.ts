@@ -37,7 +37,7 @@ async function start(test: Test) {
     },
   };
   const changed = { records: new Signal(), members: new Signal() };
-  const policyNetworks = new PolicyNetworks(definitions, () => undefined);
+  const policyNetworks = new PolicyNetworks(definitions, { get: () => undefined, gapOf: () => undefined });
   const stored = { entries: [] as object[] };
   host.state.interested = () => ['b'];
   const feature = new PolicyFeature({

@@ -1,0 +1,126 @@
+/**
+ * Merges two versions of a network, so that each option keeps its latest value (change-times.ts).
+ *
+ * The higher revision wins, then the lower bytes. The winner takes each option that the loser has changed
+ * later, and then gets a new revision, which hosts of 0.4.0 accept as an ordinary update. The mark of the
+ * stored rules merges without a new revision, so it never displaces an update by such a host.
+ */
+import { firstAddress } from '../prefix.ts';
+import { REVISION_MAX, encodeNetwork, labelsFit } from '../state/values/network.ts';
+import type { MadeNetwork } from '../state/values/network.ts';
+import {
+  TIMED_OPTIONS,
+  TIMES_LABEL,
+  rulesMarkOf,
+  timeOf,
+  withRulesMark,
+  withTime,
+  withoutLabels,
+  withoutRulesMark,
+  withoutTimes,
+} from './change-times.ts';
+import type { Labels, TimedOption } from './change-times.ts';
+
+/**
+ * From this revision on, the whole definition wins. A network gets it when it must lose its times, because
+ * any old copy would otherwise restore them, together with its old options.
+ */
+export const UNTIMED_REVISION = 2 ** 31;
+
+/**
+ * Marks the gateway addresses that are reserved for the hosts, because no user named them. The value is
+ * `true` for both address families, or `4` or `6` for one.
+ */
+export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
+export const BOTH_FAMILIES = 'true';
+
+export const OPTION_LABELS = {
+  guard: ['overlayd.guard'],
+  mesh: ['overlayd.mesh'],
+  policy: ['overlayd.policy'],
+  // The second is the name in docker-drouter, whose networks work unchanged.
+  routed: ['overlayd.routed', 'drouter'],
+} as const;
+
+/** Returns `known` itself if the other version adds nothing. */
+export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
+  const lead = other.made.revision - known.made.revision;
+  const order = lead || compareBytes(unmarkedBytes(known), unmarkedBytes(other));
+  if (order === 0 && known.made.labels[TIMES_LABEL] === other.made.labels[TIMES_LABEL]) return known;
+  const [winner, loser] = order > 0 ? [other, known] : [known, other];
+  const { revision, labels: own } = winner.made;
+  if (revision >= UNTIMED_REVISION && lead !== 0) return winner;
+  const labels = laterOptions(own, loser.made.labels, lead === 0);
+  const marked = withRulesMark(labels, rulesMarkOf(loser.made.labels));
+  // Hosts of 0.4.0 compare the marks too, so they may have chosen the other version.
+  const isTie = lead === 0 && order !== 0 && TIMES_LABEL in marked;
+  if (labels !== own || isTie) return revised(winner, marked) ?? winner;
+  return marked === own ? winner : { ...winner, made: { ...winner.made, labels: marked } };
+}
+
+/**
+ * Returns `own` with the options that `other` has changed later, or `own` itself. Between two versions with
+ * one revision and equal times, the stricter mode or guard wins.
+ */
+export function laterOptions(own: Labels, other: Labels, isSameRevision: boolean): Labels {
+  return TIMED_OPTIONS.reduce((labels, option) => {
+    const lead = timeOf(other, option) - timeOf(own, option);
+    const winsTie = lead === 0 && isSameRevision && strictness(other, option) > strictness(own, option);
+    return lead > 0 || winsTie ? withOptionOf(labels, other, option) : labels;
+  }, own);
+}
+
+/** Copies one option with its time. */
+export function withOptionOf(labels: Labels, from: Labels, option: TimedOption): Labels {
+  const keys: readonly string[] = OPTION_LABELS[option];
+  const copied = Object.fromEntries(Object.entries(from).filter(([key]) => keys.includes(key)));
+  return withTime({ ...withoutLabels(labels, keys), ...copied }, option, timeOf(from, option));
+}
+
+/** Orders the values of `policy` and `guard` by how much they protect. An unknown mode is the strictest. */
+export function strictness(labels: Labels, option: TimedOption): number {
+  const value = labels[OPTION_LABELS[option][0]] ?? 'off';
+  if (option !== 'policy') return Number(value === 'strict');
+  return ['off', 'audit', 'labels', value].indexOf(value);
+}
+
+/**
+ * The next revision of a network, with these labels. It loses its times if they have no room. Undefined if
+ * the other labels have no room either.
+ *
+ * `mesh` and `routed` make the hosts the gateway, which stays so when these options are turned off. The
+ * record then names the gateway addresses, so its subnet cannot be chosen again.
+ */
+export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | undefined {
+  const { subnet, gateway, made } = network;
+  const hasLostOption = needsGateway(made.labels) && !needsGateway(wanted);
+  const all = hasLostOption ? { ...wanted, [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES } : wanted;
+  const labels = labelsFit(all) ? all : withoutTimes(all);
+  const losesTimes = TIMES_LABEL in { ...made.labels, ...all } && !(TIMES_LABEL in labels);
+  const revision = Math.max(made.revision + 1, losesTimes ? UNTIMED_REVISION : 0);
+  if (!labelsFit(labels) || revision > REVISION_MAX) return undefined;
+  if (!needsGateway(labels)) return { ...network, made: { ...made, revision, labels } };
+  const gateway6 = made.gateway6 || firstAddress(made.subnet6);
+  const chosen = { ...made.chosen, subnet: false };
+  return {
+    ...network,
+    gateway: gateway || firstAddress(subnet),
+    made: { ...made, revision, labels, gateway6, chosen },
+  };
+}
+
+function needsGateway(labels: Labels): boolean {
+  return [...OPTION_LABELS.mesh, ...OPTION_LABELS.routed].some((key) => labels[key] === 'true');
+}
+
+function unmarkedBytes(network: MadeNetwork): Uint8Array {
+  return encodeNetwork({
+    ...network,
+    made: { ...network.made, labels: withoutRulesMark(network.made.labels) },
+  });
+}
+
+function compareBytes(a: Uint8Array, b: Uint8Array): number {
+  const at = a.findIndex((byte, index) => byte !== b[index]);
+  return at < 0 ? a.length - b.length : a[at]! - (b[at] ?? -1);
+}
