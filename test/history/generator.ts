@@ -44,7 +44,7 @@ export function generate(seed: number): string {
       [`restart ${host}`],
       [`restart ${host}`],
       [`stop ${host}`, `start ${host}`],
-      [`damage ${host}`],
+      [`damage ${host} ${pick(['rules.json', 'rules.json', 'network-uses.json'])}`],
       [`restore ${host}`],
       [`reinstall ${host}`],
       [`reinstall ${host}`, `cut ${host}`],

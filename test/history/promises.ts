@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
+import { withoutTimes } from '../../proto/networks/change-times.ts';
 import type { Line } from '../agent/recording-log.ts';
 import type { Daemon, Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
@@ -36,6 +37,7 @@ const describe = ({ name, host }: Container): string => `${name} on ${host.name}
 
 export class Promises {
   readonly #world: World;
+  readonly #open = new Set<Container>();
   /** The first promise that was broken between two checks. */
   #broken: Broken | undefined;
   /** Since when each temporary fault has lasted. */
@@ -67,9 +69,13 @@ export class Promises {
     for (const container of this.#world.containers) {
       const { port, policy } = interfaceOf(container) ?? {};
       if (container.host !== host || port === undefined) continue;
+      const wasOpen = this.#open.delete(container);
       if (policy !== undefined && policy.isAudit !== true && policy.ingress !== 'open') continue;
+      this.#open.add(container);
       const { network } = container;
-      const hasRules = !this.#world.rulesOf(network.name).exist.valuesOn(host.name).includes('no');
+      const { content, exist } = this.#world.rulesOf(network.name);
+      // Only the rules themselves close a container that is open already.
+      const hasRules = !(wasOpen ? content : exist).valuesOn(host.name).includes('');
       const modes = this.#twinsOf(network).flatMap(({ options }) => options['policy']!.valuesOn(host.name));
       if (modes.every((mode) => mode === 'deny' || (mode === 'labels' && hasRules)))
         this.#broken ??= new Broken('closed', `${describe(container)} accepts all connections`);
@@ -175,13 +181,23 @@ export class Promises {
         expect(network.name, state, ['present']);
       if (found?.id !== network.id) continue;
       for (const [key, value] of Object.entries(optionsIn(found)))
-        expect(`${key} of ${network.name}`, value, network.options[key]!.valuesOn(name));
+        expect(`${key} of ${network.name}`, value, [
+          ...network.options[key]!.valuesOn(name),
+          ...this.#inheritable(network, key),
+        ]);
       expect(
         `the rule of ${network.name}`,
         rulesOn(daemon, network.name),
         this.#world.rulesOf(network.name).content.valuesOn(name),
       );
     }
+  }
+
+  /** A protective value also applies to a network that has replaced the updated one. */
+  #inheritable(network: Network, key: string): string[] {
+    const others = this.#twinsOf(network).filter((other) => other !== network);
+    const updates = others.flatMap(({ options }) => options[key]!.changes.slice(1));
+    return updates.map(({ value }) => value).filter((value) => ['labels', 'deny', 'strict'].includes(value));
   }
 
   /** The networks that may merge with this one, including itself. */
@@ -208,6 +224,8 @@ function viewOf(daemon: Daemon): object {
       .members()
       .flatMap(({ name, state }) => (state === 'alive' ? name : []))
       .sort(),
-    networks: networks.open.definitions.all().map((each) => ({ ...each, rules: rulesOn(daemon, each.name) })),
+    networks: networks.open.definitions
+      .all()
+      .map((each) => ({ ...each, labels: withoutTimes(each.labels), rules: rulesOn(daemon, each.name) })),
   };
 }

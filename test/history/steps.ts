@@ -80,7 +80,7 @@ const COMMANDS: Record<string, Step> = {
       context,
       [
         [content, rule],
-        [exist, rule === '' ? 'no' : 'yes'],
+        [exist, rule && 'yes'],
       ],
       ({ ruleCommands }) =>
         rule === ''
@@ -141,6 +141,8 @@ const COMMANDS: Record<string, Step> = {
     wipe(world, other, false);
     world.hosts = world.hosts.filter((each) => each !== other);
     world.exceptions.add('removal');
+    // A restore would undo a removal that only this host knows.
+    world.backups.delete(host);
     return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
   },
 };
@@ -173,12 +175,12 @@ const MISHAPS: Record<string, Step> = {
     return start(world, host);
   },
 
-  /** Restarts the host with a truncated rules.json. */
-  damage({ world, host }) {
+  /** `damage HOST [FILE]` restarts the host with a truncated state file. */
+  damage({ world, host }, file = 'rules.json') {
     host.kill();
-    host.damage('rules.json');
+    host.damage(file);
     world.exceptions.add('damage');
-    world.knowledge.replace(host.name, world.factsWithoutRules(host));
+    world.knowledge.replace(host.name, file === 'networks.json' ? [] : world.factsWithoutRules(host));
     return start(world, host);
   },
 

@@ -63,7 +63,7 @@ export class World {
   rulesOf(name: string): { readonly content: Setting; readonly exist: Setting } {
     return getOrInsert(this.#rules, name, () => ({
       content: new Setting(this.knowledge, ''),
-      exist: new Setting(this.knowledge, 'no'),
+      exist: new Setting(this.knowledge, ''),
     }));
   }
 

@@ -17,3 +17,28 @@ await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => 
     test.match(failure?.message, PROMISES[promise], `0.4.0 fails: ${title}`);
   }
 });
+
+/** Host a runs the release, and the others run the current code. */
+const MIXED = {
+  'the release gets the merge of two updates':
+    'cluster 1 a b c; create a red mesh=true; run c red box1; wait 12; cut b; update b red mesh=false; update b red guard=strict; update c red policy=deny',
+  'its own deny wins against a concurrent update if an upgraded host has it':
+    'cluster 1 a b c; create a red mesh=true; run c red box1; wait 12; cut b; update b red mesh=false; update a red policy=deny; wait 12',
+  'it can change an option that has a time':
+    'cluster 1 a b c; create b red; update b red policy=deny; wait 12; cut c; update a red policy=off',
+  'the mark of its rules displaces none of its updates, and protects the other host':
+    'cluster 1 a b; create a red policy=labels; run b red box1; rules a red 80; update a red mesh=true; wait 12; cut b; damage b',
+  'it merges twins that have different times':
+    'cluster 1 a b c; cut c; create b red; update b red policy=deny; create c red; update c red policy=deny; heal; wait 75; update a red mesh=true',
+  'it can open a network that has inherited a mode':
+    'cluster 1 a b; create b red; update b red policy=deny; rm b red; create b red; wait 12; update a red policy=off',
+  'its use of a network counts while it is absent':
+    'cluster 1 a b; create b red; wait 3; run a red box1; wait 12; cut a; restart b; rm b red',
+};
+
+await t.test('the promises about networks hold beside a host of 0.4.0', { skip }, async (test) => {
+  const [released, current] = [await loadRelease(), await loadProgram()];
+  const programOf = (host: string) => (host === 'a' ? released : current);
+  for (const [title, history] of Object.entries(MIXED))
+    test.error(await runHistory(history, { programOf }), title);
+});

@@ -1,0 +1,123 @@
+/** Histories whose outcome the promises leave open: what is reported, inherited or refused. */
+import t from 'tap';
+import type { Test } from 'tap';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { runHistory } from './history.ts';
+import { loadProgram } from './program.ts';
+import { optionsIn } from './promises.ts';
+
+const program = await loadProgram();
+
+/** Returns the trace, and the state of the network `red` on host a at the end. */
+async function outcomeOf(test: Test, history: string) {
+  const outcome = { trace: '', doctor: '', shown: '', options: {}, isClosed: false };
+  const failure = await runHistory(history, {
+    programOf: () => program,
+    trace: (line) => (outcome.trace += `${line}\n`),
+    async inspect(world) {
+      const host = world.hosts[0]!;
+      const findings = await world.read(host, ({ features }) => features.findings());
+      const network = await world.read(host, (daemon) => daemon.api(networksApi.show, undefined, 'red'));
+      outcome.doctor = findings!.map(({ severity, what }) => `${severity}: ${what}`).join('\n');
+      outcome.shown = JSON.stringify(
+        await world.command(host, ({ ruleCommands }) => ruleCommands.show('red')),
+      );
+      outcome.options = network ? { ...optionsIn(network), labels: Object.keys(network.labels!).join() } : {};
+      outcome.isClosed = [...host.machine.interfaces.values()].some(({ policy }) => policy?.isPending);
+    },
+  });
+  test.error(failure);
+  return outcome;
+}
+
+await t.test('the doctor reports a mode that a merge has weakened, until any host sets it', async (test) => {
+  const history =
+    'cluster 1 a b; create a red; wait 12; cut b; update a red policy=deny; update b red policy=audit';
+  test.match(await outcomeOf(test, `${history}; heal; wait 30; restart a`), {
+    doctor: 'warn: network "red" has changed from policy=deny to policy=audit',
+    options: { policy: 'audit', labels: /^overlayd\.policy$/ },
+  });
+  const { doctor } = await outcomeOf(test, `${history}; heal; wait 30; update b red policy=audit`);
+  test.notMatch(doctor, 'has changed');
+});
+
+await t.test('the doctor reports a twin that has got mesh ports', async (test) => {
+  test.match(await outcomeOf(test, 'cluster 1 a b; cut b; create b red mesh=true; create a red'), {
+    doctor: 'has changed from mesh=false to mesh=true, because it has merged',
+  });
+});
+
+await t.test('twins with equal updates merge, and stay merged after another update', async (test) => {
+  const sides = 'create a red; update a red policy=deny; create b red; update b red policy=deny';
+  const outcome = await outcomeOf(
+    test,
+    `cluster 1 a b; cut b; ${sides}; heal; wait 30; update b red policy=off`,
+  );
+  test.match(outcome.options, { policy: 'off' });
+  test.notMatch(outcome.trace, 'differently');
+});
+
+await t.test('a mode for a twin that has merged elsewhere applies to the merged network', async (test) => {
+  const twins = 'cut a; create a red; create b red; update b red mesh=false; wait 12';
+  const history = `cluster 1 a b c; ${twins}; heal; cut c; wait 70; update c red policy=deny`;
+  test.match(await outcomeOf(test, history), { options: { policy: 'deny' } });
+});
+
+await t.test('a recreated network gets the mode that its creator has missed', async (test) => {
+  const history =
+    'cluster 1 a b; create a red; wait 12; cut b; update b red policy=deny; update a red mesh=true; rm a red';
+  test.match(await outcomeOf(test, `${history}; create a red`), { options: { policy: 'deny' } });
+  test.match(await outcomeOf(test, `${history}; create a red policy=off`), { options: { policy: 'off' } });
+});
+
+await t.test('an old mode does not return after a network was recreated without it', async (test) => {
+  const history = 'cluster 1 a b; create a red; update a red policy=deny; rm a red; create a red policy=off';
+  test.match(await outcomeOf(test, `${history}; rm a red; create a red`), { options: { policy: 'off' } });
+});
+
+await t.test('a network keeps its mode when a runtime creates it again after file damage', async (test) => {
+  const history =
+    'cluster 1 a; create a red; update a red policy=deny; damage a networks.json; restart a; create a red';
+  test.match(await outcomeOf(test, history), { options: { policy: 'deny' } });
+});
+
+await t.test('lost rules keep containers closed until an operator decides', async (test) => {
+  const history = 'cluster 1 a; create a red policy=labels; rules a red 80; run a red box1; damage a';
+  const lost = {
+    isClosed: true,
+    doctor: 'error: this host lacks the stored rules',
+    shown: 'OVL_RULES_MISSING',
+  };
+  test.match(await outcomeOf(test, `${history}; restart a`), lost);
+  test.match(await outcomeOf(test, `${history}; down a red; rm a red; create a red; run a red box2`), lost);
+  for (const command of ['rules a red 81', 'rules a red']) {
+    const outcome = await outcomeOf(test, `${history}; clock a -3600; ${command}`);
+    test.notOk(outcome.isClosed, `"${command}" ends that, also with a slow clock`);
+    test.notMatch(outcome.doctor, 'stored rules');
+  }
+});
+
+await t.test('outdated rules stay in force, and the doctor reports them', async (test) => {
+  const history = 'cluster 1 a b; create a red policy=labels; rules a red 80; run a red box1; wait 12';
+  test.match(await outcomeOf(test, `${history}; cut b; rules b red 81; damage b`), {
+    isClosed: false,
+    doctor: 'warn: this host has an outdated version',
+    shown: 'host:80',
+  });
+});
+
+await t.test('the mark of the first rules interrupts no running container', async (test) => {
+  const history =
+    'cluster 1 a b; create a red policy=labels; run a red box1; wait 12; cut b; rules b red 80; damage b';
+  test.match(await outcomeOf(test, history), { isClosed: false, doctor: 'lacks the stored rules' });
+});
+
+await t.test('an absent host prevents the removal of a network only if it may use it', async (test) => {
+  const isKept = async (steps: string) =>
+    'policy' in (await outcomeOf(test, `cluster 1 a b; create a red; wait 3; ${steps}; rm a red`)).options;
+  test.ok(await isKept('run b red box1; wait 3; stop b; wait 100'), 'its daemon is stopped');
+  test.ok(await isKept('kill b; damage a network-uses.json'), 'its uses are unknown');
+  test.notOk(await isKept('kill b; restart a'), 'it had no container');
+  test.notOk(await isKept('run b red box1; wait 3; down b red; stop b; wait 100; restart a'), 'it has left');
+  test.notOk(await isKept('run b red box1; wait 3; retire a b'), 'it was removed');
+});
