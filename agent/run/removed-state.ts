@@ -1,6 +1,6 @@
 /**
- * Deletes the addresses and the endpoints of an ephemeral host that the cluster has removed. Its networks
- * stay.
+ * Deletes the addresses and the endpoints of an ephemeral host that an operator has removed while it was up.
+ * Its networks stay.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

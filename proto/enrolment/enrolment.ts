@@ -180,6 +180,10 @@ export class Enrolment implements EnrolmentNode {
     return this.#cluster?.roster.view.members ?? NO_MEMBERS;
   }
 
+  isNameWanted(now: number, keyHex: string): boolean {
+    return this.#cluster?.issuing.isNameWanted(now, keyHex) ?? false;
+  }
+
   droppedHosts(): readonly AdmittedHost[] {
     return this.#cluster?.roster.view.dropped() ?? [];
   }

@@ -228,6 +228,8 @@ export interface Refusal {
 /** The progress of `join`, until this host is admitted. */
 export interface JoinStatus {
   readonly tokenId: string;
+  /** The first eight hex digits of the ID of the token's cluster. */
+  readonly clusterPrefix?: string;
   /** The latest error for each issuer of the token; undefined before the first attempt has ended. */
   readonly issuers: readonly { readonly addr: Address; readonly error: string | undefined }[];
   /** Set when an issuer has refused the token. No further attempts follow. */
@@ -428,6 +430,8 @@ export interface EnrolmentNode {
   members(): ReadonlyMap<string, AdmittedHost>;
   /** Hosts that are neither members nor revoked: their inviter was revoked, or another key has their name. */
   droppedHosts(): readonly AdmittedHost[];
+  /** Whether a newcomer with a valid token is asking this host for the name of this ephemeral member. */
+  isNameWanted(now: number, keyHex: string): boolean;
   invitations(): readonly InvitationInfo[];
   disputes(): readonly Dispute[];
   /** The number of checkpoints that the cluster has had. */

@@ -29,6 +29,8 @@ import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } fro
 import type { Issuer } from './token.ts';
 
 export const OPEN_MAX = 256;
+/** A newcomer that waits asks each issuer at least every 15 s. */
+const WANTED_MS = 20_000;
 const UNAVAILABLE: Refusal = { reason: 'unavailable', detail: '' };
 
 export class Issuing {
@@ -37,6 +39,8 @@ export class Issuing {
   /** The invitations from before the start. They may have been cancelled while this host was down. */
   readonly #inherited: ReadonlySet<string>;
   readonly #isUpToDate: (now: number) => boolean;
+  /** When a newcomer last asked for the name of an ephemeral member, by the key of that member. */
+  readonly #wantedMs = new Map<string, number>();
 
   constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, isUpToDate: (now: number) => boolean) {
     this.#deps = deps;
@@ -110,6 +114,10 @@ export class Issuing {
     this.#roster.putInvitation(now, { ...invitation, isClosed: true });
   }
 
+  isNameWanted(now: number, keyHex: string): boolean {
+    return now - (this.#wantedMs.get(keyHex) ?? -Infinity) < WANTED_MS;
+  }
+
   pskOf(id: number): TunnelPsk | undefined {
     const secret = this.#roster.ledger.invitations.get(idText(id))?.secret;
     return secret && tokenPsk(this.#deps.crypto, secret);
@@ -160,6 +168,7 @@ export class Issuing {
     }
     if (refusal !== undefined) channel.send([{ type: 'refused', refusal }]);
     channel.end();
+    if (refusal?.reason === 'name-pending') this.#noteWanted(now, request.host.name);
     counters.add(refusal === undefined ? 'join:admitted' : 'join:refused');
     onEvent(
       now,
@@ -175,6 +184,12 @@ export class Issuing {
     const invitation = roster.ledger.invitations.get(invitationId)!;
     if (!this.#isRepeated(host, invitation)) this.#writeAdmission(now, host, invitation);
     return roster.isStored && roster.accepts(host) ? undefined : UNAVAILABLE;
+  }
+
+  #noteWanted(now: number, name: string): void {
+    for (const keyHex of this.#wantedMs.keys())
+      if (!this.isNameWanted(now, keyHex)) this.#wantedMs.delete(keyHex);
+    this.#wantedMs.set(this.#roster.view.members.get(name)!.keyHex, now);
   }
 
   #isRepeated(host: Host, invitation: Invitation): boolean {

@@ -96,7 +96,14 @@ export class Joining {
     }));
     const isNamePending = issuers.some(({ error }) => error === TEMPORARY['name-pending']);
     const [refusal, objection] = [this.#refusal, this.#objection];
-    return { tokenId: idText(this.#psk.id), issuers, refusal, objection, isNamePending };
+    return {
+      tokenId: idText(this.#psk.id),
+      clusterPrefix: this.#clusterPrefix,
+      issuers,
+      refusal,
+      objection,
+      isNamePending,
+    };
   }
 
   stop(): void {

@@ -80,6 +80,8 @@ export const CAPABILITY = {
   storedRules: 65_536,
   /** Accepts uplinks (proto/uplink), and exchanges frames with hosts behind a port-translating router. */
   uplinks: 131_072,
+  /** Keeps its containers when it joins again after a removal in its absence (agent/overlay/removal). */
+  keepsContainers: 262_144,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -5,8 +5,10 @@ import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
+import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { WAIT_MS, apiOf } from './closed-hosts.ts';
@@ -30,9 +32,13 @@ export class EphemeralGroup {
   }
 
   /** Creates the cluster, the network "blue" and the token. */
-  static async open(t: Test, { subnet = '10.44.0.0/24', timeout = '10s' } = {}): Promise<EphemeralGroup> {
+  static async open(
+    t: Test,
+    { subnet = '10.44.0.0/24', timeout = '10s' } = {},
+    options: DaemonOptions = {},
+  ): Promise<EphemeralGroup> {
     const group = new EphemeralGroup(t);
-    group.permanent = await group.start(['--init', '--ephemeral-timeout', timeout]);
+    group.permanent = await group.start(['--init', '--ephemeral-timeout', timeout], options);
     await apiOf(group.permanent).ask(networksApi.create, { body: { name: 'blue', subnets: [subnet] } });
     group.token = tokenIn((await group.permanent.client('invite', '--reusable', '--ephemeral')).stdout);
     return group;
@@ -50,10 +56,10 @@ export class EphemeralGroup {
     return worker;
   }
 
-  /** Attaches a new namespace to "blue", with a single try. */
-  async attach(daemon: Daemon): Promise<Attached> {
+  /** Attaches a new namespace, by default to "blue", with a single try. */
+  async attach(daemon: Daemon, more: Partial<AttachRequest> = {}): Promise<Attached> {
     const namespace = addNamespace(daemon.host, `c${++this.#containers}`);
-    return { namespace, ip: ipOf(await new AttachClient(daemon.socket).attach(namespace)) };
+    return { namespace, ip: ipOf(await new AttachClient(daemon.socket).attach(namespace, more)) };
   }
 
   /** Waits until no hosts but these and h1 own addresses of "blue", and none is lost. */
@@ -74,4 +80,28 @@ export class EphemeralGroup {
       return identities.flatMap(({ name, state }) => (state === 'pinned' ? name : [])).join() === expected;
     });
   }
+}
+
+/** Runs `cause`, and waits until the worker has joined again with a new key. */
+export async function rejoins(worker: Daemon, cause: () => unknown): Promise<void> {
+  const { identity } = await worker.status();
+  await cause();
+  await until(`${worker.host.name} has joined with a new key`, WAIT_MS, async () => {
+    const status = await worker.status().catch(() => undefined);
+    return status?.ready === true && status.identity !== identity;
+  });
+}
+
+/** Waits until the doctor's errors about lost interfaces are exactly these, in any order. */
+export async function hasLosses(daemon: Daemon, ...expected: RegExp[]): Promise<void> {
+  await until(`the lost interfaces on ${daemon.host.name} are [${expected.join()}]`, WAIT_MS, async () => {
+    const findings = await apiOf(daemon)
+      .ask(doctorApi.findings)
+      .catch(() => undefined);
+    const errors = findings?.filter(({ check, severity }) => check === 'interface' && severity === 'error');
+    return (
+      errors?.length === expected.length &&
+      expected.every((each) => errors.some(({ what }) => each.test(what)))
+    );
+  });
 }

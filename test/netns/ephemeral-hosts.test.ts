@@ -1,11 +1,12 @@
 /** An autoscaling group of real daemons: instances vanish, return too late, and reuse a name. */
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import tap from 'tap';
-import { until } from '../../agent/demo/process.ts';
-import { interfacesOf } from './attached.ts';
+import { runNow, until } from '../../agent/demo/process.ts';
+import { AttachClient, interfacesOf } from './attached.ts';
 import { WAIT_MS, finding, partition, stateOf } from './closed-hosts.ts';
 import { metricsOf } from './cluster.ts';
-import { EphemeralGroup } from './ephemeral-group.ts';
+import { EphemeralGroup, hasLosses, rejoins } from './ephemeral-group.ts';
 import { netnsTest } from './guard.ts';
 import { reaches } from './kubernetes-nodes.ts';
 
@@ -26,9 +27,23 @@ netnsTest(
       await group.addWorker(),
     ];
     t.match(await cutOff.client('join', token), { status: 0 });
-    const { identity } = await cutOff.status();
-    const [stale] = await Promise.all([group.attach(cutOff), group.attach(replaced)]);
-    await reaches(stale.namespace, server.ip);
+    const rules = join(permanent.host.scratch, 'rules.yaml');
+    writeFileSync(rules, 'services:\n  guarded: { labels: [overlayd.allow=nobody:80] }\n');
+    for (const command of [
+      ['networks', 'create', 'red', '--subnet', '10.45.0.0/24'],
+      ['networks', 'update', 'blue', '--policy', 'labels'],
+      ['policy', 'apply', 'blue', rules],
+    ])
+      t.match(await permanent.client(...command), { status: 0 });
+    await until('h2 has the rules', WAIT_MS, async () =>
+      (await cutOff.client('policy', 'show', 'blue')).stdout.includes('nobody'),
+    );
+    const kept = await group.attach(cutOff, { name: 'kept' });
+    const guarded = await group.attach(cutOff, { name: 'guarded' });
+    const reused = await group.attach(cutOff, { name: 'reused' });
+    const orphan = await group.attach(cutOff, { name: 'orphan', network: 'red' });
+    await group.attach(replaced);
+    await reaches(kept.namespace, server.ip);
     t.match((await permanent.client('peers')).stdout, /EPHEMERAL.*\nh2 +\S+ +alive +yes /);
     t.match((await cutOff.client('status')).stdout, /this host is ephemeral/);
     t.match(await cutOff.client('invite'), { status: 4, stderr: /this host is ephemeral/ });
@@ -41,18 +56,43 @@ netnsTest(
     const successor = await group.start([], { host: replaced.host });
     t.match(await successor.client('join', token), { status: 0, stdout: /^joined cluster/ });
     await group.hasMembers(['h3']);
-    await reaches((await group.attach(successor)).namespace, server.ip);
     t.match(await metricsOf(permanent), /^overlayd_ephemeral_removed_hosts_total 3$/m);
-    await finding(cutOff, /removal of ephemeral hosts is paused.* no majority/);
+    await finding(cutOff, /removal of ephemeral hosts is paused.* no other permanent host/);
 
-    partition('del', [cutOff.host], others);
-    await until('h2 has joined with a new key', WAIT_MS, async () => {
-      const status = await cutOff.status().catch(() => undefined);
-      return status?.ready === true && status.identity !== identity;
-    });
-    t.same(interfacesOf(stale.namespace), [], 'the container with the lost address is detached');
-    t.match(cutOff.log(), /Restart its detached containers: c2/);
-    await reaches((await group.attach(cutOff)).namespace, server.ip);
+    await group.ownAll(['h3'], 256n);
+    const heir = await group.attach(permanent, { ips: [reused.ip] });
+    t.match(await permanent.client('networks', 'rm', 'red', '--force'), { status: 0 });
+    const forbidden = kept.namespace.spawn(['ping', '-n', '-i0.01', guarded.ip]);
+    await rejoins(cutOff, () => partition('del', [cutOff.host], others));
+    await reaches(kept.namespace, server.ip);
+    const duplicate = /container reused .* blue, because another container has its address/;
+    await hasLosses(cutOff, duplicate, /container orphan .* red, because the network was removed/);
+    await until(
+      'only two containers are detached',
+      WAIT_MS,
+      () =>
+        [kept, guarded, reused, orphan].map(({ namespace }) => interfacesOf(namespace)).join() ===
+        'eth0,eth0,,',
+    );
+    await reaches(kept.namespace, heir.ip);
+    await forbidden.stop('SIGINT');
+    t.match(forbidden.log(), / 0 received/, 'the stored rules were in force throughout');
+
+    await reaches((await group.attach(successor)).namespace, server.ip);
+    await cutOff.stop('SIGKILL');
+    const restarted = await group.start([], { host: cutOff.host });
+    await restarted.ready(2);
+    await hasLosses(restarted, duplicate, /orphan/);
+    await new AttachClient(restarted.socket).attach(reused.namespace, { name: 'reused' });
+    runNow(['ip', 'netns', 'delete', orphan.namespace.namespace]);
+    await hasLosses(restarted);
+
+    await permanent.ready(2);
+    await rejoins(restarted, () => permanent.client('peers', 'rm', 'h2'));
+    t.same(interfacesOf(kept.namespace), [], 'the removal of a running host detaches its containers');
+    await hasLosses(restarted, /container kept .* because this host was removed/, /guarded/, /reused/);
+    t.match(restarted.log(), /Restart its detached containers: .*kept/);
+    await reaches((await group.attach(restarted)).namespace, server.ip);
     await group.ownAll(['h2', 'h3'], 256n);
     t.match((await permanent.client('invite', 'ls')).stdout, /yes +open +never +ephemeral hosts/);
   },

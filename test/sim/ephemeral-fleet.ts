@@ -22,13 +22,17 @@ export class EphemeralFleet extends ClosedCluster {
   }
 
   /** A new machine with a new key, which is not a member yet. */
-  start(name: string, capabilities: number = CAPABILITY.keeper): ClosedHost {
+  start(name: string, capabilities: number = CAPABILITY.keeper | CAPABILITY.keepsContainers): ClosedHost {
     const host = this.add(name, { identity: cheapIdentity(`${name} ${this.#keepers.size}`), capabilities });
     const remove = (other: string): void => this.#hostOf(host).remove(other);
     const members: KeeperHost['members'] = () => this.#hostOf(host).members();
     this.#keepers.set(
       host,
-      new EphemeralKeeper({ name, members, remove }, () => TIMEOUT_MS, recordingLog().log),
+      new EphemeralKeeper(
+        { name, members, remove, isNameWanted: (now, key) => host.enrolment.isNameWanted(now, key) },
+        () => TIMEOUT_MS,
+        recordingLog().log,
+      ),
     );
     return host;
   }
@@ -43,8 +47,8 @@ export class EphemeralFleet extends ClosedCluster {
   }
 
   /** Starts a host, and lets it join with the token. */
-  worker(name: string, token: string): ClosedHost {
-    const host = this.start(name);
+  worker(name: string, token: string, capabilities?: number): ClosedHost {
+    const host = this.start(name, capabilities);
     const outcome = this.join(host, token);
     if (outcome !== 'joined') throw new Error(`${name} was not admitted: ${JSON.stringify(outcome)}`);
     this.sim.run(3_000);

@@ -16,6 +16,9 @@ const EPHEMERAL = { isReusable: true, isEphemeral: true, ttlMs: Infinity };
 /** More than gossip needs to find that a host is down. */
 const DETECTION_MS = 60_000;
 
+/** The capabilities of a host that detaches its containers after any removal. */
+const OLDER = CAPABILITY.keeper;
+
 const invitationOn = ({ enrolment }: ClosedHost, id: string) =>
   enrolment.invitations().find((each) => each.id === id);
 
@@ -50,12 +53,12 @@ void t.test('one permanent host removes the hosts that left or vanished, and no 
 });
 
 void t.test(
-  'only the majority removes hosts, and the minority removes none after the partition',
+  'only the majority removes hosts of 0.4.0, and the minority removes none after the partition',
   async (t) => {
     const fleet = new EphemeralFleet();
     const [lowest, second, third] = fleet.permanent(3) as Three;
     const { token } = lowest.invite(EPHEMERAL);
-    const [near, far] = [fleet.worker('near', token), fleet.worker('far', token)];
+    const [near, far] = [fleet.worker('near', token, OLDER), fleet.worker('far', token, OLDER)];
     t.equal(fleet.keeperOf(far).name, lowest.name);
     fleet.partition([lowest, far], [second, third, near]);
     fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
@@ -75,15 +78,68 @@ void t.test(
   },
 );
 
-void t.test('of two permanent hosts, the one with the lower key removes hosts alone', async (t) => {
+void t.test('of two permanent hosts, the one with the lower key removes hosts of 0.4.0 alone', async (t) => {
   const fleet = new EphemeralFleet();
   const [lower, higher] = fleet.permanent(2) as Three;
   const { token } = higher.invite(EPHEMERAL);
-  const [a, b] = [fleet.worker('a', token), fleet.worker('b', token)];
+  const [a, b] = [fleet.worker('a', token, OLDER), fleet.worker('b', token, OLDER)];
   fleet.partition([lower, a], [higher, b]);
   fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
   t.same(fleet.removals, [`${lower.name} removes b`]);
   t.same(fleet.keeperOf(b).pause, { reason: 'no-majority', down: [lower.name], voters: 2 });
+});
+
+for (const [what, capabilities] of [
+  ['current hosts', undefined],
+  ['hosts of 0.4.0', OLDER],
+] as const)
+  void t.test(`a keeper that reaches nobody removes no ${what}, also when it returns`, async (t) => {
+    const fleet = new EphemeralFleet();
+    const [laptop, server] = fleet.permanent(2) as Three;
+    const worker = fleet.worker('w', server.invite(EPHEMERAL).token, capabilities);
+    fleet.partition([laptop], [server, worker]);
+    fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+    t.match(fleet.keeperOf(laptop).pause, { reason: 'no-contact', down: [server.name] });
+    fleet.sim.network.heal();
+    t.ok(fleet.together([laptop, server, worker], DETECTION_MS));
+    t.same(fleet.removals, []);
+  });
+
+void t.test('absent permanent hosts block no removal', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [laptop, desktop, server] = fleet.permanent(3) as Three;
+  const { token } = server.invite(EPHEMERAL);
+  const [a, b] = [fleet.worker('a', token), fleet.worker('b', token)];
+  for (const { node } of [laptop, desktop, a]) node.crash();
+  fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+  t.same(fleet.removals, [`${server.name} removes a`]);
+  b.node.crash();
+  fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+  t.equal(fleet.removals.length, 1, 'a server that reaches nobody waits');
+  const successor = fleet.start('b');
+  successor.join(token);
+  t.ok(
+    fleet.until(() => successor.enrolment.phase === 'member', DETECTION_MS),
+    'a newcomer ends the wait',
+  );
+});
+
+void t.test('a newcomer gets the name of a host that has left within 20 s, from any issuer', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [keeper, issuer] = fleet.permanent(2) as Three;
+  keeper.node.crash();
+  fleet.sim.run(DETECTION_MS);
+  const { token } = issuer.invite(EPHEMERAL);
+  keeper.node.start();
+  const worker = fleet.worker('w', token);
+  t.ok(fleet.together([keeper, issuer, worker]));
+  worker.node.do((swim, now) => swim.leave(now));
+  fleet.sim.run(1_000);
+  worker.node.crash();
+  const successor = fleet.start('w');
+  successor.join(token);
+  t.ok(fleet.until(() => successor.enrolment.phase === 'member', 19_000));
+  t.same(fleet.removals, [`${issuer.name} removes w`]);
 });
 
 void t.test('the time in which the keeper was suspended does not count', async (t) => {

@@ -1,19 +1,20 @@
 /**
- * A removed ephemeral host with Docker detaches its containers, joins again, and gives them new addresses.
+ * An ephemeral host with Docker keeps its containers after a removal in its absence, and detaches them if it
+ * is removed while it is up.
  */
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { dockerTest } from '../docker/driver-hosts.ts';
 import { Engine } from '../docker/engine.ts';
-import { WAIT_MS, finding } from '../netns/closed-hosts.ts';
-import { EphemeralGroup } from '../netns/ephemeral-group.ts';
+import { WAIT_MS, partition } from '../netns/closed-hosts.ts';
+import { EphemeralGroup, hasLosses, rejoins } from '../netns/ephemeral-group.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
 
 tap.setTimeout(900_000);
 
 for (const fastPath of ['on', 'off'])
   dockerTest(`a removed host with Docker recovers, with the fast path ${fastPath}`, async (t) => {
-    const group = await EphemeralGroup.open(t, { subnet: '10.44.0.0/20', timeout: '10m' });
+    const group = await EphemeralGroup.open(t, { subnet: '10.44.0.0/20' });
     const server = await group.attach(group.permanent);
     const engine = await Engine.hold(group.testbed.addHost());
     const docker = ['--docker-socket', engine.socket, '--docker-plugin', '/run/docker/plugins/overlayd.sock'];
@@ -31,18 +32,52 @@ for (const fastPath of ['on', 'off'])
     const macvlan = ['-d', 'macvlan', '-o', 'parent=blue0', '--subnet', '192.0.2.0/24'];
     await engine.docker('network', 'create', ...macvlan, 'shared');
     const containers = [await engine.container('web', 'blue'), await engine.run('child', 'shared')];
-    const { identity } = await worker.status();
+    const reused = await engine.run('reused', 'blue');
+    partition('add', [worker.host], [group.permanent.host]);
+    await group.hasMembers([]);
+    await group.ownAll([], 4_096n);
+    await group.attach(group.permanent, { ips: [reused.ipv4] });
+    await rejoins(worker, () => partition('del', [worker.host], [group.permanent.host]));
+    await hasLosses(worker, /container reused .* another container has its address/);
+    await until(
+      'it is detached',
+      WAIT_MS,
+      async () => !(await reused.exec(['ip', 'link'])).stdout.includes('eth0'),
+    );
+    await reaches(server.namespace, containers[0]!.ipv4);
+    t.match(
+      (await containers[1]!.exec(['ip', 'link'])).stdout,
+      /eth0/,
+      'the macvlan container keeps its interface',
+    );
+    await engine.docker('restart', '-t0', 'reused');
+    await reaches(server.namespace, (await engine.container('reused', 'blue')).ipv4);
+    await hasLosses(worker);
+    await engine.docker('rm', '-f', 'reused');
 
-    await group.permanent.client('peers', 'rm', 'h2');
-    await until('h2 has joined with a new key', WAIT_MS, async () => {
-      const status = await worker.status().catch(() => undefined);
-      return status?.ready === true && status.identity !== identity;
-    });
+    await rejoins(worker, () => group.permanent.client('peers', 'rm', 'h2'));
     for (const container of containers)
       t.notMatch((await container.exec(['ip', 'link'])).stdout, /eth0/, `${container.name} is detached`);
-    await finding(worker, /container web has lost its interface on network blue/);
+    await hasLosses(
+      worker,
+      /container web has lost its interface on network blue, because this host was removed/,
+      /child/,
+    );
+    await engine.docker('rm', '-f', 'child');
     await engine.docker('restart', '-t0', 'web');
     await reaches(server.namespace, (await engine.container('web', 'blue')).ipv4);
     await reaches(server.namespace, (await engine.run('new', 'blue')).ipv4);
+    await hasLosses(worker);
+
+    await engine.run('child', 'shared');
+    await until('the daemon knows the macvlan container', WAIT_MS, async () =>
+      (await worker.client('containers')).stdout.includes('child'),
+    );
+    await worker.client('networks', 'detach', 'blue', '--force');
+    await hasLosses(worker, /container child .* the TAP of the network was detached/);
+    await group.permanent.client('networks', 'rm', 'blue', '--force');
+    await hasLosses(worker, /child/, /container web .* the network was removed/, /container new /);
+    await engine.docker('network', 'disconnect', 'blue', 'web');
+    await hasLosses(worker, /child/, /container new /);
     t.notMatch(worker.log(), /"level":"(error|fatal)"(?!.*revoked)/);
   });

@@ -217,16 +217,19 @@ export class ClusterControl implements ClusterCommands {
     }
   }
 
-  /** With a token, this host also detaches its containers, and then joins again with a new key. */
-  async forget(token?: string): Promise<void> {
+  /**
+   * With a token, this host joins again with a new key. It first detaches its containers, unless it
+   * `isReturning` after a removal in its absence.
+   */
+  async forget(token?: string, isReturning = false): Promise<void> {
     const { file, node, gossip, restart } = this.#parts;
     this.#checkIdle();
-    file.write({ request: { type: 'forget', token } });
+    file.write({ request: { type: 'forget', token }, returnsTo: isReturning ? this.info().id : undefined });
     this.#isRestarting = true;
     node.stopJoining();
     await gossip.leave();
     // The response is sent first.
-    setImmediate(restart, new RestartRequest(token !== undefined));
+    setImmediate(restart, new RestartRequest(token !== undefined && !isReturning));
   }
 
   handleEvent(event: EnrolmentEvent): void {
@@ -302,7 +305,7 @@ export class ClusterControl implements ClusterCommands {
       if (this.isMember) return node.stopJoining();
       if (joining.objection !== undefined) throw networkClash(joining.objection, 'Then join again');
       if (isTokenUnknown(joining)) throw unknownToken(joining);
-      if (node.cluster === undefined) file.write({ request: { type: 'join', token } });
+      if (node.cluster === undefined) file.setRequest({ type: 'join', token });
       this.#pending = token;
       keys.require();
     } catch (error) {
@@ -317,7 +320,7 @@ export class ClusterControl implements ClusterCommands {
     const { file, log } = this.#parts;
     this.#pending = undefined;
     try {
-      if (file.read()?.request?.type === 'join') file.write({});
+      if (file.read()?.request?.type === 'join') file.setRequest(undefined);
     } catch (err) {
       log.warn({ err }, 'the refused token could not be deleted; it is tried again at the next start');
     }

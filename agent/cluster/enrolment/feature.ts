@@ -61,7 +61,11 @@ export interface ClusterOptions {
   readonly log: Log;
 }
 
-type Networks = NetworkPort & { readonly notices: readonly string[] };
+type Networks = NetworkPort & {
+  readonly notices: readonly string[];
+  /** Replaces `check` and `yieldTo` for a host that returns to its cluster. */
+  readonly rejoin: NetworkPort['yieldTo'];
+};
 
 export class ClusterFeature implements Feature {
   readonly node: EnrolmentNode;
@@ -256,8 +260,9 @@ export class ClusterFeature implements Feature {
         keys: keyring.handover,
         networks: {
           survey: (newcomer) => this.#networks?.survey(newcomer),
-          check: (survey) => this.#networks!.check(survey),
-          yieldTo: (survey) => this.#networks!.yieldTo(survey),
+          check: (survey) => (this.#isReturning() ? undefined : this.#networks!.check(survey)),
+          yieldTo: (survey) =>
+            this.#isReturning() ? this.#networks!.rejoin(survey) : this.#networks!.yieldTo(survey),
         },
         movedAddress,
         sourceOf: (ip) => gossip.addressMap.toLocal(ip),
@@ -271,6 +276,14 @@ export class ClusterFeature implements Feature {
     } catch (error) {
       throw error instanceof WireError ? damagedClusterFile(this.#file.path) : error;
     }
+  }
+
+  /** Whether this host is joining the cluster that has removed or forgotten it in its absence. */
+  #isReturning(): boolean {
+    const returnsTo = this.#file.peek()?.returnsTo;
+    return (
+      this.node.isEphemeral || (returnsTo !== undefined && returnsTo === this.node.joining?.clusterPrefix)
+    );
   }
 
   /**

@@ -16,7 +16,6 @@ const FILES = [
   'revocations.json',
   'keyring.json',
   'cluster-keys.json',
-  'peers.json',
   'roster.json',
   'underlay.json',
   'address.json',
@@ -37,14 +36,16 @@ export class RestartRequest extends Error {
  * Call only while no daemon uses these files. The next start completes an interrupted call, and joins with
  * `token`. Throws OverlaydError.
  */
-export function forgetCluster(stateDir: string, token?: string): void {
+export function forgetCluster(stateDir: string, token?: string, returnsTo?: string): void {
   const file = new ClusterFile(stateDir);
-  file.write({ request: { type: 'forget', token } });
+  file.write({ request: { type: 'forget', token }, returnsTo });
+  // Network policy and isolation tell the cluster's hosts from other machines by the list of peers.
+  const names = returnsTo === undefined ? [...FILES, 'peers.json'] : FILES;
   try {
-    for (const name of FILES) rmSync(join(stateDir, name), { force: true });
+    for (const name of names) rmSync(join(stateDir, name), { force: true });
     syncDirectory(stateDir);
   } catch (cause) {
     throw stateDirectoryError(`state in ${stateDir}`, cause);
   }
-  file.write(token === undefined ? {} : { request: { type: 'join', token } });
+  file.setRequest(token === undefined ? undefined : { type: 'join', token });
 }

@@ -108,7 +108,7 @@ export function refusalText({ reason, detail }: Refusal, host: string): [what: s
     ],
     'name-pending': [
       `an earlier ephemeral host named "${host}" is still a member`,
-      `The daemon joins when that host has been removed, by default ten minutes after it went down. If it still runs, set another --node-name. If it is gone, "overlayd peers rm ${host}" on a member ends the wait.`,
+      `The daemon joins when that host has been removed: within seconds if it has left, and otherwise by default ten minutes after it went down. If it still runs, set another --node-name. If it is gone, "overlayd peers rm ${host}" on a member ends the wait.`,
     ],
     'other-name': [
       `the token is for replacing ${by}, but this host is named "${host}"`,

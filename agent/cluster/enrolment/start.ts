@@ -17,13 +17,13 @@ export interface ClusterStart {
 
 /**
  * Call before the identity and the keys are read. `dropAddresses` deletes the ranges and the endpoints of an
- * ephemeral host that was removed. Throws OverlaydError.
+ * ephemeral host that an operator has removed while it was up. Throws OverlaydError.
  */
 export function prepareCluster(config: RunConfig, dropAddresses: () => void): ClusterStart {
   const content = new ClusterFile(config.stateDir).read();
   if (content?.request?.type === 'forget') {
-    if (content.request.token !== undefined) dropAddresses();
-    forgetCluster(config.stateDir, content.request.token);
+    if (content.request.token !== undefined && content.returnsTo === undefined) dropAddresses();
+    forgetCluster(config.stateDir, content.request.token, content.returnsTo);
     // This restart belongs to "leave --forget", which the options must not undo.
     return { mode: 'closed', configured: undefined };
   }

@@ -72,6 +72,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.storedRules |
     CAPABILITY.checkpoints |
     CAPABILITY.keeper |
+    CAPABILITY.keepsContainers |
     (config.isKubernetes ? CAPABILITY.node : 0) |
     (supportsUplinks(config) ? CAPABILITY.uplinks : 0) |
     newer |

@@ -11,6 +11,7 @@ import { canonicalHex } from '../../../proto/state/trust/revocation.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { TokenBucket } from '../../../proto/token-bucket.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -220,7 +221,10 @@ export class IdentityControl {
     }
     // Request the rotation first: a crash in between then costs an unneeded key, not a missing one.
     const isRotating = action === 'restore' ? false : renewGossipKey();
-    const outcome = this.#issue({ action, name, keyHex, addr: swim.member(name)?.addr }, andInvited);
+    // An ephemeral host detaches its containers only if its revocation has an address.
+    const peer = swim.member(name);
+    const addr = enrolment.members().get(name)?.isEphemeral === true && !isUp(peer) ? undefined : peer?.addr;
+    const outcome = this.#issue({ action, name, keyHex, addr }, andInvited);
     this.save();
     const gossipKey = isRotating === undefined ? 'clear' : isRotating ? 'rotating' : 'kept';
     return {

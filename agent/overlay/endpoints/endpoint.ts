@@ -245,7 +245,7 @@ export function containerInterfaceOf(endpoint: Pick<Endpoint, 'link' | 'hasVeth'
 
 /** The endpoint's name in messages. */
 export function nameOf(endpoint: Endpoint): string {
-  return endpoint.workload?.name ?? tapOf(endpoint) ?? endpoint.mac;
+  return endpoint.workload?.name ?? endpoint.policy?.names.container ?? tapOf(endpoint) ?? endpoint.mac;
 }
 
 /**

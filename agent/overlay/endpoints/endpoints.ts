@@ -26,6 +26,7 @@ import type { EndpointJournal } from './endpoint-journal.ts';
 import { interfaceConfig, servicesVniFor } from './interface-config.ts';
 import type { InterfaceConfig } from './interface-config.ts';
 import type { Links } from './links.ts';
+import { Losses } from './losses.ts';
 import type { TapRecovery } from './tap-recovery.ts';
 
 export type NewEndpoint = Omit<Endpoint, 'hasVeth' | 'sinceMs' | 'isRestored'>;
@@ -48,6 +49,8 @@ export interface EndpointsOptions {
   readonly egress: (network: string) => Promise<readonly (4 | 6)[]>;
   /** Resolves when the network's rules are known, so that they hold from a new container's first packet. */
   readonly rulesKnown?: (network: string) => Promise<void>;
+  /** By default, losses are not stored. */
+  readonly losses?: Losses;
   readonly tapRecovery?: Pick<TapRecovery, 'recover'>;
   /**
    * Whether a new endpoint with its own TAP gets a veth pair, which the fast path needs. The default is
@@ -60,6 +63,7 @@ export interface EndpointsOptions {
 }
 
 export class Endpoints implements EndpointSource {
+  readonly losses: Losses;
   readonly #options: EndpointsOptions;
   readonly #endpoints = new Map<string, Endpoint>();
   readonly #changed = new AwaitedSignal<EndpointChange>();
@@ -71,6 +75,7 @@ export class Endpoints implements EndpointSource {
   /** Reconnects the endpoints of the earlier run. */
   constructor(options: EndpointsOptions) {
     this.#options = options;
+    this.losses = options.losses ?? new Losses(options.log);
     for (const endpoint of options.journal.restored) {
       // A release stored the name of a macvlan container's network, and not its ID.
       const found = endpoint.link === 'shared' ? options.networks.find(endpoint.network) : undefined;

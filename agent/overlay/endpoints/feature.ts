@@ -9,6 +9,7 @@ import type { EndpointsOptions } from './endpoints.ts';
 import { Links } from './links.ts';
 import type { LinksOptions } from './links.ts';
 import { followMergedNetworks } from './merged-networks.ts';
+import type { Loss } from './losses.ts';
 import { PortGuard } from './port-guard.ts';
 import type { PortGuardOptions } from './port-guard.ts';
 
@@ -24,6 +25,11 @@ export interface Runtime {
    * Whether the endpoint's container may change its own addresses. Rejects if the runtime does not respond.
    */
   readonly isNetAdmin?: (endpoint: Endpoint) => Promise<boolean>;
+  /**
+   * False if the path no longer leads to the container's namespace. A runtime that may use a path twice needs
+   * this. Never rejects.
+   */
+  readonly hasNamespace?: (loss: Loss) => Promise<boolean>;
 }
 
 export interface ClaimedAddress {
@@ -33,7 +39,7 @@ export interface ClaimedAddress {
 
 export interface EndpointsFeatureOptions extends Pick<
   EndpointsOptions,
-  'journal' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
+  'journal' | 'losses' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
 > {
   readonly runtimes: readonly Runtime[];
   readonly networks: LinksOptions['networks'];

@@ -112,6 +112,19 @@ export class NetworkAdmission implements NetworkPort {
     state.dropUnsent();
   }
 
+  /**
+   * For a host that returns after a removal in its absence. It has written its definitions, rules and ports
+   * as a member, so they merge as after a partition, and its containers keep their policy. It gives up only
+   * its ranges, and the pools then regain the addresses of its containers.
+   */
+  rejoin(entries: readonly Uint8Array[] | undefined): void {
+    const { state, addresses } = this.#parts;
+    const survey = entries === undefined ? NO_SURVEY : decodeSurvey(entries);
+    for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
+      addresses.giveUp(pool);
+    state.dropUnsent();
+  }
+
   #clashes(survey: Survey): Clash[] {
     const { self, definitions } = this.#parts;
     const configured = definitions.configured().flatMap(({ owner, value }) => (owner === self ? value : []));

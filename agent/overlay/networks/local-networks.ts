@@ -61,6 +61,8 @@ export class LocalNetworks implements Networks {
   readonly changed: Watchable;
   /** A request has created a network, or has matched an existing one. */
   readonly requested = new Signal<NetworkSpec>();
+  /** The operator has removed the TAP of the network with this ID. */
+  readonly detached = new Signal<string>();
   /** Why this host cannot be attached to its permanent network. */
   permanentFailure: Error | undefined;
   readonly #options: LocalOptions;
@@ -187,6 +189,7 @@ export class LocalNetworks implements Networks {
       if (!force) this.#refuseDetach(here);
       this.#attachments.checkWritable();
       await this.#attachments.close(here.index);
+      this.detached.emit(id);
       this.#leaveIfUnused(here.index);
     });
   }

@@ -12,6 +12,7 @@ import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
+import type { Disconnections } from '../endpoints/disconnections.ts';
 import type { RemovalCommands } from './api.ts';
 import { EphemeralKeeper } from './ephemeral-keeper.ts';
 import type { Pause } from './ephemeral-keeper.ts';
@@ -26,8 +27,7 @@ export interface EphemeralOptions {
   readonly swim: Pick<SwimNode, 'self' | 'member'>;
   readonly state: Pick<State, 'identities' | 'revocations'>;
   readonly removal: Pick<RemovalCommands, 'remove'>;
-  /** The name of the container of each endpoint. */
-  readonly containers: () => readonly string[];
+  readonly disconnections: Pick<Disconnections, 'recordAll'>;
   readonly log: Log;
 }
 
@@ -49,7 +49,11 @@ export class EphemeralFeature implements Feature {
     const host = keeperHost({ ...options, node: cluster.node });
     // Without ephemeral hosts the keeper has nothing to look at.
     const members: KeeperHost['members'] = () => (this.#hasEphemeralHosts() ? host.members() : new Map());
-    this.#keeper = new EphemeralKeeper({ ...host, members }, () => running.now.ephemeralTimeoutMs, log);
+    this.#keeper = new EphemeralKeeper(
+      { ...host, members, isNameWanted: (now, keyHex) => cluster.node.isNameWanted(now, keyHex) },
+      () => running.now.ephemeralTimeoutMs,
+      log,
+    );
     this.#rejoinFailure = new LastFailure(log, 'this host was removed, but cannot join again yet; retrying');
   }
 
@@ -77,10 +81,11 @@ export class EphemeralFeature implements Feature {
   }
 
   #joinAgain(token: string): void {
-    const { cluster, containers, log } = this.#options;
-    const names = [...new Set(containers())];
+    const { cluster, disconnections, log } = this.#options;
+    const isReturning = !this.#ownRemoval.wasUp(monotonicMs());
+    const names = isReturning ? [] : disconnections.recordAll('this host was removed from the cluster');
     const advice = names.length === 0 ? '' : `. Restart its detached containers: ${listed(names)}`;
-    cluster.control.forget(token).then(
+    cluster.control.forget(token, isReturning).then(
       () =>
         log.warn(
           {},
@@ -107,9 +112,13 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
     };
   }
   const { down, voters } = pause;
+  const cause =
+    pause.reason === 'no-contact'
+      ? 'this host reaches no other permanent host'
+      : `hosts of 0.4.0 or earlier would lose their containers, and this host reaches no majority of the permanent hosts: ${down.length} of ${voters} are down`;
   return {
     ...finding,
-    what: `${paused}, because this host reaches no majority of the permanent hosts: ${down.length} of ${voters} are down`,
+    what: `${paused}, because ${cause}`,
     cure: `Start or reconnect ${listed(down)}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
   };
 }

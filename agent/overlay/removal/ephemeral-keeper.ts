@@ -4,10 +4,14 @@
  * A stop does not tell whether the instance ends or only restarts, so every host gets time to return. A
  * daemon without containers leaves when it stops. It loses little by a removal, so it gets less time.
  *
- * Time counts only while this host reaches a majority of the permanent members. So only one side of a
- * partition removes hosts, and the other side does not remove the hosts that it finds down when the partition
- * heals.
+ * Silence does not tell an instance that has ended from a partition. A host that returns therefore keeps its
+ * containers, and both sides of a partition may remove hosts. A keeper that reaches nobody is probably the
+ * one that is cut off, so it removes no silent host, unless it is the only permanent member.
+ *
+ * A host of 0.4.0 or earlier detaches its containers after any removal. Its time counts only while this host
+ * reaches a majority of the permanent members, which holds on one side of a partition at most.
  */
+import type { EnrolmentNode } from '../../../proto/enrolment/interface.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Conditions } from './conditions.ts';
@@ -18,14 +22,24 @@ import type { KeeperHost, Member } from './keeper-host.ts';
 
 /** The time for a host that has left. It is enough for a restart of the daemon, and for most reboots. */
 const LEFT_MS = 2 * 60_000;
+/** The time for a host that has left, if a newcomer waits for its name. */
+const REPLACED_MS = 3_000;
+/** The time for a keeper that was cut off to find the other members again. */
+const CONTACT_MS = 30_000;
 /** A longer pause between two steps does not count, because this host was suspended and saw nothing. */
 const STEP_MAX_MS = 5_000;
 /** Each removal writes to the disk and blocks the main thread. */
 const REMOVALS_PER_STEP = 8;
 
-/** Why no host is removed at the moment. */
+type Host = KeeperHost & Pick<EnrolmentNode, 'isNameWanted'>;
+
+/** Why silent hosts are not removed at the moment. */
 export type Pause =
-  | { readonly reason: 'no-majority'; readonly down: readonly string[]; readonly voters: number }
+  | {
+      readonly reason: 'no-contact' | 'no-majority';
+      readonly down: readonly string[];
+      readonly voters: number;
+    }
   /** No permanent member that is up knows ephemeral hosts and may revoke them. */
   | { readonly reason: 'no-keeper' };
 
@@ -34,16 +48,18 @@ export class EphemeralKeeper extends Keeper {
   pause: Pause | undefined;
   absent: readonly string[] = [];
   readonly failure: LastFailure;
-  readonly #host: KeeperHost;
+  readonly #host: Host;
   readonly #timeoutMs: () => number;
   readonly #conditions = new Conditions();
   /** The keys of the absent hosts that have left. */
   #left = new Set<string>();
+  /** Whether each ephemeral host keeps its containers, by key. Gossip forgets a host that is down. */
+  #keepsContainers = new Map<string, boolean | undefined>();
   #clockMs = 0;
   #stepMs: number | undefined;
 
   /** `timeoutMs` is the time for a host that is down. */
-  constructor(host: KeeperHost, timeoutMs: () => number, log: Log) {
+  constructor(host: Host, timeoutMs: () => number, log: Log) {
     super(host, log);
     this.#host = host;
     this.#timeoutMs = timeoutMs;
@@ -57,22 +73,51 @@ export class EphemeralKeeper extends Keeper {
     const hasLasted = this.#conditions.step(this.#clockMs);
     const members = this.#host.members();
     const voters = [...members.values()].filter(({ isEphemeral }) => !isEphemeral);
-    const absent = [...members.values()].filter((each) => each.isEphemeral && !isUp(each));
-    const isMajority = hasMajority(voters, isUp);
+    const workers = [...members.values()].filter(({ isEphemeral }) => isEphemeral);
+    const absent = workers.filter((each) => !isUp(each));
     this.absent = absent.map(({ name }) => name);
     this.#left = new Set(absent.flatMap(({ key, hasLeft }) => (hasLeft || this.#left.has(key) ? key : [])));
-    this.elect({ members, hasLasted }, (each) => isMajority && mayKeep(each));
-    if (voters.length === members.size) this.pause = undefined;
-    else if (isMajority) this.pause = this.name === undefined ? { reason: 'no-keeper' } : undefined;
-    else {
-      const down = voters.filter((each) => !isUp(each)).map(({ name }) => name);
-      this.pause = { reason: 'no-majority', down, voters: voters.length };
-      // A host that had left may have returned on the other side.
-      this.#left.clear();
-    }
+    this.elect({ members, hasLasted }, mayKeep);
+
+    const wanted = absent.filter(({ keyHex }) => this.#host.isNameWanted(now, keyHex));
+    const hasContact =
+      voters.length === 1 || wanted.length > 0 || [...members.values()].filter(isUp).length > 1;
+    const mayRemoveSilent = hasContact && hasLasted('contact', Math.min(CONTACT_MS, this.#timeoutMs()));
+    const older = this.#olderOf(workers);
+    const spared = new Set(hasMajority(voters, isUp) ? [] : older);
+    this.pause = workers.length === 0 ? undefined : this.#pauseOf(voters, hasContact, spared.size > 0);
+    // Such a host may have returned on the other side since it left.
+    for (const { key, hasLeft } of spared) if (hasLeft !== true) this.#left.delete(key);
+
     // Every host measures the time, so that a new keeper need not start again.
-    const gone = isMajority ? absent.filter((each) => this.#isGone(each, hasLasted)) : [];
-    this.#removeAll(this.isActing ? gone.slice(0, REMOVALS_PER_STEP) : []);
+    const gone = absent
+      .filter((each) => !spared.has(each) && this.#isGone(each, hasLasted))
+      .filter(({ key }) => this.isActing && (mayRemoveSilent || this.#left.has(key)));
+    // Only the issuers of its token hear a newcomer, so they act without being the keeper.
+    const replaced = absent
+      .filter(({ key }) => this.#left.has(key) && hasLasted(`left ${key}`, REPLACED_MS))
+      .filter((each) => wanted.includes(each));
+    this.#removeAll([...replaced, ...gone].slice(0, REMOVALS_PER_STEP));
+  }
+
+  /** The hosts that a removal would cost their containers. One that this run has not seen is like the rest. */
+  #olderOf(workers: readonly Member[]): Member[] {
+    const before = this.#keepsContainers;
+    this.#keepsContainers = new Map(
+      workers.map((each) => [each.key, each.keepsContainers ?? before.get(each.key)]),
+    );
+    const isUpgraded = ![...this.#keepsContainers.values()].includes(false);
+    return workers.filter(({ key }) => !(this.#keepsContainers.get(key) ?? isUpgraded));
+  }
+
+  #pauseOf(voters: readonly Member[], hasContact: boolean, lacksMajority: boolean): Pause | undefined {
+    const count = {
+      down: voters.filter((each) => !isUp(each)).map(({ name }) => name),
+      voters: voters.length,
+    };
+    if (!hasContact || !voters.some(isUp)) return { reason: 'no-contact', ...count };
+    if (this.name === undefined) return { reason: 'no-keeper' };
+    return lacksMajority ? { reason: 'no-majority', ...count } : undefined;
   }
 
   #isGone({ key }: Member, hasLasted: HasLasted): boolean {

@@ -15,6 +15,8 @@ export interface Member extends Candidate {
   readonly addr: Address | undefined;
   /** The member has announced that it leaves. Gossip forgets that after half a minute. */
   readonly hasLeft?: boolean;
+  /** The member would keep its containers after a removal. Undefined once gossip has forgotten it. */
+  readonly keepsContainers?: boolean | undefined;
   /** The operator's list of identities does not allow the member to revoke others. */
   readonly isRestricted?: boolean;
 }
@@ -47,6 +49,7 @@ export function keeperHost({ node, swim, state, removal }: KeeperHostParts): Kee
         hasLeft: peer?.state === 'left',
         isEphemeral,
         isOutdated: peer !== undefined && !hasCapability(peer, CAPABILITY.keeper),
+        keepsContainers: peer && hasCapability(peer, CAPABILITY.keepsContainers),
         isRestricted: !state.identities.isAdmin(name, keyHex),
         revocations: state.revocations.countSignedBy(keyHex),
       });

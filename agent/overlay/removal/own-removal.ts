@@ -2,7 +2,7 @@
  * Finds out whether the cluster has removed this ephemeral host.
  *
  * The evidence is a revocation, or a refusal over an authenticated stream that reports one. A notice over
- * gossip is not enough, because the host gives up the addresses of its containers.
+ * gossip is not enough, because the host gives up its key and its address ranges.
  *
  * A member that does not know this host at all has either missed its admission, or dropped its revocation at
  * a checkpoint. This host then presents its token, because the issuers can tell the two apart.
@@ -13,11 +13,15 @@ import type { State } from '../../../proto/state/replica/state.ts';
 
 type Node = Pick<EnrolmentNode, 'disputes' | 'joining' | 'join' | 'stopJoining'>;
 
+/** After a refusal, the time for the revocation itself to arrive, which `wasUp` needs. */
+const NOTICE_WAIT_MS = 3_000;
+
 export class OwnRemoval {
   readonly #node: Node;
   readonly #state: Pick<State, 'revocations'>;
   readonly #attempts = new Backoff(5_000, 60_000);
   #isPresenting = false;
+  #refusedMs: number | undefined;
 
   constructor(node: Node, state: Pick<State, 'revocations'>) {
     this.#node = node;
@@ -28,7 +32,11 @@ export class OwnRemoval {
   check(now: number, token: string): boolean {
     const node = this.#node;
     const reasons = [node.joining, ...node.disputes()].map((each) => each?.refusal?.reason);
-    if (this.#state.revocations.heldOfSelf() !== undefined || reasons.includes('revoked')) return true;
+    const { revocations } = this.#state;
+    if (revocations.heldOfSelf() !== undefined) return true;
+    if (reasons.includes('revoked')) this.#refusedMs ??= now;
+    if (this.#refusedMs !== undefined)
+      return revocations.ofSelf(now) !== undefined || now - this.#refusedMs >= NOTICE_WAIT_MS;
     const isUnknown = reasons.includes('not-member');
     const isRunning = node.joining !== undefined && node.joining.refusal === undefined;
     if (isUnknown && !isRunning && this.#attempts.take(now)) {
@@ -39,5 +47,10 @@ export class OwnRemoval {
       node.stopJoining();
     }
     return false;
+  }
+
+  /** Whether this host was up at its removal. Only an operator removes such a host. */
+  wasUp(now: number): boolean {
+    return this.#state.revocations.ofSelf(now)?.addr !== undefined;
   }
 }

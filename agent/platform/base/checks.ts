@@ -96,7 +96,7 @@ export const CHECKS = {
     'Rename unrelated containers, or label replicas; see [the same name on several hosts](../guides/docker.md#the-same-name-on-several-hosts).',
   ],
   ephemeral: [
-    'Ephemeral hosts that are gone are not removed, because too few permanent hosts are up or a removal fails.',
+    'Ephemeral hosts that are gone are not removed, because this host is cut off, too few permanent hosts are up, or a removal fails.',
     'Start the permanent hosts that the finding names; see [ephemeral hosts](../reference/membership.md#ephemeral-hosts).',
   ],
   examined: [
@@ -128,7 +128,7 @@ export const CHECKS = {
     'Set another `--node-name`, or run `overlayd identities forget` for a reinstalled host; see [identities](../reference/identities.md).',
   ],
   interface: [
-    'A running container has lost its interface on an overlayd network, so it sends and receives nothing there.',
+    'A running container has lost its interface on an overlayd network, so it sends and receives nothing there. The finding names the cause, such as a removed network or a duplicate address.',
     'Run the command that the finding prints, usually `docker restart NAME`; see [restarts](../reference/docker.md#restarts-and-capabilities).',
   ],
   'interface-changed': [

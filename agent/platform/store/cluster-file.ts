@@ -21,7 +21,10 @@ const tokenSchema = z.string().refine((token) => issuersOf(token).length > 0);
 const requestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('init'), encrypted: z.boolean() }),
   z.object({ type: z.literal('join'), token: tokenSchema }),
-  /** With a token, the cluster has removed this ephemeral host, which drops its addresses and joins again. */
+  /**
+   * With a token, the cluster has removed this ephemeral host, which joins again. Without `returnsTo`, it
+   * first drops its addresses.
+   */
   z.object({ type: z.literal('forget'), token: tokenSchema.optional() }),
 ]);
 export type ClusterRequest = z.infer<typeof requestSchema>;
@@ -52,6 +55,11 @@ const contentSchema = z.object({
   membership: membershipSchema.optional(),
   /** On an ephemeral host: the token with which it has joined, and joins again after a removal. */
   token: tokenSchema.optional(),
+  /**
+   * The short ID of the cluster that has removed this host in its absence, until the host is a member again.
+   * It keeps its containers, and its networks and rules count as those of a member.
+   */
+  returnsTo: z.string().optional(),
 });
 export type ClusterContent = z.infer<typeof contentSchema>;
 
@@ -70,6 +78,11 @@ export class ClusterFile extends StateFile<ClusterContent | undefined> {
 
   exists(): boolean {
     return existsSync(this.path);
+  }
+
+  /** Replaces the request of a host that is no member. Throws OverlaydError. */
+  setRequest(request: ClusterRequest | undefined): void {
+    this.write({ request, returnsTo: this.read()?.returnsTo });
   }
 
   /** The IP addresses of some members, or none if the file cannot be read. */

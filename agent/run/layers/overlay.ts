@@ -3,11 +3,12 @@
  * and ports).
  */
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
-import { nameOf as containerName } from '../../overlay/endpoints/endpoint.ts';
+import { Disconnections } from '../../overlay/endpoints/disconnections.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
 import { EndpointsFeature } from '../../overlay/endpoints/feature.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
 import type { Links } from '../../overlay/endpoints/links.ts';
+import { LOSSES_FILE, Losses } from '../../overlay/endpoints/losses.ts';
 import { ProbeTuning } from '../../overlay/endpoints/probe-tuning.ts';
 import type { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
 import { GatewayFeature } from '../../overlay/gateway/feature.ts';
@@ -33,6 +34,7 @@ import { RemovalFeature } from '../../overlay/removal/feature.ts';
 import { ServicesFeature } from '../../overlay/services/feature.ts';
 import { NamesCache } from '../../overlay/services/names-cache.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
@@ -110,8 +112,17 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
     }),
   );
   features.add(downHosts);
-  const containers = (): string[] => parts.endpoints.list().map(containerName);
-  features.add(new EphemeralFeature({ ...below, removal, containers }));
+  const disconnections = features.add(
+    new Disconnections({
+      endpoints: parts.endpoints,
+      definitions,
+      duplicate: addresses.duplicate,
+      detached: parts.networks.open.local.detached,
+      runtimes: recovered.runtimes,
+      log,
+    }),
+  );
+  features.add(new EphemeralFeature({ ...below, removal, disconnections }));
   const opened = { ...below, ...parts, isolation, removal };
   return { ...opened, ...(await openTraffic(opened, recovered)) };
 }
@@ -170,6 +181,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,
+      losses: new Losses(log, new StateFile(config.stateDir, LOSSES_FILE, log)),
       wantsVeth: () => below.fastPath.mode !== 'off',
       networks: networks.open,
       portPolicy: (endpoint) => policyNetworks.compile(endpoint)?.rows,

@@ -86,7 +86,11 @@ export class Attacher {
   /** Does nothing for an unknown ID. Rejects with OverlaydError. */
   async remove(id: string): Promise<void> {
     const { runtime, endpoints } = this.#options;
-    const { netns, published, ips = [] } = endpoints.get(id) ?? {};
+    // The endpoint of a disconnected container is removed before its record.
+    const [endpoint, record] = [endpoints.get(id), runtime.records.get(id)];
+    const netns = (endpoint ?? record)?.netns;
+    const ips = endpoint?.ips ?? record?.addresses.map(({ cidr }) => addressOf(cidr)) ?? [];
+    const published = endpoint === undefined ? record?.ports : endpoint.published;
     runtime.records.delete(id);
     if (netns !== undefined) await this.#removeRules(netns, ips);
     await endpoints.remove(id);

@@ -104,8 +104,9 @@ export class AttachmentsFeature implements Attachments, Feature {
 
   /** Does nothing for an unknown ID, which includes the endpoints of other adapters. */
   removeById(id: string): Promise<void> {
-    const { runtime, log } = this.#options;
+    const { runtime, endpoints, log } = this.#options;
     return this.#queue.run(id, async () => {
+      if (endpoints.losses.get(id)?.runtime === runtime.name) endpoints.losses.delete(id);
       const record = runtime.records.get(id);
       if (record === undefined) return;
       await this.#attacher.remove(id);

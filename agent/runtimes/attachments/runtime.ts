@@ -9,7 +9,7 @@ import type { Workload } from '../../overlay/endpoints/endpoint.ts';
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
 import { hasAddedAddress } from './container-interface.ts';
-import { Namespaces } from './namespaces.ts';
+import { Namespaces, isUnusable, namespaceIdentity } from './namespaces.ts';
 import { AttachmentRecords } from './records.ts';
 import type { AttachmentRecord } from './records.ts';
 
@@ -46,6 +46,12 @@ export function openAttachmentsRuntime(
     isNetAdmin: async (endpoint) =>
       endpoint.netns !== undefined &&
       namespaces.with(endpoint.netns, (interfaces) => hasAddedAddress(interfaces, endpoint)),
+    hasNamespace: ({ netns, netnsIdentity }) =>
+      namespaces
+        .with(netns, (interfaces) =>
+          [undefined, namespaceIdentity(netns, interfaces)].includes(netnsIdentity),
+        )
+        .catch((error: unknown) => !isUnusable(error)),
     records,
     namespaces,
     close: () => namespaces.close(),

@@ -177,6 +177,7 @@ async function openDriver(
     containers: () => watcher?.containers,
     isOpen: (id) => options.endpoints.isOpen(id),
     isDockerUp,
+    lossOf: (id) => options.endpoints.losses.get(id),
     failureOf: (id) => reconciler.failureOf(id),
     reopen: (endpoint, isRunning) => reconciler.reopen(endpoint, isRunning),
   });

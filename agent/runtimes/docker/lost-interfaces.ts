@@ -11,6 +11,8 @@ import { Backoff } from '../../../proto/backoff.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
+import { describeLoss } from '../../overlay/endpoints/losses.ts';
+import type { Loss } from '../../overlay/endpoints/losses.ts';
 import { isHelperAbsent } from '../../platform/io/socket-source.ts';
 import type { DriverStore } from './driver/driver-store.ts';
 import type { LostInterface } from './schemas.ts';
@@ -25,6 +27,7 @@ export interface LostInterfacesOptions {
   /** True if the TAP of the endpoint with this ID is open. */
   readonly isOpen: (endpoint: string) => boolean;
   readonly isDockerUp: () => boolean;
+  readonly lossOf: (endpoint: string) => Loss | undefined;
   /** Why the last attempt to reopen the TAP failed. */
   readonly failureOf: (endpoint: string) => unknown;
   /**
@@ -52,21 +55,21 @@ export class LostInterfaces {
   }
 
   list(): LostInterface[] {
-    return this.#candidates()
-      .filter(
-        ({ id, record }) => record !== undefined || (this.#outages.get(id)?.ticks ?? 0) >= UNKNOWN_TICKS,
-      )
-      .map((candidate) => describe(candidate, this.#options.failureOf(candidate.id)));
+    const { lossOf, failureOf } = this.#options;
+    return this.#confirmed().map((candidate) => {
+      const loss = lossOf(candidate.id);
+      return { ...describe(candidate, failureOf(candidate.id)), ...(loss && describeLoss(loss)) };
+    });
   }
 
+  /** A loss with a known cause is reported for all runtimes, by overlay/endpoints/disconnections.ts. */
   findings(): Finding[] {
+    const { lossOf, failureOf } = this.#options;
     return limited(
-      this.list().map(({ what, fix }): Finding => ({
-        check: 'interface',
-        severity: 'error',
-        what,
-        cure: fix,
-      })),
+      this.#confirmed()
+        .filter(({ id }) => lossOf(id) === undefined)
+        .map((candidate) => describe(candidate, failureOf(candidate.id)))
+        .map(({ what, fix }): Finding => ({ check: 'interface', severity: 'error', what, cure: fix })),
     );
   }
 
@@ -100,6 +103,12 @@ export class LostInterfaces {
     for (const { record } of due)
       if (record !== undefined && !this.#isClosed) await reopen(record, isRunning);
     this.#isRetrying = false;
+  }
+
+  #confirmed(): Candidate[] {
+    return this.#candidates().filter(
+      ({ id, record }) => record !== undefined || (this.#outages.get(id)?.ticks ?? 0) >= UNKNOWN_TICKS,
+    );
   }
 
   #isListCurrent(): boolean {
@@ -151,6 +160,12 @@ function describe({ container, network, record }: Candidate, failure: unknown): 
       : `run "docker restart ${container}"`;
   const lost = `${subject} has lost its interface on network ${network}`;
   const names = { ...(container !== undefined && { container }), network };
+  if (record === undefined)
+    return {
+      ...names,
+      what: `${lost}, because the state directory has no record of it`,
+      fix: `To give it a new one, ${restart}.`,
+    };
   if (!isHelperAbsent(failure))
     return {
       ...names,

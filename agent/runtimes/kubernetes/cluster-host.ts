@@ -31,8 +31,8 @@ export interface ClusterHost extends KeeperHost {
   found(): Promise<void>;
   join(token: string): void;
   stopJoining(): void;
-  /** Restarts the daemon with a new key and without the membership. */
-  forget(): Promise<void>;
+  /** Restarts the daemon with a new key and without the membership. `isReturning`: to the same cluster. */
+  forget(isReturning: boolean): Promise<void>;
   /** Returns a reusable token. */
   invite(ttlMs: number): Promise<string>;
   cancel(id: string): void;
@@ -63,7 +63,7 @@ export function clusterHost(parts: HostParts): ClusterHost {
     found: async () => void (await control.init(parts.isEncrypted)),
     join: (token) => node.join(monotonicMs(), token),
     stopJoining: () => node.stopJoining(),
-    forget: () => control.forget(),
+    forget: (isReturning) => control.forget(undefined, isReturning),
     async invite(ttlMs) {
       // A token has room for three addresses, and further ones of this host would take the places of the
       // other issuers.

@@ -208,7 +208,8 @@ export class Controller {
   async #present({ now }: Situation, token: Token): Promise<void> {
     const { host } = this.#parts;
     const joining = host.joining();
-    if (joining?.refusal?.reason === 'revoked') return this.#forget('the cluster has removed this host');
+    if (joining?.refusal?.reason === 'revoked')
+      return this.#forget('the cluster has removed this host', true);
     const isRunning = joining !== undefined && joining.refusal === undefined;
     if (this.#presentedId === token.id && (isRunning || !this.#joins.take(now))) return;
     this.#presentedId = token.id;
@@ -230,9 +231,9 @@ export class Controller {
     };
   }
 
-  async #forget(why: string): Promise<void> {
+  async #forget(why: string, isReturning = false): Promise<void> {
     this.#parts.log.warn({}, `${why}, so this host joins again with a new key`);
-    await this.#parts.host.forget();
+    await this.#parts.host.forget(isReturning);
     this.close();
   }
 }

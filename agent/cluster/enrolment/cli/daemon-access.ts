@@ -57,7 +57,7 @@ export function requestUnlessMember(
     if (content?.membership !== undefined) return undefined;
     if (content === undefined) checkNoFormerPeers(stateDir, request.type);
     onRequested();
-    return { request };
+    return { request, returnsTo: content?.returnsTo };
   };
 }
 

@@ -147,6 +147,7 @@ export class DockerEndpoints {
       await this.revoke(request);
       const endpoint = this.#deps.endpoints.get(request.EndpointID);
       if (endpoint !== undefined) await this.discard(endpoint);
+      this.#deps.endpoints.losses.delete(request.EndpointID);
       return {};
     });
   }

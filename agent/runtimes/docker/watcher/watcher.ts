@@ -45,7 +45,7 @@ const NETWORK_ACTIONS = new Set(['connect', 'disconnect', 'create', 'destroy', '
 
 export interface WatcherDeps extends LabelsDeps {
   readonly api: LabelsDeps['api'] & Pick<DockerApi, 'network' | 'networks' | 'container'>;
-  readonly endpoints: Pick<Endpoints, 'get' | 'create' | 'update' | 'remove'>;
+  readonly endpoints: Pick<Endpoints, 'get' | 'create' | 'update' | 'remove' | 'losses'>;
   readonly networks: Pick<Networks, 'find'>;
   /** Keeps the containers over a restart. The store already has the restored endpoints (runtime.ts). */
   readonly file?: Pick<ContainerFile, 'containers' | 'write'> | undefined;
@@ -380,6 +380,8 @@ export class DockerWatcher implements EventListener {
     const description = { workload, networkName, ...(container && { dns: DOCKER_DNS }) };
     if (!isShared)
       return known && !matches(known, description) ? endpoints.update(id, description) : undefined;
+    // Docker still lists a container whose macvlan interface was deleted.
+    if (endpoints.losses.get(id) !== undefined) return undefined;
     const network = networks.find(overlay)?.id ?? overlay;
     // No rules apply to a macvlan container. The endpoint has them so that they are reported as ignored.
     const policy = this.#details.rules(containerId);

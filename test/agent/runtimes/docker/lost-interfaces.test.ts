@@ -34,6 +34,7 @@ function begin() {
     containers: () => world.containers,
     isOpen: () => world.isOpen,
     isDockerUp: () => world.isDockerUp,
+    lossOf: () => undefined,
     failureOf: () => undefined,
     reopen: async (_, isRunning) => {
       world.attempts++;
