@@ -1,4 +1,5 @@
 /** Checks the identities of hosts. */
+import { existsSync } from 'node:fs';
 import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { readIdentitiesFile } from '../../platform/config/identities-file.ts';
@@ -36,4 +37,16 @@ export function checkSharedIdentities(
       cure: 'On the copied machine: stop overlayd, move its state directory (/var/lib/overlayd) away, start overlayd, and restart the containers.',
     }));
   return limited(findings);
+}
+
+/** Reports the files with keys or revocations that were set aside, until the operator deletes them. */
+export function checkDamagedFiles(paths: readonly string[]): Finding[] {
+  return paths
+    .filter((path) => existsSync(`${path}.damaged`))
+    .map((path) => ({
+      check: 'identity',
+      severity: 'warn',
+      what: `${path} was damaged, so this host may accept a key that it has refused before`,
+      cure: `Compare "overlayd identities ls" with another host, and then delete ${path}.damaged.`,
+    }));
 }

@@ -8,7 +8,7 @@ import { readIdentitiesFile } from '../../platform/config/identities-file.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import { identityRoutes } from './api.ts';
-import { checkSharedIdentities } from './checks.ts';
+import { checkDamagedFiles, checkSharedIdentities } from './checks.ts';
 import { IdentityControl } from './identity-control.ts';
 import type { IdentityControlOptions } from './identity-control.ts';
 import type { PinFile } from './pin-file.ts';
@@ -28,6 +28,7 @@ export class IdentityFeature implements Feature {
   readonly routes;
   readonly #identities: Identities;
   readonly #pins: PinFile;
+  readonly #paths: readonly string[];
   readonly #unwatch: Unwatch;
   readonly #addresses: IdentityFeatureOptions['addresses'];
 
@@ -36,6 +37,7 @@ export class IdentityFeature implements Feature {
     this.routes = identityRoutes(this.control);
     this.#identities = options.state.identities;
     this.#pins = options.pins;
+    this.#paths = [options.pins.path, options.file.path];
     this.#addresses = options.addresses;
     this.#unwatch = unwatchAll(
       options.changed.clusterRecords.watch(() => this.control.report()),
@@ -44,7 +46,12 @@ export class IdentityFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return [...this.control.findings(), ...checkSharedIdentities(this.control.list(), this.#addresses())];
+    return [
+      ...this.control.findings(),
+      ...checkSharedIdentities(this.control.list(), this.#addresses()),
+      // A closed cluster has its keys and revocations in cluster.json too.
+      ...(this.#identities.admitted === undefined ? checkDamagedFiles(this.#paths) : []),
+    ];
   }
 
   prepareReload({ identitiesFile }: RunConfig): ReloadStep {

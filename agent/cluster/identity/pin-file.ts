@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import type { Pin } from '../../../proto/state/trust/identities.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { StateFile, listUnder } from '../../platform/store/state-file.ts';
+import { StateFile, intactEntries, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 
 const pinSchema = z
@@ -26,7 +26,8 @@ const PIN_FILE: StateFormat<readonly Pin[]> = {
   }),
   writing: 'best-effort',
   ifDamaged: 'set-aside',
-  consequence: 'the next key seen of each host is pinned',
+  salvage: (text) => intactEntries(text, pinSchema),
+  consequence: 'its intact entries are kept, and the next key seen of any other host is pinned',
 };
 
 export class PinFile {
@@ -35,6 +36,10 @@ export class PinFile {
 
   constructor(stateDir: string, log: Log) {
     this.#file = new StateFile(stateDir, PIN_FILE, log);
+  }
+
+  get path(): string {
+    return this.#file.path;
   }
 
   read(): readonly Pin[] {

@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import type { SavedRevocation } from '../../../proto/state/trust/revocations.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { StateFile, listUnder } from '../../platform/store/state-file.ts';
+import { StateFile, intactEntries, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 
 const revocationSchema = z
@@ -21,7 +21,8 @@ const REVOCATION_FILE: StateFormat<readonly SavedRevocation[]> = {
   }),
   writing: 'durable',
   ifDamaged: 'set-aside',
-  consequence: 'it will be fetched from other hosts',
+  salvage: (text) => intactEntries(text, revocationSchema),
+  consequence: 'its intact entries are kept, and the rest will be fetched from other hosts',
 };
 
 export class RevocationFile {
@@ -30,6 +31,10 @@ export class RevocationFile {
 
   constructor(stateDir: string, log: Log) {
     this.#file = new StateFile(stateDir, REVOCATION_FILE, log);
+  }
+
+  get path(): string {
+    return this.#file.path;
   }
 
   read(): readonly SavedRevocation[] {

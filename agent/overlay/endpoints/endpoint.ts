@@ -64,6 +64,8 @@ export interface Endpoint {
    * not be used.
    */
   readonly isRecreating?: boolean | undefined;
+  /** Damage to the journal has cost the adapter its own record of the endpoint, which it must rebuild. */
+  readonly hasLostRecord?: boolean | undefined;
   /**
    * The container has left, and its runtime is moving the interface back to the host. A new TAP with the same
    * name would prevent that move, and the old interface would stay in the container.
@@ -208,6 +210,7 @@ export type EndpointUpdate = Partial<
     | 'publishedFamily'
     | 'floating'
     | 'policy'
+    | 'hasLostRecord'
   >
 >;
 

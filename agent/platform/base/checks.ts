@@ -124,7 +124,7 @@ export const CHECKS = {
     'Correct the line that the finding names.',
   ],
   identity: [
-    'Two hosts use the same name, the key of a host is not accepted, or this host is revoked.',
+    'Two hosts use the same name, the key of a host is not accepted, this host is revoked, or its list of keys was damaged.',
     'Set another `--node-name`, or run `overlayd identities forget` for a reinstalled host; see [identities](../reference/identities.md).',
   ],
   interface: [

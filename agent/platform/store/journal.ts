@@ -25,6 +25,8 @@ type Line = readonly [kind: string, key: string, value: unknown];
 type Append = (fd: number, text: string) => void;
 
 export class Journal {
+  /** A line could not be read at the start, so an entry may be missing or outdated. */
+  readonly isDamaged: boolean;
   readonly #path: string;
   readonly #write: Append;
   readonly #subject: string;
@@ -44,7 +46,10 @@ export class Journal {
     this.#write = write;
     try {
       makeDirectory(dirname(path));
-      for (const line of linesOf(path)) this.#apply(line);
+      const texts = textsOf(path);
+      const lines = linesOf(texts);
+      this.isDamaged = lines.length < texts.length;
+      for (const line of lines) this.#apply(line);
       this.#rewrite();
     } catch (error) {
       throw stateDirectoryError(subject, error);
@@ -139,12 +144,16 @@ export class Journal {
 
 /** The current entries of a journal. This only reads the file, so a daemon may have it open. */
 export function readEntries(path: string): Line[] {
-  const last = new Map(linesOf(path).map((line) => [`${line[0]} ${line[1]}`, line]));
+  const last = new Map(linesOf(textsOf(path)).map((line) => [`${line[0]} ${line[1]}`, line]));
   return [...last.values()].filter(([, , value]) => value !== null);
 }
 
-function linesOf(path: string): Line[] {
-  return (readIfAny(path) ?? '').split('\n').flatMap((line) => {
+function textsOf(path: string): string[] {
+  return (readIfAny(path) ?? '').split('\n').filter(Boolean);
+}
+
+function linesOf(texts: readonly string[]): Line[] {
+  return texts.flatMap((line) => {
     try {
       const read: unknown = JSON.parse(line);
       return isLine(read) ? [read] : [];

@@ -46,6 +46,8 @@ export interface StateFormat<T> extends StateContent<T> {
    * state.
    */
   readonly failsOnReadError?: true;
+  /** Returns the value that replaces a damaged file, from the text that could be read of it. */
+  readonly salvage?: (text: string, path: string) => T;
   /** Ends the log message about a damaged file: what is lost, or how it is recovered. */
   readonly consequence?: string;
   /**
@@ -61,6 +63,25 @@ export function listUnder<E>(key: string, list: z.ZodType<readonly E[]>): StateC
     empty: [],
     encode: (entries) => ({ [key]: entries }),
   };
+}
+
+/** The valid entries in the text of a damaged file. An entry is an object that contains no other object. */
+export function intactEntries<E>(text: string, entry: z.ZodType<E>): E[] {
+  return (text.match(/\{[^{}]*\}/g) ?? []).flatMap((each) => {
+    try {
+      return [entry.parse(JSON.parse(each))];
+    } catch {
+      return [];
+    }
+  });
+}
+
+function readableText(path: string): string {
+  try {
+    return readIfAny(path) ?? '';
+  } catch {
+    return '';
+  }
 }
 
 export class StateFile<T> {
@@ -82,8 +103,10 @@ export class StateFile<T> {
     try {
       return this.#parse();
     } catch (error) {
+      const salvaged = this.#format.salvage?.(readableText(this.path), this.path);
       this.#handleUnreadable(error as Error);
-      return this.#format.empty;
+      if (salvaged) this.#tryWrite(this.#textOf(salvaged));
+      return salvaged ?? this.#format.empty;
     }
   }
 
@@ -100,8 +123,8 @@ export class StateFile<T> {
 
   /** Returns false if a best-effort write failed. The other kinds of write throw OverlaydError. */
   write(value: NonNullable<T>): boolean {
-    const { encode, replacer, writing, subject } = this.#format;
-    const text = JSON.stringify({ version: 1, ...(encode?.(value) ?? value) }, replacer);
+    const { writing, subject } = this.#format;
+    const text = this.#textOf(value);
     if (writing === 'best-effort') return this.#tryWrite(text);
     try {
       makeDirectory(dirname(this.path));
@@ -120,6 +143,11 @@ export class StateFile<T> {
     } catch (cause) {
       throw stateDirectoryError(`${this.#format.subject} in ${this.path}`, cause);
     }
+  }
+
+  #textOf(value: NonNullable<T>): string {
+    const { encode, replacer } = this.#format;
+    return JSON.stringify({ version: 1, ...(encode?.(value) ?? value) }, replacer);
   }
 
   #parse(): T {

@@ -2,8 +2,9 @@
  * Stores what the runtimes have reported about their attachments, in the journal of the endpoints.
  *
  * The record is the commit point of an attachment: it is written after every other step, and deleted before
- * them. An endpoint without a record is therefore a leftover. The records of another boot are ignored,
- * because no namespace has survived, and runtimes do not remove attachments after a power failure.
+ * them. An endpoint without a record is therefore a leftover, unless the journal is damaged. The records of
+ * another boot are ignored, because no namespace has survived, and runtimes do not remove attachments after a
+ * power failure.
  */
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -39,6 +40,8 @@ const RELEASED_FORMAT: StateFormat<Stored | undefined> = {
 export class AttachmentRecords {
   /** The records were written before the last reboot. */
   readonly isOfOtherBoot: boolean;
+  /** A record may be missing although its attachment is complete. */
+  readonly isDamaged: boolean;
   readonly #journal: Journal;
   readonly #records = new Map<string, AttachmentRecord>();
 
@@ -49,6 +52,8 @@ export class AttachmentRecords {
     const imported = released.read();
     const { boot = bootId(), attachments } = imported ?? parseEntries([...this.#journal.entries()]);
     this.isOfOtherBoot = boot !== bootId();
+    const rows = [...journal.entries()].filter(([kind]) => kind === 'attachment');
+    this.isDamaged = journal.isDamaged || attachments.length < rows.length;
     for (const record of this.isOfOtherBoot ? [] : attachments) this.#records.set(record.id, record);
     // A crash during these steps makes the next run repeat them.
     for (const [kind, id] of this.#journal.entries())

@@ -37,8 +37,16 @@ export function openAttachmentsRuntime(
     if (records.isOfOtherBoot) return { ...endpoint, netns: undefined, workload: undefined };
     // The record decides, because it is the commit point. Releases stored no workload.
     const record = records.get(endpoint.id);
-    if (record === undefined) return { ...endpoint, workload: undefined };
-    return { ...endpoint, workload: workloadOf(record), policy: withNames(endpoint.policy, record) };
+    const policy = journal.journal.isDamaged ? withoutCompiledRules(endpoint.policy) : endpoint.policy;
+    if (record !== undefined)
+      return {
+        ...endpoint,
+        workload: workloadOf(record),
+        policy: withNames(policy, record),
+        hasLostRecord: undefined,
+      };
+    const hasLostRecord = endpoint.hasLostRecord === true || records.isDamaged;
+    return hasLostRecord ? { ...endpoint, policy, hasLostRecord } : { ...endpoint, workload: undefined };
   });
   const namespaces = new Namespaces();
   return {
@@ -56,6 +64,13 @@ export function openAttachmentsRuntime(
     namespaces,
     close: () => namespaces.close(),
   };
+}
+
+/** The rules of a pod change, so the row before a damaged one may allow too much. Other rules never change. */
+function withoutCompiledRules(policy: EndpointPolicy | undefined): EndpointPolicy | undefined {
+  return policy?.compiled === undefined
+    ? policy
+    : { names: policy.names, pending: 'the stored rules cannot be read' };
 }
 
 /** An attachment's name and service are also its policy names. */

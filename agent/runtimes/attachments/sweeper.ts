@@ -17,18 +17,17 @@ import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
 import { findInterface } from '../../overlay/endpoints/container-end.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
-import type { Networks } from '../../overlay/networks/interface.ts';
 import type { Attacher } from './attacher.ts';
 import { configureInterface } from './container-interface.ts';
+import { rebuildRecord } from './lost-record.ts';
+import type { RebuildParts } from './lost-record.ts';
 import { fileIdentity, isUnusable, namespaceIdentity } from './namespaces.ts';
 import type { AttachmentRecord } from './records.ts';
 import { RUNTIME } from './runtime.ts';
-import type { AttachmentsRuntime } from './runtime.ts';
 
-export interface SweeperOptions {
-  readonly runtime: AttachmentsRuntime;
-  readonly endpoints: Pick<Endpoints, 'get' | 'list' | 'isOpen' | 'reopen' | 'recreate'>;
-  readonly networks: Pick<Networks, 'find' | 'isGone'>;
+export interface SweeperOptions extends RebuildParts {
+  readonly endpoints: RebuildParts['endpoints'] &
+    Pick<Endpoints, 'losses' | 'get' | 'list' | 'isOpen' | 'reopen' | 'recreate'>;
   readonly attacher: Pick<Attacher, 'remove'>;
   /** Serializes the operations on each attachment. */
   readonly queue: KeyedQueue;
@@ -88,9 +87,19 @@ export class Sweeper {
 
   async #handle(id: string): Promise<void> {
     const { runtime, endpoints, attacher, log } = this.#options;
-    const [record, endpoint] = [runtime.records.get(id), endpoints.get(id)];
+    const endpoint = endpoints.get(id);
+    let record = runtime.records.get(id);
     const fields = record === undefined ? {} : { container: record.name, network: record.network };
     try {
+      if (record === undefined && endpoint?.hasLostRecord === true) {
+        await rebuildRecord(this.#options, endpoint);
+        record = runtime.records.get(id);
+      }
+      if (record !== undefined && endpoint === undefined && endpoints.losses.get(id) === undefined) {
+        const { name: container, network, netns } = record;
+        const cause = 'its record in the state directory was damaged';
+        endpoints.losses.add({ id, sinceMs: 0, runtime: RUNTIME, netns, container, network, cause });
+      }
       if (record === undefined || endpoint === undefined || !(await this.#reconnect(record, endpoint))) {
         await attacher.remove(id);
         const why = record === undefined ? 'a crash or a reboot has left it behind' : 'its interface is gone';

@@ -6,20 +6,24 @@
  * Docker sets the policy of iptables' FORWARD chain to DROP instead. That would also cut off the bridges of
  * runtimes that write their rules to nftables, as Podman does.
  */
+import { statSync } from 'node:fs';
+import { uptime } from 'node:os';
 import { z } from 'zod';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { bootId } from '../../../platform/base/boot-id.ts';
+import { wallMs } from '../../../platform/base/clock.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
 import { isHostEnd } from '../../../platform/io/endpoint-veth.ts';
 import type { Link } from '../../../platform/io/links.ts';
 import { ISOLATED_GROUP } from '../../../platform/io/tap-isolation.ts';
-import { StateFile } from '../../../platform/store/state-file.ts';
+import { StateFile, intactEntries } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 import { ipv6DefaultDevices, localRoutes } from '../../networks/local-routes.ts';
 import {
   checkForwardingIsWritable,
   isDeviceForwarding,
+  isForwarding,
   keepAdvertisements,
   writeForwarding,
 } from '../kernel-settings.ts';
@@ -41,8 +45,25 @@ const FORMAT: StateFormat<z.infer<typeof fileSchema> | undefined> = {
   empty: undefined,
   writing: 'required',
   ifDamaged: 'ignore',
-  consequence: 'until the next boot, this host may route between its other networks',
+  salvage,
+  consequence:
+    'if it is of this boot, this host does not route between its other networks. On a router, delete it and restart overlayd',
 };
+
+/**
+ * The file exists only if overlayd has turned on forwarding. Unless that was before the last boot, all
+ * forwarding therefore stays restricted.
+ */
+function salvage(text: string, path: string): z.infer<typeof fileSchema> | undefined {
+  const boot = bootId();
+  const writtenMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  if (!text.includes(boot) && writtenMs < wallMs() - uptime() * 1_000) return undefined;
+  const intact = intactEntries(text, guardedSchema);
+  const families = ([4, 6] as const)
+    .filter((family) => isForwarding(family))
+    .map((family) => intact.find((each) => each.family === family) ?? { family, routers: [] });
+  return { boot, families };
+}
 
 export class IpForwarding {
   readonly #file: StateFile<z.infer<typeof fileSchema> | undefined>;

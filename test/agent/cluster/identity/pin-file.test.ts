@@ -1,7 +1,8 @@
-import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { checkDamagedFiles } from '../../../../agent/cluster/identity/checks.ts';
 import { PinFile } from '../../../../agent/cluster/identity/pin-file.ts';
 import { recordingLog } from '../../recording-log.ts';
 
@@ -30,3 +31,17 @@ void t.test('pins are kept over a restart; a damaged file is told and put aside'
   }
   test.equal(lines.length, 3);
 });
+
+void t.test(
+  'the intact pins of a damaged file stay in force, and the doctor reports the damage',
+  async (test) => {
+    const file = new PinFile(test.testdir({}), recordingLog().log);
+    const pins = ['a', 'b', 'c'].map((name) => ({ name, keyHex: name.repeat(64), minEpoch: 1n }));
+    file.write(1, pins);
+    test.same(checkDamagedFiles([file.path]), []);
+    writeFileSync(file.path, readFileSync(file.path, 'utf8').replace('"b"', '\0'));
+    test.same(file.read(), [pins[0], pins[2]]);
+    test.same(file.read(), [pins[0], pins[2]], 'the next start finds them too');
+    test.match(checkDamagedFiles([file.path]), [{ what: /identities.json was damaged/ }]);
+  },
+);

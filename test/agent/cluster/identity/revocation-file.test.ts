@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { RevocationFile } from '../../../../agent/cluster/identity/revocation-file.ts';
@@ -33,4 +33,12 @@ void t.test('words are kept over a restart; a damaged file is told and put aside
     { code: 'OVL_STATE_DIR' },
     'an operator is not told that it is kept',
   );
+});
+
+void t.test('the intact revocations of a truncated file stay in force', async (test) => {
+  const file = new RevocationFile(test.testdir({}), recordingLog().log);
+  const revocations = [1, 2].map((takenMs) => ({ bytes: Uint8Array.of(takenMs), takenMs }));
+  file.writeAhead(revocations);
+  truncateSync(file.path, statSync(file.path).size - 5);
+  test.same(file.read(), [revocations[0]]);
 });
