@@ -1,4 +1,4 @@
-/** A real daemon starts with damaged files. It must neither disconnect a container, nor allow more traffic. */
+/** A real daemon starts with damaged files. It must not disconnect a container or allow more traffic. */
 import { readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';

@@ -70,7 +70,7 @@ async function checkMember(t: Test, release: Release, daemon: Daemon): Promise<v
   t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
 }
 
-/** Checks the flow log, the rules in force, and what 0.4.0 has added: stored rules and pools without leases. */
+/** Checks the flow log, the rules in force, and for 0.4.0 the stored rules and pools without leases. */
 async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<void> {
   const prints = (name: string, ...command: string[]): Promise<void> =>
     showsPrinted(t, release, daemon, name, () => daemon.json<object>(...command));

@@ -12,7 +12,6 @@ import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import type { Disconnections } from '../endpoints/disconnections.ts';
 import type { RemovalCommands } from './api.ts';
 import { EphemeralKeeper } from './ephemeral-keeper.ts';
 import type { Pause } from './ephemeral-keeper.ts';
@@ -27,7 +26,8 @@ export interface EphemeralOptions {
   readonly swim: Pick<SwimNode, 'self' | 'member'>;
   readonly state: Pick<State, 'identities' | 'revocations'>;
   readonly removal: Pick<RemovalCommands, 'remove'>;
-  readonly disconnections: Pick<Disconnections, 'recordAll'>;
+  /** Records why all containers lose their interfaces, and returns their names. */
+  readonly disconnections: { recordAll(cause: string): readonly string[] };
   readonly log: Log;
 }
 

@@ -100,7 +100,10 @@ export class EphemeralKeeper extends Keeper {
     this.#removeAll([...replaced, ...gone].slice(0, REMOVALS_PER_STEP));
   }
 
-  /** The hosts that a removal would cost their containers. One that this run has not seen is like the rest. */
+  /**
+   * The hosts that a removal would cost their containers. A host that this run has never seen counts as older
+   * if any other host is.
+   */
   #olderOf(workers: readonly Member[]): Member[] {
     const before = this.#keepsContainers;
     this.#keepsContainers = new Map(

@@ -66,7 +66,7 @@ export function openAttachmentsRuntime(
   };
 }
 
-/** The rules of a pod change, so the row before a damaged one may allow too much. Other rules never change. */
+/** The rules of a pod change, so the row before a damaged one may allow too much. */
 function withoutCompiledRules(policy: EndpointPolicy | undefined): EndpointPolicy | undefined {
   return policy?.compiled === undefined
     ? policy
