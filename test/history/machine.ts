@@ -57,8 +57,9 @@ export function dataplaneOf(machine: Machine): never {
     limits: { ports: 256, networks: 64, bindingIps: 4 },
     taps,
     policy: partly({ setPort, applied: async () => {}, problems: () => [] }),
-    openPort({ name, port, mtu, policy }: TapSpec) {
+    openPort({ name, port, mtu, policy, netns }: TapSpec) {
       const existed = machine.interfaces.has(name);
+      if (!existed && netns !== undefined) throw new Error(`${netns} has no interface ${name}`);
       if (!existed) machine.interfaces.set(name, {});
       taps.set(port, { name, mtu, offload: true, udpOffload: true, existed });
       setPort(port, policy);

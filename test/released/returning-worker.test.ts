@@ -13,6 +13,8 @@ import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 
 tap.setTimeout(900_000);
+// The scenarios mostly wait for the keeper.
+tap.jobs = 2;
 
 const RELEASE = 'a1cfed7';
 

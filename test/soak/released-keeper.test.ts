@@ -9,8 +9,7 @@ import { EphemeralGroup } from '../netns/ephemeral-group.ts';
 import { rootTest } from '../netns/guard.ts';
 import { KubernetesNodes } from '../netns/kubernetes-nodes.ts';
 import { invite } from '../netns/tokens.ts';
-import { withSoak } from '../soak.ts';
-import { buildProblem, buildRelease } from './build.ts';
+import { buildProblem, buildRelease } from '../released/build.ts';
 
 tap.setTimeout(900_000);
 
@@ -63,10 +62,10 @@ async function nodes(t: Test, program: string): Promise<void> {
   t.pass('the cluster always has a keeper');
 }
 
-const SCENARIOS = withSoak(
-  [['hosts of 0.3.0 can be ephemeral, and work beside ephemeral hosts', ephemeralHosts]],
-  [['Nodes elect their keeper by name while one of 0.3.0 is up', nodes]],
-);
+const SCENARIOS = [
+  ['hosts of 0.3.0 can be ephemeral, and work beside ephemeral hosts', ephemeralHosts],
+  ['Nodes elect their keeper by name while one of 0.3.0 is up', nodes],
+] as const;
 for (const [title, scenario] of SCENARIOS)
   rootTest(title, testbedProblem()?.message ?? buildProblem(RELEASE), (t) =>
     scenario(t, buildRelease(RELEASE)),
