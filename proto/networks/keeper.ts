@@ -43,6 +43,8 @@ export interface KeeperOptions extends SharedRecordsHost {
   /** The prefixes that this host reaches outside the overlay. A chosen subnet avoids them where it can. */
   readonly routes: () => Iterable<string>;
   readonly keep: (networks: SavedNetworks) => void;
+  /** This host has created the network, or has chosen a new subnet for it. */
+  readonly onNewSubnet?: (id: string) => void;
   /** Gets the uses that are in force, and returns the last uses of absent hosts. */
   readonly absentUses?: (uses: readonly HostUse[]) => readonly HostUse[];
   /** Two versions of a network have met that were made without knowledge of each other. */
@@ -160,6 +162,7 @@ export class NetworkKeeper {
       this.#registry.forget(network.made.id);
       throw error;
     }
+    this.#options.onNewSubnet?.(network.made.id);
     this.step(now);
   }
 
@@ -374,6 +377,7 @@ export class NetworkKeeper {
     const vni = wantsVni ? this.chooseVni(network.name) : network.vni;
     const subnet = wantsSubnet ? this.chooseSubnet(network.name) : network.subnet;
     if (vni === undefined || subnet === undefined) return false;
+    if (subnet !== network.subnet) this.#options.onNewSubnet?.(network.made.id);
     // A given gateway implies a given subnet, so a chosen subnet has none.
     const made = { ...network.made, revision: network.made.revision + 1 };
     return this.#registry.merge({ ...network, vni, subnet, made });

@@ -293,7 +293,9 @@ export class ClusterFeature implements Feature {
   #expectsPeers(): boolean {
     const { keys, config } = this.#options;
     if (!this.control.isMember) return keys.isClosed;
-    return this.node.cluster?.founder.name !== config.nodeName && this.node.members().size > 1;
+    // A reinstalled founder has its former name, but has joined like any other host.
+    const members = this.node.members();
+    return this.node.cluster?.founder.keyHex !== members.get(config.nodeName)?.keyHex && members.size > 1;
   }
 
   #handleEvent(event: EnrolmentEvent): void {

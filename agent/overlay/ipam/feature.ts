@@ -54,12 +54,14 @@ export class AddressesFeature implements Feature {
         list: () => definitions.all(),
         find: (nameOrId) => definitions.find(nameOrId),
         isGone: (id) => definitions.isGone(id),
+        isNew: (id) => definitions.isNew(id),
         changed: definitions.changed,
       },
       isConfigured: ({ name }) => isConfigured(name),
       isDefinedBy: ({ id, name }, host) =>
         definitions.find(id)?.createdBy === host ||
         definitions.configured().some(({ owner, value }) => owner === host && value.name === name),
+      hasTwin: ({ id }) => (definitions.resolve(id)?.aliases.length ?? 0) > 0,
       alive: () =>
         gossip.swim
           .members()

@@ -30,6 +30,18 @@ export function unconfirmed(pool: NetworkPool, now: number, what: string): Overl
   );
 }
 
+/** The error for a host that may create the pool, but lacks the evidence that none exists. */
+export function awaitingMembers({ pool, network }: NetworkPool, what: string): OverlaydError {
+  const hosts = listed(pool.awaited.sort());
+  return new OverlaydError(
+    'OVL_ADDRESSES_NONE',
+    `no ${what} for network "${network.name}": this host has no ranges, and waits for ${hosts}, which may own some`,
+    {
+      hint: `Start or reconnect ${hosts}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
+    },
+  );
+}
+
 function explain(obstacle: Obstacle): [cause: string, fix: string] {
   switch (obstacle.reason) {
     case 'no-lease':
@@ -53,6 +65,20 @@ function explain(obstacle: Obstacle): [cause: string, fix: string] {
 export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlySet<string>): Finding[] {
   const { view } = pool.pool;
   const what = `IPv${pool.family} address`;
+  const { awaited } = pool.pool;
+  if (awaited.some((name) => !alive.has(name))) {
+    const { message, hint = '' } = awaitingMembers(pool, what);
+    const possibleCauses = causesOf(awaited);
+    return [
+      {
+        check: 'addresses',
+        severity: 'warn',
+        what: `new containers get ${message}`,
+        cure: hint,
+        possibleCauses,
+      },
+    ];
+  }
   if (!view.hasAllocation || isEmpty(view.record())) return donorFindings(pool, what, alive);
   if (view.closed.isLeaseless) return [];
   if (view.isValid(now) || now < view.lease.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')

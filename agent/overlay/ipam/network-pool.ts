@@ -59,6 +59,8 @@ export interface PoolDeps {
   readonly announceTo?: (host: string) => void;
   /** Whether a host has created the network, or has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
+  /** Whether another network has merged into this one. */
+  readonly hasTwin?: (network: PoolNetwork) => boolean;
   readonly podCidrs?: () => PodCidrs | undefined;
   /** A container of this host has an address that its owner has given to another container. */
   readonly onDuplicate?: (network: string, ip: string) => void;
@@ -106,6 +108,7 @@ export class NetworkPool {
         mayCreate: network.mayCreate,
         isSoleCreator: network.isSoleCreator,
         mayHostCreate: (host) => deps.isDefinedBy?.(network, host) ?? true,
+        hasTwin: () => deps.hasTwin?.(network) === true,
         createAfterMs: CREATE_AFTER_MS,
         wall: wallMs,
       },

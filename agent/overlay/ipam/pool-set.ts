@@ -24,6 +24,11 @@ export interface PoolSetOptions extends PoolDeps {
     find(nameOrId: string): NetworkDefinition | undefined;
     /** Whether the network was removed permanently. */
     isGone(id: string): boolean;
+    /**
+     * Whether the change being signalled is that this host has created the network, or has chosen a new
+     * subnet.
+     */
+    isNew?(id: string): boolean;
     readonly changed: Watchable;
   };
   readonly isConfigured: (network: NetworkDefinition) => boolean;
@@ -132,8 +137,15 @@ export class PoolSet {
         wanted.add(key);
         const known = this.#pools.get(key);
         if (known !== undefined && JSON.stringify(known.network) === JSON.stringify(next)) continue;
+        const wasBroken = this.#broken.has(key);
         if (known !== undefined) this.#drop(now, key, known);
         this.#open(now, key, next, keys);
+        if (
+          this.#options.networks.isNew?.(network.id) === true &&
+          known?.network.subnet !== next.subnet &&
+          !wasBroken
+        )
+          this.#pools.get(key)?.pool.createNew(now, known?.pool.view.lineage);
       }
     }
     for (const [key, pool] of this.#pools) {

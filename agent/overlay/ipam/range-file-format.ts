@@ -83,6 +83,7 @@ export const savedPoolSchema = z
     /** Replicas without a lease. Earlier releases ignore this key, and so never take them over. */
     endlessReplicas: z.record(z.string(), ward).optional(),
     released: z.record(z.string(), z.object({ incarnation: u32, rev: count })).optional(),
+    share: block.exactOptional(),
     formerDocker: block.exactOptional(),
     expendable: z.array(u32).exactOptional(),
   })

@@ -4,12 +4,12 @@ import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { pausedHint } from './capacity.ts';
-import { otherOwners, unconfirmed } from './findings.ts';
+import { awaitingMembers, otherOwners, unconfirmed } from './findings.ts';
 import type { NetworkPool } from './network-pool.ts';
 
 const REASON_TEXTS = {
   'unknown-pool': 'does not know the network',
-  'not-ready': 'is waiting for an answer from its backup host',
+  'not-ready': 'is waiting for an answer from its backup host, or from other members',
   'nothing-free': 'has no free address',
   'backup-host-away': 'cannot transfer addresses while its backup host is unreachable',
   'record-full': 'its range is too fragmented to transfer a part',
@@ -109,6 +109,7 @@ export function noAddressError(
   const what = address === undefined ? noun : `${noun} ${pool.text(address)}`;
   const { name } = pool.network;
   const { view } = pool.pool;
+  if (pool.pool.awaited.length > 0) return awaitingMembers(pool, what);
   const refusals = [...pool.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
   if (view.hasAllocation && !view.closed.isLeaseless && !view.isValid(now))
     return unconfirmed(pool, now, what);

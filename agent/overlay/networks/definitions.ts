@@ -83,6 +83,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #keeper: NetworkKeeper;
   readonly #reporter: ConflictReporter;
   readonly #timer: RecordTimer;
+  readonly #newIds = new Set<string>();
   #reported = '';
   #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
@@ -97,6 +98,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       wall: () => state.clock.read(),
       saved: file.read(),
       routes: routedPrefixes,
+      onNewSubnet: (id) => this.#newIds.add(id),
       keep: (networks) => file.write(networks),
       absentUses: (uses) => options.storedUses?.note(uses) ?? [],
       onMerge: (merge) => this.#merges.push(merge),
@@ -181,6 +183,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** Whether the network was removed from the cluster, or set aside when this host joined it. */
   isGone(id: string): boolean {
     return this.#keeper.registry.isGone(id);
+  }
+
+  /** During `changed`: whether this host has just created the network, or has chosen a new subnet for it. */
+  isNew(id: string): boolean {
+    return this.#newIds.has(id);
   }
 
   reservedSubnets(): string[] {
@@ -460,6 +467,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     if (now === this.#reported) return;
     this.#reported = now;
     this.changed.emit();
+    this.#newIds.clear();
   }
 }
 

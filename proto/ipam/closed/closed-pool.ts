@@ -1,6 +1,6 @@
 /**
  * The rules that a pool follows in a closed cluster, and their timers. Read the parts in this order:
- * independence.ts, reserve.ts, removals.ts, census.ts, regaining.ts, transition.ts.
+ * independence.ts, reserve.ts, removals.ts, census.ts, twins.ts, regaining.ts, transition.ts.
  *
  * Two members can own the same block only after an operator has overridden these rules, for example with
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
@@ -17,6 +17,7 @@ import { chooseIndependence, joinPool } from './independence.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
 import { reserveDonor } from './reserve.ts';
 import { Transition } from './transition.ts';
+import { Twins } from './twins.ts';
 import { Wait } from './wait.ts';
 
 /** The time for a backup host with a lease replica to restore it. */
@@ -27,6 +28,7 @@ const OVERLAP_MS = 30_000;
 const RESERVE_MS = 3_000;
 
 export class ClosedPool {
+  readonly twins: Twins;
   readonly #state: PoolState;
   readonly #census: Census;
   readonly #transition: Transition;
@@ -39,7 +41,8 @@ export class ClosedPool {
   #newsUntilMs: number;
   #hasSlept = false;
 
-  constructor(now: number, state: PoolState) {
+  constructor(now: number, state: PoolState, hasTwin: () => boolean) {
+    this.twins = new Twins(state, hasTwin);
     this.#state = state;
     this.#census = new Census(state);
     this.#transition = new Transition(state);
@@ -58,6 +61,7 @@ export class ClosedPool {
       this.#newsUntilMs,
       this.#census.nextDeadline(),
       ...this.#transition.deadlines(),
+      ...this.twins.deadlines(),
       ...waits.map(({ untilMs }) => untilMs),
     ];
   }
@@ -66,6 +70,7 @@ export class ClosedPool {
     const state = this.#state;
     const mayBeRestored = !state.hasAllocation && state.isReplicated(state.self);
     if (this.#restore.isOver(now, mayBeRestored) || !mayBeRestored) joinPool(now, state);
+    this.twins.run(now, alive);
     if (state.closed.isLeaseless) this.#updateAvailable(now, members, alive);
     chooseIndependence(state, members, alive);
     this.#transition.endStuckLease(now, members, alive);
@@ -86,6 +91,7 @@ export class ClosedPool {
 
   #updateAvailable(now: number, members: Members, alive: ReadonlySet<string>): void {
     const state = this.#state;
+    if (this.twins.isWaiting(now)) return;
     if (now < this.#newsUntilMs && (this.#hasSlept || !this.#hasNews(members, alive)))
       return state.closed.setAvailable(undefined);
     this.#newsUntilMs = -Infinity;

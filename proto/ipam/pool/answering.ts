@@ -5,6 +5,7 @@
 import type { Ask, Refusal } from '../ask.ts';
 import { anyHolds, without } from '../block.ts';
 import type { Block } from '../block.ts';
+import { shareFirst } from '../closed/twins.ts';
 import { offer, offerFirst } from '../replication/transfers.ts';
 import type { Space } from '../space.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -34,7 +35,9 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
     return anyHolds(docker, ask.address) ? 'address-taken' : 'not-mine';
   const blocks =
     ask.address === undefined
-      ? toGive(owner, free, ask.bits)
+      ? shareFirst(state, free)
+          .flatMap((part) => toGive(owner, part, ask.bits))
+          .slice(0, 1)
       : space.toGiveAt(free, ask.address, from, ask.bits);
   const [block] = blocks;
   if (block === undefined) return ask.address === undefined ? 'nothing-free' : 'address-taken';

@@ -1,6 +1,10 @@
 /**
- * Creates the pool if none exists. Only one host does this, and it first waits for records of an existing
- * pool.
+ * Creates the pool if none exists, as for a configured network, or after its creator has lost the range file.
+ * Only one host does this, and it first waits for records of an existing pool.
+ *
+ * In a closed cluster, that wait is no evidence. Only a member's own record shows that it has no pool. The
+ * creator of a network needs the records of all members. For a configured network those of the live members
+ * suffice, because an absent host must not block a change of the configuration.
  */
 import { isSameLineage } from '../allocation.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -24,6 +28,7 @@ export interface CreationOptions {
 export class Creation {
   readonly #options: CreationOptions;
   #atMs = Infinity;
+  #isNew = false;
 
   constructor(options: CreationOptions) {
     this.#options = options;
@@ -31,8 +36,25 @@ export class Creation {
 
   /** Starts the wait when this host has finished joining the cluster or is alone. */
   setSettled(now: number, isSettled: boolean): void {
+    if (this.#isNew) return;
     if (!isSettled) this.#atMs = Infinity;
     else if (this.#atMs === Infinity) this.#atMs = now + this.#options.createAfterMs;
+  }
+
+  /**
+   * Starts the wait although this host may be cut off. A twin that arrives meanwhile needs no second pool.
+   */
+  noteNew(now: number): void {
+    this.setSettled(now, true);
+    this.#isNew = true;
+  }
+
+  /** The members whose records this host needs before it creates the pool. */
+  awaited(state: PoolState, alive: ReadonlySet<string>): string[] {
+    const { mayCreate, isSoleCreator } = this.#options;
+    if (state.hasAllocation || !mayCreate) return [];
+    const needsAll = isSoleCreator || this.#atMs === Infinity;
+    return state.silentMembers().filter((name) => needsAll || alive.has(name));
   }
 
   nextDeadline(): number {
@@ -42,6 +64,7 @@ export class Creation {
   createIfNone(now: number, state: PoolState, alive: ReadonlySet<string>): void {
     const { mayCreate, isSoleCreator, mayHostCreate = () => true, wall } = this.#options;
     if (state.hasAllocation || !mayCreate || now < this.#atMs) return;
+    if (this.awaited(state, alive).length > 0) return;
     for (const [name, { allocation, replicas }] of state.peers) {
       if (allocation !== undefined && allocation.incarnation !== 0) return;
       if (replicas.has(state.replicaKeyHex(state.self))) return;

@@ -1,6 +1,6 @@
 /** Counts this host's free addresses, and requests more from other hosts when few are left. */
 import type { Ask, Refusal } from '../ask.ts';
-import { anyHolds, total } from '../block.ts';
+import { anyHolds, intersect, total } from '../block.ts';
 import type { Block } from '../block.ts';
 import { nextBlockBits } from '../closed/reserve.ts';
 import type { Space } from '../space.ts';
@@ -77,7 +77,9 @@ export class Demand {
     this.#countedMs = now;
     const blocks = this.#state.forEndpoints(now);
     const free = this.#space.count(blocks);
-    this.#state.setCount(available, free > 0n ? free.toString(2).length - 1 : -1);
+    // Announcing only the creator's share keeps requests for the reserve from draining it.
+    const offered = (closed.preferred && this.#space.count(intersect(blocks, [closed.preferred]))) || free;
+    this.#state.setCount(available, offered > 0n ? offered.toString(2).length - 1 : -1);
     const isLow = hasAllocation && free * 8n < total(blocks);
     if (!isLow || now < this.#lowUntilMs) return;
     this.#lowUntilMs = now + LOW_PAUSE_MS;

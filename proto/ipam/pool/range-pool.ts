@@ -57,7 +57,7 @@ import { WireError } from '../../bytes.ts';
 import type { Rng } from '../../env.ts';
 import type { Family } from '../../prefix.ts';
 import { isEmpty } from '../allocation.ts';
-import type { AllocationRecord, Owned } from '../allocation.ts';
+import type { AllocationRecord, Lineage, Owned } from '../allocation.ts';
 import { encodeAsk, encodeRefuse } from '../ask.ts';
 import type { Ask, Refusal, Refuse } from '../ask.ts';
 import { anyHolds, holds, intersect, isInside, without } from '../block.ts';
@@ -67,6 +67,7 @@ import { releaseOwners } from '../closed/independence.ts';
 import { Regaining } from '../closed/regaining.ts';
 import { takeOverLeaseless } from '../closed/removals.ts';
 import { returnToLease } from '../closed/transition.ts';
+import { shareFirst } from '../closed/twins.ts';
 import type { PoolEvent } from '../events.ts';
 import type { Askers, Holder } from '../holders.ts';
 import { chooseBackupHosts, replaceBackupHosts } from '../leases/backup-tree.ts';
@@ -112,6 +113,8 @@ export interface RangePoolOptions extends CreationOptions {
   readonly session: number;
   readonly rng: Rng;
   readonly leaseMs: number;
+  /** Whether another network has merged into this one. */
+  readonly hasTwin?: () => boolean;
   /** Size limit of records, the same on all hosts. Simulations use a lower one. */
   readonly recordMaxBytes?: number;
 }
@@ -174,7 +177,7 @@ export class RangePool {
     this.#demand = new Demand(this.#state, this.space);
     this.#resumption = new Resumption(now, this.#state, options.wall);
     this.#orphans = new Orphans(this.#state);
-    this.#closedPool = new ClosedPool(now, this.#state);
+    this.#closedPool = new ClosedPool(now, this.#state, options.hasTwin ?? (() => false));
     this.#regaining = new Regaining(this.#state, this.space);
   }
 
@@ -279,7 +282,23 @@ export class RangePool {
 
   // Commands
 
-  /** Creates the pool for a network that was created here just now. */
+  /**
+   * Creates the pool of a network that this host has just created or renumbered, so that no earlier pool can
+   * exist. `former` is the lineage of the network's former subnet.
+   */
+  createNew(now: number, former?: Lineage): void {
+    const state = this.#state;
+    const { members } = state.closed;
+    if (state.hasAllocation) return;
+    if (members === undefined) return this.#creation.noteNew(now);
+    if (!members.has(state.self)) return;
+    // Other members still announce the former lineage under the same key, and the earlier lineage wins.
+    state.create(former === undefined ? this.options.wall() : Math.max(0, former.atMs - 1));
+    this.#closedPool.twins.begin(now, members);
+    this.#run(now);
+  }
+
+  /** Creates the pool at once, without evidence. */
   create(now: number): void {
     if (this.#state.hasAllocation) return;
     this.#state.create(this.options.wall());
@@ -295,8 +314,11 @@ export class RangePool {
     if (address !== undefined) return this.#takeExactly(now, address, isFixed);
     const blocks = this.#state.forEndpoints(now);
     const { inherited } = this.#state;
-    const preferred = inherited.length > 0 ? this.space.next(without(blocks, inherited), askers) : undefined;
-    const found = preferred ?? this.space.next(blocks, askers);
+    let found: bigint | undefined;
+    for (const part of shareFirst(this.#state, blocks)) {
+      if (inherited.length > 0) found ??= this.space.next(without(part, inherited), askers);
+      found ??= this.space.next(part, askers);
+    }
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
     this.space.use(found, { name, isFixed: false });
@@ -374,8 +396,11 @@ export class RangePool {
   dockerBlock(now: number, bits: number, atLeast: number): Block | undefined {
     const [known] = this.#state.allocation.docker;
     if (known !== undefined) return this.mayHandOut(now, known.base) ? known : undefined;
-    const block = this.space.largestFree(this.#state.forEndpoints(now), bits);
-    if (block === undefined || block.bits < atLeast) {
+    const block = shareFirst(this.#state, this.#state.forEndpoints(now))
+      .flatMap((part) => [without(part, this.#state.inherited), part])
+      .map((part) => this.space.largestFree(part, bits))
+      .find((each) => each !== undefined && each.bits >= atLeast);
+    if (block === undefined) {
       this.#demand.needMore(now, 'low', bits);
       this.#run(now);
       return undefined;
@@ -620,6 +645,11 @@ export class RangePool {
   /** The hosts for which this host publishes a replica record. */
   get answered(): Iterable<string> {
     return this.#publication.answered;
+  }
+
+  /** The members whose records this host needs before it creates the pool. */
+  get awaited(): string[] {
+    return this.#creation.awaited(this.#state, this.#alive);
   }
 
   get view(): PoolView {

@@ -13,6 +13,8 @@ export class ClosedState {
   prunable: number[] = [];
   /** A block that this host has lost, although its Docker still allocates from it (regaining.ts). */
   formerDocker: Block | undefined;
+  /** This host's share of a network that it has created, until all members know the network (twins.ts). */
+  share: Block | undefined;
 
   // The fields from here on are not saved.
   /** Undefined in an open cluster, and if `--range-lease` is set. */
@@ -22,6 +24,8 @@ export class ClosedState {
    * news.
    */
   available: readonly Block[] | undefined;
+  /** The `share`, while a member may have a twin. */
+  preferred: Block | undefined;
   census: CensusMark | undefined;
   wantsRelease = false;
   readonly #changes: Changes;
@@ -31,16 +35,18 @@ export class ClosedState {
     this.isLeaseless = saved?.isLeaseless ?? false;
     this.prunable = [...(saved?.prunable ?? [])];
     this.formerDocker = saved?.formerDocker;
+    this.share = saved?.share;
     for (const [name, release] of saved?.released ?? []) this.released.set(name, release);
   }
 
-  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable' | 'formerDocker'> {
-    const { isLeaseless, released, prunable, formerDocker } = this;
+  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable' | 'formerDocker' | 'share'> {
+    const { isLeaseless, released, prunable, formerDocker, share } = this;
     return {
       ...(isLeaseless && { isLeaseless }),
       ...(released.size > 0 && { released: new Map(released) }),
       ...(prunable.length > 0 && { prunable: [...prunable] }),
       ...(formerDocker && { formerDocker }),
+      ...(share && { share }),
     };
   }
 
@@ -73,5 +79,6 @@ export class ClosedState {
     this.wantsRelease = false;
     this.census = undefined;
     this.prunable = [];
+    this.share = this.preferred = undefined;
   }
 }

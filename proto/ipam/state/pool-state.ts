@@ -266,6 +266,12 @@ export class PoolState {
     return [{ name: this.self, record: this.record() }, ...this.others()];
   }
 
+  /** The other members of which this host has no record for the pool. */
+  silentMembers(): string[] {
+    const names = [...(this.closed.members?.keys.keys() ?? [])];
+    return names.filter((name) => name !== this.self && this.peers.get(name)?.allocation === undefined);
+  }
+
   /** The members that are known to run an earlier release, or to use leases. */
   olderHosts(): string[] {
     const names: string[] = [];

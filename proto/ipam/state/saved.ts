@@ -56,5 +56,6 @@ export interface SavedPool {
   readonly isLeaseless?: boolean;
   readonly released?: ReadonlyMap<string, Release>;
   readonly prunable?: readonly number[];
+  readonly share?: Block;
   readonly formerDocker?: Block;
 }
