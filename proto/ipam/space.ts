@@ -198,6 +198,12 @@ export class Space {
     return undefined;
   }
 
+  /** Whether `next` finds an address. Unlike `count`, it leaves out those that are seen in use. */
+  hasFree(blocks: readonly Block[]): boolean {
+    const taken = new Set([...this.#ascending(), ...this.#special]);
+    return total(blocks) > [...taken].filter((address) => anyHolds(blocks, address)).length;
+  }
+
   /** Number of free addresses in disjoint blocks. */
   count(blocks: readonly Block[]): bigint {
     let taken = 0;

@@ -120,14 +120,18 @@ export function noAddressError(
         'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
     });
   }
-  const asked = refusals.length === 0 ? missingOwners(pool) : refusals.join('; ');
+  const asked = refusals.length === 0 ? missingOwners(pool, address) : refusals.join('; ');
   return new OverlaydError('OVL_ADDRESSES_NONE', `no ${what} for network "${name}": ${asked}`, {
     hint: fixOf(pool, address),
   });
 }
 
 /** The reason when this host found nobody to ask for a range. */
-function missingOwners(pool: NetworkPool): string {
+function missingOwners(pool: NetworkPool, address: bigint | undefined): string {
+  const owner = otherOwners(pool).find(
+    ({ record }) => address !== undefined && anyHolds(record.allocation.own, address),
+  );
+  if (owner !== undefined) return `it belongs to ${owner.name}, which is not reachable`;
   const owners = otherOwners(pool).map(({ name }) => name);
   const names = owners.length === 0 ? '' : ` (${listed(owners.sort())})`;
   return `no host that owns addresses of this network is reachable${names}`;
@@ -140,7 +144,7 @@ function fixOf(pool: NetworkPool, address: bigint | undefined): string {
   if (!isFragmented || reasons.includes('silent'))
     return (
       pausedHint(pool) ??
-      'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable.'
+      'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable. If a host is permanently gone, run "overlayd networks reclaim HOST" to get its addresses, or "overlayd peers rm HOST".'
     );
   return address === undefined
     ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or create a network with a larger subnet.'

@@ -464,7 +464,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
     this.resolved.emit();
     const now = JSON.stringify(this.all());
-    if (now === this.#reported) return;
+    if (now === this.#reported) return this.#newIds.clear();
     this.#reported = now;
     this.changed.emit();
     this.#newIds.clear();

@@ -15,7 +15,8 @@ import type { PoolState } from '../state/pool-state.ts';
 import { Census } from './census.ts';
 import { chooseIndependence, joinPool } from './independence.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
-import { reserveDonor } from './reserve.ts';
+import { reserveRequest } from './reserve.ts';
+import type { ReserveRequest } from './reserve.ts';
 import { Transition } from './transition.ts';
 import { Twins } from './twins.ts';
 import { Wait } from './wait.ts';
@@ -81,12 +82,19 @@ export class ClosedPool {
     this.#census.run(now, members, alive);
   }
 
-  /** The host to ask for a share of the reserve, if that is due. */
-  pollReserve(now: number, members: Members, alive: ReadonlySet<string>): string | undefined {
+  /**
+   * The request for a part of the reserve, if one is due. `isUser`: this host has containers on the network.
+   */
+  pollReserve(
+    now: number,
+    members: Members,
+    alive: ReadonlySet<string>,
+    isUser: boolean,
+  ): ReserveRequest | undefined {
     const state = this.#state;
     const mayAsk = state.closed.isLeaseless && state.isValid(now) && members.role !== 'ephemeral';
-    const donor = mayAsk ? reserveDonor(state, members, alive) : undefined;
-    return this.#reserve.isOver(now, donor !== undefined) ? donor : undefined;
+    const request = mayAsk ? reserveRequest(state, members, alive, isUser) : undefined;
+    return this.#reserve.isOver(now, request !== undefined, 1 + (request?.turn ?? 0)) ? request : undefined;
   }
 
   #updateAvailable(now: number, members: Members, alive: ReadonlySet<string>): void {

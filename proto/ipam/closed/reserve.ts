@@ -2,8 +2,13 @@
  * Sizes the blocks of a closed cluster. A host asks for about as many addresses as it uses, so most of the
  * subnet stays free with a few hosts. That part is the reserve. Up to three hosts hold it, so that it
  * outlives the failure of two.
+ *
+ * A permanent host that does not use the network is a standby. It keeps only a sixteenth of the subnet, so
+ * that it can start containers after the others have failed. As a holder, a sleeping laptop would keep half
+ * of it.
  */
-import type { Owned } from '../allocation.ts';
+import { isEmpty } from '../allocation.ts';
+import type { AllocationRecord, Owned } from '../allocation.ts';
 import { total } from '../block.ts';
 import type { Members } from '../members.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -17,6 +22,15 @@ const FIRST_SHARE_MIN_BITS = 10;
 const FIRST_SHARE_MAX_BITS = 7;
 /** A holder has at least a quarter of the richest host's free addresses, and at least four first blocks. */
 const QUARTER_BITS = 2;
+const SIXTEENTH_BITS = 4;
+
+export interface ReserveRequest {
+  readonly to: string;
+  /** The size of the block. The default is half of the donor's free addresses. */
+  readonly bits?: number;
+  /** Candidates ask in turns, starting at 0, because a record does not show whether its host will ask. */
+  readonly turn: number;
+}
 
 export function firstBits({ shared: { bits } }: PoolState): number {
   const wanted = Math.max(FIRST_BITS, bits - FIRST_SHARE_MIN_BITS);
@@ -37,17 +51,29 @@ export function richHosts(state: PoolState, alive: ReadonlySet<string>): Set<str
   return new Set(all.flatMap(({ name, record }) => (record.freeBits >= least ? name : [])));
 }
 
-/** The host to ask for half of its free addresses, if this host should become a holder. */
-export function reserveDonor(
+const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
+
+/** The request that makes this host a holder or a standby, if it should become one. */
+export function reserveRequest(
   state: PoolState,
   members: Members,
   alive: ReadonlySet<string>,
-): string | undefined {
+  isUser: boolean,
+): ReserveRequest | undefined {
+  const holder = holderRequest(state, members, alive, isUser);
+  return holder?.turn === 0 ? holder : (standbyRequest(state, members, alive) ?? holder);
+}
+
+function holderRequest(
+  state: PoolState,
+  members: Members,
+  alive: ReadonlySet<string>,
+  isUser: boolean,
+): ReserveRequest | undefined {
   const all = state.owners();
-  const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
-  // Every host knows every network. One that does not use it holds no reserve, unless hosts that come and go
-  // need one.
+  // Hosts that come and go need a reserve, even on permanent hosts that do not use the network.
   const isNeeded = all.some((each) => each.record.role === 'ephemeral' && hasBlocks(each));
+  if (members.role === 'permanent' && !isNeeded && !isUser) return undefined;
   const eligible = all.filter(
     (each) =>
       each.record.role === 'node' || (each.record.role === 'permanent' && (isNeeded || hasBlocks(each))),
@@ -55,13 +81,48 @@ export function reserveDonor(
   const rich = richHosts(state, alive);
   if (eligible.filter(({ name }) => rich.has(name)).length >= HOLDERS) return undefined;
   const isNode = ({ record }: Owned): number => Number(record.role === 'node');
-  const [next] = eligible
+  const turn = eligible
     .filter(({ name }) => alive.has(name) && !rich.has(name))
-    .sort((a, b) => isNode(a) - isNode(b) || members.compare(a.name, b.name));
-  if (next?.name !== state.self) return undefined;
+    .sort((a, b) => isNode(a) - isNode(b) || members.compare(a.name, b.name))
+    .findIndex(({ name }) => name === state.self);
   const [richest] = all
     .filter(({ name }) => alive.has(name))
     .sort((a, b) => b.record.freeBits - a.record.freeBits);
   const isWorthIt = richest !== undefined && richest.record.freeBits > firstBits(state) + QUARTER_BITS + 1;
-  return isWorthIt ? richest.name : undefined;
+  return turn >= 0 && isWorthIt ? { to: richest.name, turn } : undefined;
+}
+
+function standbyRequest(
+  state: PoolState,
+  members: Members,
+  alive: ReadonlySet<string>,
+): ReserveRequest | undefined {
+  if (members.role !== 'permanent' || state.allocation.own.length > 0) return undefined;
+  const permanent = state.owners().filter(({ record }) => record.role === 'permanent');
+  const wanted = HOLDERS - permanent.filter(hasBlocks).length;
+  const bits = Math.max(1, state.shared.bits - SIXTEENTH_BITS);
+  const topOf = ({ record }: Owned): bigint => record.allocation.own.at(-1)?.base ?? 0n;
+  const [donor] = state
+    .others()
+    .filter(({ name, record }) => alive.has(name) && record.freeBits >= Math.max(bits, QUARTER_BITS))
+    .filter(({ record }) => total(record.allocation.own) > 1n << BigInt(bits))
+    .sort((a, b) => Number(topOf(b) - topOf(a)));
+  if (wanted <= 0 || donor === undefined) return undefined;
+  const ahead = permanent.filter(
+    (each) => alive.has(each.name) && !hasBlocks(each) && members.compare(each.name, state.self) < 0,
+  );
+  return {
+    to: donor.name,
+    bits: Math.min(bits, donor.record.freeBits - 1),
+    turn: Math.floor(ahead.length / wanted),
+  };
+}
+
+/** Whether a request is that of a standby, which gets the donor's highest free addresses. */
+export function isForStandby(
+  state: PoolState,
+  requester: AllocationRecord | undefined,
+  bits: number,
+): boolean {
+  return requester?.role === 'permanent' && isEmpty(requester) && bits > firstBits(state);
 }

@@ -2,9 +2,11 @@
  * Handles another host's request for addresses: starts a transfer to that host, or returns the reason for a
  * refusal.
  */
+import type { AllocationRecord } from '../allocation.ts';
 import type { Ask, Refusal } from '../ask.ts';
-import { anyHolds, without } from '../block.ts';
+import { anyHolds, sizeOf, without } from '../block.ts';
 import type { Block } from '../block.ts';
+import { isForStandby } from '../closed/reserve.ts';
 import { shareFirst } from '../closed/twins.ts';
 import { offer, offerFirst } from '../replication/transfers.ts';
 import type { Space } from '../space.ts';
@@ -36,7 +38,7 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
   const blocks =
     ask.address === undefined
       ? shareFirst(state, free)
-          .flatMap((part) => toGive(owner, part, ask.bits))
+          .flatMap((part) => toGive(owner, part, ask.bits, record))
           .slice(0, 1)
       : space.toGiveAt(free, ask.address, from, ask.bits);
   const [block] = blocks;
@@ -50,10 +52,28 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
  * Gives inherited blocks last. A removed host may still use their addresses, and an absent partner may still
  * claim them (removed-root.ts).
  */
-function toGive({ state, space }: Owner, free: readonly Block[], bits: number | undefined): Block[] {
-  const [any] = space.toGive(free, bits);
-  if (any === undefined) return [];
-  const [certain] = space.toGive(without(free, state.inherited), bits);
+function toGive(
+  { state, space }: Owner,
+  free: readonly Block[],
+  bits: number | undefined,
+  requester: AllocationRecord | undefined,
+): Block[] {
+  const choose = (blocks: readonly Block[]): Block | undefined => {
+    // Operators choose low static addresses, which would be unavailable while the standby is down.
+    const highest =
+      bits !== undefined && isForStandby(state, requester, bits) && space.largestFree(blocks, bits);
+    return highest && highest.bits === bits && space.count(blocks) > sizeOf(highest)
+      ? highest
+      : space.toGive(blocks, bits)[0];
+  };
+  const any = choose(free);
+  if (any === undefined) {
+    // A standby gives its last address too, so that other hosts can fill the subnet.
+    const isStandby = state.closed.members?.role === 'permanent' && space.used.size === 0;
+    const last = isStandby ? space.next(free) : undefined;
+    return last === undefined ? [] : [{ base: last, bits: 0 }];
+  }
+  const certain = choose(without(free, state.inherited));
   if (certain === undefined) return [any];
   // Ever smaller blocks would fill the records of a fleet.
   const isLargeEnough = state.closed.members !== undefined && certain.bits >= (bits ?? any.bits - 1);

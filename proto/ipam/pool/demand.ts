@@ -124,6 +124,6 @@ export class Demand {
 
   #isMet(now: number, { why, owned }: { why: Shortage; owned: bigint }, usable: Block[]): boolean {
     if (total(this.#state.usable(now)) > owned) return true;
-    return why === 'empty' ? this.#space.count(usable) > 0n : this.#asking.rounds > 0;
+    return why === 'empty' ? this.#space.hasFree(usable) : this.#asking.rounds > 0;
   }
 }

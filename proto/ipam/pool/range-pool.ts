@@ -321,9 +321,15 @@ export class RangePool {
     }
     if (found === undefined) return this.#wait(now);
     const name = askers !== 'any' && askers.length === 1 ? askers[0]! : '';
-    this.space.use(found, { name, isFixed: false });
-    this.#state.changes.isDirty = true;
-    return { address: found };
+    return this.#use(found, { name, isFixed: false });
+  }
+
+  #use(address: bigint, holder: Holder): Taking {
+    // With its first container, a standby may become a holder of the reserve.
+    if (this.space.used.size === 0) this.#state.changes.note();
+    this.space.use(address, holder);
+    this.markUnsaved();
+    return { address };
   }
 
   #takeExactly(now: number, address: bigint, isFixed: boolean): Taking {
@@ -336,9 +342,7 @@ export class RangePool {
     )
       return { reason: 'used' };
     if (!anyHolds(this.#state.forEndpoints(now), address)) return this.#wait(now, address);
-    this.space.use(address, { name: '', isFixed });
-    this.#state.changes.isDirty = true;
-    return { address };
+    return this.#use(address, { name: '', isFixed });
   }
 
   #wait(now: number, address?: bigint): Taking {
@@ -581,11 +585,18 @@ export class RangePool {
   }
 
   #askForReserve(now: number): { readonly to: string; readonly ask: Ask } | undefined {
-    const { session, incarnation } = this.#state;
-    const { members } = this.#state.closed;
-    const to = members && this.#closedPool.pollReserve(now, members, this.#alive);
-    if (to === undefined) return undefined;
-    return { to, ask: { kind: 'ask', pool: this.options.pool, session, incarnation, address: undefined } };
+    const {
+      session,
+      incarnation,
+      allocation,
+      closed: { members },
+    } = this.#state;
+    const isUser = this.space.used.size + allocation.docker.length > 0;
+    const request = members && this.#closedPool.pollReserve(now, members, this.#alive, isUser);
+    if (request === undefined) return undefined;
+    const { to, bits } = request;
+    const ask: Ask = { kind: 'ask', pool: this.options.pool, session, incarnation, address: undefined };
+    return { to, ask: bits === undefined ? ask : { ...ask, bits } };
   }
 
   // Output

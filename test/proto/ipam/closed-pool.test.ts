@@ -10,7 +10,7 @@ import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import type { RangeFleet } from '../../sim/range-fleet.ts';
 import { dropPackets, fleetOf, restart, sizeOf, use, wait } from './closed-fleet.ts';
-import { DAY_MS, takeInTime } from './pool-cluster.ts';
+import { DAY_MS, owned, takeInTime } from './pool-cluster.ts';
 
 t.setTimeout(600_000);
 
@@ -183,7 +183,7 @@ void t.test('reclaim takes a dead member over from its record, and tells it at i
   skipDays(fleet, 31);
   fleet.start(dead);
   wait(fleet);
-  test.equal(sizeOf(dead), 0);
+  test.equal(sizeOf(dead), 256, 'it is a standby now');
 });
 
 void t.test('a renamed host keeps its ranges', async (test) => {
@@ -288,4 +288,49 @@ void t.test('a takeover from an outdated record omits the blocks of live hosts',
   fleet.reportAlive(newOwner);
   test.strictSame(newOwner.pool!.reclaim(fleet.now, dead.name), { done: true });
   test.strictSame(fleet.ownedBy([...receiver.inUse][0]!), [receiver.name]);
+});
+
+void t.test(
+  'two standbys keep the highest sixteenths, and serve after the only user has failed',
+  async (test) => {
+    const { fleet, hosts } = fleetOf(Array<Role>(5).fill('permanent'), '10.42.0.0/24');
+    const [user, ...others] = hosts;
+    use(fleet, [user]);
+    test.strictSame(others.flatMap(owned).sort(), ['10.42.0.224/28', '10.42.0.240/28']);
+    fleet.crash(user, true);
+    fleet.settle();
+    for (const host of others) test.ok(fleet.startContainers(host, 4), host.name);
+  },
+);
+
+void t.test("a standby's block is not cut from a low fragment", async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent'], '10.42.0.0/24');
+  takeInTime(fleet, hosts[1], 1_000, fleet.options.subnet.base + 40n);
+  fleet.release(hosts[1]);
+  wait(fleet);
+  test.strictSame(owned(hosts[2]), ['10.42.0.240/28']);
+});
+
+void t.test('a standby shares the reserve once it has a container', async (test) => {
+  for (const user of [1, 2] as const) {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
+    wait(fleet);
+    use(fleet, [hosts[user]]);
+    test.ok(sizeOf(hosts[user]) > 1_024);
+    test.equal(sizeOf(hosts[3 - user]!), 256);
+  }
+});
+
+void t.test('one host can fill a subnet that has standbys', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent'], '10.42.0.0/24');
+  wait(fleet);
+  test.ok(fleet.startContainers(hosts[0], 254));
+});
+
+void t.test('a host asks for more if other containers use all its free addresses', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral'], '10.42.0.0/20');
+  use(fleet, [hosts[1]]);
+  const { base } = hosts[1].disk!.saved.allocation.own[0]!;
+  hosts[1].pool!.space.setSeen(new Map(Array.from({ length: 32 }, (_, i) => [base + BigInt(i), 'other'])));
+  test.ok(fleet.startContainers(hosts[1], 1));
 });

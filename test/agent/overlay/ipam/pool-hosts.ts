@@ -45,6 +45,13 @@ export class PoolHosts {
   networks: NetworkDefinition[] = [BLUE];
   /** Ids of networks that were removed for good. */
   readonly gone = new Set<string>();
+  /** For each network that has merged into another one, the ID of that network. */
+  readonly aliases = new Map<string, string>();
+  /** The keys of a closed cluster's members, by name. */
+  members: ReadonlyMap<string, string> | undefined;
+  isConfigured = false;
+  /** The host that reads the networks now has just created or renumbered them. */
+  isNew = false;
   readonly hosts = new Map<string, PoolHost>();
   /** By the name of the host. */
   readonly podCidrs = new Map<string, () => PodCidrs | undefined>();
@@ -71,7 +78,8 @@ export class PoolHosts {
       stateDir: directory,
       state: this.state(name),
       networks: this.known,
-      isConfigured: () => false,
+      isConfigured: () => this.isConfigured,
+      membership: { keys: () => this.members, roleIn: () => 'permanent' },
       alive: () => this.hosts.keys(),
       isSettled: () => true,
       send: (to, bytes) => this.#messages.push({ from: name, to, bytes }),
@@ -128,8 +136,11 @@ export class PoolHosts {
   readonly known = {
     list: (): readonly NetworkDefinition[] => this.networks,
     find: (nameOrId: string): NetworkDefinition | undefined =>
-      this.networks.find(({ id, name }) => id === nameOrId || name === nameOrId),
+      this.networks.find(
+        ({ id, name }) => id === (this.aliases.get(nameOrId) ?? nameOrId) || name === nameOrId,
+      ),
     isGone: (id: string): boolean => this.gone.has(id),
+    isNew: (): boolean => this.isNew,
     changed: new Signal(),
   };
 
