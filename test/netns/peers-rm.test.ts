@@ -61,15 +61,18 @@ async function owners(daemon: Daemon, name: string): Promise<string> {
   return `${ranges.map(({ host }) => host).join()} ${total(blocks)}`;
 }
 
+async function takeRange(daemon: Daemon, name: string): Promise<void> {
+  await until(`${daemon.host.name} has a range in ${name}`, WAIT_MS, () =>
+    apiOf(daemon)
+      .ask(ipamApi.dockerRange, { parameters: { name }, body: {} })
+      .catch(() => undefined),
+  );
+}
+
 async function takeRanges(daemons: readonly Daemon[], networks: readonly string[]): Promise<void> {
   const all = `${daemons.map(({ host }) => host.name).join()} 65536`;
   for (const name of networks) {
-    for (const daemon of daemons)
-      await until(`${daemon.host.name} has a range in ${name}`, WAIT_MS, () =>
-        apiOf(daemon)
-          .ask(ipamApi.dockerRange, { parameters: { name }, body: {} })
-          .catch(() => undefined),
-      );
+    for (const daemon of daemons) await takeRange(daemon, name);
     for (const daemon of daemons)
       await until(
         `the ranges of ${name} are known`,
@@ -158,20 +161,18 @@ netnsTest('the founder is removed while other hosts are away', [], async (t) => 
   const [b, c] = [await add(founder), await add(founder)];
   let [away, misled] = [await add(founder), await add(founder)];
   const keys = [await together([founder, b, c, away, misled])];
-  // The founder owns both subnets alone, so there is no backup host that could take them over.
+  // The founder has no backup host that could take its ranges over. The standbys may be up or away.
   t.match(await founder.client('networks', 'create', 'red', '--subnet', '10.44.0.0/16'), { status: 0 });
   for (const daemon of [b, c])
     for (const name of ['overlay', 'red'])
-      await until(
-        `h1 owns ${name}`,
-        WAIT_MS,
-        async () => (await owners(daemon, name).catch(() => '')) === 'h1 65536',
+      await until(`h1 and its standbys own ${name}`, WAIT_MS, async () =>
+        /^h1(,h\d){2,} 65536$/.test(await owners(daemon, name).catch(() => '')),
       );
   await Promise.all([founder, away, misled].map((daemon) => daemon.stop('SIGKILL')));
 
   const removed = await b.client('peers', 'rm', 'h1');
   t.match(removed, { status: 0, stdout: /which stay members: (h2, )?h3, h4, h5\n/ });
-  await takeRanges([b, c], ['overlay', 'red']);
+  for (const daemon of [b, c]) for (const name of ['overlay', 'red']) await takeRange(daemon, name);
   keys.push(await together([b, c]));
   // Two more rotations: a revocation, and undoing it.
   const guest = await add(c);

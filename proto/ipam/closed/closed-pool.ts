@@ -6,6 +6,7 @@
  * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
  * soon gives it up.
  */
+import { isEmpty } from '../allocation.ts';
 import type { Owned } from '../allocation.ts';
 import { intersect, merge, overlaps, total, without } from '../block.ts';
 import type { Block } from '../block.ts';
@@ -15,7 +16,7 @@ import type { PoolState } from '../state/pool-state.ts';
 import { Census } from './census.ts';
 import { chooseIndependence, joinPool } from './independence.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
-import { reserveRequest } from './reserve.ts';
+import { reserveRequest, standbyTotal } from './reserve.ts';
 import type { ReserveRequest } from './reserve.ts';
 import { Transition } from './transition.ts';
 import { Twins } from './twins.ts';
@@ -151,14 +152,15 @@ export class ClosedPool {
   }
 
   /**
-   * Takes over a removed host that had never given an address away. Otherwise one absent member would block
-   * the network.
+   * Takes over a removed host that had given at most the blocks of standbys away, if no live member has a
+   * block. Otherwise one absent member would block the network.
    */
-  takeOverSoleOwner(now: number, host: string): void {
+  takeOverSoleOwner(now: number, host: string, alive: ReadonlySet<string>): void {
     const state = this.#state;
     if (state.olderHosts().length > 0 || !state.isValid(now)) return;
+    if (state.owners().some(({ name, record }) => alive.has(name) && !isEmpty(record))) return;
     for (const each of abandoned(state))
-      if (each.name === host && total(each.allocation.own) >= total([state.shared]))
+      if (each.name === host && total(each.allocation.own) >= total([state.shared]) - standbyTotal(state))
         takeOverLeaseless(now, state, host, each, true);
   }
 }

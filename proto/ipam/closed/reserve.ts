@@ -51,6 +51,11 @@ export function richHosts(state: PoolState, alive: ReadonlySet<string>): Set<str
   return new Set(all.flatMap(({ name, record }) => (record.freeBits >= least ? name : [])));
 }
 
+const standbyBits = ({ shared }: PoolState): number => Math.max(1, shared.bits - SIXTEENTH_BITS);
+
+/** The number of addresses that the standbys of a network keep together. */
+export const standbyTotal = (state: PoolState): bigint => BigInt(HOLDERS - 1) << BigInt(standbyBits(state));
+
 const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
 
 /** The request that makes this host a holder or a standby, if it should become one. */
@@ -100,7 +105,7 @@ function standbyRequest(
   if (members.role !== 'permanent' || state.allocation.own.length > 0) return undefined;
   const permanent = state.owners().filter(({ record }) => record.role === 'permanent');
   const wanted = HOLDERS - permanent.filter(hasBlocks).length;
-  const bits = Math.max(1, state.shared.bits - SIXTEENTH_BITS);
+  const bits = standbyBits(state);
   const topOf = ({ record }: Owned): bigint => record.allocation.own.at(-1)?.base ?? 0n;
   const [donor] = state
     .others()

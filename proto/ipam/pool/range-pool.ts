@@ -492,7 +492,7 @@ export class RangePool {
     const { members } = state.closed;
     const hasCensus = members !== undefined && state.olderHosts().length === 0;
     for (const { name, isCreator } of hasCensus ? hosts : [])
-      if (isCreator) this.#closedPool.takeOverSoleOwner(now, name);
+      if (isCreator) this.#closedPool.takeOverSoleOwner(now, name, this.#alive);
     for (const { name, isCreator } of removed) {
       // If the configuration lets hosts create the pool, `Creation` does it. Otherwise exactly one host must.
       if (forgetUnsharedPool(state, name) && isCreator && !this.options.mayCreate) this.create(now);

@@ -334,3 +334,18 @@ void t.test('a host asks for more if other containers use all its free addresses
   hosts[1].pool!.space.setSeen(new Map(Array.from({ length: 32 }, (_, i) => [base + BigInt(i), 'other'])));
   test.ok(fleet.startContainers(hosts[1], 1));
 });
+
+void t.test('a removed creator is taken over from its record only if no standby is up', async (test) => {
+  for (const isStandbyUp of [true, false]) {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', 'ephemeral']);
+    const [creator, absent, standby, survivor] = hosts;
+    wait(fleet);
+    for (const host of isStandbyUp ? [creator, absent] : [creator, absent, standby]) fleet.crash(host, true);
+    fleet.remove(creator, survivor);
+    fleet.settle();
+    survivor.pool!.freeRemoved(fleet.now, [{ name: creator.name, hasNewKey: false, isCreator: true }]);
+    test.ok(fleet.startContainers(survivor, 1));
+    test.equal(fleet.unowned, isStandbyUp ? 3_584n : 0n);
+    fleet.checkDisks();
+  }
+});
