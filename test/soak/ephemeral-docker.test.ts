@@ -76,8 +76,13 @@ for (const fastPath of ['on', 'off'])
     await worker.client('networks', 'detach', 'blue', '--force');
     await hasLosses(worker, /container child .* the TAP of the network was detached/);
     await group.permanent.client('networks', 'rm', 'blue', '--force');
+    await until(
+      'Docker has lost the network',
+      WAIT_MS,
+      async () => (await engine.tryDocker('network', 'inspect', 'blue')).status !== 0,
+    );
     await hasLosses(worker, /child/, /container web .* the network was removed/, /container new /);
-    await engine.docker('network', 'disconnect', 'blue', 'web');
+    await engine.docker('restart', '-t0', 'web');
     await hasLosses(worker, /child/, /container new /);
     t.notMatch(worker.log(), /"level":"(error|fatal)"(?!.*revoked)/);
   });

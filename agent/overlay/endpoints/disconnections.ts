@@ -19,7 +19,7 @@ import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Endpoints } from './endpoints.ts';
 import type { ClaimedAddress, Runtime } from './feature.ts';
-import { describeLoss } from './losses.ts';
+import { NETWORK_REMOVED, describeLoss } from './losses.ts';
 import type { Loss } from './losses.ts';
 
 export interface DisconnectionsOptions {
@@ -97,7 +97,7 @@ export class Disconnections implements Feature {
     const { endpoints, definitions } = this.#options;
     for (const endpoint of endpoints.list())
       if (definitions.isGone(endpoint.network) && definitions.find(endpoint.network) === undefined)
-        this.#record(endpoint, 'the network was removed');
+        this.#record(endpoint, NETWORK_REMOVED);
   }
 
   /** The first cause stays. */

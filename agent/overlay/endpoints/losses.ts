@@ -9,6 +9,8 @@ import type { Log } from '../../platform/base/log.ts';
 import { namespaceExists } from '../../platform/io/netns.ts';
 import type { StateFile, StateFormat } from '../../platform/store/state-file.ts';
 
+export const NETWORK_REMOVED = 'the network was removed';
+
 const lossSchema = z.object({
   /** The first five fields are those of the endpoint. A later endpoint may have the same ID. */
   id: z.string(),
@@ -73,11 +75,12 @@ export class Losses {
 }
 
 export function describeLoss({ runtime, container, network, cause }: Loss): { what: string; fix: string } {
-  return {
-    what: `container ${container} has lost its interface on network ${network}, because ${cause}`,
-    fix:
-      runtime === 'docker'
-        ? `Run "docker restart ${container}".`
-        : 'Restart the container, delete the pod, or attach the namespace again.',
-  };
+  const what = `container ${container} has lost its interface on network ${network}, because ${cause}`;
+  if (runtime !== 'docker')
+    return { what, fix: 'Restart the container, delete the pod, or attach the namespace again.' };
+  const connect =
+    cause === NETWORK_REMOVED
+      ? ' If it still needs the network, create that again and connect the container.'
+      : '';
+  return { what, fix: `Run "docker restart ${container}".${connect}` };
 }

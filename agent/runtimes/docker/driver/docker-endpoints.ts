@@ -144,10 +144,13 @@ export class DockerEndpoints {
 
   delete(request: EndpointKey): Promise<object> {
     return this.#queue.run(request.EndpointID, async () => {
+      const { store, networks, endpoints } = this.#deps;
       await this.revoke(request);
-      const endpoint = this.#deps.endpoints.get(request.EndpointID);
+      const endpoint = endpoints.get(request.EndpointID);
       if (endpoint !== undefined) await this.discard(endpoint);
-      this.#deps.endpoints.losses.delete(request.EndpointID);
+      // The mirror, and not the user, disconnects the containers of a removed network.
+      const overlay = store.networks.get(request.NetworkID)?.overlay;
+      if (overlay === undefined || !networks.isGone(overlay.id)) endpoints.losses.delete(request.EndpointID);
       return {};
     });
   }
