@@ -194,3 +194,20 @@ export function inherit(successor: Allocation, incarnation: number, left: Alloca
     takenOver: [...new Set([...successor.takenOver, ...left.takenOver, incarnation])],
   };
 }
+
+/** The hosts that wait for the next revision of an allocation. */
+export function partnersOf({ transfers, accepted, backupHosts }: Allocation): Set<string> {
+  return new Set([
+    ...transfers.map(({ to }) => to),
+    ...accepted.map(({ donor }) => donor),
+    ...backupHosts.map(({ name }) => name),
+  ]);
+}
+
+/** The other host of each transfer that was offered or accepted since an earlier revision. */
+export function newPartnersOf({ transfers, accepted }: Allocation, before: Allocation): string[] {
+  return [
+    ...transfers.flatMap((each) => (before.transfers.includes(each) ? [] : each.to)),
+    ...accepted.flatMap((each) => (before.accepted.includes(each) ? [] : each.donor)),
+  ];
+}

@@ -59,6 +59,10 @@ export function isRangeMessage(bytes: Uint8Array): boolean {
   );
 }
 
+/** A donor gives this refusal also if it has not received the requester's record yet. */
+export const lacksRecord = (message: Ask | Refuse): boolean =>
+  message.kind === 'refuse' && message.reason === 'other-lineage';
+
 const begin = (kind: number, pool: Uint8Array, session: number): ByteWriter =>
   new ByteWriter(48).u8(STATE_MAGIC).u8(STATE_VERSION).u8(kind).bytes(pool).varint(session);
 

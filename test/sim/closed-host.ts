@@ -16,6 +16,7 @@ import { ClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import type { SavedClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
 import { TABLE } from '../../proto/state/interface.ts';
+import type { StateChange } from '../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../proto/state/replica/over-swim.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
@@ -23,6 +24,7 @@ import type { RevocationAction } from '../../proto/state/trust/revocation.ts';
 import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import { relocatedMeta, relocationCheck } from '../../proto/swim/relocation.ts';
 import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
+import type { SwimEvent } from '../../proto/swim/interface.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
 import { cheapAead } from './cheap-aead.ts';
 import type { Identity } from './cheap-identity.ts';
@@ -72,6 +74,10 @@ export class ClosedHost implements Host {
   onSave: ((saved: SavedCluster) => void) | undefined;
   /** Called with the bytes that this host gives as its gossip keys. */
   onGive: ((bytes: Uint8Array) => void) | undefined;
+  /** Called for each record that changes. */
+  onChange: ((change: StateChange) => void) | undefined;
+  /** Returns true for an event that is not meant for the state layer. */
+  takesEvent: ((now: number, event: SwimEvent) => boolean) | undefined;
   readonly #options: ClosedHostOptions;
   #savedRing: SavedClusterRing = { keys: [], ageMs: 0, adoption: undefined };
   #running!: Running;
@@ -204,6 +210,7 @@ export class ClosedHost implements Host {
           : undefined,
       meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, capabilities }),
       handleEvent: (now, event, swim) => {
+        if (this.takesEvent?.(now, event) === true) return;
         feedState(now, state, event);
         answerBanned(now, state, event, swim);
       },
@@ -217,7 +224,8 @@ export class ClosedHost implements Host {
       nextDeadline: () => Math.min(state.nextDeadline(), running.enrolment?.nextDeadline() ?? 0, keysMs),
       pump: (now, swim) => {
         keys ??= this.#open(life, running, swim);
-        while (state.pollChange() !== undefined);
+        for (let change = state.pollChange(); change !== undefined; change = state.pollChange())
+          this.onChange?.(change);
         sendState(now, state, swim);
       },
     };

@@ -1,4 +1,5 @@
 /** Connects the address pools to gossip, replicated state and the API. */
+import { TABLE } from '../../../proto/state/interface.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -71,6 +72,7 @@ export class AddressesFeature implements Feature {
       endpointsVersion: () => reconciler.view.endpointsVersion,
       members: gossip.changed.members,
       send: (to, bytes) => gossip.send(to, bytes),
+      sendRecordTo: (host, pool) => state.sendRecordTo(monotonicMs(), host, TABLE.range, pool),
       announceTo: (host) => state.announceTo(monotonicMs(), host),
       log,
     });

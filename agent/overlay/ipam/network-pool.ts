@@ -4,13 +4,14 @@
 import { WireError, fromHex } from '../../../proto/bytes.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
+import { lacksRecord } from '../../../proto/ipam/ask.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
 import { anyHolds, blockText, holds, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
 import type { PoolEvent } from '../../../proto/ipam/events.ts';
 import { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
-import { isEmpty } from '../../../proto/ipam/allocation.ts';
+import { NO_ALLOCATION, isEmpty, newPartnersOf, partnersOf } from '../../../proto/ipam/allocation.ts';
 import { addressText } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
@@ -57,6 +58,8 @@ export interface PoolDeps {
   readonly send: (to: string, bytes: Uint8Array) => void;
   /** Makes a host fetch our records at once. */
   readonly announceTo?: (host: string) => void;
+  /** Sends a host our allocation record of a pool, ahead of all gossip. */
+  readonly sendRecordTo?: (host: string, pool: Uint8Array) => void;
   /** Whether a host has created the network, or has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
   /** Whether another network has merged into this one. */
@@ -81,6 +84,7 @@ export class NetworkPool {
   readonly #file: RangeFile;
   readonly #waiters = new Set<() => void>();
   #isRemoved = false;
+  #published = NO_ALLOCATION;
   #badRecords = 0;
 
   /** Throws OverlaydError. */
@@ -175,6 +179,7 @@ export class NetworkPool {
     this.pool.handleMessage(now, from, message);
     // The sender may have missed our offer, or have refused us because it lacks our record.
     this.#deps.announceTo?.(from);
+    if (lacksRecord(message)) this.#deps.sendRecordTo?.(from, this.pool.options.pool);
   }
 
   /** Sets an address's container; saved with the next change. */
@@ -226,13 +231,10 @@ export class NetworkPool {
       else this.#put(now, number, key, value);
     }
     if (writes.some(({ table }) => table === 'allocation')) {
-      const { transfers, accepted, backupHosts } = pool.view.allocation;
-      const hosts = [
-        ...transfers.map(({ to }) => to),
-        ...accepted.map(({ donor }) => donor),
-        ...backupHosts.map(({ name }) => name),
-      ];
-      for (const host of new Set(hosts)) this.#deps.announceTo?.(host);
+      for (const host of partnersOf(pool.view.allocation)) this.#deps.announceTo?.(host);
+      for (const host of newPartnersOf(pool.view.allocation, this.#published))
+        this.#deps.sendRecordTo?.(host, pool.options.pool);
+      this.#published = pool.view.allocation;
     }
     for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage()) send(out.to, out.bytes);
     for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#report(event);

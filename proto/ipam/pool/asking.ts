@@ -16,6 +16,9 @@ const PAUSE_MIN_MS = 250;
 const PAUSE_MAX_MS = 10_000;
 const REASONS_MAX = 64;
 const RICH_ROUNDS = 2;
+/** The refusals of a donor that many new hosts ask at once. So many rounds with them do not count. */
+const BUSY: readonly unknown[] = ['record-full', 'other-lineage'] satisfies Refusal[];
+const BUSY_ROUNDS = 20;
 
 export interface Question {
   readonly to: string;
@@ -29,6 +32,7 @@ export class Asking {
   #asked: string | undefined;
   #untilMs = -Infinity;
   #rounds = 0;
+  #busyRounds = 0;
 
   constructor(state: PoolState) {
     this.#state = state;
@@ -54,6 +58,7 @@ export class Asking {
     this.#asked = undefined;
     this.#untilMs = -Infinity;
     this.#rounds = 0;
+    this.#busyRounds = 0;
   }
 
   refused(now: number, from: string, reason: Refusal): void {
@@ -81,8 +86,11 @@ export class Asking {
     this.#asked = undefined;
     const to = this.#donors(alive, address, bits).find((name) => !this.#tried.has(name));
     if (to === undefined) {
+      const isBusy =
+        bits !== undefined && [...this.#tried].some((name) => BUSY.includes(this.#reasons.get(name)));
       this.#tried.clear();
-      this.#untilMs = now + backoffMs(PAUSE_MIN_MS, this.#rounds++, PAUSE_MAX_MS);
+      const isRepeated = isBusy && this.#busyRounds++ < BUSY_ROUNDS;
+      this.#untilMs = now + backoffMs(PAUSE_MIN_MS, isRepeated ? 0 : this.#rounds++, PAUSE_MAX_MS);
       return undefined;
     }
     this.#tried.add(to);

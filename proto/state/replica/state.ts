@@ -111,7 +111,6 @@ export class State implements StateNode {
     this.#command(now, () => this.#parts.ownLogs.put(now, scope, table, key, value));
   }
 
-  /** Deleting an interest record also deletes all our records in that scope. */
   /**
    * Makes one peer fetch our records of scope 0 at once. Gossip is slow while many hosts have vanished
    * unnoticed.
@@ -125,6 +124,19 @@ export class State implements StateNode {
     });
   }
 
+  /**
+   * Sends one of our records of scope 0 to a peer that waits for it, ahead of all gossip. While many hosts
+   * join, the answer to the peer's PULL would wait behind their snapshots.
+   */
+  sendRecordTo(now: number, peer: string, table: Table, key: Uint8Array): void {
+    if (this.#parts.targets.isDirect(0)) return;
+    this.#command(now, () => {
+      this.#sendNow(now);
+      this.#parts.distributor.sendRecord(peer, table, toHex(key));
+    });
+  }
+
+  /** Deleting an interest record also deletes all our records in that scope. */
   delete(now: number, scope: number, table: Table, key: Uint8Array): void {
     this.#command(now, () => {
       const vni = scope === 0 && table === TABLE.interest ? vniOfKeyHex(toHex(key)) : undefined;

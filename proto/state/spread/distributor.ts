@@ -7,6 +7,7 @@
  */
 import type { Counters } from '../../counters.ts';
 import type { Epidemic } from './epidemic.ts';
+import { recordId } from '../records/record.ts';
 import type { Gaps } from '../repair/gaps.ts';
 import type { Heads } from './heads.ts';
 import type { Merge } from '../repair/merge.ts';
@@ -54,6 +55,21 @@ export class Distributor {
       for (const to of direct) outbox.send(URGENCY.own, to, bytes, false);
     }
     heads.changed(now, log, true, direct && bytes);
+  }
+
+  /** Sends a peer the signed block that contains one of our records of scope 0. */
+  sendRecord(to: string, table: number, keyHex: string): void {
+    const { ownLogs, outbox } = this.#deps;
+    const log = ownLogs.log(0);
+    const seq = log?.records.get(recordId(table, keyHex))?.seq;
+    const block = seq === undefined ? undefined : log?.blocksAbove(seq - 1)[0];
+    if (log === undefined || block === undefined) return;
+    outbox.send(
+      URGENCY.control,
+      to,
+      encodeUpdate({ ...log.signed, from: block.from, blocks: [block.toWire()] }),
+      false,
+    );
   }
 
   handleUpdate(now: number, from: string, update: Update, bytes: Uint8Array): void {
