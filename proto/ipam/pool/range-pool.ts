@@ -326,7 +326,7 @@ export class RangePool {
 
   #use(address: bigint, holder: Holder): Taking {
     // With its first container, a standby may become a holder of the reserve.
-    if (this.space.used.size === 0) this.#state.changes.note();
+    if (this.space.used.size === 0 && this.#state.closed.isLeaseless) this.#state.changes.note();
     this.space.use(address, holder);
     this.markUnsaved();
     return { address };
