@@ -32,7 +32,7 @@ void t.test('a host regains all its addresses, and few others', async (test) => 
     fleet.start(worker);
     wait(fleet);
     test.not(worker.disk!.saved.incarnation, incarnation);
-    test.strictSame([...worker.pool!.space.used].sort(), addresses.sort(), subnet);
+    test.strictSame(worker.pool!.space.used, new Set(addresses), subnet);
     test.ok(addresses.every((address) => fleet.ownedBy(address).join() === worker.name));
     test.ok(sizeOf(worker) <= 2 * size);
     test.strictSame(worker.duplicates, []);
