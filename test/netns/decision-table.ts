@@ -19,6 +19,7 @@ import type { ApiClient } from '../../agent/platform/api/client.ts';
 import { parseKey } from '../../agent/platform/config/keyring-file.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { machinesApi } from '../../agent/runtimes/manual/api.ts';
+import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { PLAIN, apiOf } from './closed-hosts.ts';
 import { DecisionBed } from './decision-faults.ts';
 import type { Decision, Faults } from './decision-faults.ts';
@@ -67,7 +68,8 @@ async function addVictim(bed: DecisionBed, network: string): Promise<void> {
   for (const daemon of [bed.subject, ...bed.others])
     await bed.eventually('its range is known', async () => {
       const { ranges } = await apiOf(daemon).ask(ipamApi.ranges, named(network));
-      return ranges.length === 2 && ranges.every(({ moving }) => moving.length === 0);
+      const areOwners = ['h1', victimOf(bed)].every((name) => ranges.some(({ host }) => host === name));
+      return areOwners && ranges.every(({ moving }) => moving.length === 0);
     });
   await victim.stop('SIGKILL');
 }
@@ -81,12 +83,14 @@ const victimIs =
       ({ name, revoked }) => name === victimOf(bed) && revoked?.as === state,
     );
 
-const subjectOwnsAll =
+/** The other hosts own the whole /20. In a closed cluster, standbys have a part of it. */
+const victimIsFreed =
   (network: string): Decision['holds'] =>
-  async (api) =>
-    (await api.ask(ipamApi.ranges, named(network))).ranges.some(
-      ({ host, cidrs }) => host === 'h1' && cidrs.length === 1 && cidrs[0]!.endsWith('/20'),
-    );
+  async (api, bed) => {
+    const { ranges } = await api.ask(ipamApi.ranges, named(network));
+    const cidrs = ranges.flatMap((each) => (each.host === victimOf(bed) ? [] : each.cidrs));
+    return total(cidrs.map((cidr) => parseBlock(cidr)!.block)) === 4_096n;
+  };
 
 const undoRevoke: Decision = {
   command: 'revoke --undo',
@@ -109,7 +113,7 @@ const REVOCATIONS: readonly Decision[] = [
     command: 'peers rm',
     route: removalApi.remove,
     run: (api, bed) => api.ask(removalApi.remove, { body: { name: victimOf(bed) } }),
-    holds: async (api, bed) => (await victimIs('revoked')(api, bed)) && subjectOwnsAll('removed')(api, bed),
+    holds: async (api, bed) => (await victimIs('revoked')(api, bed)) && victimIsFreed('removed')(api, bed),
   },
   {
     command: 'identities forget',
@@ -377,7 +381,7 @@ export const NETWORKS: readonly Decision[] = [
       );
     },
     run: (api, bed) => api.ask(ipamApi.reclaim, { body: { host: victimOf(bed) } }),
-    holds: subjectOwnsAll('reclaimed'),
+    holds: victimIsFreed('reclaimed'),
   },
 ];
 
