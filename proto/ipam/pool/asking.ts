@@ -16,9 +16,10 @@ const PAUSE_MIN_MS = 250;
 const PAUSE_MAX_MS = 10_000;
 const REASONS_MAX = 64;
 const RICH_ROUNDS = 2;
-/** The refusals of a donor that many new hosts ask at once. So many rounds with them do not count. */
+/** The refusals of a donor that many new hosts ask at once. */
 const BUSY: readonly unknown[] = ['record-full', 'other-lineage'] satisfies Refusal[];
-const BUSY_ROUNDS = 20;
+/** In a closed cluster, so many rounds do not count if the donor is busy, or its record has not arrived. */
+const BUSY_ROUNDS = 40;
 
 export interface Question {
   readonly to: string;
@@ -87,9 +88,9 @@ export class Asking {
     const to = this.#donors(alive, address, bits).find((name) => !this.#tried.has(name));
     if (to === undefined) {
       const isBusy =
-        bits !== undefined && [...this.#tried].some((name) => BUSY.includes(this.#reasons.get(name)));
+        this.#tried.size === 0 || [...this.#tried].some((name) => BUSY.includes(this.#reasons.get(name)));
       this.#tried.clear();
-      const isRepeated = isBusy && this.#busyRounds++ < BUSY_ROUNDS;
+      const isRepeated = bits !== undefined && isBusy && this.#busyRounds++ < BUSY_ROUNDS;
       this.#untilMs = now + backoffMs(PAUSE_MIN_MS, isRepeated ? 0 : this.#rounds++, PAUSE_MAX_MS);
       return undefined;
     }

@@ -349,3 +349,11 @@ void t.test('a removed creator is taken over from its record only if no standby 
     fleet.checkDisks();
   }
 });
+
+void t.test('a host that has waited for a donor asks as soon as it knows one', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+  hosts[1].pool!.setAlive(new Set(['h2']));
+  test.notOk(takeInTime(fleet, hosts[1], 4_000));
+  fleet.reportAlive(hosts[1]);
+  test.ok(takeInTime(fleet, hosts[1], 1_000));
+});
