@@ -3,11 +3,13 @@ import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
 import type { Test } from 'tap';
+import { ModeChange } from '../../../../agent/overlay/policy/mode-change.ts';
 import { monotonicMs, wallMs } from '../../../../agent/platform/base/clock.ts';
 import { checkRouting, checkUnread } from '../../../../agent/overlay/networks/checks.ts';
 import { NetworkDefinitions } from '../../../../agent/overlay/networks/definitions.ts';
 import { NETWORK_FILE } from '../../../../agent/overlay/networks/network-file.ts';
 import { StateFile } from '../../../../agent/platform/store/state-file.ts';
+import type { HostUse } from '../../../../proto/networks/resolve.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey } from '../../../../proto/state/values/interest.ts';
@@ -23,7 +25,7 @@ interface Host {
   readonly lines: readonly Line[];
 }
 
-function host(test: Test, directory: string): Host {
+function host(test: Test, directory: string, absent: readonly HostUse[] = []): Host {
   const { log, lines } = recordingLog();
   const state = new State(
     { node: 'a', epoch: BigInt(Date.now()) },
@@ -34,6 +36,7 @@ function host(test: Test, directory: string): Host {
     state,
     limits: { largestMtu: () => 1_450, hasKeyring: false },
     file: new StateFile(directory, NETWORK_FILE, log),
+    storedUses: { absent, note: () => absent, unknownHosts: () => [], beginAt() {} },
     log,
   });
   test.teardown(() => definitions.close());
@@ -187,4 +190,31 @@ void t.test('a damaged file is put aside; one that cannot be written makes no ne
   writeFileSync(directory, 'in the way');
   test.throws(() => definitions.create({ name: 'blue' }), { code: 'OVL_STATE_DIR' });
   test.same(definitions.list(), [], 'nothing was said');
+});
+
+void t.test('the use of an absent host prevents a new subnet, and its shared TAP a mode', async (test) => {
+  const directory = directoryOf(test);
+  const first = host(test, directory);
+  const { id, vni } = first.definitions.create({ name: 'blue' });
+  const blue = first.definitions.known(id).made!;
+  const older = { ...blue, name: 'red', vni: 9, made: { ...blue.made, id: 'ab'.repeat(16), hlc: 1n } };
+  first.definitions.close();
+  new StateFile(directory, NETWORK_FILE).write({ made: [blue, older], gone: [] });
+  test.equal(host(test, directory).definitions.resolution.renumberings.length, 1, 'the subnets overlap');
+
+  const use = { owner: 'b', id, vni, isAttached: true, endpoints: 0, names: [] };
+  const { definitions, state } = host(test, directory, [use]);
+  test.strictSame(definitions.resolution.renumberings, []);
+  const modes = new ModeChange({
+    self: 'a',
+    definitions,
+    state,
+    gossip: { send() {}, onMessages() {} },
+    lacks: () => false,
+    rules: { get: () => undefined },
+    sharedTap: () => undefined,
+    applied: async () => {},
+    log: recordingLog().log,
+  });
+  await test.rejects(modes.check('blue', 'deny'), { message: /a shared TAP on b/ });
 });
