@@ -118,8 +118,9 @@ export class NetworkAdmission implements NetworkPort {
    * its ranges, and the pools then regain the addresses of its containers.
    */
   rejoin(entries: readonly Uint8Array[] | undefined): void {
-    const { state, addresses } = this.#parts;
+    const { state, definitions, addresses } = this.#parts;
     const survey = entries === undefined ? NO_SURVEY : decodeSurvey(entries);
+    definitions.noteAdmission(survey);
     for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
       addresses.giveUp(pool);
     state.dropUnsent();

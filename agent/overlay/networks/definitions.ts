@@ -204,10 +204,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** Call when a cluster admits this host. Throws OverlaydError. */
   yieldTo(survey: Survey): void {
-    const dates = survey.networks.map(({ made }) => hlcMs(made?.hlc ?? 0n));
-    this.#options.storedUses?.beginAt(Math.max(0, ...dates));
+    this.noteAdmission(survey);
     this.#keeper.yieldTo(monotonicMs(), survey);
     this.#timer.afterCommand();
+  }
+
+  /** A member that is absent now may use any of the cluster's networks, unknown to this host. */
+  noteAdmission({ networks }: Survey): void {
+    this.#options.storedUses?.beginAt(Math.max(0, ...networks.map(({ made }) => hlcMs(made?.hlc ?? 0n))));
   }
 
   /** Records with each network the version of its stored rules that this host has, unless that is older. */
