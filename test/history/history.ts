@@ -43,8 +43,8 @@ export async function runHistory(history: string, options: RunOptions): Promise<
   const [, seed, ...names] = header.split(' ');
   const directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
   try {
-    const run = new Run(Number(seed), options);
-    await run.form(names, directory);
+    const run = new Run(Number(seed), directory, options);
+    await run.form(names);
     for (const line of lines) await run.step(line);
     await run.finish();
     return undefined;
@@ -73,18 +73,20 @@ export async function shrink(history: string, failure: Error, options: RunOption
 class Run {
   readonly #world: World;
   readonly #promises: Promises;
+  readonly #directory: string;
   readonly #options: RunOptions;
 
-  constructor(seed: number, options: RunOptions) {
+  constructor(seed: number, directory: string, options: RunOptions) {
+    this.#directory = directory;
     this.#options = options;
     this.#world = new World(seed);
     this.#promises = new Promises(this.#world);
     this.#world.check = () => this.#promises.check();
   }
 
-  async form(names: readonly string[], directory: string): Promise<void> {
+  async form(names: readonly string[]): Promise<void> {
     const world = this.#world;
-    world.hosts = names.map((name) => this.#newHost(name, directory));
+    world.hosts = names.map((name) => this.#newHost(name));
     const [founder, ...others] = world.hosts as [Host, ...Host[]];
     founder.environment = { OVERLAYD_INIT: 'true' };
     await start(world, founder);
@@ -107,14 +109,15 @@ class Run {
     if (verb === 'wait') return world.wait(Number(name) * 1_000);
     if (verb === 'heal') {
       world.sides.clear();
-      return world.scheduler.network.heal();
+      return world.applySides();
     }
     const step = STEPS[verb];
     if (step === undefined) throw new Error(`"${line}" is not a step`);
-    const result = host && (await step({ world, promises: this.#promises, host }, ...words));
+    const newHost = (other: string): Host => this.#newHost(other);
+    const result = host && (await step({ world, promises: this.#promises, host, newHost }, ...words));
     if (result !== undefined) this.#trace(`= ${JSON.stringify(result)}`);
     // A newcomer is most vulnerable before its first gossip.
-    if (verb !== 'reinstall') await world.wait(PAUSE_MS);
+    if (verb !== 'reinstall' && verb !== 'join') await world.wait(PAUSE_MS);
   }
 
   async finish(): Promise<void> {
@@ -130,14 +133,17 @@ class Run {
       for (const network of NETWORKS) await this.step(`run ${name} ${network} last-${network}-${name}`);
   }
 
-  #newHost(name: string, directory: string): Host {
+  #newHost(name: string): Host {
     const { scheduler } = this.#world;
     const onLog = (line: Line): void => {
       if (this.#options.trace) this.#trace(`  ${name} ${line.level}: ${line.message} ${textOf(line.fields)}`);
       this.#promises.noteLog(host, line);
     };
     const options = { name, ip: `192.0.2.${name.charCodeAt(0)}`, isWorker: name >= 'w' };
-    const host = new Host({ ...options, directory, scheduler, onLog }, this.#options.programOf(name));
+    const host = new Host(
+      { ...options, directory: this.#directory, scheduler, onLog },
+      this.#options.programOf(name),
+    );
     host.machine.onPolicy = () => this.#promises.notePolicies(host);
     return host;
   }

@@ -121,3 +121,15 @@ await t.test('an absent host prevents the removal of a network only if it may us
   test.notOk(await isKept('run b red box1; wait 3; down b red; stop b; wait 100; restart a'), 'it has left');
   test.notOk(await isKept('run b red box1; wait 3; retire a b'), 'it was removed');
 });
+
+await t.test(
+  'a host that joins or returns removes no network that an absent member may use',
+  async (test) => {
+    const history = 'cluster 1 a b w; create a red; run b red box1; wait 12; kill b';
+    for (const steps of [
+      'wait 100; join a d; wait 15; rm d red',
+      'kill w; wait 100; start w; wait 30; rm w red',
+    ])
+      test.match(await outcomeOf(test, `${history}; ${steps}`), { trace: /> rm . red\n.*"refused"/ });
+  },
+);

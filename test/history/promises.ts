@@ -91,7 +91,7 @@ export class Promises {
       for (const b of holders.slice(0, index).filter((each) => each.attachment!.ip === a.attachment!.ip)) {
         const fault = `${describe(b)} and ${describe(a)} both have ${a.attachment!.ip}`;
         const areTwins = a.network !== b.network;
-        const mayCollide = areTwins && (a.isFixed || b.isFixed || exceptions.has('reinstallation'));
+        const mayCollide = areTwins && (a.isFixed || b.isFixed || exceptions.has('admission'));
         if (!mayCollide && !exceptions.has('restore') && !exceptions.has('removal'))
           throw new Broken('unique', fault);
         a.mayLoseNetwork = b.mayLoseNetwork = true;
@@ -157,7 +157,8 @@ export class Promises {
     const link = interfaceOf(container);
     if (attachment === undefined || link?.port !== undefined) return;
     const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
-    if (link === undefined && !container.mayLoseNetwork) throw new Broken('connected', fault);
+    const mayLose = container.mayLoseNetwork ?? this.#world.expelled.has(host);
+    if (link === undefined && !mayLose) throw new Broken('connected', fault);
     if (host.daemon === undefined || !this.#hasLasted(fault, SPREAD_MS)) return;
     if (link !== undefined && !network.removal) throw new Broken('connected', fault);
     const findings = await this.#world.read(host, ({ features }) => features.findings());

@@ -19,6 +19,7 @@ interface Context {
   readonly world: World;
   readonly promises: Promises;
   readonly host: Host;
+  readonly newHost: (name: string) => Host;
 }
 
 /** The result is shown in the trace. */
@@ -134,6 +135,27 @@ const COMMANDS: Record<string, Step> = {
     }
   },
 
+  /** `join HOST NAME` adds a permanent host on this side of the partition. */
+  async join({ world, host, newHost }, name) {
+    if (world.exceptions.has('admission')) return 'impossible';
+    const invited = await world.command(host, (daemon) => daemon.api(clusterApi.invite, {}));
+    if (invited instanceof Refusal) return invited;
+    const newcomer = newHost(name);
+    world.hosts.push(newcomer);
+    if (world.sides.has(host)) world.sides.set(newcomer, world.sides.get(host)!);
+    world.applySides();
+    return admit(world, newcomer, host, invited.token);
+  },
+
+  /** `expel HOST WORKER` runs `peers rm` for a worker that keeps its disk and its token. */
+  async expel({ world, host }, name) {
+    const worker = world.hosts.find((each) => each.name === name && each.isWorker);
+    if (worker === undefined || !mayExclude(world, host, worker)) return 'impossible';
+    world.exceptions.add('removal');
+    world.expelled.add(worker);
+    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+  },
+
   /** `retire HOST OTHER` switches the other host off for ever, and runs `peers rm`. */
   async retire({ world, host }, name) {
     const other = world.hosts.find((each) => each.name === name);
@@ -153,11 +175,7 @@ const MISHAPS: Record<string, Step> = {
     const side = Math.max(0, ...world.sides.values()) + 1;
     for (const each of world.hosts)
       if (each === host || others.includes(each.name)) world.sides.set(each, side);
-    const sides = [...new Set(world.hosts.map((each) => world.sides.get(each)))];
-    world.scheduler.network.heal();
-    world.scheduler.network.partition(
-      sides.map((number) => world.hosts.flatMap((each) => (world.sides.get(each) === number ? each.ip : []))),
-    );
+    world.applySides();
   },
 
   kill: ({ host }) => host.kill(),
@@ -172,6 +190,14 @@ const MISHAPS: Record<string, Step> = {
 
   restart({ world, host }) {
     host.kill();
+    return start(world, host);
+  },
+
+  /** A power cut, which ends the host's containers. */
+  reboot({ world, host }) {
+    world.containers = world.containers.filter((each) => each.host !== host);
+    host.kill();
+    host.machine.reboot();
     return start(world, host);
   },
 
@@ -209,15 +235,8 @@ const MISHAPS: Record<string, Step> = {
     );
     if (invited instanceof Refusal) return invited;
     wipe(world, host, false);
-    world.exceptions.add('reinstallation');
     world.backups.delete(host);
-    world.knowledge.replace(host.name, []);
-    await join(world, host, invited.token);
-    const containers = new Set<object>(world.containers);
-    world.knowledge.replace(
-      host.name,
-      world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact)),
-    );
+    await admit(world, host, issuer, invited.token);
     return `admitted by ${issuer.name}`;
   },
 };
@@ -242,10 +261,20 @@ export async function join(world: World, host: Host, token: string): Promise<voi
   if (!isAdmitted()) throw new Error(`${host.name} was not admitted`);
 }
 
+/** A newcomer gets the issuer's networks with its admission, but neither their rules nor their containers. */
+async function admit(world: World, host: Host, issuer: Host, token: string): Promise<void> {
+  const containers = new Set<object>(world.containers);
+  const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
+  world.exceptions.add('admission');
+  world.knowledge.replace(host.name, []);
+  await join(world, host, token);
+  world.knowledge.replace(host.name, facts);
+}
+
 /** Excluding a permanent host cancels the workers' token. The operator does it once, on a permanent host. */
 function mayExclude({ hosts, exceptions }: World, host: Host, other: Host): boolean {
   if (host.isWorker || host.daemon === undefined) return false;
-  const isFirst = !exceptions.has('removal') && !exceptions.has('reinstallation');
+  const isFirst = !exceptions.has('removal') && !exceptions.has('admission');
   return other.isWorker || (isFirst && !hosts.some(({ isWorker }) => isWorker));
 }
 

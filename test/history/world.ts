@@ -48,10 +48,12 @@ export class World {
   readonly sides = new Map<Host, number>();
   readonly networks = new Map<string, Network>();
   containers: Container[] = [];
+  /** The workers that an operator has removed, and that join again as newcomers. */
+  readonly expelled = new Set<Host>();
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
   /** The kinds of events so far that the manual lists as exceptions to a promise. */
-  readonly exceptions = new Set<'restore' | 'removal' | 'reinstallation' | 'damage'>();
+  readonly exceptions = new Set<'restore' | 'removal' | 'admission' | 'damage'>();
   check = async (): Promise<void> => {};
   readonly #rules = new Map<string, { readonly content: Setting; readonly exist: Setting }>();
 
@@ -71,6 +73,14 @@ export class World {
   factsWithoutRules(host: Host): object[] {
     const rules = new Set<object>([...this.#rules.values()].flatMap(({ content }) => content.changes));
     return this.knowledge.factsOf(host.name).filter((fact) => !rules.has(fact));
+  }
+
+  applySides(): void {
+    const sides = [...new Set(this.hosts.map((host) => this.sides.get(host)))];
+    this.scheduler.network.heal();
+    this.scheduler.network.partition(
+      sides.map((side) => this.hosts.flatMap((host) => (this.sides.get(host) === side ? host.ip : []))),
+    );
   }
 
   /** The running hosts that this one can reach, including itself if it runs. */
@@ -108,7 +118,7 @@ export class World {
   noteContacts(): void {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
-    const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('reinstallation');
+    const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
     const groups = this.hosts.map((host) =>
       this.besides(host).filter((other) => other === host || !(isSplit && hasNewKeys)),
     );
@@ -116,6 +126,8 @@ export class World {
       this.scheduler.now,
       groups.map((group) => group.map(({ name }) => name)),
     );
+    // Such a host discards its own changes when it joins again.
+    for (const { name } of this.expelled) this.knowledge.replace(name, []);
   }
 
   async #call<T>(
