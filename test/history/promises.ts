@@ -31,6 +31,9 @@ export function optionsIn(network: { labels?: Labels | undefined }): Record<stri
   return Object.fromEntries(UPDATABLE_KEYS.map((key) => [key, `${optionOf(network, key) ?? 'default'}`]));
 }
 
+/** The refusals while two different networks have one name. */
+const CONFLICT_CODES = ['OVL_NETWORK_AMBIGUOUS', 'OVL_VNI_TAKEN'];
+
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
 const rulesOn = ({ rules }: Daemon, name: string): string => rules.get(name)?.entries[0]?.allow ?? '';
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
@@ -117,7 +120,7 @@ export class Promises {
     const hasSameOwners = [...exceptions].every((each) => each === 'damage');
     const isHealthy = isWhole || (reachesBlock && hasSameOwners);
     return ({ code, message }) => {
-      if (isFixed || network.removal || code === undefined || (hasTwin && code === 'OVL_NETWORK_AMBIGUOUS'))
+      if (isFixed || network.removal || code === undefined || (hasTwin && CONFLICT_CODES.includes(code)))
         return;
       if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);
     };

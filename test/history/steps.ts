@@ -266,6 +266,8 @@ async function admit(world: World, host: Host, issuer: Host, token: string): Pro
   const containers = new Set<object>(world.containers);
   const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
   world.exceptions.add('admission');
+  // A restore would undo an admission that no other member knows.
+  world.backups.delete(issuer);
   world.knowledge.replace(host.name, []);
   await join(world, host, token);
   world.knowledge.replace(host.name, facts);

@@ -100,7 +100,7 @@ export class InheritanceReport {
 
 const textOf = (labels: Labels, key: TimedOption): string => `${optionOf({ labels }, key) ?? 'default'}`;
 
-/** A merge of updates gives each option a value that an operator has set, so only a weaker one is reported. */
+/** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
 function entriesOf({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
   return TIMED_OPTIONS.flatMap((key) => {
     const [former, value] = [textOf(before.labels, key), textOf(after.labels, key)];

@@ -1,6 +1,6 @@
 /**
  * Remembers which networks each other host uses, until that host leaves or is removed. An absent host may
- * still run its containers, so its uses count against removing or renumbering a network, also after a restart.
+ * still run its containers, so its uses count against removing or renumbering a network.
  */
 import { z } from 'zod';
 import { getOrInsert } from '../../../proto/maps.ts';
