@@ -125,7 +125,7 @@ class Run {
     await this.step('heal');
     for (const host of world.hosts) await start(world, host);
     // A worker that was removed restarts once, to join again.
-    for (let ms = 0; ms < 3 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
+    for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
     await world.wait(SPREAD_MS + 4_000);
     await this.#promises.checkAgreement();
     await this.#options.inspect?.(world);

@@ -119,8 +119,11 @@ export class World {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
+    // A restored worker may wait for the removal of its own later key.
+    const isOut = ({ daemon }: Host): boolean =>
+      this.exceptions.has('restore') && !daemon!.cluster.control.isMember;
     const groups = this.hosts.map((host) =>
-      this.besides(host).filter((other) => other === host || !(isSplit && hasNewKeys)),
+      this.besides(host).filter((other) => !isOut(other) && (other === host || !(isSplit && hasNewKeys))),
     );
     this.knowledge.advance(
       this.scheduler.now,
