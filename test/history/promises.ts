@@ -40,6 +40,8 @@ const describe = ({ name, host }: Container): string => `${name} on ${host.name}
 
 export class Promises {
   readonly #world: World;
+  /** The equal addresses that were allocated in two separate networks. */
+  readonly #separate = new Set<string>();
   readonly #open = new Set<Container>();
   /** The first promise that was broken between two checks. */
   #broken: Broken | undefined;
@@ -94,12 +96,15 @@ export class Promises {
       for (const b of holders.slice(0, index).filter((each) => each.attachment!.ip === a.attachment!.ip)) {
         const fault = `${describe(b)} and ${describe(a)} both have ${a.attachment!.ip}`;
         const areTwins = a.network !== b.network;
-        const mayCollide = areTwins && (a.isFixed || b.isFixed || exceptions.has('admission'));
+        const ids = [a, b].map(({ network }) => this.#idOn(a.host, network));
+        // Networks in a conflict are isolated from each other, until an update makes them equal.
+        if (!ids.includes(undefined) && ids[0] !== ids[1]) this.#separate.add(fault);
+        const mayCollide =
+          areTwins && (this.#separate.has(fault) || a.isFixed || b.isFixed || exceptions.has('admission'));
         if (!mayCollide && !exceptions.has('restore') && !exceptions.has('removal'))
           throw new Broken('unique', fault);
         a.mayLoseNetwork = b.mayLoseNetwork = true;
-        const isOneNetwork = this.#idOn(a.host, a.network) === this.#idOn(a.host, b.network);
-        if (isWhole && isOneNetwork && this.#hasLasted(fault, SPREAD_MS))
+        if (isWhole && ids[0] === ids[1] && this.#hasLasted(fault, SPREAD_MS))
           throw new Broken('unique', `${fault}, and that does not end`);
       }
     }
