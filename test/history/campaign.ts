@@ -1,23 +1,18 @@
 /** Runs the histories of consecutive seeds as one test. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { generate } from './generator.ts';
-import { runHistory, shrink } from './history.ts';
-import { loadProgram } from './program.ts';
 
-/** Shrinking takes as long as dozens of histories. */
-const FAILURES_MAX = 5;
+const MAIN = fileURLToPath(new URL('main.js', import.meta.url));
 
-export async function campaign(firstSeed: number, count: number): Promise<void> {
-  const program = await loadProgram();
-  const options = { programOf: () => program };
-  await t.test(`${count} random histories from seed ${firstSeed} keep the promises`, async (test) => {
-    const failures: string[] = [];
-    for (let seed = firstSeed; seed < firstSeed + count && failures.length < FAILURES_MAX; seed++) {
-      const failure = await runHistory(generate(seed), options);
-      if (failure === undefined) continue;
-      const [history, { message }] = await shrink(generate(seed), failure, options);
-      failures.push(`seed ${seed}: ${message}. Trace it with: npm run history -- '${history}'`);
-    }
-    test.strictSame(failures, []);
+/** The histories run in their own process, because tap slows down every promise. */
+export function campaign(firstSeed: number, count: number): void {
+  const seeds = `${firstSeed}-${firstSeed + count - 1}`;
+  void t.test(`the random histories of the seeds ${seeds} keep the promises`, (test) => {
+    execFile(process.execPath, [MAIN, seeds], (error, failures) => {
+      test.equal(failures, '', `npm run history -- 'TEXT' traces a failed history`);
+      test.error(error);
+      test.end();
+    });
   });
 }
