@@ -42,6 +42,8 @@ async function setUp(
       change: (change: RuleChange) => (set = change),
       refresh: () => undefined,
       checkRoom: () => undefined,
+      gapOf: () => undefined,
+      refuseMissing() {},
     },
     modeChanges: { checkStoredRules: () => undefined, confirmRules: async () => [] },
     evidenceOf,
