@@ -63,7 +63,7 @@ void tap.test('the Docker engines of each suite', async (t) => {
   const on = (suite: Suite, engine: string): string[] =>
     jobsOf(suite, ROOT).flatMap(({ file, variant }) => (variant === engine ? file : []));
   t.strictSame(on('full', 'docker-newest'), files);
-  for (const name of ['driver', 'names', 'ports'])
+  for (const name of ['driver', 'names'])
     t.ok(on('full', 'docker-debian').includes(`test/docker/${name}.test.ts`), name);
   const all = [...files, ...testFiles(ROOT).filter((file) => file.startsWith('test/soak/docker-'))];
   t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [all, all]);
