@@ -12,4 +12,11 @@ seeded(
   ['took-over', 'freed'],
   comeAndGo,
 );
-seeded('hosts stop using leases one by one, and no address has two owners', RUNS, ['took-over'], upgradeAll);
+// In the two further seeds, a host with a lease still lists a block that a standby has got.
+seeded(
+  'hosts stop using leases one by one, and no address has two owners',
+  RUNS,
+  ['took-over'],
+  upgradeAll,
+  [1_849, 4_654],
+);

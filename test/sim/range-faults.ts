@@ -92,11 +92,12 @@ export function seeded(
   usualRuns: number,
   events: readonly string[],
   play: (fleet: RangeFleet, seed: number) => void,
+  furtherSeeds: readonly number[] = [],
 ): void {
   const runs = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? usualRuns);
   void t.test(title, async (test) => {
     const seen = new Map<string, number>();
-    for (const seed of ONLY === undefined ? Array(runs).keys() : [Number(ONLY)]) {
+    for (const seed of ONLY === undefined ? [...furtherSeeds, ...Array(runs).keys()] : [Number(ONLY)]) {
       const fleet = fleetOf(seed);
       try {
         play(fleet, seed);

@@ -114,13 +114,28 @@ export class ClosedPool {
         : [],
     );
     state.closed.setAvailable(without(own, [...lost, ...pending]));
-    if (!this.#overlap.isOver(now, lost.length > 0 && this.#hasNews(members, alive))) return;
+    const isDoubtful = (rival: Owned): boolean =>
+      this.#mayBeOutdated(rival, members, alive) && this.#lostTo(rival).length > 0;
+    const isCertain = lost.length > 0 && this.#hasNews(members, alive) && !rivals.some(isDoubtful);
+    if (!this.#overlap.isOver(now, isCertain)) return;
     state.closed.formerDocker ??= docker.find((each) => intersect([each], lost).length > 0);
     state.change({
       own: without(own, lost),
       docker: docker.filter((each) => intersect([each], lost).length === 0),
     });
     state.events.push({ type: 'yielded', blocks: lost });
+  }
+
+  /**
+   * Whether a host with a lease may have lost or given away blocks that its record still lists. An absent
+   * backup host may have taken them over, or this host has a later replica.
+   */
+  #mayBeOutdated({ name, record }: Owned, members: Members, alive: ReadonlySet<string>): boolean {
+    if (record.isLeaseless === true) return false;
+    const { rev, backupHosts } = record.allocation;
+    const replica = this.#state.replicas.get(name);
+    if (replica?.incarnation === record.incarnation && replica.allocation.rev > rev) return true;
+    return backupHosts.some((host) => members.has(host.name) && !alive.has(host.name));
   }
 
   #hasNews(members: Members, alive: ReadonlySet<string>): boolean {
