@@ -119,9 +119,10 @@ export class World {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
-    // A restored worker may wait for the removal of its own later key.
+    // After a restore, a worker may wait for the removal of another key with its name.
     const isOut = ({ daemon }: Host): boolean =>
-      this.exceptions.has('restore') && !daemon!.cluster.control.isMember;
+      this.exceptions.has('restore') &&
+      (!daemon!.cluster.control.isMember || daemon!.cluster.node.joining !== undefined);
     const groups = this.hosts.map((host) =>
       this.besides(host).filter((other) => !isOut(other) && (other === host || !(isSplit && hasNewKeys))),
     );
