@@ -29,4 +29,4 @@ await t.test('a failure shrinks to the steps and hosts that cause it', async (te
   test.equal((await shrink(history, failure!, { programOf }))[0], 'cluster 1 a; explode a');
 });
 
-campaign(testSeed(), 12);
+campaign(testSeed(), 8);

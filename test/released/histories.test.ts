@@ -5,6 +5,7 @@ import { CASES } from '../history/cases.ts';
 import { runHistory } from '../history/history.ts';
 import { loadProgram } from '../history/program.ts';
 import { PROMISES } from '../history/promises.ts';
+import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 
 const skip = buildProblem('a1cfed7') ?? false;
@@ -12,7 +13,7 @@ const loadRelease = () => loadProgram(join(buildRelease('a1cfed7'), '../../..'))
 
 await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
   const released = await loadRelease();
-  for (const [title, promise, history] of CASES) {
+  for (const [title, promise, history] of withSoak(CASES.slice(0, 6), CASES.slice(6))) {
     const failure = await runHistory(history, { programOf: () => released });
     test.match(failure?.message, PROMISES[promise], `0.4.0 fails: ${title}`);
   }

@@ -55,7 +55,7 @@ const ALSO_WITHOUT_FAST_PATH =
 /** The repeats in the full suite, besides those on Node.js 24. */
 const GATING_REPEATS = [
   /^test\/docker\/(driver|names)\..*\(docker-debian\)$/,
-  /^test\/netns\/(endpoints|mesh|published-ports)\..*\(fast-path-off\)$/,
+  /^test\/(docker\/driver|netns\/(endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
 ];
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
