@@ -45,10 +45,8 @@ export function withoutLabels(labels: Labels, keys: readonly string[]): Labels {
   return Object.fromEntries(Object.entries(labels).filter(([key]) => !keys.includes(key)));
 }
 
-/** Gives `labels` the times of `from`. */
-export function withTimesOf(labels: Labels, from: Labels): Labels {
-  const times = from[TIMES_LABEL];
-  return times === undefined ? withoutTimes(labels) : { ...labels, [TIMES_LABEL]: times };
+export function onlyLabels(labels: Labels, keys: readonly string[]): Labels {
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => keys.includes(key)));
 }
 
 export function rulesMarkOf(labels: Labels): RulesMark | undefined {

@@ -6,7 +6,7 @@ import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
 import { labelsFit } from '../state/values/network.ts';
 import type { NetworkOrigin } from '../state/values/network.ts';
-import { rulesMarkOf, withRulesMark, withTimesOf } from './change-times.ts';
+import { TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
 
@@ -34,15 +34,12 @@ export function nextProtection(
   return { generation, revision, labels: protectiveLabels(labels) };
 }
 
-/** The labels that a network passes on. They include its times, and so the mark of its stored rules. */
+/** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
 export function protectiveLabels(labels: Labels): Labels {
   const keys: string[] = PROTECTIVE_OPTIONS.flatMap((option) =>
     strictness(labels, option) > 0 ? OPTION_LABELS[option] : [],
   );
-  return withTimesOf(
-    Object.fromEntries(Object.entries(labels).filter(([key]) => keys.includes(key))),
-    labels,
-  );
+  return onlyLabels(labels, [...keys, TIMES_LABEL]);
 }
 
 /** Merges two versions of one removal, like two versions of a network. Returns one of them if it can. */

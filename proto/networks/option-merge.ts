@@ -11,6 +11,7 @@ import type { MadeNetwork } from '../state/values/network.ts';
 import {
   TIMED_OPTIONS,
   TIMES_LABEL,
+  onlyLabels,
   rulesMarkOf,
   timeOf,
   withRulesMark,
@@ -72,9 +73,12 @@ export function laterOptions(own: Labels, other: Labels, isSameRevision: boolean
 
 /** Copies one option with its time. */
 export function withOptionOf(labels: Labels, from: Labels, option: TimedOption): Labels {
-  const keys: readonly string[] = OPTION_LABELS[option];
-  const copied = Object.fromEntries(Object.entries(from).filter(([key]) => keys.includes(key)));
-  return withTime({ ...withoutLabels(labels, keys), ...copied }, option, timeOf(from, option));
+  const keys = OPTION_LABELS[option];
+  return withTime(
+    { ...withoutLabels(labels, keys), ...onlyLabels(from, keys) },
+    option,
+    timeOf(from, option),
+  );
 }
 
 /** Orders the values of `policy` and `guard` by how much they protect. An unknown mode is the strictest. */

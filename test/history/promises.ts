@@ -6,7 +6,7 @@ import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
 import type { Line } from '../agent/recording-log.ts';
 import type { Daemon, Host } from './host.ts';
-import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
+import { SPREAD_MS } from './knowledge.ts';
 import type { Container, Network, Refusal, World } from './world.ts';
 
 export const PROMISES = {
@@ -218,7 +218,7 @@ export class Promises {
     return daemon?.networks.open.definitions.find(id)?.id;
   }
 
-  #hasLasted(fault: string, ms = CONTACT_MS): boolean {
+  #hasLasted(fault: string, ms: number): boolean {
     const { now } = this.#world.scheduler;
     this.#faults.set(fault, this.#faultsBefore.get(fault) ?? now);
     return now - this.#faults.get(fault)! > ms;

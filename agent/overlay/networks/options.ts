@@ -6,12 +6,13 @@
  * version keeps a label that it does not know, and behaves as with the default.
  */
 import { z } from 'zod';
+import type { Labels } from '../../../proto/networks/change-times.ts';
 import { OPTION_LABELS } from '../../../proto/networks/option-merge.ts';
 import { POLICY_MODES } from '../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 
-export type Labels = Readonly<Record<string, string>>;
+export type { Labels };
 
 const GUARD_MODES = ['off', 'strict'] as const;
 /**
