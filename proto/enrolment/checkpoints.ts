@@ -36,8 +36,6 @@ interface Vote {
   readonly isApplied: boolean;
 }
 
-/** A revocation is kept at least this long, so that it can be undone and its host can learn of it. */
-const KEPT_MS = 24 * 3_600_000;
 const HASH_BYTES = 32;
 
 export class Checkpoints {
@@ -122,15 +120,20 @@ export class Checkpoints {
 
   /** Returns the next checkpoint, if one is due. */
   #compute(ignoresAge = false): Checkpoint | undefined {
-    const { crypto, state, wall } = this.#deps;
+    const { crypto, state } = this.#deps;
     const { ledger, view } = this.#roster;
     if (this.#next?.view === view && this.#next.invitations === ledger.invitations)
       return this.#next.checkpoint;
     this.#next = undefined;
     const revocations = state.revocations.list();
     const stamp = nextStamp(ledger, revocations);
-    // A stamp far in the future comes from a wrong date, and must not stop the clean-up.
-    if (stamp === undefined || (!ignoresAge && Math.abs(wall() - stamp) < KEPT_MS)) return undefined;
+    if (stamp === undefined) return undefined;
+    // A recent revocation stays, so that it can be undone and its host can learn of it.
+    if (
+      !ignoresAge &&
+      revocations.some((each) => each.stamp <= stamp && state.revocations.ages.isRecent(each))
+    )
+      return undefined;
     const checkpoint = newCheckpoint(crypto, compact(ledger, revocations, view, stamp));
     if (!ignoresAge) this.#next = { view, invitations: ledger.invitations, checkpoint };
     return checkpoint;

@@ -64,7 +64,7 @@ import {
 } from './ledger.ts';
 import type { Ledger } from './ledger.ts';
 import { RecordReader, foundingFor } from './record-reader.ts';
-import { Roster } from './roster.ts';
+import { Roster, noteAges } from './roster.ts';
 import { Syncs } from './syncs.ts';
 import { parseToken } from './token.ts';
 import { UplinkChannels } from './uplink-channels.ts';
@@ -478,6 +478,7 @@ export class Enrolment implements EnrolmentNode {
     this.#deps.networks?.yieldTo(survey);
     this.#deps.save(savedOf(ledger, lists.revocations));
     state.revocations.clear(now);
+    noteAges(this.#deps, lists);
     state.revocations.trust(lists.revocations);
     const { roster, syncs } = this.#open(ledger);
     roster.learn(now);

@@ -8,14 +8,13 @@ import { checkpointLines, hashOfLines } from './cluster-view.ts';
 import type { EnrolmentDeps } from './interface.ts';
 import { decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Ledger } from './ledger.ts';
-import type { Message } from './messages.ts';
-import { emptyLists } from './roster.ts';
+import type { Age, Message } from './messages.ts';
 import type { Lists } from './roster.ts';
 
 const PART_BYTES = 60_000;
 
 /** The founder's admission is the first of the admissions. */
-export function listMessages({ state }: EnrolmentDeps, ledger: Ledger): Message[] {
+export function listMessages({ state: { revocations } }: EnrolmentDeps, ledger: Ledger): Message[] {
   const { checkpoint, admissions, invitations } = ledger;
   const encoded = fromHex(checkpoint === undefined ? '' : checkpointHex(checkpoint));
   return [
@@ -24,7 +23,10 @@ export function listMessages({ state }: EnrolmentDeps, ledger: Ledger): Message[
       bytes: encoded.subarray(i * PART_BYTES, (i + 1) * PART_BYTES),
     })),
     ...Array.from(admissions.keys(), (hex): Message => ({ type: 'admission', bytes: fromHex(hex) })),
-    ...state.revocations.list().map(({ bytes }): Message => ({ type: 'revocation', bytes })),
+    ...revocations.list().flatMap((each): Message[] => [
+      { type: 'revocation', bytes: each.bytes },
+      { type: 'age', ageMs: revocations.ages.of(each), heldForMs: revocations.heldForMs(each.keyHex) },
+    ]),
     ...Array.from(invitations.values(), (each): Message => ({
       type: 'invitation',
       bytes: encodeInvitation(each),
@@ -44,7 +46,8 @@ export function listsHash({ crypto, state }: EnrolmentDeps, ledger: Ledger): str
 }
 
 export class ListReader {
-  readonly #lists: Lists = emptyLists();
+  readonly #ages = new Map<Revocation, Age>();
+  readonly #lists: Lists = { admissions: [], revocations: [], invitations: [], ages: this.#ages };
   readonly #checkpointParts: Uint8Array[] = [];
   readonly #deps: EnrolmentDeps;
   readonly #known: Ledger | undefined;
@@ -61,7 +64,9 @@ export class ListReader {
 
   /** False if the message is not part of a list. Throws WireError. */
   take(message: Message): boolean {
-    if (!('bytes' in message)) return false;
+    const last = this.#lists.revocations.at(-1);
+    if (message.type === 'age' && last !== undefined) this.#ages.set(last, message);
+    if (!('bytes' in message)) return message.type === 'age';
     const { verifier } = this.#deps;
     const { type, bytes } = message;
     const { admissions, revocations, invitations } = this.#lists;

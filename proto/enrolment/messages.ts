@@ -19,6 +19,13 @@ export interface JoinMessage {
   readonly formerCheckpoint?: number;
 }
 
+export interface Age {
+  /** See revocation-ages.ts. */
+  readonly ageMs: number;
+  /** The time since the sender itself accepted the revocation. */
+  readonly heldForMs: number;
+}
+
 export type Message =
   | { readonly type: 'welcome' | 'end' | 'done' }
   | JoinMessage
@@ -31,6 +38,8 @@ export type Message =
     }
   /** A hash of the sender's members and revoked keys, and the keys whose revocation it did not accept. */
   | { readonly type: 'view'; readonly hash: string; readonly rejected: readonly string[] }
+  /** It follows a revocation. */
+  | ({ readonly type: 'age' } & Age)
   /** See address-queries.ts. */
   | { readonly type: 'address-query'; readonly port: number; readonly ip: string | undefined }
   | { readonly type: 'address-report'; readonly sourceIp: string; readonly isReached: boolean }
@@ -59,6 +68,7 @@ const TYPES: readonly Message['type'][] = [
   'checkpoint',
   'uplink-request',
   'uplink',
+  'age',
 ];
 /** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
 const REASONS: readonly Refusal['reason'][] = [
@@ -79,6 +89,8 @@ const OUTDATED: Refusal = {
   detail: 'NOBODY.UPGRADE-OVERLAYD-ON-THIS-HOST.The-cluster-needs-version-0.4.0-or-newer',
 };
 const JOIN_FLAG = { wantsSurvey: 1, supportsCheckpoints: 2, formerCheckpoint: 4 } as const;
+/** An age grows on its receiver, which must still be able to send and store it. */
+const AGE_MAX_MS = 2 ** 48;
 const HASH_BYTES = 32;
 const DETAIL_MAX_BYTES = 255;
 
@@ -91,6 +103,7 @@ export function encodeMessage(message: Message): Uint8Array {
     const { reason, detail } = message.refusal.reason === 'outdated' ? OUTDATED : message.refusal;
     out.u8(REASONS.indexOf(reason)).text(detail);
   }
+  if (message.type === 'age') out.varint(message.ageMs).varint(message.heldForMs);
   if ('port' in message) out.varint(message.port);
   if (message.type === 'address-query') {
     out.u8(Number(message.ip !== undefined));
@@ -127,6 +140,8 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
       const detail = r.text(DETAIL_MAX_BYTES);
       return { type, refusal: { reason, detail: isNodeName(detail) ? detail : '' } };
     }
+    case 'age':
+      return { type, ageMs: Math.min(r.varint(), AGE_MAX_MS), heldForMs: r.varint() };
     case 'address-query':
       return { type, port: readPort(r), ip: r.u8() === 0 ? undefined : readIp(r) };
     case 'uplink-request':

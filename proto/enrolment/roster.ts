@@ -22,6 +22,7 @@ import type { Invitation } from './invitation.ts';
 import { ADMISSIONS_MAX, isFresh, savedOf, withAdmissions, withInvitations } from './ledger.ts';
 import type { Ledger } from './ledger.ts';
 import { invitedBy, membershipOf, toAdmitAgain } from './membership.ts';
+import type { Age } from './messages.ts';
 
 /** The lists that one member sends to another. Their signatures have been verified. */
 export interface Lists {
@@ -30,9 +31,15 @@ export interface Lists {
   readonly admissions: Admission[];
   readonly revocations: Revocation[];
   readonly invitations: Invitation[];
+  /** Releases up to 0.4.0 send none. */
+  readonly ages?: ReadonlyMap<Revocation, Age>;
 }
 
-export const emptyLists = (): Lists => ({ admissions: [], revocations: [], invitations: [] });
+/** Call before the revocations of the lists are accepted. */
+export function noteAges({ state, wall }: EnrolmentDeps, { revocations, ages }: Lists): void {
+  for (const [revocation, { ageMs }] of ages ?? []) state.revocations.ages.note(revocation, ageMs);
+  for (const revocation of revocations) state.revocations.ages.estimate(revocation, wall());
+}
 
 /**
  * A revocation can arrive before the admissions that were signed with it. The records of the hosts that drop
@@ -136,8 +143,10 @@ export class Roster {
   }
 
   /** Takes another member's admissions, and then those of its revocations whose signers are members here. */
-  merge(now: number, { admissions, revocations, invitations }: Lists): void {
+  merge(now: number, lists: Lists): void {
     const { state, wall } = this.#deps;
+    const { admissions, revocations, invitations } = lists;
+    noteAges(this.#deps, lists);
     const ledger = withInvitations(this.#withForeign(admissions), invitations, wall());
     const all = [...ledger.admissions.values()];
     // A second round is needed if a restored key has admitted the signer of a later revocation.

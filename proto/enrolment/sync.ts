@@ -47,6 +47,8 @@ export interface SyncParts {
   readonly checkpoints: Checkpoints;
   /** False when this host has switched to another founder's cluster since the stream began. */
   readonly isCurrent: () => boolean;
+  /** The lists are exchanged even if they are equal, for the ages of their revocations. */
+  readonly needsAges: boolean;
   readonly onDone: (now: number, outcome: SyncOutcome) => void;
 }
 
@@ -73,7 +75,9 @@ export class Sync implements Conversation {
   }
 
   first(): Message {
-    this.#listsHash = listsHash(this.#parts.deps, this.#parts.roster.ledger);
+    const { deps, roster, needsAges } = this.#parts;
+    // This host's key has the size of a hash, and equals none that the other side could send.
+    this.#listsHash = needsAges ? roster.self.keyHex : listsHash(deps, roster.ledger);
     return { type: 'sync', hash: this.#listsHash };
   }
 

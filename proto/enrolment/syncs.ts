@@ -35,6 +35,8 @@ const LOST_SHARED_BY = 16;
 const LOST_AT_ONCE_WHEN_ALONE = 3;
 const UNKNOWN_NAME_EVERY_MS = 10_000;
 const RANDOM_EVERY_MS = 60_000;
+/** A host does not count the time for which it is off or asleep, so it asks for the ages of revocations. */
+const AGES_EVERY_MS = 3_600_000;
 const RUNNING_MAX = 16;
 const REMEMBERED_MAX = 16_384;
 
@@ -55,6 +57,7 @@ export class Syncs {
   #lostMs = -Infinity;
   #randomMs = -Infinity;
   #tickMs = -Infinity;
+  #agesMs: number | undefined;
   #scanned: { version: number; hash: string; lost: Host[]; up: Host[]; hasUnknown: boolean } | undefined;
 
   constructor(
@@ -240,7 +243,12 @@ export class Syncs {
   }
 
   #converse(channel: Channel, keyHex: string, finish: OnDone): Sync {
+    const { revocations } = this.#deps.state;
+    const needsAges =
+      (this.#agesMs === undefined || this.#tickMs - this.#agesMs >= AGES_EVERY_MS) &&
+      revocations.list().some((each) => revocations.ages.isRecent(each));
     const onDone: OnDone = (now, outcome) => {
+      if (outcome.type === 'agreed' && (needsAges || this.#agesMs === undefined)) this.#agesMs = now;
       const host = this.#roster.view.nameOf(keyHex);
       this.#note(host, keyHex, outcome);
       finish(now, outcome);
@@ -252,6 +260,7 @@ export class Syncs {
         roster: this.#roster,
         checkpoints: this.#checkpoints,
         isCurrent: this.#isCurrent,
+        needsAges,
         onDone,
       },
       channel,

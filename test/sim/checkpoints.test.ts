@@ -14,6 +14,7 @@ import { testSeed } from '../seed.ts';
 import { cheapIdentity } from './cheap-identity.ts';
 import type { ClosedHost } from './closed-host.ts';
 import { DAY_MS, Fleet } from './fleet-history.ts';
+import { withRemovedHosts } from './old-history.ts';
 
 tap.setTimeout(600_000);
 
@@ -246,3 +247,17 @@ void tap.test('a member accepts no checkpoint that it has not agreed to', async 
     { what: /"forger" has a checkpoint .* not agreed to/ },
   ]);
 });
+
+void tap.test(
+  'a checkpoint keeps revocations for a day, also if their stamps lie in the future',
+  async (t) => {
+    const [fleet, a] = chain('a', 'b');
+    a.saved = withRemovedHosts(a.saved!, a, 512, Math.floor(a.state.clock.read()) + 60 * DAY_MS);
+    a.restart();
+    fleet.settle();
+    fleet.run(15_000, a);
+    t.same(checkpointsOf(fleet), [0, 0]);
+    fleet.wait(a);
+    t.same(checkpointsOf(fleet), [2, 2]);
+  },
+);

@@ -193,7 +193,14 @@ export class ClosedHost implements Host {
     const { name, rng, wall } = life;
     const { identity, listed } = this.#options;
     const epoch = BigInt(Math.floor(wall()) + life.life);
-    const state = new State({ node: name, epoch }, { ...identity, rng, wall, identities: { listed } });
+    // The ages of the stored revocations survive a restart.
+    const stored = new Set(this.saved?.revocations);
+    const before = stored.size > 0 ? (this.#running?.state.revocations.saved() ?? []) : [];
+    const revocations = before.filter(({ bytes }) => stored.has(toHex(bytes)));
+    const state = new State(
+      { node: name, epoch },
+      { ...identity, rng, wall, identities: { listed }, revocations },
+    );
     const put = state.put.bind(state);
     if (this.isOlder)
       state.put = (...record) => (record[2] === TABLE.checkpointVote ? undefined : put(...record));

@@ -100,10 +100,12 @@ export class Fleet {
     this.settle();
   }
 
-  /** Moves the date of all hosts forward, without the cost of simulating that time. */
+  /** Advances all dates and the ages of revocations, without the cost of simulating that time. */
   skip(ms: number): void {
     this.#skippedMs += ms;
     for (const node of this.cluster.sim.nodes) node.wallOffsetMs += ms;
+    for (const { revocations } of this.running.map(({ state }) => state))
+      for (const each of revocations.list()) revocations.ages.note(each, revocations.ages.of(each) + ms);
   }
 
   /** Runs the cluster, lets the modelled members vote like `carrier`, and measures the state. */

@@ -76,3 +76,33 @@ for (const years of [5, -5]) {
     );
   });
 }
+
+for (const days of [60, -60]) {
+  void t.test(`a date that is off by ${days} days changes the age of no revocation`, async (t) => {
+    const cluster = new ClosedCluster();
+    const [a, b, away, restarted, first, second] = cluster.chain('a', 'b', 'away', 'restarted', 'x', 'y');
+    for (const { node } of [away, first, second]) node.crash();
+    a.node.wallOffsetMs = days * 24 * HOUR_MS;
+    a.revoke(first);
+    a.node.wallOffsetMs = 0;
+    cluster.sim.run(120_000);
+    b.revoke(second);
+    cluster.sim.run(5_000);
+    restarted.node.crash();
+    cluster.sim.run(115_000);
+    restarted.node.wallOffsetMs = days * 24 * HOUR_MS;
+    for (const { node } of [away, restarted]) node.start();
+    const newcomer = cluster.add('newcomer');
+    cluster.admit(newcomer, b);
+    cluster.sim.run(60_000);
+    for (const { name, state } of [a, b, away, restarted, newcomer]) {
+      const { revocations } = state;
+      const ages = [first, second].map(({ keyHex }) => revocations.ages.of(revocations.about(keyHex)!));
+      t.same(
+        ages.map((ms) => Math.round(ms / 60_000)),
+        [5, 3],
+        `${name} knows the ages in minutes`,
+      );
+    }
+  });
+}

@@ -68,7 +68,7 @@ export class IdentityControl {
   save(): void {
     const { state, file, log } = this.#options;
     try {
-      file.write(state.revocations.version, () => state.revocations.saved());
+      file.write(state.revocations.version + state.revocations.ages.version, () => state.revocations.saved());
     } catch (err) {
       log.error(
         { err },

@@ -9,15 +9,15 @@ import { StateFile, intactEntries, listUnder } from '../../platform/store/state-
 import type { StateFormat } from '../../platform/store/state-file.ts';
 
 const revocationSchema = z
-  .object({ word: z.base64(), takenMs: z.number().min(0) })
-  .transform(({ word, takenMs }) => ({ bytes: new Uint8Array(Buffer.from(word, 'base64')), takenMs }));
+  .object({ word: z.base64(), takenMs: z.number().min(0), ageMs: z.int().min(0).optional() })
+  .transform(({ word, ...times }) => ({ bytes: new Uint8Array(Buffer.from(word, 'base64')), ...times }));
 
 const REVOCATION_FILE: StateFormat<readonly SavedRevocation[]> = {
   name: 'revocations.json',
   subject: 'the list of revoked hosts',
   ...listUnder('words', z.array(revocationSchema).max(65_536)),
   encode: (saved) => ({
-    words: saved.map(({ bytes, takenMs }) => ({ word: Buffer.from(bytes).toString('base64'), takenMs })),
+    words: saved.map(({ bytes, ...times }) => ({ word: Buffer.from(bytes).toString('base64'), ...times })),
   }),
   writing: 'durable',
   ifDamaged: 'set-aside',

@@ -9,6 +9,7 @@ import type { Role } from '../../../proto/ipam/allocation.ts';
 import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
+import { RECENT_MS } from '../../../proto/state/trust/revocation-ages.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 
 export interface MembershipParts {
@@ -17,10 +18,9 @@ export interface MembershipParts {
   readonly node: Pick<EnrolmentNode, 'phase' | 'members' | 'droppedHosts'>;
   /** Whether this host is in a closed cluster, or waits to be admitted to one. */
   readonly isClosed: () => boolean;
-  readonly state: Pick<State, 'revocations' | 'records' | 'clock'>;
+  readonly state: Pick<State, 'revocations' | 'records'>;
 }
 
-const GRACE_MS = 24 * 3_600_000;
 /** The interval of checks for removal records and for the end of the grace time. */
 const RECHECK_MS = 1_000;
 
@@ -63,7 +63,7 @@ export class PoolMembership {
   #dropped(now: number): { name: string; keyHex: string }[] {
     const dropped = this.#parts.node.droppedHosts();
     this.#droppedMs = new Map(dropped.map(({ keyHex }) => [keyHex, this.#droppedMs.get(keyHex) ?? now]));
-    return dropped.filter(({ keyHex }) => now - this.#droppedMs.get(keyHex)! < GRACE_MS);
+    return dropped.filter(({ keyHex }) => now - this.#droppedMs.get(keyHex)! < RECENT_MS);
   }
 
   /** A removal record vanishes with its author, so the revocations of a former member count as removals. */
@@ -71,10 +71,10 @@ export class PoolMembership {
     const { node, state } = this.#parts;
     const records = state.records(0, TABLE.removal);
     const removed = new Set(Array.from(records, ({ value }) => toHex(value.subarray(0, KEY_BYTES))));
-    const sinceMs = state.clock.read() - GRACE_MS;
     return state.revocations
       .list()
-      .filter(({ action, stamp, keyHex }) => action === 'revoke' && stamp > sinceMs && !removed.has(keyHex))
+      .filter(({ action, keyHex }) => action === 'revoke' && !removed.has(keyHex))
+      .filter((revocation) => state.revocations.ages.isRecent(revocation))
       .filter(({ byName, byKeyHex }) => node.members().get(byName)?.keyHex === byKeyHex);
   }
 }

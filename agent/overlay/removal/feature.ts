@@ -13,6 +13,7 @@ import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KEY_MAX_BYTES } from '../../../proto/state/records/record.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
+import { RECENT_MS } from '../../../proto/state/trust/revocation-ages.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -37,8 +38,11 @@ export interface RemovalOptions {
   readonly log: Log;
 }
 
-/** By then the default lease has ended, and a closed cluster regards any revocation as a removal. */
-const RECORD_KEPT_MS = 24 * 3_600_000;
+/**
+ * By then the default lease has ended, and a closed cluster regards any revocation as a removal. The extra
+ * hours are for a host that has slept, and has yet to learn the age of the revocation.
+ */
+const RECORD_KEPT_MS = RECENT_MS + 2 * 3_600_000;
 /** The interval of attempts to take over the ranges of removed hosts. */
 const RETRY_SECONDS = 2;
 

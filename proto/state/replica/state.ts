@@ -379,6 +379,7 @@ export class State implements StateNode {
   #enter(now: number): void {
     this.#nowMs = now;
     this.#parts.clock.advance(now);
+    this.#parts.revocations.ages.advance(now);
     if (this.#hasStarted) return;
     this.#hasStarted = true;
     this.#parts.peers.start(now);

@@ -5,9 +5,9 @@
  *   u8 version 1 · u8 action (1 revoke, 2 restore, 3 forget) · 32 bytes key · name · stamp u64 ·
  *   32 bytes signer's key · signer's name · u8 0|4|16 · IP · port u16 · 64-byte signature
  *
- * The signature covers "overlayd revocation 1" 0 and everything before it. The stamp is in ms since 1970 and
- * higher than in all earlier revocations of this key; the latest one is in force. The address is the host's
- * last known gossip address.
+ * The signature covers "overlayd revocation 1" 0 and everything before it. The stamp starts from the date in
+ * ms, and is higher than in all earlier revocations of this key; the latest one is in force. It is no age
+ * (revocation-ages.ts). The address is the host's last known gossip address.
  *
  * A revocation applies to both Ed25519 keys with the same X25519 form. They differ only in the sign bit, and
  * knowing the secret of one means knowing the other. `canonicalHex` clears the bit. Non-canonical encodings

@@ -22,6 +22,7 @@ import type { OwnerLog } from '../log/owner-log.ts';
 import type { Owners } from '../log/owners.ts';
 import type { Revocation, RevocationContent } from './revocation.ts';
 import { canonicalHex, isLater, openRevocation, revocationKey, signRevocation } from './revocation.ts';
+import { RevocationAges } from './revocation-ages.ts';
 import type { FoundRevocation, HeldRevocation } from './revocation-carriers.ts';
 import { RevocationCarriers } from './revocation-carriers.ts';
 import { PeerRates } from '../sending/peer-rates.ts';
@@ -39,6 +40,8 @@ export interface SavedRevocation {
   readonly bytes: Uint8Array;
   /** When it was accepted, ms since 1970. */
   readonly takenMs: number;
+  /** See revocation-ages.ts. Releases up to 0.4.0 do not store it. */
+  readonly ageMs?: number | undefined;
 }
 
 export interface RevocationsDeps {
@@ -60,8 +63,6 @@ export interface RevocationsDeps {
  * override it. No clock is that far off by accident.
  */
 const AHEAD_MAX_MS = 1_000 * 365 * 24 * 3_600_000;
-/** After this time another host may have the address. */
-const ADDRESS_BAN_MS = 24 * 3_600_000;
 /** Interval for checking stamps that have become valid and bans of addresses that have expired. */
 const IDLE_LOOK_MS = 60_000;
 /** A notice is reported for this long unless it is repeated. */
@@ -87,6 +88,7 @@ const CLOSED_LIMITS: Limits = { all: 24_576, ofSigner: 16_384 };
 const REFUSED_MAX = 256;
 
 export class Revocations {
+  readonly ages = new RevocationAges();
   readonly #deps: RevocationsDeps;
   readonly #selfHex: string;
   readonly #carriers: RevocationCarriers;
@@ -130,9 +132,12 @@ export class Revocations {
     this.#deps = deps;
     this.#selfHex = toHex(deps.signer.publicKey);
     this.#carriers = new RevocationCarriers(deps);
-    for (const { bytes, takenMs } of deps.saved) {
+    for (const { bytes, takenMs, ageMs } of deps.saved) {
       const revocation = this.#open(bytes);
-      if (revocation !== undefined && this.isNewer(revocation)) this.#hold(revocation, takenMs);
+      if (revocation === undefined || !this.isNewer(revocation)) continue;
+      if (ageMs === undefined) this.ages.estimate(revocation, deps.wall(), takenMs);
+      else this.ages.note(revocation, ageMs);
+      this.#hold(revocation, takenMs);
     }
     this.#refreshBans();
   }
@@ -255,8 +260,11 @@ export class Revocations {
    * admitted it.
    */
   trust(revocations: readonly Revocation[]): void {
-    for (const revocation of revocations)
-      if (this.isNewer(revocation)) this.#hold(revocation, this.#deps.wall());
+    for (const revocation of revocations) {
+      if (!this.isNewer(revocation)) continue;
+      this.ages.estimate(revocation, this.#deps.wall());
+      this.#hold(revocation, this.#deps.wall());
+    }
     this.note();
   }
 
@@ -283,11 +291,18 @@ export class Revocations {
     return this.#held.get(canonicalHex(keyHex))?.revocation;
   }
 
+  /** The time since this host accepted the revocation in force for a key, by this host's date. */
+  heldForMs(keyHex: string): number {
+    const takenMs = this.#held.get(canonicalHex(keyHex))?.takenMs ?? Infinity;
+    return Math.max(0, Math.floor(this.#deps.wall() - takenMs));
+  }
+
   /** The state to store, as if `signed` had been issued. */
   saved(signed: readonly Revocation[] = []): readonly SavedRevocation[] {
     return Array.from(this.#heldWith(signed), ({ revocation, takenMs }) => ({
       bytes: revocation.bytes,
       takenMs,
+      ageMs: this.ages.of(revocation),
     }));
   }
 
@@ -451,6 +466,9 @@ export class Revocations {
     let hasChanged = false;
     for (const revocation of revocations) {
       if (!this.isNewer(revocation) || !this.#isAllowed(revocation, mayRevoke)) continue;
+      // In a closed cluster, a host gets the older revocations with their ages before it can read any gossip.
+      if (this.#deps.identities.admitted !== undefined) this.ages.note(revocation, 0);
+      else this.ages.estimate(revocation, this.#deps.wall());
       this.#hold(revocation, this.#deps.wall());
       hasChanged = true;
     }
@@ -516,20 +534,19 @@ export class Revocations {
 
   /** Bans the name of each revoked key, unless that name now has another, valid key. */
   #refreshBans(): void {
-    const { identities, self, wall } = this.#deps;
+    const { identities, self } = this.#deps;
     const bans: Banned[] = [];
     // A host that was admitted after a revocation may be the same machine, reinstalled at the same address.
     let admittedMs = -Infinity;
     for (const each of identities.admitted?.values() ?? [])
       admittedMs = Math.max(admittedMs, each.admittedMs);
-    for (const { revocation, takenMs } of this.#held.values()) {
+    for (const { revocation } of this.#held.values()) {
       if (revocation.action !== 'revoke' || revocation.name === self) continue;
       if (canonicalHex(revocation.keyHex) === canonicalHex(this.#selfHex)) continue;
       const known = identities.keyOf(revocation.name);
       const isName = known === undefined || identities.isRevokedKey(known);
-      // A date in the future must not prolong the ban.
-      const ageMs = Math.abs(wall() - Math.min(revocation.stamp, takenMs));
-      const isRecent = ageMs < ADDRESS_BAN_MS && revocation.stamp >= admittedMs;
+      // After a day, another host may have the address.
+      const isRecent = this.ages.isRecent(revocation) && revocation.stamp >= admittedMs;
       const addr = isRecent ? revocation.addr : undefined;
       if (isName) bans.push({ name: revocation.name, addr });
     }

@@ -6,7 +6,7 @@ import { fromHex } from '../../../../proto/bytes.ts';
 const DAY_MS = 86_400_000;
 const host = (name: string) => ({ name, keyHex: name.repeat(64), isEphemeral: name === 'e' });
 
-/** Host a, with the members a, b and e. Host b has just revoked c. */
+/** Host a, with the members a, b and e. Host b has just revoked c, with a fast clock. */
 function cluster(self = 'a') {
   const world = {
     now: 0,
@@ -16,7 +16,13 @@ function cluster(self = 'a') {
     dropped: [] as object[],
     removals: [] as object[],
   };
-  const revocation = { ...host('c'), action: 'revoke', stamp: 0, byName: 'b', byKeyHex: host('b').keyHex };
+  const revocation = {
+    ...host('c'),
+    action: 'revoke',
+    stamp: 60 * DAY_MS,
+    byName: 'b',
+    byKeyHex: host('b').keyHex,
+  };
   const node = {
     get phase() {
       return world.phase;
@@ -25,9 +31,8 @@ function cluster(self = 'a') {
     droppedHosts: () => world.dropped,
   };
   const state = {
-    revocations: { version: 1, list: () => [revocation] },
+    revocations: { version: 1, list: () => [revocation], ages: { isRecent: () => world.now < DAY_MS } },
     records: () => world.removals,
-    clock: { read: () => world.now },
   };
   const parts = { self, isNode: false, isClosed: () => world.isClosed, node, state };
   const membership = new PoolMembership(parts as unknown as MembershipParts);
