@@ -24,6 +24,11 @@ export const HOST_MAC_LOW: u32 = 0x56000002;
 export const ROUTER_MAC: u64 = 0x024f56000001;
 export const HOST_MAC: u64 = 0x024f56000002;
 /**
+ * The source MAC of a peer's packets on the host link. The firewall lets them open no connection
+ * (agent/overlay/gateway/isolation/rules.ts).
+ */
+export const FROM_PEER_MAC: u64 = 0x024f56000003;
+/**
  * The last four bytes of ROUTER_MAC as a little-endian load. One comparison with it rules out most switched
  * frames.
  */

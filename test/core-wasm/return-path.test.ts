@@ -10,7 +10,7 @@ import { Dice } from '../model/dice.ts';
 import { ACK, FIN, MAC_A, MAC_B, tcp, udp, vnet } from '../model/frame.ts';
 import type { TcpSpec } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
-import { HOST, ROUTER, bind, putGateway } from '../model/router.ts';
+import { FROM_PEER, HOST, ROUTER, bind, putGateway } from '../model/router.ts';
 
 const [NET, VNI, PORT, PEER] = [3, 7, 0, 9];
 const OWN = MAC_A;
@@ -147,7 +147,7 @@ for (const { version, container, client } of FAMILIES) {
     ingress.tunnel(HOME, returned?.bytes ?? new Uint8Array());
     const [given] = ingress.outs();
     sub.equal(given?.port, link);
-    sub.same(given?.frame, concat(mac(HOST), mac(ROUTER), accepting.subarray(12)));
+    sub.same(given?.frame, concat(mac(HOST), mac(FROM_PEER), accepting.subarray(12)));
     for (const h of [ingress, home]) sub.equal(h.imbalance(), 0);
   });
 

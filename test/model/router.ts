@@ -8,6 +8,8 @@ import type { Written } from './harness.ts';
 export const ROUTER = '02:4f:56:00:00:01';
 export const ROUTER_LINK_LOCAL = 'fe80::4f:56ff:fe00:1';
 export const HOST = '02:4f:56:00:00:02';
+/** The source of a peer's packets on the host link. */
+export const FROM_PEER = '02:4f:56:00:00:03';
 
 /** The containers' own network, and another one. */
 export const NET = 3;

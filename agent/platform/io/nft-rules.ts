@@ -10,13 +10,14 @@ export const META = {
   mark: 3,
   iifname: 6,
   oifname: 7,
+  iiftype: 8,
   nfproto: 15,
   l4proto: 16,
   iifgroup: 21,
   iifkind: 26,
   oifkind: 27,
 } as const;
-export const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
+export const [LINK_HEADER, NETWORK_HEADER, TRANSPORT_HEADER] = [0, 1, 2];
 /** Offsets in a TCP or UDP header. */
 export const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
 const [EQUAL, NOT_EQUAL, AT_LEAST] = [0, 1, 5];

@@ -26,6 +26,7 @@ import { REASON_NONE, REASON_NOT_ROUTED, REASON_POLICY_SPOOFED } from '../../mem
 import { portIsBalanced } from '../../tables/clients';
 import { gatewayCheckHolder, gatewayHolder } from '../../tables/gateway-holder';
 import {
+  FROM_PEER_MAC,
   GATEWAY_HAIRPIN,
   GATEWAY_ROUTED,
   egressNetworkOf,
@@ -194,13 +195,20 @@ export function routeFromPeer(packet: Packet, action: Action): u32 {
   if (peerLearns(packet.peer) || isTagged(packet) || !parseAddresses(packet)) return REASON_NOT_ROUTED;
   const reason = reverseNatToHost(packet, action);
   if (reason) return reason;
-  if (hasNat(action)) return toHostLink(action);
+  if (hasNat(action)) return toHostLinkAsReply(action);
   const gateway = gatewayOf(packet.network, packet.isIpv6);
   if (!gateway || !gatewayLinks(gateway, packet.tuple.destinationHigh, packet.tuple.destinationLow))
     return REASON_NOT_ROUTED;
   return gatewayCovers(gateway, packet.tuple.sourceHigh, packet.tuple.sourceLow)
-    ? toHostLink(action)
+    ? toHostLinkAsReply(action)
     : REASON_NOT_ROUTED;
+}
+
+/** Only the kernel knows all connections of this host, so its firewall checks that the packet is a reply. */
+function toHostLinkAsReply(action: Action): u32 {
+  toHostLink(action);
+  action.sourceMac = FROM_PEER_MAC;
+  return REASON_NONE;
 }
 
 function reverseNatToHost(packet: Packet, action: Action): u32 {

@@ -1,6 +1,6 @@
 /**
  * Keeps containers away from the data, fast path and gossip ports of every host, and overlay containers away
- * from Docker's bridges.
+ * from Docker's bridges. It also keeps other members from opening connections through the host link.
  *
  * A host recognises another one by its IP address, and a container's outbound traffic has the address of its
  * host. So the host of the container must drop such packets, whether or not it has an overlay network with a
@@ -157,7 +157,7 @@ export class IsolationFeature implements Feature {
       {
         check: 'isolation',
         severity: 'warn',
-        what: `containers on this host may reach the data and gossip ports of the cluster's hosts: ${this.#failure.error.message}`,
+        what: `containers on this host may reach the data and gossip ports of the cluster's hosts, and other members may connect to this host's LAN: ${this.#failure.error.message}`,
         cure: 'Use Linux 5.1 or newer with the module nf_tables, and let no other program own the nftables table "inet overlayd".',
       },
     ];

@@ -1,9 +1,11 @@
 /**
  * The chains and rules of the nftables table `inet overlayd`, as netlink attributes. In the syntax of nft:
  *
- *   input    iifname @overlay_interfaces goto own_ports
+ *   input    iifname overlayd0 ether saddr FROM_PEER_MAC jump peer_to_host
+ *            iifname @overlay_interfaces goto own_ports
  *            meta iifkind bridge iifname != @other_bridges goto own_ports
- *   forward  iifname @overlay_interfaces jump cluster_ports
+ *   forward  iifname overlayd0 ether saddr FROM_PEER_MAC jump peer_replies
+ *            iifname @overlay_interfaces jump cluster_ports
  *            meta iifkind bridge iifname != @other_bridges goto cluster_ports
  *            iifname overlayd0 meta oifkind bridge oifname != @other_bridges goto container_bridges
  *   routing  drops the new connections that this host forwards only because overlayd has turned on IP
@@ -12,11 +14,15 @@
  * The rules name the bridges that are exempt, so a new bridge is covered from its first packet, even while
  * the daemon is down. Both hooks come after DNAT, so a published port that leads to port 7946 of a container
  * stays open.
+ *
+ * Other hosts send the replies of their containers through this host's link. Their packets pass only in a
+ * tracked connection, so that a member cannot connect to this host or its LAN in the name of a container.
  */
 import { PROTOCOL_NUMBERS } from '../../../platform/base/ip-protocols.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import {
   DESTINATION_PORT,
+  LINK_HEADER,
   META,
   REGISTER,
   SOURCE_PORT,
@@ -66,6 +72,10 @@ export type SetName = 'overlay_interfaces' | 'other_bridges' | 'cluster_ports4' 
 const PRIORITY = -10;
 const CT = { state: 0, status: 2 } as const;
 const [ESTABLISHED_OR_RELATED, DESTINATION_NAT] = [0x06, 0x20];
+/** The packet core gives this source MAC to a peer's packets (core-wasm/tables/gateway.ts). */
+const FROM_PEER_MAC = Uint8Array.of(0x02, 0x4f, 0x56, 0, 0, 3);
+const ETHERNET = { interfaceType: Uint8Array.of(1, 0), source: 6 } as const;
+const TCP = { flags: 13, ack: Uint8Array.of(0x10) } as const;
 
 /** Returns the chains in the order of creation: each chain comes before the chains that jump to it. */
 export function isolationChains(facts: RuleFacts): NewChain[] {
@@ -101,25 +111,57 @@ export function isolationChains(facts: RuleFacts): NewChain[] {
     isClusterPort(family, DESTINATION_PORT),
     ...fromVxlanPorts.map((from) => [...from, ...isClusterPort(family, SOURCE_PORT)]),
   ]);
+  const checkPeers = (chain: string): Uint8Array[][] =>
+    hasHostLink ? [[...isFromPeer(), verdict(NFT_VERDICT.jump, chain)]] : [];
   return [
     { name: 'own_ports', rules: ownPorts.map((port) => [...port, ...drop]) },
     { name: 'cluster_ports', rules: clusterPorts.map((port) => [...port, ...drop]) },
-    ...(hasHostLink ? [bridgeChain] : []),
+    ...(hasHostLink ? [bridgeChain, ...peerChains(drop)] : []),
     {
       name: 'input',
       base: { type: 'filter', hook: NFT_HOOK.input, priority: PRIORITY },
-      rules: [fromOverlay, fromBridge].map((from) => [...from, verdict(NFT_VERDICT.goto, 'own_ports')]),
+      rules: [
+        ...checkPeers('peer_to_host'),
+        ...[fromOverlay, fromBridge].map((from) => [...from, verdict(NFT_VERDICT.goto, 'own_ports')]),
+      ],
     },
     {
       name: 'forward',
       base: { type: 'filter', hook: NFT_HOOK.forward, priority: PRIORITY },
       rules: [
+        ...checkPeers('peer_replies'),
         [...fromOverlay, verdict(NFT_VERDICT.jump, 'cluster_ports')],
         [...fromBridge, verdict(NFT_VERDICT.goto, 'cluster_ports')],
         ...(hasHostLink ? [[...toBridge, verdict(NFT_VERDICT.goto, bridgeChain.name)]] : []),
       ],
     },
     ...(routing === undefined ? [] : [routingChain(routing)]),
+  ];
+}
+
+function isFromPeer(): Uint8Array[] {
+  return [
+    meta(META.iifname),
+    equals(nftName(HOST_LINK)),
+    meta(META.iiftype),
+    equals(ETHERNET.interfaceType),
+    payload(LINK_HEADER, ETHERNET.source, FROM_PEER_MAC.length),
+    equals(FROM_PEER_MAC),
+  ];
+}
+
+/**
+ * A TCP segment with the ACK flag opens no socket. This host accepts it without a conntrack entry, so that
+ * its own connections survive a flush of conntrack.
+ */
+function peerChains(drop: readonly Uint8Array[]): NewChain[] {
+  const pass = verdict(NFT_VERDICT.return);
+  const tracked = [...connectionHas(CT.state, ESTABLISHED_OR_RELATED), pass];
+  const isTcp = [meta(META.l4proto), equals(Uint8Array.of(PROTOCOL_NUMBERS.tcp))];
+  const acknowledging = [...isTcp, payload(TRANSPORT_HEADER, TCP.flags, 1), ...hasAnyBit(TCP.ack), pass];
+  return [
+    { name: 'peer_replies', rules: [tracked, drop] },
+    { name: 'peer_to_host', rules: [tracked, acknowledging, drop] },
   ];
 }
 
@@ -173,10 +215,11 @@ function isClusterPort(family: 4 | 6, portOffset: number): Uint8Array[] {
 }
 
 function connectionHas(key: number, bits: number): Uint8Array[] {
-  const mask = [nftU32(3, 4), nftValue(4, u32Bytes(bits)), nftValue(5, u32Bytes(0))];
-  return [
-    expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]),
-    expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]),
-    differs(u32Bytes(0)),
-  ];
+  return [expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]), ...hasAnyBit(u32Bytes(bits))];
+}
+
+function hasAnyBit(bits: Uint8Array): Uint8Array[] {
+  const zero = new Uint8Array(bits.length);
+  const mask = [nftU32(3, bits.length), nftValue(4, bits), nftValue(5, zero)];
+  return [expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]), differs(zero)];
 }
