@@ -415,7 +415,7 @@ export class Enrolment implements EnrolmentNode {
     roster.learn(now, withoutOldInvitations(roster.ledger, this.#expiry.read(now, wall()), isAbsent));
     if (roster.ledger.invitations.size < before) roster.withdrawDropped(now);
     checkpoints.tick(now);
-    syncs.tick(now);
+    syncs.tick(now, channels);
     channels.tick(now);
   }
 

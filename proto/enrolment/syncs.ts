@@ -20,7 +20,9 @@ import type { Roster } from './roster.ts';
 import { Sync } from './sync.ts';
 import type { SyncOutcome } from './sync.ts';
 import { memberPsk } from './token.ts';
+import type { UplinkChannels } from './uplink-channels.ts';
 
+type UplinkPauses = Pick<UplinkChannels, 'pauseMs'>;
 type OnDone = (now: number, outcome: SyncOutcome) => void;
 
 /** The minimum time between two SYNCs with the same host: for a requested one, and for a retry. */
@@ -147,15 +149,15 @@ export class Syncs {
     return true;
   }
 
-  /** Call once a second. */
-  tick(now: number): void {
+  /** Call once a second. A member that is down is dialled no more often than its uplink, if it has one. */
+  tick(now: number, uplinks: UplinkPauses): void {
     const { swim, rng } = this.#deps;
     const { lost, up, hasUnknown } = this.#scan(now);
     this.#retry(now);
     for (const [ip, atMs] of swim.undecryptableSenders())
       if (atMs >= this.#tickMs) this.withIp(now, ip, RETRY_GAP_MS);
     this.#tickMs = now;
-    if (lost.length > 0) this.#tryLost(now, lost, up.length);
+    if (lost.length > 0) this.#tryLost(now, lost, up.length, uplinks);
     const needsLists = !this.hasAgreed || this.#roster.hasDoubts;
     const everyMs = needsLists ? REQUEST_GAP_MS : hasUnknown ? UNKNOWN_NAME_EVERY_MS : RANDOM_EVERY_MS;
     if (up.length === 0 || now - this.#randomMs < everyMs) return;
@@ -190,14 +192,14 @@ export class Syncs {
   }
 
   /** Tries the members that are down in turn. */
-  #tryLost(now: number, lost: Host[], upCount: number): void {
+  #tryLost(now: number, lost: Host[], upCount: number, uplinks: UplinkPauses): void {
     if (upCount > 0 && now - this.#lostMs < LOST_EVERY_MS * Math.max(1, upCount / LOST_SHARED_BY)) return;
     this.#lostMs = now;
     shuffle(this.#deps.rng, lost);
     const triedMs = ({ keyHex }: Host): number => this.#startedMs.get(keyHex) ?? -Number.MAX_SAFE_INTEGER;
     lost.sort((a, b) => triedMs(a) - triedMs(b));
-    for (const { name } of lost.slice(0, upCount === 0 ? LOST_AT_ONCE_WHEN_ALONE : 1))
-      this.withName(now, name, RETRY_GAP_MS);
+    for (const { name, keyHex } of lost.slice(0, upCount === 0 ? LOST_AT_ONCE_WHEN_ALONE : 1))
+      this.withName(now, name, Math.max(RETRY_GAP_MS, uplinks.pauseMs(keyHex)));
   }
 
   /** Compares the members with the hosts that gossip knows, and stores their addresses. */

@@ -9,6 +9,7 @@
  * The reachable host derives the other's stand-in from its key. A host that is no member any more loses its
  * uplink at once, and gets the signed revocation instead, because no other message reaches it.
  */
+import { backoffMs } from '../backoff.ts';
 import type { Address } from '../env.ts';
 import { assignStandIns, isStandIn } from '../stand-in.ts';
 import { isNotice } from '../state/wire/messages.ts';
@@ -33,8 +34,27 @@ interface Connection {
   link: Link | undefined;
 }
 
-/** The time between the starts of two attempts. It is short, because it adds to every outage. */
+interface Wanted {
+  readonly host: Host;
+  readonly addr: Address;
+  readonly isUp: boolean;
+}
+
+/** The latest attempt to connect to a host. */
+interface Attempt extends Wanted {
+  readonly startedMs: number;
+  /** The failed attempts in a row before this one. */
+  readonly failures: number;
+  error: string | undefined;
+}
+
+/**
+ * The time between the starts of two attempts. It is short at first, because it adds to every outage. It grows,
+ * because each attempt takes a port of the router for minutes, and carriers limit these (RFC 6888).
+ */
 const RETRY_MS = 1_900;
+const RETRY_MAX_MS = 30_000;
+const FAILURES_PER_DOUBLING = 12;
 
 export class UplinkChannels {
   readonly uplinks: Uplinks;
@@ -43,7 +63,7 @@ export class UplinkChannels {
   readonly #psk: TunnelPsk;
   /** Both are by key. */
   readonly #connections = new Map<string, Connection>();
-  readonly #attempts = new Map<string, { readonly startedMs: number; error?: string | undefined }>();
+  readonly #attempts = new Map<string, Attempt>();
   #standIns: { readonly view: ClusterView; readonly byKey: ReadonlyMap<string, string> } | undefined;
   /** This host's address when the connections were opened. */
   #ownAddr = '';
@@ -78,6 +98,12 @@ export class UplinkChannels {
     }));
   }
 
+  /** The current time between two attempts to connect to this host. */
+  pauseMs(keyHex: string): number {
+    const failures = this.#attempts.get(keyHex)?.failures ?? 0;
+    return backoffMs(RETRY_MS, Math.floor(failures / FAILURES_PER_DOUBLING), RETRY_MAX_MS);
+  }
+
   /** Call once a second. */
   tick(now: number): void {
     this.uplinks.tick(now);
@@ -101,10 +127,8 @@ export class UplinkChannels {
         this.#close(now, connection, 'the address of the host has changed');
     }
     for (const keyHex of this.#attempts.keys()) if (!wanted.has(keyHex)) this.#attempts.delete(keyHex);
-    for (const [keyHex, { host, addr }] of wanted) {
-      const isDue = now - (this.#attempts.get(keyHex)?.startedMs ?? -Infinity) >= RETRY_MS;
-      if (isDue && !this.#connections.has(keyHex)) this.#dial(now, host, addr);
-    }
+    for (const [keyHex, each] of wanted)
+      if (!this.#connections.has(keyHex) && this.#isDue(now, each)) this.#dial(now, each);
   }
 
   closeAll(now: number): void {
@@ -131,7 +155,7 @@ export class UplinkChannels {
   }
 
   /** A member that is not in the member table may be down, and cannot call this host when it returns. */
-  #wanted(): { readonly host: Host; readonly addr: Address }[] {
+  #wanted(): Wanted[] {
     const { swim } = this.#deps;
     const { self, view, ledger } = this.#roster;
     if (!isStandIn(swim.self.addr.ip) || !view.isMember(self)) return [];
@@ -147,17 +171,28 @@ export class UplinkChannels {
     return reachable.sort((a, b) => Number(b.isUp) - Number(a.isUp)).slice(0, UPLINKS_MAX);
   }
 
-  #dial(now: number, host: Host, addr: Address): void {
+  /** A long pause ends when gossip via another member reports that the host is back or has moved. */
+  #isDue(now: number, wanted: Wanted): boolean {
+    const { keyHex } = wanted.host;
+    const last = this.#attempts.get(keyHex);
+    if (last === undefined) return true;
+    const hasChanged = (wanted.isUp && !last.isUp) || !isSameAddress(wanted.addr, last.addr);
+    return now - last.startedMs >= (hasChanged ? RETRY_MS : this.pauseMs(keyHex));
+  }
+
+  #dial(now: number, wanted: Wanted): void {
+    const { host, addr } = wanted;
     const { swim, onEvent, onWake } = this.#deps;
     const { keyHex, name } = host;
-    this.#attempts.set(keyHex, { ...this.#attempts.get(keyHex), startedMs: now });
+    const { failures = -1, error } = this.#attempts.get(keyHex) ?? {};
+    this.#attempts.set(keyHex, { ...wanted, startedMs: now, failures: failures + 1, error });
     Channel.dial(now, this.#deps, { addr, keyHex, psk: this.#psk }, (channel) => {
       const connection: Connection = { host, channel, addr, link: undefined };
       this.#connections.set(keyHex, connection);
       const conversation = this.#converse(connection, (later, message) => {
         if (message.type !== 'address-report') throw outOfTurn(message);
         this.#open(later, connection, addr);
-        this.#attempts.set(keyHex, { startedMs: now });
+        this.#attempts.set(keyHex, { ...wanted, startedMs: now, failures: 0, error: undefined });
         // Each of the two hosts may have declared the other dead. A host that has left stays out.
         if (isUp(swim.self)) swim.join(later, [addr]);
         onEvent(later, { type: 'uplink', host: name, sourceIp: message.sourceIp });

@@ -2,6 +2,7 @@ import { backoffMs } from '../backoff.ts';
 import type { Address } from '../env.ts';
 import { dropOldest } from '../maps.ts';
 import { below, shuffle } from '../rng.ts';
+import { isStandIn } from '../stand-in.ts';
 import type { SwimContext } from './context.ts';
 import type { Exchange } from './exchange.ts';
 import type { Member } from './interface.ts';
@@ -205,7 +206,9 @@ export class Rejoin {
 
   #seedsAgain(now: number, hasJoined: boolean): void {
     this.#isJoiningSeeds = false;
-    const longestMs = this.#isAlone() ? BACK_OFF_ALONE_TO_MS : BACK_OFF_TO_MS;
+    // Behind a router, each attempt takes a mapping, and the uplinks find a member that returns.
+    const isUrgent = this.#isAlone() && !isStandIn(this.#parts.membership.self.addr.ip);
+    const longestMs = isUrgent ? BACK_OFF_ALONE_TO_MS : BACK_OFF_TO_MS;
     const waitMs = hasJoined ? SEEDS_EVERY_MS : Math.min(longestMs, this.#backOffMs);
     this.#backOffMs = hasJoined ? BACK_OFF_FROM_MS : backoffMs(this.#backOffMs, 1, longestMs);
     this.#seedTimer = this.#schedule(now, waitMs, (later) => this.#seedRound(later));

@@ -380,3 +380,40 @@ void t.test('the cluster recovers from random faults of routers, links and hosts
   for (const seed of withSoak([0, 1, 2], further).map((offset) => testSeed() + offset))
     t.same(playCampaign(seed), [], `OVERLAYD_SEED=${seed}`);
 });
+
+for (const isRestarted of [false, true])
+  void t.test(
+    `a host at home ${isRestarted ? 'that has restarted ' : ''}dials a silent server rarely, and finds it within a minute`,
+    async (t) => {
+      const homes = new Homes();
+      const router = homes.router();
+      const [server, a] = [homes.server('server'), homes.home('a', router)];
+      homes.settle();
+      homes.partition([server], [a]);
+      if (isRestarted) {
+        a.restart();
+        a.node.do((swim, now) => swim.setKnown(now, [server.node.addr]));
+      }
+      homes.sim.run(600_000);
+      const mapped = t.capture(router, 'map', router.map.bind(router));
+      // Linux keeps the mapping of an unanswered connection for this long.
+      homes.sim.run(120_000);
+      const dials = mapped.args().filter(([protocol]) => protocol === 'tcp').length;
+      t.ok(dials >= 3 && dials <= 12, `${dials} connections`);
+      homes.partition();
+      t.ok(homes.whole(40_000));
+      router.loseMappings();
+      t.ok(
+        homes.until(() => counted(server, 'uplink:opened') === 3, 10_000),
+        'the next outage is short again',
+      );
+    },
+  );
+
+void t.test('a host at home connects at once when gossip reports that a silent server is back', async (t) => {
+  const { homes, first, second, a, b } = twoServers();
+  homes.partition([second], [first, a, b]);
+  homes.sim.run(400_000);
+  homes.partition();
+  t.ok(homes.whole(10_000));
+});
