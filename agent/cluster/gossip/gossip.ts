@@ -122,16 +122,26 @@ export class Gossip implements Feature {
       identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
       keys: polled(() => options.keys.encryption.keyring.version),
     };
-    this.#unwatch = watchBatched([this.changed.members], () => this.#noteMembers(), {
+    const joinKnown = (): void => {
+      // The other Nodes may have moved while this one was down, and they do not know its new port either.
+      const moved = config.isKubernetes ? known.addresses.flatMap((each) => movedAddress(each) ?? []) : [];
+      const others = [...known.addresses, ...moved].filter(
+        (address) => !isSameAddress(address, swim.self.addr),
+      );
+      swim.setKnown(monotonicMs(), others);
+      node.touch();
+    };
+    const note = (): void => {
+      const before = known.hosts.length;
+      this.#noteMembers();
+      // A correction of the date has brought hidden entries back.
+      if (known.hosts.length > before && this.isAlone()) joinKnown();
+    };
+    this.#unwatch = watchBatched([this.changed.members], note, {
       seconds: NOTE_SECONDS,
+      isPending: () => known.hasHidden,
     });
-    // The other Nodes may have moved while this one was down, and they do not know its new port either.
-    const moved = config.isKubernetes ? known.addresses.flatMap((each) => movedAddress(each) ?? []) : [];
-    const others = [...known.addresses, ...moved].filter(
-      (address) => !isSameAddress(address, swim.self.addr),
-    );
-    swim.setKnown(monotonicMs(), others);
-    node.touch();
+    joinKnown();
   }
 
   /** Binds the gossip port and joins the protocol. Throws OverlaydError if the port is taken. */

@@ -1,11 +1,16 @@
 /**
  * `peers.json`: the members seen in the last 72 hours. With it, a restarted host can rejoin its cluster while
  * its seeds are down. The file is only a hint, so a damaged or missing one is never an error.
+ *
+ * The date may be wrong after a boot. An entry that looks too old is therefore only hidden while this host is
+ * alone, and returns when the date is corrected.
  */
 import { z } from 'zod';
 import type { Address } from '../../../proto/env.ts';
 import { ipToBytes } from '../../../proto/address.ts';
+import { dropOldest } from '../../../proto/maps.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import type { Log } from '../base/log.ts';
 import { StateFile, listUnder } from './state-file.ts';
 import type { StateFormat } from './state-file.ts';
@@ -49,24 +54,31 @@ export class KnownPeers {
   readonly #file: StateFile<readonly KnownPeer[]>;
   /** By name, least recently seen first. */
   readonly #peers = new Map<string, KnownPeer>();
+  #wallMs: number;
   #writtenKey = '';
   #writtenMs = -Infinity;
 
   /** Loads the list of an earlier run. `wallMs`: ms since 1970. */
   constructor(stateDir: string, wallMs: number, log: Log) {
     this.#file = new StateFile(stateDir, PEERS_FILE, log);
-    for (const peer of this.#file.read()) {
-      // A time in the future was written while the clock was wrong.
-      if (Math.abs(wallMs - peer.seenMs) < KEEP_MS) this.#peers.set(peer.name, peer);
-    }
+    this.#wallMs = wallMs;
+    for (const peer of this.#file.read()) this.#peers.set(peer.name, peer);
   }
 
   get addresses(): readonly Address[] {
-    return Array.from(this.#peers.values(), ({ ip, port }) => ({ ip, port }));
+    return this.#recent().map(({ ip, port }) => ({ ip, port }));
   }
 
   get hosts(): readonly Pick<KnownPeer, 'name' | 'ip'>[] {
-    return [...this.#peers.values()];
+    return this.#recent();
+  }
+
+  #recent(): KnownPeer[] {
+    return [...this.#peers.values()].filter(({ seenMs }) => this.#wallMs - seenMs < KEEP_MS);
+  }
+
+  get hasHidden(): boolean {
+    return this.hosts.length < this.#peers.size;
   }
 
   /** Call regularly with all members; writes the file if something changed. */
@@ -77,10 +89,11 @@ export class KnownPeers {
       // Members that left on purpose are not contacted again.
       if (state !== 'left') this.#peers.set(name, { name, ...addr, seenMs: Math.floor(wallMs) });
     }
-    for (const [name, { seenMs }] of this.#peers) {
-      if (this.#peers.size <= MAX_PEERS && wallMs - seenMs < KEEP_MS) break;
-      this.#peers.delete(name);
-    }
+    this.#wallMs = wallMs;
+    if (members.some((member) => member.name !== self && isUp(member)))
+      for (const [name, { seenMs }] of this.#peers)
+        if (Math.abs(wallMs - seenMs) >= KEEP_MS) this.#peers.delete(name);
+    dropOldest(this.#peers, MAX_PEERS);
     this.#write(wallMs);
   }
 
@@ -90,7 +103,7 @@ export class KnownPeers {
       .map(({ name, ip, port }) => `${name} ${ip} ${port}`)
       .sort()
       .join();
-    if (key === this.#writtenKey && wallMs - this.#writtenMs < REFRESH_MS) return;
+    if (key === this.#writtenKey && Math.abs(wallMs - this.#writtenMs) < REFRESH_MS) return;
     if (!this.#file.write(peers)) return;
     this.#writtenKey = key;
     this.#writtenMs = wallMs;

@@ -66,3 +66,22 @@ void t.test('a damaged file is a warning and an empty list', (test) => {
   }
   test.end();
 });
+
+void t.test('a start with a wrong date loses no member', async (test) => {
+  const { log } = recordingLog();
+  const dir = test.testdir();
+  const [past, future] = [NOW - 1_000 * HOUR, NOW + 1_000 * HOUR];
+  new KnownPeers(dir, NOW, log).note(NOW, [member(2)], 'n1');
+  test.strictSame(new KnownPeers(dir, past, log).addresses, [member(2).addr]);
+  const peers = new KnownPeers(dir, future, log);
+  peers.note(future, [member(1)], 'n1');
+  test.strictSame(new KnownPeers(dir, NOW, log).addresses, [member(2).addr]);
+  peers.note(NOW, [member(1)], 'n1');
+  test.strictSame(peers.addresses, [member(2).addr], 'the correction needs no restart');
+  peers.note(future, [member(3)], 'n1');
+  test.strictSame(
+    new KnownPeers(dir, NOW, log).addresses,
+    [member(3).addr],
+    'a connected host deletes old entries',
+  );
+});
