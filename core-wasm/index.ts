@@ -10,7 +10,7 @@ import { portExists as hasPort } from './tables/port';
 export { init } from './init';
 export { tick } from './pipeline/ageing';
 export { fromTap } from './pipeline/from-tap';
-export { fromTunnel, queueEncrypted } from './pipeline/from-tunnel';
+export { fromTunnel, queueEncrypted, setAlternatePort } from './pipeline/from-tunnel';
 export { countConnections } from './tables/connection-counts';
 export { encryptJobs, encryptReset } from './rings/encrypted';
 export { txCount, txFailed, txPending, txReset, txTable, txVerdicts } from './rings/transmit';

@@ -105,6 +105,21 @@ let nextJob: u32 = 0;
 /** True if the transmit tables refer to relayed datagrams in the receive buffers. */
 let hasRelayed: bool = false;
 
+let isAlternatePort: bool = false;
+
+/**
+ * Tells whether the next messages have arrived at the alternate port. No firewall keeps containers away from
+ * that port, so it serves only peers across a router, whose frames must be encrypted.
+ */
+export function setAlternatePort(isAlternate: u32): void {
+  isAlternatePort = isAlternate != 0;
+}
+
+function senderOf(message: u32): u32 {
+  const peer = findSender(messageName(message), messageNameLength(message));
+  return isAlternatePort && peer != NO_PEER && !peerIsAcrossRouter(peer) ? NO_PEER : peer;
+}
+
 /**
  * Queues the encrypted datagrams of the first `messages` messages for the cipher, and returns their number.
  * The caller must decrypt them and write their statuses before it calls `fromTunnel` with the same messages.
@@ -114,7 +129,7 @@ export function queueEncrypted(messages: u32): u32 {
   const present = messages < RX_VLEN ? messages : RX_VLEN;
   for (let message: u32 = 0; message < present; message++) {
     if (messageTruncated(message)) continue;
-    const peer = findSender(messageName(message), messageNameLength(message));
+    const peer = senderOf(message);
     if (peer != NO_PEER) queueMessage(peer, message);
   }
   return decryptJobs();
@@ -184,7 +199,7 @@ function receive(message: u32, isResumed: bool): void {
   const length = messageLength(message);
   const size = datagramSize(message);
   const datagrams: u32 = length == 0 ? 1 : (length + size - 1) / size;
-  const peer = findSender(messageName(message), messageNameLength(message));
+  const peer = senderOf(message);
   if (!isResumed) {
     count(COUNTER_FROM_TUNNEL, datagrams);
     count(COUNTER_FROM_TUNNEL_BYTES, length);

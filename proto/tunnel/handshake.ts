@@ -38,6 +38,7 @@ interface HandshakePeer {
   readonly staticKey: Uint8Array;
   readonly addr: Address;
   staticShared(): Uint8Array | undefined;
+  nextTimestamp(now: number): number;
   admitInitiation(now: number, timestamp: number, from: Address): 'answer' | 'stale-timestamp' | 'tie-break';
 }
 
@@ -68,7 +69,7 @@ export function startHandshake<Peer extends HandshakePeer>(
     admit: () => shared,
   });
   const noise = handshake.write(
-    initiationPayload(context.nextTimestamp(now), context.versions),
+    initiationPayload(peer.nextTimestamp(now), context.versions),
     freshKeys(context),
   );
   if (noise === undefined) {

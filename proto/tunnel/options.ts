@@ -54,9 +54,8 @@ export interface TunnelsOptions {
   /** Source of ephemeral secrets: the operating system's generator, except in tests. */
   readonly rng: Rng;
   readonly staticKeys: KeyPair;
-  /** Monotonic ms, and ms since 1970 at the same time. Base of our timestamps. */
-  readonly nowMs: number;
-  readonly wallMs: number;
+  /** The date at the monotonic time `now`, in ms since 1970. Base of our timestamps. */
+  readonly wall: (now: number) => number;
   readonly timing?: Partial<TunnelTiming>;
   /** Supported versions; all known ones by default. */
   readonly versions?: VersionRange;

@@ -21,11 +21,17 @@ import type { Session } from './session.ts';
  * Attempts are repeated forever with growing pauses, each time with the next psk, so that two hosts find the
  * one that they share. If both sides start at once, the higher static key wins and ignores the other's
  * initiation, but only for a short time and twice at most, because its own may have been lost.
+ *
+ * A stale initiation is a replay, or the peer has restarted with an earlier date. It is never accepted. This
+ * host checks its session instead, and starts the handshake itself if the session is silent. The timestamp of
+ * that initiation tells the peer where to continue.
  */
 const START_WITHIN_MS = 20;
 const YIELD_MS = 3_000;
 const TIE_MS = 1_000;
 const TIES_MAX = 2;
+/** A younger initiation is repeated instead of replaced, so that replays cannot keep cancelling it. */
+const REPEAT_WITHIN_MS = 4_000;
 const NOT_NOW_MS = 100;
 const AFTER_COOKIE_MS = 10;
 const LOST_PSK_WITHIN_MS = 5_000;
@@ -52,7 +58,10 @@ export class PeerTunnel {
   #attempts = 0;
   #ties = 0;
   #established = 0;
-  #lastTimestamp = -1;
+  #receivedTimestamp = -1;
+  #sentTimestamp = -1;
+  /** The peer's latest initiation was older than one before it. */
+  #isPeerBehind = false;
   #cookie: { readonly bytes: Uint8Array; readonly untilMs: number } | undefined;
   #problem: TunnelProblem | undefined;
 
@@ -131,21 +140,29 @@ export class PeerTunnel {
     return isStandIn(this.#addr.ip) && !isStandIn(from.ip) ? { to: from, isReply: true } : { to: this.#addr };
   }
 
+  /**
+   * While one side may be refusing the other, the timestamp exceeds the peer's, as in a Lamport clock. At other
+   * times it does not, so that a wrong date does not spread.
+   */
+  nextTimestamp(now: number): number {
+    const peers = this.#isPeerBehind || this.#isUnanswered ? this.#receivedTimestamp : -1;
+    this.#sentTimestamp = Math.max(this.#context.nextTimestamp(now), this.#sentTimestamp + 1, peers + 1);
+    return this.#sentTimestamp;
+  }
+
   /** Whether to answer an authentic initiation with this timestamp. */
   admitInitiation(now: number, timestamp: number, from: Address): 'answer' | 'stale-timestamp' | 'tie-break' {
-    if (timestamp <= this.#lastTimestamp) {
-      // Either a replay, or the peer has restarted with a clock that is behind. Then it can't start a
-      // session, so check ours.
-      this.sessions.suspect(now);
+    this.#isPeerBehind = timestamp < this.#receivedTimestamp;
+    if (timestamp <= this.#receivedTimestamp) {
+      this.#handleStale(now, from);
       return 'stale-timestamp';
     }
-    this.#lastTimestamp = timestamp;
+    this.#receivedTimestamp = timestamp;
     const pending = this.#pending;
     if (pending !== undefined && this.#isWinnerOfTie(now, pending)) {
       this.#ties += 1;
       // A peer that was starting has dropped our initiation. A peer that has received it ignores this copy.
-      this.#context.counters.add('out:initiation');
-      this.#context.transmit({ ...this.replyTo(from), bytes: pending.message });
+      this.#send(pending, from);
       return 'tie-break';
     }
     return 'answer';
@@ -244,6 +261,28 @@ export class PeerTunnel {
     this.#staticShared?.destroy();
   }
 
+  get #isUnanswered(): boolean {
+    return this.#attempts >= ATTEMPTS_BEFORE_COMPLAINT;
+  }
+
+  /**
+   * A peer behind a router may be reachable only at the source of its initiation. The source gets one message
+   * of the same size, and only the peer's response to that message moves the mapping.
+   */
+  #handleStale(now: number, from: Address): void {
+    const pending = this.#pending;
+    if (pending === undefined) this.sessions.suspect(now);
+    else if (now - pending.sentMs < REPEAT_WITHIN_MS && this.#sentTimestamp > this.#receivedTimestamp)
+      this.#send(pending, from);
+    else if (this.#isPeerBehind) this.#begin(now, from);
+  }
+
+  /** `from` is the source of the initiation that this one answers. */
+  #send({ message }: PendingHandshake, from: Address = this.#addr): void {
+    this.#context.counters.add('out:initiation');
+    this.#context.transmit({ ...this.replyTo(from), bytes: message });
+  }
+
   #onEstablished(session: Session): void {
     this.#dropPending();
     this.#established += 1;
@@ -278,7 +317,7 @@ export class PeerTunnel {
     if (this.#problem === 'no answer') this.#problem = undefined;
   }
 
-  #begin(now: number): void {
+  #begin(now: number, from?: Address): void {
     this.#dropPending();
     const { psks, initiations, timing, rng, counters } = this.#context;
     const all = psks();
@@ -307,8 +346,7 @@ export class PeerTunnel {
     const round = Math.ceil(this.#attempts / all.length) - 1;
     const mostMs = this.keepsMapping ? timing.keepMappingMs : timing.retryMaxMs;
     const wait = backoffMs(timing.retryFirstMs, round, mostMs);
-    counters.add('out:initiation');
-    this.#context.transmit({ to: this.#addr, bytes: pending.message });
+    this.#send(pending, from);
     this.#schedule(now, jittered(rng, wait));
   }
 
@@ -332,7 +370,7 @@ export class PeerTunnel {
   }
 
   #isWinnerOfTie(now: number, pending: PendingHandshake): boolean {
-    if (now - pending.sentMs > TIE_MS || this.#ties >= TIES_MAX) return false;
+    if (now - pending.sentMs > TIE_MS || this.#ties >= TIES_MAX || this.#isUnanswered) return false;
     const own = this.#context.staticKeys.publicKey;
     const at = own.findIndex((byte, i) => byte !== this.staticKey[i]);
     return (own[at] as number) > (this.staticKey[at] as number);

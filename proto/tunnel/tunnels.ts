@@ -43,6 +43,8 @@ import type { MacKeys, TunnelPsk } from './psk.ts';
  */
 const TRANSMITS_MAX = 4096;
 const INITIATIONS_PER_SECOND = 100;
+/** A date in 2255. It leaves room to count on within the safe integers, beyond which peers refuse. */
+const DATE_MAX_US = 9e15;
 /** All unknown sources share the limits of one address. */
 const STRANGERS: Address = { ip: '', port: 0 };
 
@@ -72,15 +74,7 @@ export class Tunnels {
   #psks: readonly OwnPsk[] = [];
   #lastTimestamp = 0;
 
-  constructor({
-    crypto,
-    rng,
-    staticKeys,
-    nowMs,
-    wallMs,
-    timing,
-    versions = TUNNEL_VERSIONS,
-  }: TunnelsOptions) {
+  constructor({ crypto, rng, staticKeys, wall, timing, versions = TUNNEL_VERSIONS }: TunnelsOptions) {
     const counters = this.#counters;
     const own = countingDh(crypto, () => counters.add('dh'));
     this.#timing = { ...DEFAULT_TIMING, ...timing };
@@ -99,7 +93,7 @@ export class Tunnels {
       peerCount: () => this.#peers.size,
       psks: () => this.#psks.map(({ psk }) => psk),
       nextTimestamp: (now) => {
-        const wanted = Math.floor((wallMs + now - nowMs) * 1_000);
+        const wanted = Math.min(Math.floor(wall(now) * 1_000), DATE_MAX_US);
         this.#lastTimestamp = Math.max(this.#lastTimestamp + 1, wanted);
         return this.#lastTimestamp;
       },

@@ -124,6 +124,16 @@ for (const build of ['release', 'debug'] as const) {
     },
   );
 
+  void t.test(`${build}: the alternate port accepts no unencrypted frame from any peer`, async (t) => {
+    const h = plainHost(build);
+    h.core.exports.setAlternatePort(1);
+    for (const from of [SERVER, MAPPING]) h.tunnel(from, vxlan(VNI, frame(MAC_A, MAC_B)));
+    t.same([h.drops('not-a-member'), h.drops('router-unencrypted'), h.counter('delivered')], [1, 1, 0]);
+    h.core.exports.setAlternatePort(0);
+    h.tunnel(SERVER, vxlan(VNI, frame(MAC_A, MAC_B)));
+    t.equal(h.counter('delivered'), 1);
+  });
+
   void t.test(`${build}: unencrypted frames are neither sent nor flooded across a router`, async (t) => {
     const h = plainHost(build);
     h.command('PEER_RELAY', { a: RELAYED, b: HOME, c: RELAYED, d: 1 });

@@ -60,7 +60,7 @@ const constant = (byte: number): Rng => ({
 export function tunnelPair(more: readonly object[] = [{}, {}]): Tunnels[] {
   const tunnels = [0, 1].map((i) => {
     const options = { crypto: tunnelCrypto, rng: constant(0x33 + i), staticKeys: staticKeysOf(i + 1) };
-    return new Tunnels({ ...options, nowMs: 0, wallMs: WALL_MS, ...more[i] });
+    return new Tunnels({ ...options, wall: (now) => WALL_MS + now, ...more[i] });
   });
   tunnels.forEach((host, i) => {
     host.setPsks(0, [pskOf(9)]);

@@ -85,6 +85,15 @@ export class PeerLinks implements Feature {
     return this.#tunnels?.sessions() ?? [];
   }
 
+  /** See TunnelDriver. */
+  keptMappings(): ReadonlyMap<string, boolean> {
+    return this.#tunnels?.keptMappings() ?? new Map();
+  }
+
+  announceMappings(): void {
+    this.#tunnels?.announceMappings();
+  }
+
   renewSession(name: string): void {
     this.#tunnels?.renew(name);
   }

@@ -4,9 +4,9 @@
  * chooses the peers and connects its protocol to the data path.
  *
  * Messages are sent from the driver's own socket to a peer's data port. Messages for this host arrive at its
- * data port, and the data path delivers them as events. A router passes only what is sent between the two
- * data ports, so messages for a peer across one leave from the data port. The protocols know such a peer by
- * its stand-in, and the driver translates to and from its mapping.
+ * data port, and the data path delivers them as events. A router passes only what is sent between one pair
+ * of ports, so messages for a peer across one leave from the same port as frames. The protocols know such a
+ * peer by its stand-in, and the driver translates to and from its mapping.
  */
 import type { Address } from '../../../proto/env.ts';
 import type { Keyring } from '../../../proto/memberlist/keyring.ts';
@@ -191,7 +191,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const row = this.parts.reconciler.view.peerWith(to);
     if (row?.isAcrossRouter !== true) this.socket.send(bytes, to, done);
     else if (row.mapping !== undefined || !isStandIn(to.ip))
-      this.parts.dataplane.sendFromDataPort(bytes, row.mapping ?? to);
+      this.parts.dataplane.sendAcrossRouter(bytes, row.mapping ?? to);
   }
 
   /**

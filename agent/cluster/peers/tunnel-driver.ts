@@ -57,8 +57,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       crypto: tunnelCrypto,
       rng: systemRng(),
       staticKeys,
-      nowMs: monotonicMs(),
-      wallMs: wallMs(),
+      wall: wallMs,
       timing: { rekeyIntervalMs: running.now.rekeyMs },
       versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
     });
@@ -93,6 +92,24 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   /** Starts a handshake at once, because the peer may have restarted. */
   renew(name: string): void {
     this.protocol.renew(monotonicMs(), name);
+    this.settle();
+  }
+
+  /** For each peer towards which this host keeps a mapping, whether the peer answers without a relay. */
+  keptMappings(): ReadonlyMap<string, boolean> {
+    return new Map(
+      this.sessions()
+        .filter(({ peer }) => this.peers.get(peer)?.keepsMapping === true)
+        .map(({ peer, state }) => [
+          peer,
+          state === 'established' && this.#relays.relayOf(peer) === undefined,
+        ]),
+    );
+  }
+
+  /** Shows these peers a new mapping at once. */
+  announceMappings(): void {
+    for (const name of this.keptMappings().keys()) this.protocol.notePath(monotonicMs(), name);
     this.settle();
   }
 
@@ -175,7 +192,12 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   }
 
   protected send(datagram: TunnelTransmit): void {
-    if (datagram.isReply) return this.parts.dataplane.sendFromDataPort(datagram.bytes, datagram.to);
+    if (datagram.isReply) {
+      const { dataplane } = this.parts;
+      if (this.isAcrossRouter(datagram.to)) dataplane.sendAcrossRouter(datagram.bytes, datagram.to);
+      else dataplane.sendFromDataPort(datagram.bytes, datagram.to);
+      return;
+    }
     this.#relays.noteMessage(datagram.to);
     const routed = this.#relays.route(datagram);
     // Only a direct message shows the mapping, which the direct path needs in order to work again.

@@ -5,9 +5,12 @@
 import type { UplinkStatus } from '../../../proto/enrolment/interface.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
+import { SourcePortSearch } from '../../../proto/tunnel/source-port.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
+import { reasonOf } from '../../platform/base/reason.ts';
 import { routerPortFix } from '../../platform/base/routers.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -25,6 +28,7 @@ const CONNECT_MS = 15_000;
 
 export class HomeRouter implements Feature {
   readonly #parts: HostAddressParts;
+  readonly #search = new SourcePortSearch();
   readonly #unwatch: Unwatch;
 
   constructor(parts: HostAddressParts) {
@@ -38,6 +42,7 @@ export class HomeRouter implements Feature {
         links.renewSession(host);
       }),
       gossip.changed.identities.watch(() => this.#followStandIn()),
+      everySeconds(1, () => this.#chooseSourcePort()),
     );
     this.#followStandIn();
   }
@@ -92,6 +97,26 @@ export class HomeRouter implements Feature {
 
   close(): void {
     this.#unwatch();
+  }
+
+  #chooseSourcePort(): void {
+    const { cluster, gossip, links, dataplane, running, log } = this.#parts;
+    const hasUplink = (name: string): boolean =>
+      cluster.node.uplinks().some(({ host, isOpen }) => isOpen && host === name);
+    const choice = isStandIn(gossip.swim.self.addr.ip)
+      ? this.#search.tick(links.keptMappings(), hasUplink)
+      : this.#search.reset();
+    if (choice === undefined) return;
+    try {
+      const addr = formatHostPort(running.now.dataPathAddr, dataplane.setRouterPort(choice));
+      log[this.#search.isProlonged ? 'debug' : 'info'](
+        { addr },
+        'sending through the router from another port',
+      );
+      links.announceMappings();
+    } catch (error) {
+      log.warn({ error: reasonOf(error) }, 'cannot open another port for datagrams through the router');
+    }
   }
 
   /** An older host may join after a host behind a router. */

@@ -35,7 +35,10 @@ export interface HostAddressParts {
   readonly running: RunningConfig;
   readonly gossip: Gossip;
   readonly dataplane: Dataplane;
-  readonly links: Pick<PeerLinks, 'setAddress' | 'sessions' | 'renewSession'>;
+  readonly links: Pick<
+    PeerLinks,
+    'setAddress' | 'sessions' | 'renewSession' | 'keptMappings' | 'announceMappings'
+  >;
   readonly state: StateNode;
   readonly signer: Signer;
   /** Signals the address of this host at which a joining host has reached it. */

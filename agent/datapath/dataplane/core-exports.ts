@@ -43,6 +43,8 @@ export interface CoreExports {
    * Queued output points into the receive buffers, so flush it before the next recvmmsg.
    */
   fromTunnel(count: number): number;
+  /** While this is 1, `queueEncrypted` and `fromTunnel` know only the peers across a router. */
+  setAlternatePort(isAlternate: 0 | 1): void;
 
   /**
    * Queues the encrypted datagrams in the received messages for decryption, and returns their number. Call it
@@ -125,7 +127,7 @@ export interface CoreExports {
  *   TX_SOCKETS                                the number of transmit tables and sockets; the inner flow hash
  *                                             selects one
  *   DATA_PORT_TABLE                           the last transmit table, which is sent from the data port
- *                                             instead
+ *                                             or the alternate port (agent/platform/io/udp.ts)
  *   RX_VLEN, RX_TABLE                         struct mmsghdr[RX_VLEN] for recvmmsg, 64 bytes each
  *   RX_DATA_x, RX_NAME_x, RX_CONTROL_x        BASE and SIZE of each message's data buffer, sockaddr and
  *                                             control buffer

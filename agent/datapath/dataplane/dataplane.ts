@@ -8,6 +8,7 @@
 import type { Address } from '../../../proto/env.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
 import type { PortPolicy } from '../../../proto/policy/rows.ts';
+import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import type { Captures } from './captures.ts';
@@ -494,6 +495,10 @@ export interface Dataplane {
   sourcePorts(): readonly number[];
   /** Sends one datagram with the data port as its source port. Errors are ignored. */
   sendFromDataPort(bytes: Uint8Array, to: Address): void;
+  /** Sends one datagram from the port that frames across a router use. Errors are ignored. */
+  sendAcrossRouter(bytes: Uint8Array, to: Address): void;
+  /** Changes that port, and returns its number. `setAddress` resets it. Throws OverlaydError. */
+  setRouterPort(choice: SourcePort): number;
   /**
    * Sets a TAP's MTU. A lower MTU applies to existing macvlan children at once, a higher one only to new
    * children. Throws OverlaydError.

@@ -38,6 +38,7 @@ import {
   recvmmsgAt,
   sendmmsgAt,
 } from '../../platform/io/libc.ts';
+import { localPort } from '../../platform/io/udp.ts';
 import { Ring } from '../../platform/io/uring.ts';
 import { decryptReceived, encryptQueued } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
@@ -108,6 +109,9 @@ export class BatchLoop {
   readonly #fdOfPort: Int32Array;
   readonly #transmitFds: Int32Array;
   readonly #receiveFd: number;
+  readonly #routerFd: number;
+  #hasAlternatePort = false;
+  #rebinds = -1;
   readonly #eventFd: number;
   readonly #eventCount = new Uint8Array(8);
   readonly #writable: Int32Array = Int32Array.of(0, POLLOUT);
@@ -175,7 +179,8 @@ export class BatchLoop {
     });
     this.#fdOfPort = this.#ports.fdOfPort;
     // The last is for DATA_PORT_TABLE.
-    this.#transmitFds = Int32Array.of(...options.transmitFds, options.receiveFd);
+    this.#transmitFds = Int32Array.of(...options.transmitFds, options.routerFd);
+    this.#routerFd = options.routerFd;
     this.#receiveFd = options.receiveFd;
     this.#eventFd = options.eventFd;
     this.#slotBase = number('TAP_SLOT_BASE');
@@ -443,7 +448,16 @@ export class BatchLoop {
   }
 
   #receive(): number {
-    const count = recvmmsgAt(this.#receiveFd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
+    const bytes = this.#receiveFrom(this.#receiveFd);
+    if (!this.#hasAlternatePort) return bytes;
+    this.#core.setAlternatePort(1);
+    const more = this.#receiveFrom(this.#routerFd);
+    this.#core.setAlternatePort(0);
+    return bytes + more;
+  }
+
+  #receiveFrom(fd: number): number {
+    const count = recvmmsgAt(fd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
     if (count <= 0) return 0;
     if (count === RECEIVE_MESSAGES) this.#isDrained = false;
     let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
@@ -469,7 +483,14 @@ export class BatchLoop {
     this.#ports.follow(hasCommands);
   }
 
+  #followRebind(): void {
+    this.#rebinds = this.#control.rebinds;
+    this.#hasAlternatePort = localPort(this.#routerFd) !== localPort(this.#receiveFd);
+    this.#taps.setAlternate(this.#hasAlternatePort ? this.#routerFd : -1);
+  }
+
   #handleControl(now: number): void {
+    if (this.#control.rebinds !== this.#rebinds) this.#followRebind();
     this.#runCommands();
     if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
     this.#rungFor = this.#words[this.#eventHead] as number;

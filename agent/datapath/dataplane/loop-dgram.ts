@@ -12,6 +12,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { EAGAIN, EBADFD, dup, errno, read, readAt, watchReadable, writevAt } from '../../platform/io/libc.ts';
 import { numericSocket, sendDatagram } from '../../platform/io/numeric-socket.ts';
 import { ipText } from '../../platform/io/sockaddr.ts';
+import { localPort } from '../../platform/io/udp.ts';
 import { decryptReceived, encryptQueued } from './cipher.ts';
 import type { Cipher } from './cipher.ts';
 import type { ControlBlock } from './control-block.ts';
@@ -43,6 +44,7 @@ export class DgramLoop {
   readonly #words: Int32Array;
   readonly #messages: MessageReader;
   #socket: Socket;
+  #alternate: Socket | undefined;
   #rebinds = 0;
   readonly #ports: PortFollower;
   /** Functions that stop watching a TAP, by port. */
@@ -79,7 +81,7 @@ export class DgramLoop {
       take: (port, fd) => this.#watchTap(port, fd),
       release: (port) => this.#unwatchTap(port),
     });
-    this.#socket = this.#openSocket();
+    [this.#socket, this.#alternate] = this.#openSockets();
   }
 
   /**
@@ -99,12 +101,18 @@ export class DgramLoop {
     this.#beat();
   }
 
-  #openSocket(): Socket {
-    const { addressFamily, receiveFd } = this.#options;
+  #openSockets(): [data: Socket, alternate: Socket | undefined] {
+    const { receiveFd, routerFd } = this.#options;
+    const hasAlternate = localPort(routerFd) !== localPort(receiveFd);
+    return [this.#openSocket(receiveFd), hasAlternate ? this.#openSocket(routerFd) : undefined];
+  }
+
+  #openSocket(fd: number): Socket {
+    const { addressFamily } = this.#options;
     const socket = numericSocket(addressFamily === 'udp4' ? 4 : 6);
     socket.on('error', (error) => this.#end(error));
-    socket.on('message', (datagram, from) => this.#guarded(() => this.#receive(datagram, from)));
-    socket.bind({ fd: dup(receiveFd) }); // A duplicate, because closing the socket closes its descriptor.
+    socket.on('message', (datagram, from) => this.#guarded(() => this.#receive(fd, datagram, from)));
+    socket.bind({ fd: dup(fd) }); // A duplicate, because closing the socket closes its descriptor.
     return socket;
   }
 
@@ -142,9 +150,10 @@ export class DgramLoop {
     return true;
   }
 
-  #receive(datagram: Buffer, from: RemoteInfo): void {
+  #receive(fd: number, datagram: Buffer, from: RemoteInfo): void {
     // The datagram may depend on a command that was queued just before it was sent, such as a new session.
     this.#runCommands();
+    this.#core.setAlternatePort(fd === this.#options.routerFd ? 1 : 0);
     injectDatagram(this.#loaded, datagram, from);
     decryptReceived(this.#core, this.#cipher, 1);
     while (this.#core.fromTunnel(1) === 1) this.#push();
@@ -164,7 +173,9 @@ export class DgramLoop {
   }
 
   #send(socket: number, index: number): void {
-    if (this.#socket.getSendQueueSize() > SEND_QUEUE_MAX_BYTES) {
+    const isAcrossRouter = socket === this.#constant('DATA_PORT_TABLE');
+    const sender = (isAcrossRouter ? this.#alternate : undefined) ?? this.#socket;
+    if (sender.getSendQueueSize() > SEND_QUEUE_MAX_BYTES) {
       this.#core.txFailed(socket, index, this.#constant('REASON_SEND_BUSY'));
       return;
     }
@@ -172,7 +183,7 @@ export class DgramLoop {
     const to = { ip: ipText(message.ip), port: message.port };
     let verdicts = this.#core.txVerdicts(socket, index);
     for (const datagram of message.datagrams) {
-      sendDatagram(this.#socket, datagram, to, (error) => {
+      sendDatagram(sender, datagram, to, (error) => {
         if (error !== null) this.#sendFailed(verdicts-- > 0);
       });
     }
@@ -234,7 +245,8 @@ export class DgramLoop {
     if (this.#control.rebinds !== this.#rebinds) {
       this.#rebinds = this.#control.rebinds;
       this.#socket.close();
-      this.#socket = this.#openSocket();
+      this.#alternate?.close();
+      [this.#socket, this.#alternate] = this.#openSockets();
     }
     this.#runCommands();
     this.#ring();
@@ -266,6 +278,7 @@ export class DgramLoop {
     this.#closed = true;
     for (const unwatch of this.#watches.values()) unwatch();
     for (const close of this.#closers) close();
+    this.#alternate?.close();
     this.#socket.close();
   }
 }

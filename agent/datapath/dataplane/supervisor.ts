@@ -6,13 +6,14 @@
  * workers (counter-totals.ts).
  */
 import type { Address } from '../../../proto/env.ts';
+import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { Signal } from '../../platform/base/signal.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
 import { addressFamily } from '../../platform/io/sockaddr.ts';
 import { AF_INET, errnoName } from '../../platform/io/libc.ts';
 import { limitTapChildren } from '../../platform/io/tap-children.ts';
-import { closeUdp, openUdp, rebindUdp, sendFromDataPort, sourcePorts } from '../../platform/io/udp.ts';
+import { closeUdp, openUdp, rebindUdp, sendFrom, setRouterPort, sourcePorts } from '../../platform/io/udp.ts';
 import type { UdpRequest, UdpSockets } from '../../platform/io/udp.ts';
 import { Announcements } from './announcements.ts';
 import { Captures } from './captures.ts';
@@ -243,7 +244,7 @@ class Supervisor implements Dataplane, WorkerListener {
     const request = { ...this.#request, addr };
     rebindUdp(this.#sockets, request);
     this.#request = request;
-    for (const worker of this.#workers.live()) worker.rebound();
+    this.#workers.rebound();
   }
 
   sourcePorts(): readonly number[] {
@@ -251,7 +252,18 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   sendFromDataPort(bytes: Uint8Array, to: Address): void {
-    if (!this.#stopped) sendFromDataPort(this.#sockets, bytes, to);
+    if (!this.#stopped) sendFrom(this.#sockets.receive[0]!, bytes, to);
+  }
+
+  sendAcrossRouter(bytes: Uint8Array, to: Address): void {
+    if (!this.#stopped) sendFrom(this.#sockets.router, bytes, to);
+  }
+
+  setRouterPort(choice: SourcePort): number {
+    if (this.#stopped) return 0;
+    const port = setRouterPort(this.#sockets, this.#request, choice);
+    this.#workers.rebound();
+    return port;
   }
 
   openPort(spec: TapSpec): OpenedTap {
@@ -465,6 +477,7 @@ class Supervisor implements Dataplane, WorkerListener {
       withUring: this.#uring.isUsed,
       board: board.buffer,
       receiveFd: this.#sockets.receive[slot] ?? -1,
+      routerFd: this.#sockets.router,
       transmitFds: this.#sockets.transmit[slot] ?? [],
       addressFamily: addressFamily(dataPathAddr) === AF_INET ? 'udp4' : 'udp6',
       tuning: this.#tuning,

@@ -28,10 +28,11 @@ const ACTIVE_MAX = 4;
 /** A busy TAP pays two system calls in each interval to become active again. */
 export const REST_INTERVAL_MS = 250;
 const WOKEN_AT_ONCE = 64;
-const FIXED_POLLFDS = 3;
+const FIXED_POLLFDS = 4;
 const EVENT_POLLFD = 0;
 const RECEIVE_POLLFD = 1;
 const EPOLL_POLLFD = 2;
+const ALTERNATE_POLLFD = 3;
 const POLLFD_WORDS = 2; // i32 fd, i16 events, i16 revents
 // struct epoll_event { u32 events; u64 data } is packed only on x86-64.
 const EVENT_WORDS = process.arch === 'x64' ? 3 : 4;
@@ -71,6 +72,12 @@ export class TapSet {
     this.#isResting = new Uint8Array(ports);
     this.#watch(EVENT_POLLFD, descriptors.eventFd);
     this.#watch(RECEIVE_POLLFD, descriptors.receiveFd);
+    this.setAlternate(-1);
+  }
+
+  /** Sets a second socket that counts for `isReceiveReady`, or -1 for none. */
+  setAlternate(fd: number): void {
+    this.#watch(ALTERNATE_POLLFD, fd);
   }
 
   /** The number of active TAPs. */
@@ -170,7 +177,7 @@ export class TapSet {
   }
 
   get isReceiveReady(): boolean {
-    return this.#wasReported(RECEIVE_POLLFD);
+    return this.#wasReported(RECEIVE_POLLFD) || this.#wasReported(ALTERNATE_POLLFD);
   }
 
   get isEventReady(): boolean {

@@ -29,6 +29,8 @@ export interface WorkerOptions {
   /** The memory of the PortBoard, through which the worker gets its TAP descriptors. */
   readonly board: SharedArrayBuffer;
   readonly receiveFd: number;
+  /** Sends across routers. The worker also reads it while its port differs from that of `receiveFd`. */
+  readonly routerFd: number;
   readonly transmitFds: readonly number[];
   readonly addressFamily: 'udp4' | 'udp6';
   /** Seeds the core's hashes. */

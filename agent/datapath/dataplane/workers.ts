@@ -39,6 +39,7 @@ export class Workers {
   readonly #liveness = new Liveness();
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
+  #rebinds = 0;
   #restarts = 0;
   /** The restarts in a row that came within STABLE_MS of the previous one. */
   #quickRestarts = 0;
@@ -83,6 +84,12 @@ export class Workers {
 
   has(worker: WorkerThread): boolean {
     return this.#slots.includes(worker);
+  }
+
+  /** Tells the workers that their sockets were replaced. */
+  rebound(): void {
+    this.#rebinds++;
+    for (const worker of this.live()) worker.rebound();
   }
 
   broadcast(commands: readonly Command[]): void {
@@ -146,8 +153,10 @@ export class Workers {
   }
 
   async #start(slot: number): Promise<void> {
+    const rebinds = this.#rebinds;
     const worker = await this.#options.start(slot);
     if (this.#ended !== undefined) return worker.stop();
+    if (rebinds !== this.#rebinds) worker.rebound();
     worker.commands.push(this.#options.rows(worker));
     this.#slots[slot] = worker;
     this.#liveness.restarted(slot);

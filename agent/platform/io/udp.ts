@@ -7,8 +7,12 @@
  * UDP_SEGMENT is set per message by the core's control data. Nothing is ever fragmented: DF is always set and
  * the kernel's path-MTU cache is not consulted, so a forged ICMP cannot shrink the path; a datagram larger
  * than the link gives EMSGSIZE.
+ *
+ * Datagrams across a router leave from a socket that also receives: that of the data port, or one on a random
+ * alternate port if the router has a bad mapping for the data port (proto/tunnel/source-port.ts).
  */
 import type { Address } from '../../../proto/env.ts';
+import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { describeHolders, udpPortHolders } from './holders.ts';
 import * as libc from './libc.ts';
@@ -32,6 +36,7 @@ const PMTUDISC_PROBE = 3; // the same number for both families
 const SOL_UDP = 17;
 const UDP_NO_CHECK6_RX = 102;
 const UDP_GRO = 104;
+const F_DUPFD_CLOEXEC = 1030;
 
 const BUFFER_SIZE = 8 << 20;
 const STRAY_BUFFER_SIZE = 1; // the kernel raises it to its minimum
@@ -57,6 +62,8 @@ export interface UdpSockets {
   readonly receive: readonly number[];
   /** Per worker, `transmitters` each. */
   readonly transmit: readonly (readonly number[])[];
+  /** The socket of the alternate port, or a duplicate of the first one in `receive`. */
+  readonly router: number;
   readonly gro: boolean;
   readonly notes: readonly string[];
 }
@@ -78,7 +85,9 @@ export function openUdp(request: UdpRequest): UdpSockets {
     const transmit = range(request.receivers).map(() =>
       range(request.transmitters).map(() => track(transmitSocket(request.addr))),
     );
-    return { receive, transmit, gro, notes: [...new Set(notes)] };
+    const router = libc.fcntl(receive[0]!, F_DUPFD_CLOEXEC, 0);
+    if (router < 0) throw systemError('OVL_SOCKET', 'cannot duplicate a UDP socket');
+    return { receive, transmit, router, gro, notes: [...new Set(notes)] };
   } catch (error) {
     for (const fd of opened) libc.close(fd);
     throw error;
@@ -92,6 +101,7 @@ export function openUdp(request: UdpRequest): UdpSockets {
 export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
   const next = openUdp(request);
   const pairs = [
+    [next.router, sockets.router] as const,
     ...next.receive.map((fd, i) => [fd, sockets.receive[i]] as const),
     ...next.transmit.flat().map((fd, i) => [fd, sockets.transmit.flat()[i]] as const),
   ];
@@ -101,26 +111,38 @@ export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
   }
 }
 
+/** Replaces the socket behind `router`, and returns its port. Throws OverlaydError. */
+export function setRouterPort(sockets: UdpSockets, request: UdpRequest, choice: SourcePort): number {
+  if (choice === 'data') libc.dup3(sockets.receive[0]!, sockets.router, libc.O_CLOEXEC);
+  else {
+    const fd = receiveSocket({ ...request, port: 0, receivers: 1 }, []);
+    if (sockets.gro) setOption(fd, SOL_UDP, UDP_GRO, 1);
+    libc.dup3(fd, sockets.router, libc.O_CLOEXEC);
+    libc.close(fd);
+  }
+  return localPort(sockets.router) ?? 0;
+}
+
 /** The source ports of outgoing datagrams, for all workers. */
 export function sourcePorts({ receive, transmit }: UdpSockets): number[] {
   const sending = transmit.flat();
-  return (sending.length > 0 ? sending : receive.slice(0, 1)).flatMap((fd) => {
-    const address = new Uint8Array(28);
-    const length = new Uint8Array(Int32Array.of(address.length).buffer);
-    const port = libc.getsockname(fd, address, length) === 0 ? readSockaddr(address)?.port : undefined;
-    return port === undefined ? [] : [port];
-  });
+  return (sending.length > 0 ? sending : receive.slice(0, 1)).flatMap((fd) => localPort(fd) ?? []);
 }
 
-/** Sends one datagram from the data port. It is dropped if the kernel does not accept it. */
-export function sendFromDataPort({ receive }: UdpSockets, bytes: Uint8Array, { ip, port }: Address): void {
+export function localPort(fd: number): number | undefined {
+  const address = new Uint8Array(28);
+  const length = new Uint8Array(Int32Array.of(address.length).buffer);
+  return libc.getsockname(fd, address, length) === 0 ? readSockaddr(address)?.port : undefined;
+}
+
+/** Sends one datagram. It is dropped if the kernel does not accept it. */
+export function sendFrom(fd: number, bytes: Uint8Array, { ip, port }: Address): void {
   const address = sockaddr(ip, port);
-  const [fd = -1] = receive;
   libc.sendTo(fd, bytes, bytes.length, libc.MSG_DONTWAIT, address, address.length);
 }
 
 export function closeUdp(sockets: UdpSockets): void {
-  for (const fd of [...sockets.receive, ...sockets.transmit.flat()]) libc.close(fd);
+  for (const fd of [sockets.router, ...sockets.receive, ...sockets.transmit.flat()]) libc.close(fd);
 }
 
 function receiveSocket(request: UdpRequest, notes: string[]): number {
@@ -137,7 +159,7 @@ function receiveSocket(request: UdpRequest, notes: string[]): number {
       setOption(fd, SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_SIZE) ||
       setOption(fd, SOL_SOCKET, SO_RCVBUF, BUFFER_SIZE);
     if (!roomy) notes.push('the receive buffer keeps its default size; bursts may be lost');
-    // The datagrams for a peer across a router leave from the data port.
+    // The datagrams for a peer across a router leave from this socket.
     enlargeSendBuffer(fd);
     bindOrExplain(fd, request.addr, request.port);
     return fd;

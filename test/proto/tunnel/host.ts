@@ -50,6 +50,7 @@ export class TunnelHost {
   /** Results for received data messages. */
   readonly data = { sent: 0, unsent: 0, received: 0, repeated: 0, refused: 0 };
   readonly received: string[] = [];
+  clockErrorMs = 0;
   readonly #received = new Set<number>();
 
   constructor({ name, addr, seed, nowMs = 0, wallMs = WALL_MS, timing, crypto, staticByte }: HostOptions) {
@@ -61,8 +62,7 @@ export class TunnelHost {
       crypto: crypto ?? tunnelCrypto,
       rng,
       staticKeys: this.staticKeys,
-      nowMs,
-      wallMs,
+      wall: (now) => wallMs + now - nowMs + this.clockErrorMs,
       ...(timing === undefined ? {} : { timing }),
     });
   }

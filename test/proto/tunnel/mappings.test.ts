@@ -17,6 +17,8 @@ const STAND_IN: Address = { ip: '127.200.0.1', port: 4789 };
 const MAPPING: Address = { ip: '198.51.100.1', port: 40_000 };
 const NEW_MAPPING: Address = { ip: '198.51.100.2', port: 50_000 };
 const STRANGER: Address = { ip: '192.0.2.66', port: 666 };
+const HOUR_MS = 3_600_000;
+const YEAR_MS = 8_766 * HOUR_MS;
 
 /**
  * A server and a host at home, without latency. The server sends to the mapping that it has learnt, as the
@@ -24,7 +26,7 @@ const STRANGER: Address = { ip: '192.0.2.66', port: 666 };
  */
 class RouterLine {
   server!: TunnelHost;
-  readonly home: TunnelHost;
+  home: TunnelHost;
   now = 0;
   /** The source that the router gives to the datagrams from home. */
   source = MAPPING;
@@ -47,9 +49,17 @@ class RouterLine {
     this.home.tunnels.setPeer(this.now, 'server', { staticKey, addr: SERVER, keepsMapping });
   }
 
-  startServer(): void {
+  restartHome(clockErrorMs: number): void {
+    const staticByte = this.home.staticKeys.secretKey[0]!;
+    this.home = new TunnelHost({ name: 'home', addr: STAND_IN, seed: this.now + 8, staticByte });
+    this.home.clockErrorMs = clockErrorMs;
+    this.home.tunnels.setPsks(this.now, [pskOf(9)]);
+    this.setKeepsMapping(true);
+  }
+
+  startServer(clockErrorMs = 0): void {
     const { now } = this;
-    const clock = { nowMs: now, wallMs: 1_800_000_000_000 + now };
+    const clock = { nowMs: now, wallMs: 1_800_000_000_000 + now + clockErrorMs };
     this.server = new TunnelHost({
       name: 'server',
       addr: SERVER,
@@ -273,5 +283,92 @@ void t.test(
     for (let i = 1; i <= 100; i++) line.inject(initiation, { ip: `192.0.2.${i}`, port: i });
     const sources = admit.args().map(([, , from]) => from.ip);
     t.same([sources.length, new Set(sources).size], [100, 1]);
+  },
+);
+
+/** Whether a handshake that this host starts leads to a new session within 20 s. */
+function renews(line: RouterLine, host: TunnelHost, peer: string): boolean {
+  const before = host.inUse.get(peer);
+  host.tunnels.renew(line.now, peer);
+  line.run(20_000);
+  return agree(line.home, line.server) && host.inUse.get(peer) !== before;
+}
+
+for (const [what, errorsMs] of [
+  ['falls behind', [0, -HOUR_MS, -50 * YEAR_MS]],
+  ['is far ahead and then right', [10 * YEAR_MS, 0, 0]],
+  ['is beyond all timestamps and then right', [1_000 * YEAR_MS, 0]],
+] as const)
+  void t.test(`a session returns within 20 s after each restart with a clock that ${what}`, async (t) => {
+    for (const homeKey of [1, 2])
+      for (const restarted of [['home'], ['server'], ['home', 'server']])
+        for (const downMs of [0, 70_000]) {
+          const line = new RouterLine({ homeKey, serverKey: 3 - homeKey }).run(1_000);
+          for (const errorMs of errorsMs)
+            for (const name of restarted) {
+              const step = `key ${homeKey}, ${name} of ${restarted.join()}, down ${downMs}, clock ${errorMs}`;
+              line.isCut = true;
+              line.run(downMs).isCut = false;
+              line.source = { ...line.source, port: line.source.port + 1 };
+              if (name === 'home') line.restartHome(errorMs);
+              else line.startServer(errorMs);
+              t.same(line.run(20_000).mappings.at(-1), line.source, step);
+              t.ok(agree(line.home, line.server), step);
+              // A server that is refused despite a working session catches up with the peer's next rekey.
+              if (name === 'server') renews(line, line.server, 'home');
+              t.ok(renews(line, line.home, 'server'), `the host at home can rekey: ${step}`);
+              t.ok(renews(line, line.server, 'home'), `the server can rekey: ${step}`);
+            }
+        }
+  });
+
+void t.test('the first initiation after a correction of the clock is accepted', async (t) => {
+  const line = new RouterLine().run(1_000);
+  line.restartHome(-HOUR_MS);
+  line.source = NEW_MAPPING;
+  t.notOk(agree(line.run(100).home, line.server));
+  line.home.clockErrorMs = 0;
+  t.ok(agree(line.run(1_000).home, line.server));
+});
+
+for (const isCut of [false, true])
+  void t.test(
+    `replayed initiations move no mapping, end no session and are not amplified while the peer ${isCut ? 'is silent' : 'answers'}`,
+    async (t) => {
+      const line = new RouterLine().run(1_000);
+      const recorded = Array.from({ length: 100 }, () => initiationOf(line, line.home, 'server'));
+      t.ok(renews(line, line.home, 'server'));
+      const [events, responses] = [line.server.events.length, line.server.count('out:response')];
+      line.isCut = isCut;
+      const sent = t.capture(line.server, 'poll', line.server.poll.bind(line.server));
+      const gains = recorded.map((bytes) => {
+        for (let i = 0; i < 3; i++) t.equal(line.inject(bytes, STRANGER), undefined);
+        line.run(500);
+        const transmits = sent().flatMap((call) => ('returned' in call ? call.returned : []));
+        const reflected = transmits.filter(({ to }) => isSameAddress(to, STRANGER));
+        for (const each of reflected) t.equal(line.inject(each.bytes, STRANGER), undefined);
+        return reflected.reduce((sum, each) => sum + each.bytes.length, 0) / bytes.length;
+      });
+      t.equal(Math.max(...gains), isCut ? 1 : 0);
+      t.equal(line.server.count('drop:stale-timestamp'), recorded.length);
+      t.same([line.server.events.length, line.server.count('out:response')], [events, responses]);
+      line.isCut = false;
+      t.ok(agree(line.run(10_000).home, line.server));
+      t.same(line.mappings.at(-1), MAPPING);
+    },
+  );
+
+void t.test(
+  'the initiations of an earlier run stay refused after a recovery from a slow clock',
+  async (t) => {
+    const line = new RouterLine().run(1_000);
+    const recorded = initiationOf(line, line.home, 'server');
+    t.ok(renews(line, line.home, 'server'));
+    line.restartHome(-HOUR_MS);
+    line.source = NEW_MAPPING;
+    t.ok(agree(line.run(20_000).home, line.server));
+    const refused = line.server.count('drop:stale-timestamp');
+    line.inject(recorded, STRANGER);
+    t.equal(line.server.count('drop:stale-timestamp'), refused + 1);
   },
 );
