@@ -49,8 +49,8 @@ interface Attempt extends Wanted {
 }
 
 /**
- * The time between the starts of two attempts. It is short at first, because it adds to every outage. It grows,
- * because each attempt takes a port of the router for minutes, and carriers limit these (RFC 6888).
+ * The time between the starts of two attempts. It is short at first, because it adds to every outage. It
+ * grows, because each attempt takes a port of the router for minutes, and carriers limit these (RFC 6888).
  */
 const RETRY_MS = 1_900;
 const RETRY_MAX_MS = 30_000;

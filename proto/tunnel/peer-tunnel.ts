@@ -141,8 +141,8 @@ export class PeerTunnel {
   }
 
   /**
-   * While one side may be refusing the other, the timestamp exceeds the peer's, as in a Lamport clock. At other
-   * times it does not, so that a wrong date does not spread.
+   * While one side may be refusing the other, the timestamp exceeds the peer's, as in a Lamport clock. At
+   * other times it does not, so that a wrong date does not spread.
    */
   nextTimestamp(now: number): number {
     const peers = this.#isPeerBehind || this.#isUnanswered ? this.#receivedTimestamp : -1;
