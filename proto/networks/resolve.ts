@@ -213,13 +213,13 @@ class Resolver {
     if (standing.encrypted !== later.encrypted) return false;
     const { made } = later;
     if (made === undefined && first === undefined) {
+      // The MTU may differ, because by default it follows each host's underlay.
       return (
         standing.vni === later.vni &&
         standing.subnet === later.subnet &&
         standing.gateway === later.gateway &&
         standing.subnet6 === later.subnet6 &&
-        standing.gateway6 === later.gateway6 &&
-        standing.mtu === later.mtu
+        standing.gateway6 === later.gateway6
       );
     }
     // A network in use keeps its chosen subnet.

@@ -4,29 +4,20 @@ import { encodeNetwork, networkKey } from '../../../proto/state/values/network.t
 import { encodeVtep, vtepKey } from '../../../proto/state/values/vtep.ts';
 import { announcedAddresses } from '../../platform/config/advertise.ts';
 import type { NetworkConfig, RunConfig } from '../../platform/config/run-config.ts';
-import type { OpenedTap } from '../../datapath/dataplane/dataplane.ts';
 
 /**
  * Writes this host's own records: its data path address, its networks and how its configuration defines them.
  */
-export function announceHost(
-  now: number,
-  config: RunConfig,
-  taps: ReadonlyMap<number, OpenedTap>,
-  state: StateNode,
-): void {
+export function announceHost(now: number, config: RunConfig, state: StateNode): void {
   const vtep = encodeVtep({ ip: announcedAddresses(config).data, port: config.dataPort });
   state.put(now, 0, TABLE.vtep, vtepKey(config.nodeName), vtep);
-  config.networks.forEach((network, index) => {
-    announceConfigured(now, network, taps.get(index)?.mtu ?? network.mtu, state);
-  });
+  for (const network of config.networks) announceConfigured(now, network, state);
 }
 
 /** Announces that this host is attached to a configured network, and how its configuration defines it. */
 export function announceConfigured(
   now: number,
-  { name, vni, subnet = '', gateway = '', subnet6, gateway6 = '', encrypted }: NetworkConfig,
-  mtu: number,
+  { name, vni, subnet = '', gateway = '', subnet6, gateway6 = '', mtu, encrypted }: NetworkConfig,
   state: Pick<StateNode, 'put'>,
 ): void {
   state.put(now, 0, TABLE.interest, interestKey(vni), encodeInterest());

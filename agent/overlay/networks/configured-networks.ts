@@ -88,11 +88,11 @@ export class ConfiguredNetworks {
     for (const network of changed) {
       const here = this.#joinedBy(network.name);
       joined.change(here.index, network);
-      announceConfigured(monotonicMs(), network, this.tapOf(network.name)?.mtu ?? network.mtu, state);
+      announceConfigured(monotonicMs(), network, state);
     }
     for (const { network, port } of opened) {
       const { name, vni } = network;
-      announceConfigured(monotonicMs(), network, port.opened.mtu, state);
+      announceConfigured(monotonicMs(), network, state);
       const { name: tap, mtu } = port.opened;
       log.info({ network: name, vni, tap, mtu }, 'added a network from the configuration');
     }

@@ -70,7 +70,7 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
     const goal =
       reason === 'same-vni'
         ? 'Give one of them another VNI'
-        : 'Use the same name, VNI, subnet, gateway, MTU and encryption on all hosts';
+        : 'Use the same name, VNI, subnet, gateway and encryption on all hosts';
     return `${goal}: change or remove --network name=${rejected.name} on ${owner}.`;
   }
   if (reason === 'same-subnet') return 'Ignore this, unless a container needs both networks.';
@@ -92,7 +92,10 @@ export function isHalfEncrypted({ reason, rejected, standing }: NetworkConflict)
 
 function differing(rejected: NetworkValue, standing: NetworkValue): string {
   const fields = ['vni', 'subnet', 'subnet6', 'gateway', 'mtu', 'encrypted'] as const;
-  const differ = fields.filter((field) => rejected[field] !== standing[field]);
+  const isMtuGiven = [rejected, standing].some(({ made }) => made?.chosen.mtu === false);
+  const differ = fields.filter(
+    (field) => rejected[field] !== standing[field] && (field !== 'mtu' || isMtuGiven),
+  );
   const texts = differ.map((field) => `${field} ${rejected[field] || '-'} and ${standing[field] || '-'}`);
   return texts.join(', ') || 'labels, options, IPv6 or --internal';
 }

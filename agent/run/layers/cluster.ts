@@ -112,7 +112,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       revocations: revocations.read(),
     },
   );
-  announceHost(monotonicMs(), config, dataplane.taps, state);
+  announceHost(monotonicMs(), config, state);
   const { swim, reached } = openSwim({
     config,
     state,

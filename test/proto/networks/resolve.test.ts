@@ -227,3 +227,13 @@ void t.test('an unused network gives its chosen VNI to a later network in use', 
   test.same(resolve([early, late], [], inUse).renumberings, [{ network: early, vni: true, subnet: false }]);
   test.same(resolve([early, late], [], [...inUse, use('g', A, 100)]).renumberings, []);
 });
+
+void t.test('configurations that differ only in their MTU are one network', async (test) => {
+  const hosts = [8_950, 1_450, 1_442].map((mtu, i) => configured(`h${i}`, BigInt(i), { ...BLUE, mtu }));
+  const { networks, conflicts } = resolve([], hosts);
+  test.strictSame(conflicts, []);
+  test.strictSame(
+    networks.map(({ definers }) => definers),
+    [['h0', 'h1', 'h2']],
+  );
+});

@@ -28,7 +28,7 @@ void t.test('resolves the VNIs of hosts to networks', async (test) => {
   const configured = [
     { owner: 'b', hlc: 1n, value: BLUE },
     { owner: 'c', hlc: 2n, value: { ...BLUE, name: 'navy' } },
-    { owner: 'd', hlc: 3n, value: { ...BLUE, mtu: 1_400 } },
+    { owner: 'd', hlc: 3n, value: { ...BLUE, subnet: '10.9.0.0/24' } },
   ];
   const resolve = vniResolverOf(resolveNetworks({ made: [made], configured, uses: [] }));
   test.equal(resolve(7, 'b', says(undefined)), resolve(7, 'c', says(undefined)), 'configurations go by VNI');

@@ -303,7 +303,7 @@ void tap.test('networks that differ, keys that lack, addresses that are there tw
     severity: 'error',
     what: /"blue" is encrypted on b and unencrypted on a/,
   });
-  only(t, conflict({ mtu: 1400 }), { severity: 'warn', what: /mtu 1400 and 1450/ });
+  only(t, conflict({ vni: 77, mtu: 1400 }), { severity: 'warn', what: /\(vni 77 and \d+\)/ });
   only(t, conflict({ name: 'red' }, 'same-vni'), {
     what: /b uses VNI 7 for network "red", and a uses it for "blue"/,
   });
