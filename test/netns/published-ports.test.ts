@@ -196,6 +196,37 @@ netnsTest('published ports: datagrams are passed on', [], async (t) => {
   t.equal(slots.used, 0);
 });
 
+netnsTest('published ports: the UDP proxy replies from the address that was asked', [], async (t) => {
+  const host = testbedFor(t).testbed.addHost();
+  const extra = ['fd99::1', 'fd99::2', 'fe80::1', 'fe80::2'];
+  for (const ip of extra) host.ip('addr', 'add', `${ip}/64`, 'dev', 'eth0', 'nodad');
+  enter(t, host);
+  const [server, proxy] = [numericSocket(4), new ProxyThread()];
+  t.teardown(() => server.close());
+  t.teardown(() => proxy.close());
+  await new Promise<void>((resolve) => server.bind(0, CONTAINER, resolve));
+  server.on('message', (bytes, { port, address }) => server.send(bytes, port, address));
+  const target = { ips: [CONTAINER], port: server.address().port };
+  for (const [family, all, addresses] of [
+    [4, '0.0.0.0', [HERE, '127.0.0.3', host.ipv4]],
+    [6, '::', ['fd99::1', 'fd99::2']],
+    [6, '::', ['fe80::1%eth0', 'fe80::2%eth0']],
+  ] as const) {
+    const { port } = await proxy.listen('udp', { ip: all, port: 5_000 }, target);
+    const client = numericSocket(family);
+    t.teardown(() => client.close());
+    await new Promise<void>((resolve) => client.bind(0, addresses[0], resolve));
+    for (const ip of addresses) {
+      client.send(ip, port, ip);
+      const [bytes, from] = (await once(client, 'message')) as [Buffer, AddressInfo];
+      t.same([String(bytes), from.address], [ip, ip], ip);
+    }
+    await t.rejects(proxy.listen('udp', { ip: all, port }, target), { code: 'EADDRINUSE' });
+    // The end of the thread frees the port for the next listener.
+    await proxy.close();
+  }
+});
+
 netnsTest(
   'published ports: new rules end the proxied connections that they forbid, and no others',
   [],

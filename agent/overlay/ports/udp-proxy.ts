@@ -2,9 +2,11 @@
  * The UDP proxy for published ports. Each client gets its own socket to the container until the connection is
  * idle or replaced.
  */
-import type { RemoteInfo, Socket } from 'node:dgram';
+import type { Socket } from 'node:dgram';
 import { ipFamily } from '../../platform/config/address.ts';
 import { numericSocket, sendDatagram } from '../../platform/io/numeric-socket.ts';
+import { UdpListener } from '../../platform/io/udp-listener.ts';
+import type { UdpClient } from '../../platform/io/udp-listener.ts';
 import { targetIp } from './proxy.ts';
 import type { Address, Admits, Listen } from './proxy.ts';
 import type { ProxySlots, Slot, TakeSlot } from './proxy-slots.ts';
@@ -26,46 +28,31 @@ interface Connection {
   answeredMs: number;
 }
 
-export const listenUdp: Listen = (at, target, slots, admits) => {
-  const family = ipFamily(at.ip);
-  const socket = numericSocket(family, { ipv6Only: family === 6 });
-  return new Promise((resolve, reject) => {
-    socket.once('error', (error) => {
-      socket.close();
-      reject(error);
-    });
-    socket.bind({ address: at.ip, port: at.port }, () => {
-      socket.removeAllListeners('error').on('error', () => undefined);
-      const { port } = socket.address();
-      const connections = new Connections(
-        socket,
-        { ip: targetIp(target, family), port: target.port || port },
-        slots,
-        admits,
-      );
-      socket.on('message', (bytes, client) => connections.forward(bytes, client));
-      resolve({
-        port,
-        isOpen: () => true,
-        recheck: () => connections.recheck(),
-        close: () => {
-          socket.close();
-          connections.close();
-        },
-      });
-    });
-  });
+export const listenUdp: Listen = async (at, target, slots, admits) => {
+  const listener = new UdpListener(at.ip, at.port);
+  const to = { ip: targetIp(target, ipFamily(at.ip)), port: target.port || listener.port };
+  const connections = new Connections(listener, to, slots, admits);
+  listener.start((bytes, client) => connections.forward(bytes, client));
+  return {
+    port: listener.port,
+    isOpen: () => true,
+    recheck: () => connections.recheck(),
+    close: () => {
+      listener.close();
+      connections.close();
+    },
+  };
 };
 
 class Connections {
-  readonly #listener: Socket;
+  readonly #listener: UdpListener;
   readonly #to: Address;
   readonly #slots: ProxySlots;
   readonly #takeSlot: TakeSlot;
   readonly #admits: Admits;
   readonly #connections = new Map<string, Connection>();
 
-  constructor(listener: Socket, to: Address, slots: ProxySlots, admits: Admits) {
+  constructor(listener: UdpListener, to: Address, slots: ProxySlots, admits: Admits) {
     this.#listener = listener;
     this.#to = to;
     this.#slots = slots;
@@ -73,8 +60,8 @@ class Connections {
     this.#admits = admits;
   }
 
-  forward(bytes: Uint8Array, client: RemoteInfo): void {
-    const key = `${client.address} ${client.port}`;
+  forward(bytes: Uint8Array, client: UdpClient): void {
+    const key = `${client.ip} ${client.port} ${client.localIp}`;
     const connection = this.#connections.get(key) ?? this.#open(key, client);
     if (connection === undefined) return;
     this.#touch(connection);
@@ -89,7 +76,8 @@ class Connections {
     for (const key of this.#connections.keys()) this.#end(key);
   }
 
-  #open(key: string, { address: ip, port }: RemoteInfo): Connection | undefined {
+  #open(key: string, client: UdpClient): Connection | undefined {
+    const { ip } = client;
     if (!this.#admits(ip, this.#to)) {
       this.#slots.deny();
       return undefined;
@@ -104,7 +92,7 @@ class Connections {
       if (from.address !== this.#to.ip || from.port !== this.#to.port) return;
       connection.answeredMs = Math.min(connection.answeredMs, this.#slots.nowMs());
       this.#touch(connection);
-      send(this.#listener, bytes, { ip, port });
+      this.#listener.reply(client, bytes);
     });
     this.#connections.set(key, connection);
     return connection;
