@@ -158,7 +158,13 @@ attempts=$restart_max_seconds
 start_attempts=$start_max_seconds
 while :; do
   response=$(request "$@" | $post) && break
-  [ $? -ne 28 ] || attempts=0
+  status=$?
+  # curl could not connect, so it has sent nothing. An AppArmor profile may keep it from the socket.
+  if [ "$post $status" = 'post_with_curl 7' ] && [ -S "$socket" ] && command -v "$node" >/dev/null; then
+    response=$(request "$@" | post_with_node 2>/dev/null) && break
+    status=$?
+  fi
+  [ $status -ne 28 ] || attempts=0
   postpone_removal "$@"
   spare_container
   # The daemon may have completed the call without responding, and it refuses a second ADD that lacks this

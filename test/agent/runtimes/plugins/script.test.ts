@@ -247,6 +247,16 @@ void tap.test('input up to the limit reaches the daemon, and endless input is re
   t.strictSame(removal, { status: 0, output: undefined }, 'the removal after a refused attach succeeds');
 });
 
+void tap.test('the script uses Node.js if curl cannot connect to the socket', async (t) => {
+  const { socket, call } = install(t, { programs: [] });
+  writeFileSync(join(socket, '../bin/curl'), '#!/bin/sh\nsed d\nexit 7\n', { mode: 0o755 });
+  const routes = pluginRoutes(async () => ({ exitCode: 0, output: { isServed: true } }));
+  const api = await startApi(routes, socket, silentLog);
+  t.teardown(() => api.close());
+  for (const verb of ['ADD', 'DEL'])
+    t.strictSame(await call(cniCall(verb, 'a', '/b')), { status: 0, output: { isServed: true } }, verb);
+});
+
 void tap.test('without curl and Node.js', async (t) => {
   const { call } = install(t, { programs: [], node: 'node' });
   t.match(await call(RECORDED.ctrAdd), { status: 1, output: { code: 5, msg: /Install curl/ } });
