@@ -27,7 +27,7 @@ import {
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
 import { removeLeftoverTap } from '../../platform/io/tap.ts';
 import { ownTapIndex } from '../../platform/io/tap-ownership.ts';
-import { syncBypassRules } from './bypass-rules.ts';
+import { addressIn, syncBypassRules } from './bypass-rules.ts';
 import { isDeviceForwarding, isIpv6Off } from './kernel-settings.ts';
 import type { RouteCache } from './route-cache.ts';
 
@@ -76,6 +76,7 @@ export class HostLink {
       this.#ensure('IPv4 forwarding', isDeviceForwarding(HOST_LINK), () => setForwarding(index));
     this.#removeMisdirected(index, family, subnets);
     this.#syncRoutes(index, family, subnets, source);
+    if (family === 4 && ipFamily(source) === 6) this.#addMissingSources(index, subnets);
     const bypassed = syncBypassRules(index, family, subnets);
     for (const [to, isAdded] of bypassed)
       if (isAdded && this.#bypassed.get(family)?.has(to)) this.#logRepair(`the routing rule for ${to}`);
@@ -180,6 +181,20 @@ export class HostLink {
     for (const to of removed) {
       this.#logRepair(`the next hop of ${routeSetting(to)}`);
       this.#settings.delete(routeSetting(to));
+    }
+  }
+
+  /**
+   * A host without an IPv4 address would send from 0.0.0.0, because the kernel does not choose the link's own
+   * address for a route with a next hop.
+   */
+  #addMissingSources(index: number, subnets: readonly string[]): void {
+    const { host, router } = LINK_ADDRESSES[4];
+    for (const to of subnets) {
+      const route = lookUpRoute({ to: addressIn(to) });
+      if (route?.device !== index || route.source !== undefined) continue;
+      removeRoute(index, to);
+      addRoute(index, { to, via: router, source: host });
     }
   }
 
