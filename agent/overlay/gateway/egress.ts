@@ -10,6 +10,7 @@ import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
+import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
 import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/local-routes.ts';
 import type { Chain } from './chains.ts';
@@ -76,9 +77,15 @@ export class Egress {
    * (legacy iptables does not).
    */
   get isSettled(): boolean {
-    if ((this.#refused ?? this.#firewall.leftover ?? this.#meshFailure.error) !== undefined) return false;
+    if ((this.#refused ?? this.#firewall.leftover) !== undefined) return false;
+    if (!this.showsBackends && !isRefusedInUserNamespace(this.#meshFailure.error)) return false;
     if (this.#failure.error !== undefined) return codeOf(this.#failure.error) === IPV6_OFF;
     return this.#working.length === 0 || this.#firewall.variant === 'nft';
+  }
+
+  /** Whether the firewall sees the backend of a mesh port instead of its virtual IP. */
+  get showsBackends(): boolean {
+    return this.#meshFailure.error === undefined;
   }
 
   /** Why the last update failed. */
@@ -187,11 +194,7 @@ export class Egress {
     const found = leftover === undefined ? [] : [leftoverFinding(family, leftover)];
     if (this.#failure.error !== undefined) found.push(this.#failureFinding(this.#failure.error, withIpv6));
     if (outbound(this.#working).length === 0) return found;
-    if (this.#meshFailure.error !== undefined) {
-      const what = `${meshFailure(family)}: ${this.#meshFailure.error.message}`;
-      const fix = 'Load the kernel modules nf_tables and nft_ct, or start overlayd with --ingress off.';
-      found.push({ check: 'published-ports', severity: 'error', what, cure: fix });
-    }
+    if (this.#meshFailure.error !== undefined) found.push(meshFinding(family, this.#meshFailure.error));
     if (this.#refused !== undefined) {
       const what = `newly published ports do not reach their containers${withIpv6}: ${this.#refused.message}`;
       const fix = 'Load the kernel module for the rule that the message names, or do not publish that port.';
@@ -241,6 +244,26 @@ export class Egress {
 
 function meshFailure(family: 4 | 6): string {
   return `IPv${family} firewall rules for the addresses and ports of containers do not apply to mesh ports`;
+}
+
+function meshFinding(family: 4 | 6, error: Error): Finding {
+  if (isRefusedInUserNamespace(error))
+    return {
+      check: 'published-ports',
+      severity: 'warn',
+      what: `${meshFailure(family)}, also in DOCKER-USER: the kernel does not let nftables rewrite packets in ${USER_NAMESPACE}`,
+      cure: 'Match the host\'s port in such rules, with "-m conntrack --ctorigdstport PORT". If clients connect only to other hosts, start overlayd with --ingress off.',
+    };
+  return {
+    check: 'published-ports',
+    severity: 'error',
+    what: `${meshFailure(family)}: ${error.message}`,
+    cure: 'Load the kernel modules nf_tables and nft_ct, or start overlayd with --ingress off.',
+  };
+}
+
+function isRefusedInUserNamespace(error: Error | undefined): boolean {
+  return error instanceof OverlaydError && error.details['errno'] === 'EPERM' && isInUserNamespace();
 }
 
 function codeOf(error: Error | undefined): string {

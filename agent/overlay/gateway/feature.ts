@@ -163,6 +163,11 @@ export class GatewayFeature implements Feature {
     return this.#isOn ? this.#allNetworks() : [];
   }
 
+  /** Whether the firewall sees the backend of a mesh port instead of its virtual IP. */
+  showsBackends(family: 4 | 6): boolean {
+    return this.#egress[FAMILIES.indexOf(family)]!.showsBackends;
+  }
+
   /** Why this host has refused a route to the network with this ID, for each such address family. */
   refusalsOf(id: string): Cause[] {
     return this.#missing.causesOf(id);

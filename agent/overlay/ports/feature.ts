@@ -18,6 +18,7 @@ import { savedRules } from '../gateway/firewall.ts';
 import { blockedPortFindings } from '../gateway/foreign/findings.ts';
 import type { ForwardedPort } from '../gateway/foreign/findings.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
+import type { ShownPorts } from '../gateway/mesh-table.ts';
 import type { Saved } from '../gateway/saved-rules.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import type { PolicyEnforcer } from '../policy/interface.ts';
@@ -45,7 +46,7 @@ import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
-  readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway'>;
+  readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway' | 'showsBackends'>;
   readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'ports' | 'isRestoring' | 'limits'>;
   /** Signals for every change of the mesh networks, their backends or their service ports. */
   readonly meshChanges: readonly Watchable<unknown>[];
@@ -212,13 +213,19 @@ export class PortsFeature implements Feature {
       ...ofPolicy,
       ...blockedPortFindings(4, unreported, source()),
       ...blockedPortFindings(6, forwarded[6], source()),
-      ...limited([...hostPortFindings(rules, mesh.shown(4)), ...hostPortFindings(rules6, mesh.shown(6))]),
+      ...limited([...hostPortFindings(rules, this.#shown(4)), ...hostPortFindings(rules6, this.#shown(6))]),
     ];
+  }
+
+  /** The mesh ports whose backend the firewall sees. There are none if the kernel refuses the table. */
+  #shown(family: 4 | 6): ShownPorts {
+    const shown = this.#options.mesh.shown(family);
+    return this.#options.gateway.showsBackends(family) ? shown : { ...shown, ports: [] };
   }
 
   /** The ports with a DNAT rule, and the destinations that the firewall sees for them. */
   #forwarded(family: 4 | 6): ForwardedPort[] {
-    const { virtualIp, ports } = this.#options.mesh.shown(family);
+    const { virtualIp, ports } = this.#shown(family);
     const shown = new Map(ports.map((each) => [portKey(each.protocol, each.hostPort), each]));
     return this.publisher.reserved().flatMap(({ ips, published }) => {
       const ip = ips.find((each) => ipFamily(each) === family);

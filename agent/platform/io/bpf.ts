@@ -12,6 +12,7 @@ import type { Assembler } from './bpf-assembler.ts';
 import { EPERM, addressOf, bpf, errno, getrlimit, setrlimit } from './libc.ts';
 import { textOf, u32Bytes } from './netlink.ts';
 import { holdsCapability, systemError } from './system-error.ts';
+import { USER_NAMESPACE, isInUserNamespace } from './user-namespace.ts';
 
 /** The offsets of the fields of struct __sk_buff, which is the context of a program. All have 32 bits. */
 export const SKB = {
@@ -237,6 +238,11 @@ function writePointer(attributes: Uint8Array, offset: number, target: Uint8Array
 }
 
 function bpfError(what: string, number = errno()): Error {
+  if (number === EPERM && isInUserNamespace()) {
+    const hint =
+      'Only speed is lost. For the fast path, run overlayd in a virtual machine or on the machine itself.';
+    return systemError('OVL_BPF', `the kernel refuses eBPF in ${USER_NAMESPACE}`, hint, number);
+  }
   return systemError('OVL_BPF', what, number === EPERM ? permissionHint() : undefined, number);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Interface settings by ioctl: index, MAC, MTU, queue length, up. netdevice(7); struct ifreq is 40 bytes, the
+ * Interface settings by ioctl: index, MAC, MTU, up. netdevice(7); struct ifreq is 40 bytes, the
  * name first.
  *
  * Names are looked up in the network namespace of the calling thread; /sys would show the one it was mounted
@@ -16,7 +16,6 @@ const SIOCSIFMTU = 0x8922;
 export const SIOCSIFHWADDR = 0x8924;
 export const SIOCGIFHWADDR = 0x8927;
 const SIOCGIFINDEX = 0x8933;
-const SIOCSIFTXQLEN = 0x8943;
 const IFF_UP = 1;
 const ARPHRD_ETHER = 1;
 const IFREQ_SIZE = 40;
@@ -89,19 +88,9 @@ export function interfaceMtu(name: string): number {
 }
 
 export function setInterfaceMtu(name: string, mtu: number): void {
-  setNumber(name, 'MTU', SIOCSIFMTU, mtu);
-}
-
-/** Sets txqueuelen: the number of frames that may wait to be read from a TAP. */
-export function setQueueLength(name: string, frames: number): void {
-  setNumber(name, 'queue length', SIOCSIFTXQLEN, frames);
-}
-
-function setNumber(name: string, what: string, command: number, value: number): void {
   const request = ifreq(name);
-  ifreqValue(request).setInt32(0, value, true);
-  if (!control(command, request))
-    throw systemError('OVL_LINK', `cannot set the ${what} of ${name} to ${value}`);
+  ifreqValue(request).setInt32(0, mtu, true);
+  if (!control(SIOCSIFMTU, request)) throw systemError('OVL_LINK', `cannot set the MTU of ${name} to ${mtu}`);
 }
 
 /** Returns true if the interface was down. */

@@ -184,6 +184,14 @@ export function setGsoMaxSegs(index: number, segments: number): string | undefin
   return askNetlink(newLinkRequest(index, attributeOf(IFLA_GSO_MAX_SEGS, u32Bytes(segments))));
 }
 
+/**
+ * Sets txqueuelen: the number of frames that may wait to be read from a TAP. The kernel refuses the ioctl for
+ * this in a user namespace. Returns undefined, or the name of the error.
+ */
+export function setQueueLength(index: number, frames: number): string | undefined {
+  return askNetlink(newLinkRequest(index, attributeOf(IFLA_TXQLEN, u32Bytes(frames))));
+}
+
 /** An RTM_NEWLINK request that changes one attribute of an existing interface. */
 export function newLinkRequest(index: number, attribute: Uint8Array): Uint8Array {
   return netlinkRequestOf(RTM_NEWLINK, NLM_F_ACK, [headerOf(index), attribute]);

@@ -112,7 +112,8 @@ export function queryOn(fd: number, request: Uint8Array, isWanted?: BodyFilter):
 /** Like `queryNetlink`, but throws OverlaydError. `what` completes "cannot …". */
 export function requireNetlink(protocol: number, request: Uint8Array, what: string): Uint8Array[] {
   const response = queryNetlink(protocol, request);
-  if (typeof response === 'string') throw new OverlaydError('OVL_NETLINK', `cannot ${what}: ${response}`);
+  if (typeof response === 'string')
+    throw new OverlaydError('OVL_NETLINK', `cannot ${what}: ${response}`, { details: { errno: response } });
   return response;
 }
 

@@ -12,9 +12,9 @@
 import { close } from 'node:fs';
 import { promisify } from 'node:util';
 import { OverlaydError } from '../base/errors.ts';
-import { interfaceMtu, isInterfaceName, setInterfaceMtu, setInterfaceUp, setQueueLength } from './ifreq.ts';
+import { interfaceMtu, isInterfaceName, setInterfaceMtu, setInterfaceUp } from './ifreq.ts';
 import * as libc from './libc.ts';
-import { readLink, setGsoMaxSegs } from './links.ts';
+import { readLink, setGsoMaxSegs, setQueueLength } from './links.ts';
 import type { Link } from './links.ts';
 import { inNamespace, inNamespaceOf } from './netns.ts';
 import { systemError } from './system-error.ts';
@@ -235,7 +235,12 @@ function configure(request: TapRequest, existing: Link | undefined, fds: readonl
   // see tap-children.ts.
   const gsoError = setGsoMaxSegs(index, request.endpoint?.gsoMaxSegs ?? GSO_MAX_SEGS);
   if (gsoError !== undefined) notes.push(`${name}: gso_max_segs not set (${gsoError})`);
-  setQueueLength(name, request.endpoint === undefined ? QUEUE_FRAMES : ENDPOINT_QUEUE_FRAMES);
+  const queueError = setQueueLength(
+    index,
+    request.endpoint === undefined ? QUEUE_FRAMES : ENDPOINT_QUEUE_FRAMES,
+  );
+  if (queueError !== undefined)
+    notes.push(`${name}: txqueuelen not set (${queueError}), so bursts may be lost`);
   if (request.endpoint === undefined) setInterfaceUp(name);
   else if (request.endpoint.mac !== undefined) tun.setMac(fds[0] as number, name, request.endpoint.mac);
 

@@ -27,6 +27,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
   const feature = new PortsFeature({
     endpoints,
     gateway: {
+      showsBackends: () => true,
       refresh: async () => undefined,
       setPortForwarding: () => undefined,
       whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
