@@ -21,6 +21,7 @@ tap.setTimeout(1_200_000);
 const PAGE = 'docs/guides/home.md';
 const TEXT = readFileSync(new URL(PAGE, PROGRAM_ROOT), 'utf8');
 const SERVER_IP = '203.0.113.1';
+const [SERVER_IPV6, CLIENT_IPV6] = ['2001:db8::1', '2001:db8::2'];
 const COMMANDS = Array.from(
   TEXT.matchAll(/^(server|home|client)[#$] (.*)/gm),
   ([, name, line = '']) => [name as 'server' | 'home' | 'client', line] as const,
@@ -51,8 +52,8 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   writeFileSync(join(home.directory, 'site/default.conf'), config);
 
   const hosts = { server, home };
-  const visit = async (): Promise<string> => {
-    const line = COMMANDS.find(([name]) => name === 'client')![1].replace(SERVER_IP, serverIp);
+  const visit = async (address = serverIp): Promise<string> => {
+    const line = COMMANDS.find(([name]) => name === 'client')![1].replace(SERVER_IP, address);
     return (await client.exec(['sh', '-c', `${line} -s -m 3`])).stdout;
   };
   const untilGreeted = (what: string): Promise<unknown> =>
@@ -61,8 +62,8 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   let token = '';
   for (const [name, line] of COMMANDS) {
     if (name === 'client') continue;
-    const isInit = line === 'overlayd init';
-    const command = isInit && isInCloud ? inlineCommand('init --advertise-addr') : line;
+    const isInit = line.startsWith('overlayd init');
+    const command = isInit && isInCloud ? inlineCommand('init --encrypted --advertise-addr') : line;
     const filled = command.replace('ovd1.…', token).replace(SERVER_IP, serverIp);
     const output = await shell(hosts[name], `{ ${filled}; } 2>&1`);
     if (isInit) token = tokenIn(output);
@@ -70,6 +71,15 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   }
   await untilGreeted('the application sees the address of the client');
   t.pass('the application answers on port 443 of the server, and sees the address of the client');
+  if (!isInCloud) {
+    server.host.ip('addr', 'add', `${SERVER_IPV6}/64`, 'dev', 'eth0', 'nodad');
+    server.host.ip('addr', 'add', 'fe80::2/64', 'dev', 'eth0', 'nodad');
+    client.ip('addr', 'add', `${CLIENT_IPV6}/64`, 'dev', 'eth0', 'nodad');
+    const isGreeted = async (): Promise<boolean> =>
+      (await visit(`[${SERVER_IPV6}]`)) === `Hello, ${CLIENT_IPV6}\n`;
+    await until('the application answers an IPv6 client', WAIT_MS, isGreeted);
+    t.pass('the application sees the address of an IPv6 client, although the home has no IPv6');
+  }
   for (const [name, host] of Object.entries(hosts)) {
     const output = await shell(host, 'overlayd peers; overlayd doctor; echo "exit code $?"');
     t.comment(output);
