@@ -7,7 +7,8 @@
  *
  * A SYNC carries the checkpoint to a host that missed the votes, or whose disk was restored. That host
  * accepts only a checkpoint that it has computed or signed itself, so a misled member cannot forward a forged
- * one.
+ * one. The exception is a host whose revocation was undone, which had no vote meanwhile. It relies on the
+ * vote of a member that it knows.
  *
  *   key:   32-byte voter's key · u8 checkpoint number modulo 2
  *   value: 32-byte hash of the checkpoint · 64-byte signature · u8 1 if the voter has applied it
@@ -86,7 +87,10 @@ export class Checkpoints {
     const roster = this.#roster;
     const theirs = lists.checkpoint;
     const ahead = (theirs?.number ?? 0) - (roster.ledger.checkpoint?.number ?? 0);
-    if (theirs !== undefined && ahead > 0 && this.#isOwn(theirs)) {
+    if (
+      theirs !== undefined &&
+      (this.isMissed(theirs) || (ahead > 0 && this.#isFromOwnAbsence(theirs, lists)))
+    ) {
       // The checkpoints in between may have dropped invitations that were closed without this host's
       // knowledge.
       const listed = new Set(lists.invitations.map(({ id }) => id));
@@ -111,11 +115,31 @@ export class Checkpoints {
       });
   }
 
-  #isOwn({ hash, votes }: Checkpoint): boolean {
-    const { keyHex } = this.#roster.self;
+  /** Whether a checkpoint is newer than this host's, and this host has signed it or computes the same. */
+  isMissed(checkpoint: Checkpoint): boolean {
+    const { self, ledger } = this.#roster;
+    const { number, hash } = checkpoint;
+    if (number <= (ledger.checkpoint?.number ?? 0)) return false;
+    return (
+      this.#hasVote(checkpoint, self.keyHex) || hash === this.#voted || hash === this.#compute(true)?.hash
+    );
+  }
+
+  /** Whether this host was restored after the checkpoint's stamp, and an admin that it knows has voted. */
+  #isFromOwnAbsence(checkpoint: Checkpoint, { revocations }: Lists): boolean {
+    const { self, view } = this.#roster;
+    const own = revocations.find(({ keyHex }) => keyHex === self.keyHex);
+    if (own?.action !== 'restore' || own.stamp <= checkpoint.stamp || view.isRevoked(own.byKeyHex))
+      return false;
+    return [...view.members.values()].some(
+      ({ name, keyHex }) =>
+        this.#deps.state.identities.isAdmin(name, keyHex) && this.#hasVote(checkpoint, keyHex),
+    );
+  }
+
+  #hasVote({ hash, votes }: Checkpoint, keyHex: string): boolean {
     const signature = votes.get(keyHex);
-    if (signature !== undefined && isVote(hash, keyHex, signature, this.#deps.verifier)) return true;
-    return hash === this.#voted || hash === this.#compute(true)?.hash;
+    return signature !== undefined && isVote(hash, keyHex, signature, this.#deps.verifier);
   }
 
   /** Returns the next checkpoint, if one is due. */

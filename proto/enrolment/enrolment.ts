@@ -8,7 +8,8 @@
  * 2. roster.ts stores and enforces that.
  * 3. channel.ts encrypts the stream between two hosts.
  * 4. issuing.ts and joining.ts are the two sides of a JOIN.
- * 5. sync.ts and syncs.ts keep the members' ledgers and gossip keys equal.
+ * 5. sync.ts and syncs.ts keep the members' ledgers and gossip keys equal. proofs.ts and disputes.ts handle
+ *    members that do not know each other, or disagree.
  * 6. checkpoints.ts drops old history.
  * 7. uplink-channels.ts connects hosts behind a router.
  */
@@ -85,9 +86,10 @@ const READ_GAP_MS = 20;
 const HANDSHAKES_PER_SECOND = 50;
 /**
  * Tokens from before a restart may have been cancelled meanwhile. They are accepted again after a successful
- * SYNC, or after this time.
+ * SYNC, or after this time, in which any member that can reach this host calls it. A host that knows no other
+ * member waits too, because it cannot tell a restart from a restore.
  */
-const CATCH_UP_MS = 5_000;
+const CATCH_UP_MS = 15_000;
 const NO_MEMBERS: ReadonlyMap<string, AdmittedHost> = new Map();
 
 export class Enrolment implements EnrolmentNode {
@@ -360,7 +362,7 @@ export class Enrolment implements EnrolmentNode {
     const checkpoints = new Checkpoints(deps, roster);
     const syncs = new Syncs(deps, roster, checkpoints, () => this.#cluster?.roster === roster);
     const isUpToDate = (now: number): boolean =>
-      syncs.hasAgreed || roster.ledger.addresses.size === 0 || now - (this.#startMs ?? now) >= CATCH_UP_MS;
+      syncs.hasAgreed || now - (this.#startMs ?? now) >= CATCH_UP_MS;
     const issuing = new Issuing(deps, roster, isUpToDate);
     const queries = new AddressQueries(deps, roster, syncs.psk);
     const channels = new UplinkChannels(deps, roster, syncs.psk);

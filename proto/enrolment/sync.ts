@@ -21,13 +21,14 @@ import { Secret } from '../tunnel/secret.ts';
 import { outOfTurn } from './channel.ts';
 import type { Channel, Conversation } from './channel.ts';
 import type { Checkpoints } from './checkpoints.ts';
+import { settle } from './disputes.ts';
 import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
 import { decodeInvitation, encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { withInvitations } from './ledger.ts';
 import { ListReader, listMessages, listsHash } from './lists.ts';
 import type { Message } from './messages.ts';
-import type { Roster } from './roster.ts';
+import type { Lists, Roster } from './roster.ts';
 import { tokenId } from './token.ts';
 
 export type SyncOutcome =
@@ -64,6 +65,7 @@ export class Sync implements Conversation {
   #viewHash = '';
   #reader: ListReader | undefined;
   #rejected: readonly Revocation[] = [];
+  #ages: Lists['ages'];
   #lacksCheckpoint = false;
   #delivered: readonly string[] = [];
   readonly #secrets: Invitation[] = [];
@@ -85,7 +87,7 @@ export class Sync implements Conversation {
     if (!this.#parts.isCurrent()) return this.#fail(now, 'this host has moved to another cluster');
     if (this.#expected === 'end' && this.#reader?.take(message) === true) return;
     if (this.#expected === 'keys' && message.type === 'secret') return this.#noteSecret(message);
-    if (this.#expected === 'sync' && message.type === 'refused')
+    if ((this.#expected === 'sync' || this.#expected === 'end') && message.type === 'refused')
       return this.#finish(now, { type: 'refused', refusal: message.refusal });
     if (message.type !== this.#expected) throw outOfTurn(message);
     switch (message.type) {
@@ -106,12 +108,24 @@ export class Sync implements Conversation {
     this.#parts.onDone(now, { type: 'failed', error });
   }
 
+  /** Takes over a stream on which the dialler has sent its lists as a proof (proofs.ts). */
+  continueAfterLists(now: number, reader: ListReader): void {
+    this.#isDialler = false;
+    this.#sendLists(reader);
+    this.#sendView(now);
+  }
+
   #handleSync(now: number, hash: string): void {
     const { deps, roster } = this.#parts;
     this.#isDialler = this.#listsHash !== undefined;
     if (!this.#isDialler) this.#channel.send([this.first()]);
     if (hash === this.#listsHash) return this.#sendView(now);
-    this.#reader = new ListReader(deps, roster.ledger);
+    this.#sendLists(new ListReader(deps, roster.ledger));
+  }
+
+  #sendLists(reader: ListReader): void {
+    const { deps, roster } = this.#parts;
+    this.#reader = reader;
     this.#expected = 'end';
     this.#channel.send([...listMessages(deps, roster.ledger), { type: 'end' }]);
   }
@@ -124,7 +138,8 @@ export class Sync implements Conversation {
     this.#lacksCheckpoint =
       (lists?.checkpoint?.number ?? 0) >= (checkpoint?.number ?? 1) &&
       lists?.checkpoint?.hash !== checkpoint?.hash;
-    const rejected = (lists?.revocations ?? []).filter((each) => deps.state.revocations.isNewer(each));
+    const rejected = (lists?.revocations ?? []).filter((each) => deps.state.revocations.wouldChange(each));
+    this.#ages = lists?.ages;
     this.#rejected = rejected.slice(0, REJECTED_MAX);
     this.#viewHash = roster.view.hash;
     this.#expected = 'view';
@@ -134,9 +149,11 @@ export class Sync implements Conversation {
   }
 
   #handleView(now: number, hash: string, rejected: readonly string[]): void {
-    const { deps } = this.#parts;
+    const { deps, roster } = this.#parts;
     if (hash !== this.#viewHash) {
       const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
+      if (settle(now, deps, roster, { peer: this.#peer(), ours, theirs: this.#rejected, ages: this.#ages }))
+        return this.#fail(now, 'this host has repeated a revocation that only one of the two hosts applied');
       const revocations = [
         ...ours.map(({ name, byName }) => ({ name, byName, accepted: 'here' as const })),
         ...this.#rejected.map(({ name, byName }) => ({ name, byName, accepted: 'there' as const })),

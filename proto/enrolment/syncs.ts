@@ -11,11 +11,12 @@ import { below, shuffle } from '../rng.ts';
 import { isStandIn } from '../stand-in.ts';
 import { isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
-import { Channel, outOfTurn } from './channel.ts';
+import { Channel } from './channel.ts';
 import type { ChannelDeps, Conversation } from './channel.ts';
 import type { Checkpoints } from './checkpoints.ts';
-import type { Dispute, EnrolmentDeps, Host, Refusal } from './interface.ts';
+import type { Dispute, EnrolmentDeps, Host } from './interface.ts';
 import type { Invitation } from './invitation.ts';
+import { Proofs } from './proofs.ts';
 import type { Roster } from './roster.ts';
 import { Sync } from './sync.ts';
 import type { SyncOutcome } from './sync.ts';
@@ -49,6 +50,7 @@ export class Syncs {
   readonly #deps: EnrolmentDeps & ChannelDeps;
   readonly #roster: Roster;
   readonly #checkpoints: Checkpoints;
+  readonly #proofs: Proofs;
   readonly #isCurrent: () => boolean;
   /** These three are by key. */
   readonly #running = new Set<string>();
@@ -72,6 +74,7 @@ export class Syncs {
     this.#deps = deps;
     this.#roster = roster;
     this.#checkpoints = checkpoints;
+    this.#proofs = new Proofs(deps, roster, checkpoints);
     this.#isCurrent = isCurrent;
   }
 
@@ -96,19 +99,17 @@ export class Syncs {
     );
   }
 
-  /** The conversation with a host that dialled this one with the members' psk. */
-  accept(channel: Channel, peer: Host): Conversation {
-    const refusal = this.#refusalOf(peer);
-    if (refusal === undefined) return this.#converse(channel, peer.keyHex, () => {});
-    return {
-      handleMessage: (_now, message) => {
-        if (message.type !== 'sync') throw outOfTurn(message);
-        this.#deps.counters.add('sync:refused');
-        channel.send([{ type: 'refused', refusal }]);
-        channel.end();
-      },
-      handleFailure: () => {},
-    };
+  /**
+   * The conversation with a host that dialled this one with the members' psk. The name is not checked,
+   * because a renamed host sends the admission for its new name only during the SYNC.
+   */
+  accept(channel: Channel, { keyHex }: Host): Conversation {
+    // After a SYNC, the dialler would try to gossip with a host that has left.
+    if (this.#deps.swim.self.state === 'left')
+      return { handleMessage: () => channel.end(), handleFailure: () => {} };
+    const startSync = (): Sync => this.#converse(channel, keyHex, () => {});
+    const isAdmitted = this.#roster.view.membership.admitted.has(keyHex);
+    return isAdmitted ? startSync() : this.#proofs.accept(channel, keyHex, startSync);
   }
 
   withName(now: number, name: string, gapMs = REQUEST_GAP_MS): boolean {
@@ -214,11 +215,11 @@ export class Syncs {
       const member = swim.member(host.name);
       const addr = this.#addressOf(host.name);
       if (host.keyHex === self.keyHex || addr === undefined) continue;
-      // A host also leaves when it stops without containers. Across a router, only one of the two can call
-      // the other again.
-      if (member?.state !== 'left' || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip))
-        addresses.set(host.name, addr);
-      if (member?.state !== 'left') (isUp(member) ? up : lost).push(host);
+      // A host also leaves when it stops without containers. A permanent one may return from a backup that
+      // knows no address. Across a router, only one of the two can call the other again.
+      const isSought = member?.state !== 'left' || !host.isEphemeral;
+      if (isSought || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip)) addresses.set(host.name, addr);
+      if (isSought) (isUp(member) ? up : lost).push(host);
     }
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
     this.#scanned = { version: swim.version, hash: view.hash, lost, up, hasUnknown };
@@ -231,17 +232,6 @@ export class Syncs {
 
   #addressOf(name: string): Address | undefined {
     return this.#deps.swim.member(name)?.addr ?? this.#roster.ledger.addresses.get(name);
-  }
-
-  /**
-   * The name is not checked, because a renamed host sends the admission for its new name only during the
-   * SYNC.
-   */
-  #refusalOf({ keyHex }: Host): Refusal | undefined {
-    const { view } = this.#roster;
-    if (view.membership.admitted.has(keyHex)) return undefined;
-    if (!view.isRevoked(keyHex)) return { reason: 'not-member', detail: '' };
-    return { reason: 'revoked', detail: this.#deps.state.revocations.about(keyHex)?.byName ?? '' };
   }
 
   #converse(channel: Channel, keyHex: string, finish: OnDone): Sync {

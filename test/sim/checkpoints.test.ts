@@ -261,3 +261,25 @@ void tap.test(
     t.same(checkpointsOf(fleet), [2, 2]);
   },
 );
+
+void tap.test('a revocation can be undone after checkpoints that its host had no vote on', async (t) => {
+  const [fleet, a, , c] = chain('a', 'b', 'c');
+  fleet.removeMany(a, 511);
+  fleet.wait(a);
+  a.revoke(c);
+  fleet.run(60_000, a);
+  t.same(checkpointsOf(fleet), [2, 2, 0]);
+  a.revoke(c, 'restore');
+  t.ok(fleet.cluster.together(fleet.real));
+});
+
+void tap.test('a restored founder knows a member by a checkpoint that it has signed', async (t) => {
+  const [fleet, a] = chain('a');
+  const restore = a.backUp();
+  fleet.join('b', a);
+  fleet.removeMany(a, 512);
+  fleet.wait(a);
+  t.same(checkpointsOf(fleet), [2, 2]);
+  restore();
+  t.ok(fleet.cluster.together(fleet.real));
+});

@@ -164,6 +164,7 @@ void t.test('a host learns of its removal after a checkpoint has dropped the rev
   const worker = fleet.worker('w', token);
   worker.node.crash();
   p.revoke(worker);
+  p.state.revocations.ages.note(p.state.revocations.about(worker.keyHex)!, 48 * HOUR_MS);
   p.node.crash();
   p.saved = withRemovedHosts(p.saved!, p, 512, Math.ceil(p.state.clock.read()) + 10);
   for (const { node } of [p, worker]) node.wallOffsetMs += 48 * HOUR_MS;
@@ -185,7 +186,7 @@ void t.test('a member that has missed the admission of a host does not make it g
   a.node.crash();
   restore();
   t.notOk(fleet.findsOwnRemoval(worker, token, DETECTION_MS));
-  t.ok(b.enrolment.counters().get('sync:refused'), 'the restored member has refused it');
+  t.ok(b.members.includes('w'), 'the host has proven its admission');
   a.node.start();
   t.ok(fleet.together([a, b, worker]));
 });

@@ -9,8 +9,8 @@
  * revocation itself, but only if it knew the revocation well before the signer was revoked. Otherwise a
  * revoked host could get its revocations signed by a peer that learns of its removal a moment later.
  *
- * In a closed cluster nothing is signed again. New hosts get all revocations from the host that admits them,
- * and a host that was misled must not spread the error.
+ * In a closed cluster carriers sign nothing again. New hosts get all revocations from the host that admits
+ * them, and a host that was misled must not spread the error.
  */
 import { toHex } from '../../bytes.ts';
 import type { Identities } from './identities.ts';

@@ -187,6 +187,9 @@ export class Revocations {
       identities.admitted === undefined
         ? contents.map(({ keyHex }) => this.about(keyHex)?.stamp ?? 0)
         : [this.latestStamp()];
+    // A repetition must also replace the original on the hosts that apply it.
+    for (const { keyHex, stamp } of this.#refused.values())
+      if (contents.some((content) => content.keyHex === keyHex)) before.push(stamp);
     const first = Math.max(Math.floor(wall()), ...before.map((stamp) => stamp + 1));
     return contents.map((content, i) => signRevocation({ ...content, stamp: first + i }, self, signer));
   }
@@ -480,6 +483,12 @@ export class Revocations {
     if (revocation.stamp <= this.#droppedUpTo) return false;
     const known = this.#held.get(canonicalHex(revocation.keyHex))?.revocation;
     return known === undefined || isLater(revocation, known);
+  }
+
+  /** Whether accepting a revocation would exclude or restore its key. */
+  wouldChange(revocation: Revocation): boolean {
+    const { action, keyHex } = revocation;
+    return this.isNewer(revocation) && this.#deps.identities.isRevokedKey(keyHex) === (action === 'restore');
   }
 
   #isAllowed(revocation: Revocation, mayRevoke: (revocation: Revocation) => boolean): boolean {

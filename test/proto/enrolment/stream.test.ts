@@ -1,7 +1,9 @@
 /** The enrolment stream of a simulated member under bad input: its bounds, and a seeded fuzz test. */
 import t from 'tap';
 import type { Test } from 'tap';
+import { fromHex } from '../../../proto/bytes.ts';
 import { Counters } from '../../../proto/counters.ts';
+import { signAdmission } from '../../../proto/enrolment/admission.ts';
 import { Channel } from '../../../proto/enrolment/channel.ts';
 import type { ChannelDeps } from '../../../proto/enrolment/channel.ts';
 import type { Message } from '../../../proto/enrolment/messages.ts';
@@ -55,12 +57,38 @@ function setUp(hooks: Partial<TunnelCrypto> = {}, seed = testSeed()) {
 void t.test('a host that knows the cluster id but is no member learns only that it is refused', async (t) => {
   const { cluster, b, outside, dial } = setUp();
   const messages: Message[] = [];
-  dial(outside, cheapIdentity('outside'), (_channel, message) => messages.push(message));
+  dial(outside, cheapIdentity('outside'), (channel, message) => {
+    if (message.type === 'sync') channel.send([{ type: 'end' }]);
+    else messages.push(message);
+  });
   const claimed = { ...cheapIdentity('outside'), signer: cheapIdentity(b.name).signer };
   const failures = dial(outside, claimed, (_channel, message) => messages.push(message));
   cluster.sim.run(1_000);
   t.same(messages, [{ type: 'refused', refusal: { reason: 'not-member', detail: '' } }]);
   t.equal(failures.length, 1, "a handshake that claims a member's identity without its key gets no answer");
+});
+
+void t.test('an admission proves a membership only with the signature of a member', async (t) => {
+  const repliesTo = (signer: Identity['signer'], changes = {}): string[] => {
+    const { cluster, a, outside, dial } = setUp();
+    const { name, keyHex } = outside;
+    const content = { name, keyHex, flags: 0, stamp: 1, clusterId: a.saved!.id, ...changes };
+    const bytes = fromHex(signAdmission(content, signer).hex);
+    const replies = new Set<string>();
+    dial(outside, cheapIdentity('outside'), (channel, { type }) => {
+      if (type === 'sync') channel.send([{ type: 'admission', bytes }, { type: 'end' }]);
+      else replies.add(type);
+    });
+    cluster.sim.run(1_000);
+    t.equal(a.saved!.admissions.length, replies.has('view') ? 3 : 2, 'only a valid proof is stored');
+    return [...replies];
+  };
+  const [member, own] = [cheapIdentity('b').signer, cheapIdentity('outside').signer];
+  t.same(repliesTo(member), ['admission', 'invitation', 'end', 'view']);
+  t.same(repliesTo(own), ['refused']);
+  t.same(repliesTo(member, { clusterId: '00'.repeat(16) }), ['refused']);
+  t.same(repliesTo(member, { keyHex: '11'.repeat(32) }), ['refused']);
+  t.same(repliesTo({ ...own, publicKey: member.publicKey }), []);
 });
 
 void t.test('a wrong mac1 costs no Diffie-Hellman, gets no answer, and mutes only enrolment', async (t) => {

@@ -1,0 +1,74 @@
+/**
+ * Ends the disputes that honest hosts can get into. A revocation counts only if it arrives before that of its
+ * signer, so two members can differ for good. A member then signs it again, in two cases:
+ *
+ * - This host has revoked the signer, and one of the two hosts had accepted the revocation before that. The
+ *   signer was therefore still a member when it decided.
+ * - The revocation is that of an ephemeral host that is down. Such a host joins again if it returns.
+ *
+ * Any other revocation may be the work of a host that was revoked already, so it is left to the operator.
+ */
+import type { Revocation } from '../state/trust/revocation.ts';
+import { isUp } from '../swim/peer.ts';
+import { EnrolmentError } from './interface.ts';
+import type { EnrolmentDeps, Host } from './interface.ts';
+import type { Lists, Roster } from './roster.ts';
+
+export interface Difference {
+  readonly peer: Host;
+  /** The revocations that only this host applies, and those that only the peer applies. */
+  readonly ours: readonly Revocation[];
+  readonly theirs: readonly Revocation[];
+  readonly ages: Lists['ages'];
+}
+
+/** Returns whether any revocation was repeated. */
+export function settle(now: number, deps: EnrolmentDeps, roster: Roster, difference: Difference): boolean {
+  const repeatable = repeatableOf(deps, roster, difference);
+  try {
+    // Once its signer is gone, a revocation counts as a removal. `revoke` would reserve the ranges again.
+    for (const { action, name, keyHex } of repeatable)
+      roster.revoke(now, { action: action === 'restore' ? action : 'forget', name, keyHex }, false);
+  } catch (error) {
+    if (!(error instanceof EnrolmentError)) deps.onEvent(now, { type: 'save-failed', error });
+    return false;
+  }
+  return repeatable.length > 0;
+}
+
+function repeatableOf(
+  { state: { revocations, identities }, swim }: EnrolmentDeps,
+  { view, self }: Roster,
+  { peer, ours, theirs, ages }: Difference,
+): Revocation[] {
+  /** An ephemeral signer is left out, because no operator has decided on its removal. */
+  const endOfSigner = ({ byKeyHex }: Revocation): Revocation | undefined =>
+    view.isRevoked(byKeyHex) && !view.isEphemeral(byKeyHex) ? revocations.about(byKeyHex) : undefined;
+
+  /** This host has revoked the signer, or the host that revoked the signer, and so on. */
+  const isInherited = (revocation: Revocation): boolean => {
+    const chain = new Set([endOfSigner(revocation)]);
+    for (const end of chain) if (end !== undefined) chain.add(endOfSigner(end));
+    return [...chain].some((end) => end?.byKeyHex === self.keyHex);
+  };
+
+  const wasInTime = (revocation: Revocation): boolean => {
+    const end = endOfSigner(revocation);
+    if (end?.byKeyHex !== self.keyHex) return false;
+    const endedForMs = Math.max(revocations.heldForMs(end.keyHex), revocations.ages.of(end));
+    return (ages?.get(revocation)?.heldForMs ?? 0) > endedForMs;
+  };
+
+  const isOfAbsentWorker = ({ action, keyHex }: Revocation): boolean =>
+    action !== 'restore' && view.isEphemeral(keyHex) && !isUp(swim.member(view.nameOf(keyHex)));
+
+  if (view.isEphemeral(self.keyHex) || !view.isMember(peer)) return [];
+  const credible = identities.isAdmin(peer.name, peer.keyHex) ? theirs : [];
+  return [
+    ...ours.filter(isInherited),
+    // Another SYNC may have settled one meanwhile.
+    ...credible.filter(
+      (each) => revocations.wouldChange(each) && (wasInTime(each) || isOfAbsentWorker(each)),
+    ),
+  ];
+}
