@@ -105,8 +105,10 @@ export class ServicePorts {
       const known = ports.get(key);
       if (known === undefined ? ports.size < SERVICE_PORTS_MAX : isLater(value, known)) ports.set(key, value);
     }
+    // A closed port that looks old may come from a slow clock, and an absent host would open it again.
+    const needsRoom = ports.size > SERVICE_PORTS_MAX / 2;
     for (const [key, { network, isClosed, atMs }] of ports)
-      if (isGone(network) || (isClosed && reachedMs - atMs > GONE_KEEP_MS)) ports.delete(key);
+      if (isGone(network) || (isClosed && needsRoom && reachedMs - atMs > GONE_KEEP_MS)) ports.delete(key);
     this.#set(ports);
     if (!this.#isKept) keep([...ports.values()]);
     this.#isKept = true;

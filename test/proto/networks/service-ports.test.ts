@@ -83,11 +83,25 @@ void t.test('the later change of a port wins, even when a host returns with an e
   const back = cluster.host('a', disk);
   cluster.run([back, b], 20_000);
   sub.same([shown(back), shown(b)], [[], []]);
-  cluster.wallMs += HALF_A_YEAR_MS;
-  cluster.run([back, b], 1_000);
-  sub.not(cluster.records.size, 0, 'a step of the clock deletes nothing at once');
-  cluster.run([back, b], 2 * 3_600_000);
-  sub.equal(cluster.records.size, 0, 'in the end it is forgotten');
+});
+
+void t.test('closed ports that look old are forgotten only when the table needs room', async (sub) => {
+  for (const [count, kept] of [
+    [1, 1],
+    [SERVICE_PORTS_MAX, 0],
+  ] as const) {
+    const cluster = new Cluster();
+    const closed = { ...web, isClosed: true, atMs: cluster.wallMs, by: 'a' };
+    const a = cluster.host(
+      'a',
+      Array.from({ length: count }, (_, i) => ({ ...closed, hostPort: i + 1 })),
+    );
+    cluster.wallMs += HALF_A_YEAR_MS;
+    for (const now of [0, 60_000]) a.step(now);
+    sub.equal(cluster.records.size, count, 'a step of the clock deletes nothing at once');
+    for (const hours of [1, 2]) a.step(hours * 3_600_000);
+    sub.equal(cluster.records.size, kept);
+  }
 });
 
 void t.test(

@@ -199,3 +199,12 @@ void t.test(
     sub.strictSame([shown(a, 'open'), shown(a, 'own')], ['0 ', '1 newcomer']);
   },
 );
+
+void t.test('a removal of rules is kept although a slow clock has dated it', async (sub) => {
+  const cluster = new Cluster();
+  const a = cluster.start('a');
+  a.change(0, { ...rules('web'), entries: [] });
+  cluster.wallMs += HALF_A_YEAR_MS;
+  cluster.run(3 * 3_600_000, 3_600_000);
+  sub.strictSame(a.get('shop')?.entries, []);
+});
