@@ -78,6 +78,8 @@ export interface Claim {
 }
 
 export interface StateNode {
+  /** The epoch of this host's records. It rises if another host knows a later one. */
+  readonly epoch: bigint;
   /**
    * Called after every command, so that the driver can poll for output. Writers therefore don't need to
    * flush.
@@ -130,3 +132,6 @@ export interface StateNode {
   root(scope: number): bigint;
   counters(): ReadonlyMap<string, number>;
 }
+
+/** A new epoch skips this many numbers, because the sessions of address pools count up from the last one. */
+export const EPOCH_GAP = 1_000n;

@@ -74,6 +74,7 @@ export class AddressPools implements Addresses {
   /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
   #isPumping = false;
   #aheadMs = wallMs() - monotonicMs();
+  #epoch: bigint | undefined;
   #alive = '';
   #endpointsRead = { version: '', atMs: -Infinity };
 
@@ -147,9 +148,18 @@ export class AddressPools implements Addresses {
     const aheadMs = wallMs() - now;
     if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
     this.#aheadMs = aheadMs;
+    this.#followEpoch(now);
     if (this.#pools.updateMembers(now)) this.#soon();
     this.#readEndpoints(now);
     return now;
+  }
+
+  #followEpoch(now: number): void {
+    const { epoch } = this.#options.state;
+    if (epoch === this.#epoch) return;
+    this.#epoch = epoch;
+    for (const { pool } of this.#pools) pool.raiseSession(now, Number(epoch));
+    this.#soon();
   }
 
   #readEndpoints(now: number): void {

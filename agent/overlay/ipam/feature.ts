@@ -28,8 +28,6 @@ export interface AddressesOptions {
   readonly isConfigured: (name: string) => boolean;
   /** Resolves a network's name or id. Throws OverlaydError. */
   readonly nameOf: (nameOrId: string) => string;
-  /** The epoch of this run of the daemon. */
-  readonly epoch: bigint;
   readonly log: Log;
 }
 
@@ -42,11 +40,10 @@ export class AddressesFeature implements Feature {
   readonly #unwatch: Unwatch;
 
   constructor(options: AddressesOptions) {
-    const { config, state, gossip, reconciler, definitions, isConfigured, epoch, log } = options;
+    const { config, state, gossip, reconciler, definitions, isConfigured, log } = options;
     const parts = { ...options.membership, self: config.nodeName, isNode: config.isKubernetes, state };
     const pools = new AddressPools({
       self: config.nodeName,
-      session: Number(epoch),
       leaseMs: config.rangeLeaseMs ?? DEFAULT_LEASE_MS,
       membership: config.rangeLeaseMs === undefined ? new PoolMembership(parts) : undefined,
       stateDir: config.stateDir,

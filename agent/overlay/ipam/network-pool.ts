@@ -51,7 +51,6 @@ export interface PodCidrs {
 
 export interface PoolDeps {
   readonly self: string;
-  readonly session: number;
   readonly leaseMs: number;
   readonly stateDir: string;
   readonly state: StateNode;
@@ -106,7 +105,7 @@ export class NetworkPool {
         subnet: block,
         shared: this.shared ?? block,
         reserved: [this.gateway],
-        session: deps.session,
+        session: Number(deps.state.epoch),
         rng: systemRng(),
         leaseMs: deps.leaseMs,
         mayCreate: network.mayCreate,

@@ -55,7 +55,6 @@ export interface Credentials extends OpenedIdentity {
 }
 
 export interface ClusterLayer extends DatapathLayer {
-  readonly epoch: bigint;
   readonly state: State;
   readonly swim: Swim;
   readonly gossip: Gossip;
@@ -98,8 +97,10 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const addressFile = new AddressFile(below.config.stateDir, log);
   const storedAddress = addressFile.read();
   const config = (running.now = withoutForgottenAddress(running.now, storedAddress));
-  const epoch = nextEpoch(config.stateDir, wallMs());
   const pins = new PinFile(config.stateDir, log);
+  const pinned = pins.read();
+  const ownPin = pinned.find(({ name }) => name === config.nodeName);
+  const epoch = nextEpoch(config.stateDir, wallMs(), ownPin?.minEpoch);
   const revocations = new RevocationFile(config.stateDir, log);
   const state = new State(
     { node: config.nodeName, epoch },
@@ -108,7 +109,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       wall: wallMs,
       signer,
       verifier,
-      identities: { listed, pins: pins.read() },
+      identities: { listed, pins: pinned },
       revocations: revocations.read(),
     },
   );
@@ -196,7 +197,6 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   features.add(new AdoptionFeature({ swim, state, cluster, downHosts }));
   return {
     ...below,
-    epoch,
     state,
     swim,
     gossip,

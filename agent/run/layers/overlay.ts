@@ -130,7 +130,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
 /** Opens the networks, their address pools, the endpoint store and network policy. */
 async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<EndpointParts> {
   const { config, running, descriptors, features, log, dataplane, tapMtus } = below;
-  const { epoch, state, swim, gossip, forwarding, keys, cluster, links } = below;
+  const { state, swim, gossip, forwarding, keys, cluster, links } = below;
   const { reconciler } = forwarding;
   const networks = features.add(
     await NetworksFeature.open({
@@ -163,7 +163,6 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       isConfigured,
       membership: { node: cluster.node, isClosed: () => keys.isClosed },
       nameOf,
-      epoch,
       log,
     }),
   );

@@ -530,6 +530,14 @@ export class RangePool {
     this.#run(now);
   }
 
+  /** After a restore, other hosts may know a later session of this host, and then ignore its records. */
+  raiseSession(now: number, session: number): void {
+    if (session <= this.#state.session) return;
+    this.#state.session = session;
+    this.#state.touch();
+    this.#run(now);
+  }
+
   // Internal
 
   #handleAsk(now: number, from: string, ask: Ask): void {

@@ -143,6 +143,10 @@ export class OwnLogs {
     this.put(now, 0, TABLE_LEAVE, EMPTY, EMPTY);
   }
 
+  get hasLeft(): boolean {
+    return this.log(0)?.records.has(recordId(TABLE_LEAVE, '')) === true;
+  }
+
   /** Deleting a missing record does nothing. */
   delete(now: number, scope: number, table: number, key: Uint8Array): void {
     const own = this.#logs.get(scope);

@@ -57,6 +57,8 @@ export class Merge {
   readonly #rates = new VerificationRates();
   /** Called when a block with our own signature extends our own log up to `head`. */
   onOwn: (now: number, name: LogName, head: number) => void = () => {};
+  /** Called when a host sends its own records with an epoch that is void. */
+  onOutdated: (now: number, owner: string) => void = () => {};
   /** Called when an unsigned message claims that our own log extends up to `head`. */
   onOwnHint: (now: number, from: string, name: LogName, head: number) => void = () => {};
 
@@ -147,6 +149,7 @@ export class Merge {
     }
     if (!store.serves(scope)) return this.#refuse('not-interested');
     const refusal = identities.check(owner, key, epoch);
+    if (refusal === 'old-epoch' && from === owner) this.onOutdated(now, owner);
     if (refusal !== undefined) return this.#refuse(refusal);
     if (!owners.accepts(owner, epoch)) return this.#refuse('owner-left');
     if (epoch < (store.log(scope, owner)?.epoch ?? 0n)) return this.#refuse('old-epoch');

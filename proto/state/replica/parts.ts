@@ -12,12 +12,14 @@ import { Heads } from '../spread/heads.ts';
 import { Hlc } from '../records/hlc.ts';
 import { ClusterClock } from '../trust/cluster-clock.ts';
 import { Identities } from '../trust/identities.ts';
+import { EPOCH_GAP } from '../interface.ts';
 import { Merge } from '../repair/merge.ts';
-import { encodePull } from '../wire/messages.ts';
+import { encodeOutdated, encodePull } from '../wire/messages.ts';
 import type { StateConfig, StateDeps } from './options.ts';
 import { Outbox, URGENCY } from '../sending/outbox.ts';
 import { OwnLogs } from '../log/own-logs.ts';
 import { Owners } from '../log/owners.ts';
+import { PeerRates } from '../sending/peer-rates.ts';
 import { Peers } from './peers.ts';
 import { Piggyback } from '../spread/piggyback.ts';
 import { Revocations } from '../trust/revocations.ts';
@@ -81,10 +83,26 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
     const have = ownLogs.log(name.scope)?.have ?? 0;
     return name.epoch > ownLogs.epoch || (name.epoch === ownLogs.epoch && head > have);
   };
-  merge.onOwn = (now, name, head) => {
-    if (!isAhead(name, head) || !backoff.take(now)) return;
+  const renumberAbove = (now: number, epoch: bigint): void => {
+    if (!backoff.take(now)) return;
     counters.add('renumbered');
-    ownLogs.renumber(now, name.epoch + 1n);
+    ownLogs.renumber(now, epoch + EPOCH_GAP);
+    // The next run starts above this host's own pin.
+    identities.accept(self, selfKey, ownLogs.epoch);
+  };
+  merge.onOwn = (now, name, head) => {
+    if (isAhead(name, head)) renumberAbove(now, name.epoch);
+  };
+
+  // A restore and a wrong clock can give a host an epoch that it has ended before. A peer that has restarted
+  // since has no signed record of that, but only its pin.
+  const outdatedRates = new PeerRates(1, 1);
+  merge.onOutdated = (now, owner) => {
+    if (owners.isPeer(owner) && outdatedRates.take(now, owner, 1))
+      outbox.send(URGENCY.control, owner, encodeOutdated(identities.minEpochOf(owner)), false);
+  };
+  const handleOutdated = (now: number, from: string, minEpoch: bigint): void => {
+    if (minEpoch > ownLogs.epoch && owners.isPeer(from) && !ownLogs.hasLeft) renumberAbove(now, minEpoch);
   };
   const hintBackoff = new Backoff(RENUMBER_MIN_MS, RENUMBER_MAX_MS);
   const onOwnHint = (now: number, from: string, name: LogName, head: number): void => {
@@ -124,5 +142,6 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   gaps.onGiveUp = (now, scope) => client.trigger(now, scope, undefined);
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
   const spreading = { merge, targets, epidemic, heads, gaps, piggyback, distributor };
-  return { ...base, ...spreading, clock, revocations, sendLeaveRecord, client, server, treeRepair, peers };
+  const repair = { sendLeaveRecord, handleOutdated, client, server, treeRepair };
+  return { ...base, ...spreading, ...repair, clock, revocations, peers };
 }

@@ -99,10 +99,6 @@ export class State implements StateNode {
     return this.#parts.revocations;
   }
 
-  /**
-   * Our current epoch, to be published in Meta. Higher than the configured one if another host had a newer
-   * log of ours.
-   */
   get epoch(): bigint {
     return this.#parts.ownLogs.epoch;
   }
@@ -281,6 +277,8 @@ export class State implements StateNode {
         return this.#parts.client.handleBusy(now, from, message.id, message.retryAfterMs);
       case 'notice':
         return this.#parts.revocations.handleNotice(now, message.revocation);
+      case 'outdated':
+        return this.#parts.handleOutdated(now, from, message.minEpoch);
       case 'unknown':
         return undefined;
     }

@@ -130,7 +130,11 @@ export class Identities {
 
   /** Whether the host itself ended this epoch. */
   isRetired(name: string, epoch: bigint): boolean {
-    return (this.#pins.get(name)?.minEpoch ?? 0n) > epoch;
+    return this.minEpochOf(name) > epoch;
+  }
+
+  minEpochOf(name: string): bigint {
+    return this.#pins.get(name)?.minEpoch ?? 0n;
   }
 
   keyOf(name: string): string | undefined {

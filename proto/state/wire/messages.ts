@@ -8,6 +8,8 @@
  * A DELTA then has u8 flags (2 snapshot, 4 last chunk, 8 repair, 16 manifest: a 64-byte signature follows).
  * HEADS, PULL, SYNC and BUSY are not signed. They can cause a request, but never a change.
  *
+ * OUTDATED tells a host the lowest epoch of its records that the sender accepts, as a varint.
+ *
  * NOTICE contains a revocation (revocation.ts) with its length. `n` before a list is a varint. Bytes after
  * the defined fields belong to later versions and are ignored. The body of TREE is in tree-wire.ts.
  */
@@ -40,6 +42,7 @@ export const KIND = {
   tree: 6,
   busy: 7,
   notice: 12,
+  outdated: 13,
 } as const;
 /**
  * Largest message of each kind, bytes. No release has sent larger ones. UPDATE, HEADS, PULL, BUSY and NOTICE
@@ -79,6 +82,8 @@ const SCOPE_MAX = 0xffff_ffff;
 const SYNC_BUCKETS_MAX = 1_024;
 /** Epochs stay safe integers, so that a higher one always exists. */
 const EPOCH_MAX = 1n << 53n;
+/** OUTDATED is not signed, so it must not be able to use up the epochs. */
+const OUTDATED_MAX = 2 ** 52;
 
 /**
  * The records of a log from `from` to the end of the last block. All records between the blocks are
@@ -134,6 +139,7 @@ export type Message =
   | { readonly kind: 'busy'; readonly id: number; readonly retryAfterMs: number }
   /** Tells the receiver why it is ignored: a signed revocation (revocation.ts). */
   | { readonly kind: 'notice'; readonly revocation: Uint8Array }
+  | { readonly kind: 'outdated'; readonly minEpoch: bigint }
   /** A later version, or an unknown kind. */
   | { readonly kind: 'unknown' };
 
@@ -241,6 +247,9 @@ export const encodeNotice = (revocation: Uint8Array): Uint8Array =>
     .bytes(revocation)
     .finish();
 
+export const encodeOutdated = (minEpoch: bigint): Uint8Array =>
+  begin(KIND.outdated, 16).varint64(minEpoch).finish();
+
 /** Larger than any valid message of its kind, so it isn't parsed. */
 export const isOversized = (bytes: Uint8Array): boolean =>
   bytes.length > (LARGEST_BYTES.get(bytes[2] ?? 0) ?? PACKET_LIKE_BYTES);
@@ -277,6 +286,8 @@ export function decodeMessage(bytes: Uint8Array, now: number): Message {
       return { kind: 'tree', tree: { id: r.varint(), ...readLogName(r), part: readTreePart(r) } };
     case KIND.busy:
       return { kind: 'busy', id: r.varint(), retryAfterMs: r.varint() };
+    case KIND.outdated:
+      return { kind: 'outdated', minEpoch: BigInt(r.varint(OUTDATED_MAX)) };
     case KIND.notice:
       return { kind: 'notice', revocation: r.bytes(VALUE_MAX_BYTES).slice() };
     default:

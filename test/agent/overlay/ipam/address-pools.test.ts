@@ -33,10 +33,9 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
   const sent: Opened['sent'] = [];
   const pools = new AddressPools({
     self: 'a',
-    session: 100,
     leaseMs: 86_400_000,
     stateDir: directory,
-    state: cluster.state('a'),
+    state: { ...cluster.state('a'), epoch: 100n },
     networks: cluster.known,
     isConfigured: () => false,
     alive: () => ['a'],

@@ -73,10 +73,9 @@ export class PoolHosts {
     const endpoints = (): readonly EndpointSeen[] => this.endpoints;
     const pools = new PoolSet({
       self: name,
-      session,
       leaseMs: LEASE_MS,
       stateDir: directory,
-      state: this.state(name),
+      state: { ...this.state(name), epoch: BigInt(session) },
       networks: this.known,
       isConfigured: () => this.isConfigured,
       membership: { keys: () => this.members, roleIn: () => 'permanent' },

@@ -4,14 +4,15 @@ import t from 'tap';
 import { nextEpoch } from '../../../../agent/platform/store/epoch.ts';
 import type { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 
-void t.test('an epoch is the wall clock, or one more than the last when the clock went back', (t) => {
+void t.test('an epoch is the wall clock, or later than the last when the clock went back', (t) => {
   const dir = join(t.testdir(), 'state');
   t.equal(nextEpoch(dir, 1_000), 1_000n);
   t.equal(nextEpoch(dir, 2_000.7), 2_000n);
-  t.equal(nextEpoch(dir, 1_500), 2_001n, 'the clock went back');
-  t.equal(nextEpoch(dir, 2_001), 2_002n, 'two starts in one millisecond');
+  t.equal(nextEpoch(dir, 1_500), 4_500n, 'the clock went back');
+  t.equal(nextEpoch(dir, 4_500), 10_000n, 'two starts in one millisecond');
+  t.equal(nextEpoch(dir, 20_000, 50_000n), 51_000n, 'the last run has raised its epoch');
   t.equal(statSync(dir).mode & 0o777, 0o700);
-  t.equal(readFileSync(join(dir, 'epoch'), 'utf8'), '2002\n');
+  t.equal(readFileSync(join(dir, 'epoch'), 'utf8'), '51000\n');
   t.end();
 });
 
