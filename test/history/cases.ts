@@ -62,4 +62,29 @@ export const CASES: readonly (readonly [title: string, promise: keyof typeof PRO
     'durable',
     'cluster 1 a w; create a red; wait 12; cut w; rules w red 80; update w red policy=deny; wait 110',
   ],
+  [
+    'a founder returns from a backup that knows no member',
+    'agreed',
+    'cluster 1 a; backup a; join a b; wait 12; restore a',
+  ],
+  [
+    'a restored host with a slow clock is heard by a peer that has restarted',
+    'agreed',
+    'cluster 1 a b; create a red; run a red box1; run b red box2; wait 12; backup b; wait 20; restart b; wait 12; kill b; restart a; clock b -3600; restore b; clock b 0; wait 15; run b red box3',
+  ],
+  [
+    'a restored host gets addresses although it has once started with a fast clock',
+    'available',
+    'cluster 1 a b; create a red; run b red box1; wait 12; backup b; clock b 5184000; restart b; clock b 0; wait 12; restore b; wait 80; run b red box2 200',
+  ],
+  [
+    'a restored host with a slow clock repeats no epoch',
+    'available',
+    'cluster 1 a b; create a red; run b red box1; wait 12; backup b; clock b -3600; restart b; run b red box2 150; run b red box3 180; wait 12; restore b; wait 80; run b red box4 200; run a red box5 100',
+  ],
+  [
+    'a removal counts although its author is removed by a host that has missed it',
+    'agreed',
+    'cluster 1 a b c e; cut c; retire a e; wait 40; retire c a',
+  ],
 ];

@@ -5,7 +5,7 @@
 import { SeededRng, below } from '../../proto/rng.ts';
 import { NETWORKS } from './steps.ts';
 
-const CLUSTERS = ['a b', 'a b', 'a b c', 'a b c', 'a w', 'a b w', 'a b w x', 'a b c w'];
+const CLUSTERS = ['a b', 'a b', 'a b c', 'a b c', 'a b c e', 'a w', 'a b w', 'a b w x', 'a b c w'];
 const UPDATES = [
   'policy=deny',
   'policy=deny',
@@ -17,6 +17,8 @@ const UPDATES = [
   'guard=strict',
   'guard=default',
 ];
+/** In seconds: five minutes, an hour, 60 days and five years. */
+const CLOCK_ERRORS = [300, 3_600, 5_184_000, 157_680_000].flatMap((seconds) => [seconds, -seconds]);
 
 export function generate(seed: number): string {
   const rng = new SeededRng(seed).fork('history');
@@ -48,10 +50,13 @@ export function generate(seed: number): string {
       [`reboot ${host}`],
       [`restore ${host}`],
       [`join ${host} d`, ...times(1, () => ['cut d']), ...pick(decisions)('d red')],
+      [`backup ${host}`, `join ${host} d`, ...pick(decisions)('d red'), `restore ${host}`],
       [`expel ${host} w`],
       [`reinstall ${host}`],
       [`reinstall ${host}`, `cut ${host}`],
-      [`clock ${host} ${pick([-300, -30, 30, 300])}`],
+      [`clock ${host} ${pick(CLOCK_ERRORS)}`],
+      [`clock ${host} ${pick(CLOCK_ERRORS)}`, `${pick(['reboot', 'restore'])} ${host}`, `clock ${host} 0`],
+      [`slip ${host} ${pick(hosts)} ${pick([1, 40])}`],
       [`retire ${host} ${pick(hosts)}`],
     ]);
 
@@ -81,8 +86,10 @@ export function generate(seed: number): string {
   }
 
   const creator = pick(hosts);
+  const early = pick([undefined, undefined, undefined, pick(hosts)]);
   return [
     `cluster ${seed} ${hosts.join(' ')}`,
+    ...(early === undefined ? [] : [`clock ${early} ${pick(CLOCK_ERRORS)}`]),
     create(`${creator} red`),
     ...times(1, () => [`rules ${creator} red 80`]),
     'wait 1',
@@ -90,6 +97,7 @@ export function generate(seed: number): string {
       ...times(1, () => [`backup ${host}`]),
       ...times(2, () => [run(`${host} red`)]),
     ]),
+    ...(early === undefined ? [] : [`restart ${early}`, `clock ${early} 0`]),
     'wait 12',
     ...round(),
     ...times(1, () => [`wait ${pick([1, 10, 75])}`, ...round()]),

@@ -15,6 +15,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { removalApi } from '../../agent/overlay/removal/api.ts';
 import type { Line } from '../agent/recording-log.ts';
 import { Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
@@ -127,10 +128,27 @@ class Run {
     // A worker that was removed restarts once, to join again.
     for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
     await world.wait(SPREAD_MS + 4_000);
+    await this.#repeatLostRemovals();
     await this.#promises.checkAgreement();
     await this.#options.inspect?.(world);
     for (const { name } of world.hosts)
       for (const network of NETWORKS) await this.step(`run ${name} ${network} last-${network}-${name}`);
+    // Most of these addresses must come from another host.
+    for (const [index, { name }] of world.hosts.entries())
+      await this.step(`run ${name} red fixed-${name} ${70 + 40 * index}`);
+  }
+
+  /** A removal is lost with the disks of all hosts that knew it. */
+  async #repeatLostRemovals(): Promise<void> {
+    const world = this.#world;
+    for (const retired of world.retired) {
+      const { name } = retired;
+      const isLostOn = (host: Host): boolean =>
+        !world.knowledge.knows(host.name, retired) && host.daemon?.cluster.node.members().has(name) === true;
+      if (!world.hosts.every(isLostOn)) continue;
+      await world.command(world.hosts[0]!, (daemon) => daemon.api(removalApi.remove, { name }));
+      await world.wait(CONTACT_MS);
+    }
   }
 
   #newHost(name: string): Host {

@@ -125,7 +125,8 @@ export class Promises {
     const hasSameOwners = [...exceptions].every((each) => each === 'damage');
     const isHealthy = isWhole || (reachesBlock && hasSameOwners);
     return ({ code, message }) => {
-      if (isFixed || network.removal || code === undefined || (hasTwin && CONFLICT_CODES.includes(code)))
+      const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
+      if (mayBeTaken || network.removal || code === undefined || (hasTwin && CONFLICT_CODES.includes(code)))
         return;
       if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);
     };

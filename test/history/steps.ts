@@ -3,6 +3,7 @@
  * step that is impossible or refused changes nothing, so any selection of a history's lines is valid.
  */
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
@@ -137,7 +138,7 @@ const COMMANDS: Record<string, Step> = {
 
   /** `join HOST NAME` adds a permanent host on this side of the partition. */
   async join({ world, host, newHost }, name) {
-    if (world.exceptions.has('admission')) return 'impossible';
+    if ([...world.hosts, ...world.retired].some((each) => each.name === name)) return 'impossible';
     const invited = await world.command(host, (daemon) => daemon.api(clusterApi.invite, {}));
     if (invited instanceof Refusal) return invited;
     const newcomer = newHost(name);
@@ -163,9 +164,21 @@ const COMMANDS: Record<string, Step> = {
     wipe(world, other, false);
     world.hosts = world.hosts.filter((each) => each !== other);
     world.exceptions.add('removal');
-    // A restore would undo a removal that only this host knows.
-    world.backups.delete(host);
-    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+    world.retired.push(other);
+    const result = await world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+    if (!(result instanceof Refusal)) world.knowledge.learn(host.name, other);
+    return result;
+  },
+
+  /** `slip HOST OTHER SECONDS` revokes a permanent host, and undoes that after the time. */
+  async slip({ world, host }, node, seconds) {
+    const other = world.hosts.find((each) => each.name === node && !each.isWorker);
+    if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
+    world.revoked = other;
+    await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
+    await world.wait(Number(seconds) * 1_000);
+    world.revoked = undefined;
+    return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, undo: true }));
   },
 };
 
@@ -266,18 +279,22 @@ async function admit(world: World, host: Host, issuer: Host, token: string): Pro
   const containers = new Set<object>(world.containers);
   const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
   world.exceptions.add('admission');
-  // A restore would undo an admission that no other member knows.
-  world.backups.delete(issuer);
   world.knowledge.replace(host.name, []);
   await join(world, host, token);
-  world.knowledge.replace(host.name, facts);
+  const admission = {};
+  world.admissions.push(admission);
+  world.knowledge.learn(issuer.name, admission);
+  world.knowledge.replace(host.name, [...facts, admission]);
 }
 
-/** Excluding a permanent host cancels the workers' token. The operator does it once, on a permanent host. */
-function mayExclude({ hosts, exceptions }: World, host: Host, other: Host): boolean {
+/**
+ * Excluding a permanent host cancels the workers' token. It also excludes the hosts that it has admitted
+ * unknown to the others, which then need a new token.
+ */
+function mayExclude({ hosts, admissions, knowledge }: World, host: Host, other: Host): boolean {
   if (host.isWorker || host.daemon === undefined) return false;
-  const isFirst = !exceptions.has('removal') && !exceptions.has('admission');
-  return other.isWorker || (isFirst && !hosts.some(({ isWorker }) => isWorker));
+  const areKnown = admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
+  return other.isWorker || (areKnown && !hosts.some(({ isWorker }) => isWorker));
 }
 
 function wipe(world: World, host: Host, isRestored: boolean): void {

@@ -50,6 +50,12 @@ export class World {
   containers: Container[] = [];
   /** The workers that an operator has removed, and that join again as newcomers. */
   readonly expelled = new Set<Host>();
+  /** The facts of the admissions after the cluster has formed. */
+  readonly admissions: object[] = [];
+  /** The hosts that an operator has removed for good. Each is also the fact of its removal. */
+  readonly retired: Host[] = [];
+  /** The host that is revoked by mistake at the moment. */
+  revoked: Host | undefined;
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
   /** The kinds of events so far that the manual lists as exceptions to a promise. */
@@ -120,9 +126,11 @@ export class World {
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
     // After a restore, a worker may wait for the removal of another key with its name.
-    const isOut = ({ daemon }: Host): boolean =>
+    const isWaiting = ({ daemon, isWorker }: Host): boolean =>
+      isWorker &&
       this.exceptions.has('restore') &&
       (!daemon!.cluster.control.isMember || daemon!.cluster.node.joining !== undefined);
+    const isOut = (host: Host): boolean => host === this.revoked || isWaiting(host);
     const groups = this.hosts.map((host) =>
       this.besides(host).filter((other) => !isOut(other) && (other === host || !(isSplit && hasNewKeys))),
     );

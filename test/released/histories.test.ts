@@ -21,6 +21,10 @@ await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => 
 
 /** Host a runs the release, and the others run the current code. */
 const MIXED = {
+  'the release proves its membership to a restored host':
+    'cluster 1 b; backup b; join b a; create a red; wait 12; restore b',
+  'it accepts a revocation that another host has repeated':
+    'cluster 1 b a c e; cut c; retire b e; wait 40; retire c b',
   'the release gets the merge of two updates':
     'cluster 1 a b c; create a red mesh=true; run c red box1; wait 12; cut b; update b red mesh=false; update b red guard=strict; update c red policy=deny',
   'its own deny wins against a concurrent update if an upgraded host has it':
@@ -37,7 +41,7 @@ const MIXED = {
     'cluster 1 a b; create b red; wait 3; run a red box1; wait 12; cut a; restart b; rm b red',
 };
 
-await t.test('the promises about networks hold beside a host of 0.4.0', { skip }, async (test) => {
+await t.test('the promises hold beside a host of 0.4.0', { skip }, async (test) => {
   const [released, current] = [await loadRelease(), await loadProgram()];
   const programOf = (host: string) => (host === 'a' ? released : current);
   for (const [title, history] of Object.entries(MIXED))
