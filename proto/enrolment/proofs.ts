@@ -90,7 +90,7 @@ export class Proofs {
   #hasChain({ checkpoint, admissions, revocations }: Lists, diallerKeyHex: string): boolean {
     const { state, verifier } = this.#deps;
     const { ledger, view } = this.#roster;
-    const bySigner = new Map<string, { readonly keyHex: string; verify(): unknown }[]>();
+    const bySigner = new Map<string, { readonly keyHex: string; readonly verify: () => unknown }[]>();
     const add = ({ byKeyHex, keyHex }: { byKeyHex: string; keyHex: string }, verify: () => unknown): void =>
       void getOrInsert(bySigner, byKeyHex, () => []).push({ keyHex, verify });
     for (const each of admissions)

@@ -164,7 +164,7 @@ export class RuleStore {
     let room = IDLE_PARTS_MAX;
     for (const { set, sinceMs } of idle) {
       room -= set.parts.size;
-      // The time of a removal may come from a slow clock, and without it an absent host brings the rules back.
+      // A removal that looks old may come from a slow clock, and an absent host would bring the rules back.
       const hasExpired = set.entries.length > 0 && reachedMs - sinceMs > GONE_KEEP_MS;
       if (room < 0 || hasExpired) sets.delete(set.network);
     }
