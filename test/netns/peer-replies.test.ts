@@ -4,6 +4,7 @@ import { until } from '../../agent/demo/process.ts';
 import { ACK, icmp, pattern, tcp, udp } from '../model/frame.ts';
 import { vxlan } from '../model/harness.ts';
 import { ROUTER } from '../model/router.ts';
+import { buildRelease } from '../released/build.ts';
 import { withSoak } from '../soak.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { WAIT_MS } from './closed-hosts.ts';
@@ -37,15 +38,23 @@ async function count(host: Host, counter: string): Promise<number> {
   return Number(/packets (\d+)/.exec(await nft(host.namespace, `list counter inet watch ${counter}`))?.[1]);
 }
 
-for (const mode of withSoak(['on'], ['off']))
+for (const [mode, start] of withSoak(
+  [['on', 'at first']],
+  [
+    ['off', 'at first'],
+    ['on', 'after a restart'],
+    ['on', 'after an upgrade'],
+  ],
+))
   netnsTest(
-    `a peer's packets for the host link, fast path ${mode}`,
+    `a peer's packets for the host link, fast path ${mode}, ${start}`,
     ['iptables', 'nft', 'ping'],
     async (t) => {
       const { testbed, daemons } = testbedFor(t);
       const [host, peer, lan] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
       const options = { args: ['--fast-path', mode] };
-      daemons.push(await startHost(host, options), await startHost(peer, options));
+      const program = start === 'after an upgrade' ? buildRelease('a1cfed7') : undefined;
+      for (const each of [host, peer]) daemons.push(await startHost(each, { ...options, program }));
       await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
       const subnets = ['--subnet', '10.56.0.0/16', '--subnet', 'fd56::/64'];
       await daemons[0]!.json('networks', 'create', 'blue', '--vni', `${VNI}`, ...subnets);
@@ -73,33 +82,31 @@ for (const mode of withSoak(['on'], ['off']))
         return { routed: await count(host, 'routed'), delivered: await count(host, 'delivered') };
       };
 
-      for (const when of withSoak(['at first'], ['after a restart'])) {
-        if (when !== 'at first') {
-          await daemons[0]!.stop('SIGKILL');
-          daemons[0] = await startHost(host, { ...options, join: [peer] });
-          await allKnown(daemons[0], 2);
-        }
-        for (const version of [4, 6] as const)
-          await t.test(`IPv${version}, ${when}`, async (sub) => {
-            const [own, neighbour] = [host[`ipv${version}`], lan[`ipv${version}`]];
-            const container = ipOf(attached, version);
-            await until('the host reaches the container', WAIT_MS, () => pings(host, container));
-            sub.equal(await seenAs(host, container), own, 'the remote container replies to the host');
-            sub.equal(await seenAs(local, neighbour), own, 'the local container reaches the LAN');
-
-            const fields = { version, to: ROUTER, source: SOURCES[version], payload: pattern(8) };
-            const openings = [neighbour, own, GATEWAYS[version]].flatMap((destination) => [
-              tcp({ ...fields, destination, flags: SYN }).frame,
-              udp({ ...fields, destination }).frame,
-              icmp({ ...fields, destination, type: version === 4 ? 8 : 128 }),
-            ]);
-            sub.same(await send(openings), { routed: 0, delivered: 0 }, 'no packet opens a connection');
-            const { routed, delivered } = await send(
-              [neighbour, own].map((destination) => tcp({ ...fields, destination, flags: ACK }).frame),
-            );
-            sub.equal(routed, 0, 'a segment of an unknown connection does not reach the LAN');
-            sub.not(delivered, 0, "the host's own connections survive a flush of conntrack");
-          });
+      if (start !== 'at first') {
+        await daemons[0]!.stop('SIGKILL');
+        daemons[0] = await startHost(host, { ...options, join: [peer] });
+        await allKnown(daemons[0], 2);
       }
+      for (const version of [4, 6] as const)
+        await t.test(`IPv${version}`, async (sub) => {
+          const [own, neighbour] = [host[`ipv${version}`], lan[`ipv${version}`]];
+          const container = ipOf(attached, version);
+          await until('the host reaches the container', WAIT_MS, () => pings(host, container));
+          sub.equal(await seenAs(host, container), own, 'the remote container replies to the host');
+          sub.equal(await seenAs(local, neighbour), own, 'the local container reaches the LAN');
+
+          const fields = { version, to: ROUTER, source: SOURCES[version], payload: pattern(8) };
+          const openings = [neighbour, own, GATEWAYS[version]].flatMap((destination) => [
+            tcp({ ...fields, destination, flags: SYN }).frame,
+            udp({ ...fields, destination }).frame,
+            icmp({ ...fields, destination, type: version === 4 ? 8 : 128 }),
+          ]);
+          sub.same(await send(openings), { routed: 0, delivered: 0 }, 'no packet opens a connection');
+          const { routed, delivered } = await send(
+            [neighbour, own].map((destination) => tcp({ ...fields, destination, flags: ACK }).frame),
+          );
+          sub.equal(routed, 0, 'a segment of an unknown connection does not reach the LAN');
+          sub.not(delivered, 0, "the host's own connections survive a flush of conntrack");
+        });
     },
   );
