@@ -279,6 +279,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'The host is [at home](home.md), and cannot reach a member with a public address.',
         "Open that member's TCP 7946 and UDP 4789 to all sources.",
       ],
+      [
+        'The connection from a host at home opens, but is lost within seconds (finding `address`).',
+        "Lower the MTU of the host's interface, or turn on MSS clamping in the router.",
+      ],
       ['Two hosts have the same name (finding `identity`).', 'Set another `--node-name` on one of them.'],
       [
         'The host was reinstalled, so its key has changed (finding `identity`).',

@@ -231,6 +231,25 @@ netnsTest('join fails for a host behind a router that cannot work', HOME_PROGRAM
   t.match(await joinThrough(server, a), { status: 0, stderr: /^$/ }, 'the fix works');
 });
 
+netnsTest('join and the doctor report a line that drops large packets', HOME_PROGRAMS, async (t) => {
+  const { testbed, start } = cloudTestbed(t);
+  const home = await Home.create(testbed);
+  const [server, a] = (await form(t, start, [await addServer(testbed), await home.addHost(10)])) as [
+    Daemon,
+    Daemon,
+  ];
+  await home.drop('meta length > 600');
+  await a.stop();
+  const again = await start(a);
+  const finding = await until('the doctor reports the uplink', WAIT_MS, async () =>
+    (await problemsOf(again)).find(({ what }) => what.includes('is lost again within seconds')),
+  );
+  t.match(finding.cure, /^TCP 7946 is open\. .*MSS clamping/);
+  t.match(await joinThrough(server, again), { status: 1, stderr: /MSS clamping/ });
+  await home.dropNothing();
+  await until('the finding ends', WAIT_MS, async () => (await problemsOf(again)).length === 0);
+});
+
 const problem = testbedProblem()?.message ?? missing(HOME_PROGRAMS) ?? buildProblem('762d6c3');
 
 for (const release of ['762d6c3', '23de7d0'] as const) {

@@ -60,12 +60,17 @@ export function describeJoin(
   const isUnreachable = /timed out|ETIMEDOUT|UNREACH|ECONNREFUSED/.test(issuers[0]?.error ?? '');
   const cause = isUnreachable ? 'The inviting host cannot be reached at the address that it announces. ' : '';
   const ports = [...new Set(issuers.map(({ addr }) => addr.port))].join(', ');
+  const isSilent = issuers.some(({ error = 'no answer' }) => /no answer|timed out|^connect /.test(error));
+  const advice =
+    isUnreachable || isSilent
+      ? `Check that overlayd runs there, and that TCP and UDP ${ports} are open.`
+      : 'Run "overlayd doctor" there.';
   return {
     state: 'trying',
     invitation: tokenId,
     code: 'OVL_ISSUER_UNREACHABLE',
     error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
-    hint: `${cause}The daemon keeps trying. Check that overlayd runs there, and that TCP and UDP ${ports} are open. If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".`,
+    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".`,
   };
 }
 

@@ -129,7 +129,7 @@ export async function checkSeeds(
         severity: 'error' as const,
         what: `the seed ${where} accepts no TCP connection: ${reasonOf({ code: trouble })}`,
         cure: blocked
-          ? `Open TCP and UDP ${port} to ${host} in firewalls and security groups, or correct --join.`
+          ? `Check that ${host} is up, and that ${trouble === 'ENETUNREACH' ? 'this host has a route to it' : `firewalls and security groups pass TCP and UDP ${port}`}, or correct --join.`
           : `Start overlayd on ${host}, or correct --join. If it already runs there, check its address with "overlayd status" and start it with --advertise-addr ${host}.`,
       },
     ];

@@ -2,7 +2,7 @@
 const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string]>> = {
   'no answer': [
     'its handshakes get no answer',
-    'Open its data port (UDP) in the firewalls on the path, and check that the network is encrypted on that host too.',
+    'Check the data path with "overlayd ping". If it answers, check that the network is encrypted on that host too, and see its log.',
   ],
   'no common version': [
     'the two hosts have no version of the tunnel protocol in common',
@@ -34,7 +34,7 @@ export function sessionCause(error: string, isAcrossRouter = false): readonly [w
   if (error === 'no answer' && isAcrossRouter)
     return [
       'its handshakes get no answer through the router',
-      'Open the data port (UDP) for all sources on the members with a public address. A network behind a router must allow outgoing UDP.',
+      'Run "overlayd doctor" on the other host, and on the relay if there is one.',
     ];
   return SESSION_CAUSES[error] ?? [error, 'See the logs of both hosts.'];
 }

@@ -7,11 +7,12 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { SourcePortSearch } from '../../../proto/tunnel/source-port.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
-import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
+import { CUT_OFF, hostDown, uplinkUnsteady } from '../../platform/base/causes.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
-import { routerPortFix } from '../../platform/base/routers.ts';
+import { STALL_FIX, routerPortFix } from '../../platform/base/routers.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
@@ -21,15 +22,19 @@ import { otherMembers } from '../gossip/members.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
 import { NAMED_MAX, olderMembers, tooManyReachable, upgradeFix } from './router-obstacles.ts';
+import { Reconnections } from './reconnections.ts';
 import type { Problem } from './public-address.ts';
 
 /** The time that `join` gives the first uplink and the first encrypted session. */
 const CONNECT_MS = 15_000;
+/** The doctor reports an uplink that was lost this often in a row. */
+const LOSSES_MIN = 2;
 
 export class HomeRouter implements Feature {
   readonly #parts: HostAddressParts;
   readonly #search = new SourcePortSearch();
   readonly #unwatch: Unwatch;
+  readonly #reconnections = new Reconnections();
 
   constructor(parts: HostAddressParts) {
     const { cluster, gossip, links, log } = parts;
@@ -37,8 +42,11 @@ export class HomeRouter implements Feature {
     this.#unwatch = unwatchAll(
       cluster.uplinkOpened.watch(({ host, sourceIp }) => {
         log.info({ peer: host, addr: sourceIp }, 'connected to this peer through the router');
-        // A member in the same private network does not see the router.
-        if (sourceIp !== parts.running.now.advertiseAddr) gossip.setRouterIp(sourceIp);
+        this.#reconnections.noteOpened(monotonicMs(), host);
+        // A member in the same private network sees this host, or the inside of a router that hairpins.
+        const isHairpin =
+          isPrivateIp(sourceIp) && !isPrivateIp(gossip.swim.member(host)?.addr.ip ?? sourceIp);
+        if (sourceIp !== parts.running.now.advertiseAddr && !isHairpin) gossip.setRouterIp(sourceIp);
         links.renewSession(host);
       }),
       gossip.changed.identities.watch(() => this.#followStandIn()),
@@ -57,7 +65,9 @@ export class HomeRouter implements Feature {
         .sessions()
         .some(({ peer, state }) => state === 'established' && open().some(({ host }) => host === peer));
     await waitUntil(CONNECT_MS, works);
-    if (works()) return undefined;
+    if (works()) return this.#unsteady(LOSSES_MIN)[0];
+    const [unsteady] = this.#unsteady(1);
+    if (unsteady !== undefined) return unsteady;
     const [uplink] = open();
     if (uplink === undefined) return notConnected(cluster.node.uplinks()[0]);
     const { host, addr } = uplink;
@@ -78,9 +88,10 @@ export class HomeRouter implements Feature {
       .filter(({ host, isOpen, error }) => !isOpen && error !== undefined && isUp(gossip.swim.member(host)));
     const crowded = isStandIn(gossip.swim.self.addr.ip) ? tooManyReachable(members) : undefined;
     return [
+      ...this.#unsteady(LOSSES_MIN),
       ...failed.map((uplink) => ({
         ...notConnected(uplink),
-        possibleCauses: [...CUT_OFF, hostDown(uplink.host)],
+        possibleCauses: [...CUT_OFF, uplinkUnsteady(uplink.host), hostDown(uplink.host)],
       })),
       ...(crowded === undefined
         ? []
@@ -117,6 +128,21 @@ export class HomeRouter implements Feature {
     } catch (error) {
       log.warn({ error: reasonOf(error) }, 'cannot open another port for datagrams through the router');
     }
+  }
+
+  #unsteady(lossesMin: number): (Problem & Pick<Finding, 'id'>)[] {
+    return this.#parts.cluster.node.uplinks().flatMap(({ host, addr }) =>
+      this.#reconnections.losses(monotonicMs(), host) < lossesMin
+        ? []
+        : [
+            {
+              id: uplinkUnsteady(host),
+              severity: 'error' as const,
+              what: `the connection to ${host} at ${formatHostPort(addr.ip, addr.port)} opens, but is lost again within seconds`,
+              cure: `TCP ${addr.port} is open. ${STALL_FIX} Also check that overlayd does not keep restarting on ${host}.`,
+            },
+          ],
+    );
   }
 
   /** An older host may join after a host behind a router. */
@@ -159,6 +185,14 @@ function notConnected(uplink: UplinkStatus | undefined): Problem {
     what: `this host is behind a router, and has no connection to ${host} at ${formatHostPort(addr.ip, addr.port)}: ${error}`,
     cure: isPrivateIp(addr.ip)
       ? `${host} announces a private address. If it has a public one, run "overlayd init --advertise-addr ADDRESS" there.`
-      : `Open TCP ${addr.port} for all sources in the firewall and security group of ${host}.`,
+      : connectionFix(host, addr.port, error),
   };
+}
+
+function connectionFix(host: string, port: number, error: string): string {
+  if (/ECONNREFUSED/.test(error))
+    return `Check that overlayd runs on ${host}, and that no firewall rejects TCP ${port}.`;
+  if (/^(bind|connect) |timed out|no answer in time/.test(error))
+    return `Check the internet connection of this host, that ${host} is up, and that its firewall and security group admit TCP ${port} from all sources.`;
+  return `TCP ${port} has accepted the connection. Run "overlayd doctor" on ${host}, and see its log.`;
 }

@@ -70,7 +70,8 @@ export class Paths {
     const isAcrossRouter = this.isAcrossRouter(host);
     const isHere = isAcrossRouter ? isStandIn(vtep.ip) : answers.has('aside');
     const cause = isHere ? portBlocked(host, self, dataPort) : portBlocked(self, host, vtep.port);
-    return isAcrossRouter ? { ...cause, fix: routerPortFix(host, vtep, dataPort, self) } : cause;
+    const detail = `No UDP passes through the router between ${self} and ${host}.`;
+    return isAcrossRouter ? { ...cause, detail, fix: routerPortFix(host, vtep, dataPort, self) } : cause;
   }
 
   isAcrossRouter(host: string): boolean {

@@ -4,12 +4,12 @@ import { formatHostPort } from '../../platform/config/address.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import { checkFastPaths } from './fast-path-checks.ts';
-import { checkMissingRelay } from './router-checks.ts';
+import { checkMissingRelay, silentRouterFix } from './router-checks.ts';
 import { isAcrossRouter, relayOf } from './schemas.ts';
 import type { Peer } from './schemas.ts';
-import { CAUSE, CUT_OFF, dataPortBlocked, hostDown } from '../../platform/base/causes.ts';
+import { CAUSE, CUT_OFF, dataPortBlocked, hostDown, uplinkUnsteady } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { ROUTER_OBSTACLE_FIX, routerPortFix } from '../../platform/base/routers.ts';
+import { ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
 
 /** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */
 const CLOCK_MAX_MS = 5_000;
@@ -46,14 +46,14 @@ export function checkPeers(facts: PeerFacts): Finding[] {
       return [facts.ownIps.has(peer.addr) && peer.behindRouter !== true ? atOurAddress(peer) : dead(peer)];
     if (peer.state !== 'alive') return [];
     return [
-      ...echoFindings(peer, echoes.get(peer.name), facts.dataPort),
+      ...echoFindings(peer, echoes.get(peer.name), facts),
       // An incompatible version already explains a missing session.
       ...(peer.incompatible === undefined
         ? sessionFindings(peer, facts.encrypted)
         : [incompatible(peer, peer.incompatible)]),
       // Gossip crosses a router in one TCP connection.
       ...(facts.tcpOnly.includes(peer.name) && !isAcrossRouter(peer)
-        ? [udpGossipShut(peer, facts.gossipPortOf?.(peer.name) ?? facts.gossipPort)]
+        ? [udpGossipShut(peer, facts.gossipPortOf?.(peer.name) ?? facts.gossipPort, facts.peers)]
         : []),
     ];
   });
@@ -97,7 +97,7 @@ function checkAlone(facts: PeerFacts): Finding[] {
     {
       ...finding,
       what: 'no other host is reachable, although seeds are configured',
-      cure: `The seeds accept connections. Open ${ports} between the hosts, in both directions.`,
+      cure: `The seeds accept TCP connections. Run "overlayd doctor" there, and check that ${ports} pass in both directions.`,
       id: CAUSE.noPeer,
       possibleCauses: [...CUT_OFF, CAUSE.refused, CAUSE.anyHostDown, CAUSE.noSeed],
     },
@@ -110,6 +110,7 @@ const dead = ({ name, addr, downSince, behindRouter, routerPath }: Peer): Findin
   possibleCauses: [
     CAUSE.alone,
     CAUSE.refused,
+    ...(behindRouter ? [] : [uplinkUnsteady(name)]),
     ...(behindRouter && routerPath !== 'lan' ? [CAUSE.noRelay] : []),
   ],
   severity: 'warn',
@@ -133,7 +134,7 @@ const atPrivateAddress = ({ name, addr, state, downSince }: Peer, facts: PeerFac
   possibleCauses: [CAUSE.refused],
   severity: state === 'dead' ? 'warn' : 'error',
   what: `${name} does not answer at ${addr}${downSince === undefined ? '' : ` since ${downSince}`}: it announces a private address, which this host may be unable to reach`,
-  cure: `If ${name} is behind a router, ${ROUTER_OBSTACLE_FIX}. Otherwise: ${state === 'dead' ? downHostFix(name) : `Open UDP ${facts.gossipPortOf?.(name) ?? facts.gossipPort} and ${facts.dataPort} between the hosts, in both directions.`}`,
+  cure: `If ${name} is behind a router, ${ROUTER_OBSTACLE_FIX}. Otherwise: ${state === 'dead' ? downHostFix(name) : `Check that this host has a route to ${addr}, and that UDP ${facts.gossipPortOf?.(name) ?? facts.gossipPort} and ${facts.dataPort} pass in both directions.`}`,
 });
 
 const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
@@ -151,20 +152,25 @@ const incompatible = ({ name }: Peer, why: string): Finding => ({
   cure: 'Upgrade the older of the two hosts. Both report this finding.',
 });
 
-const udpGossipShut = ({ name, addr }: Peer, port: number): Finding => ({
+const udpGossipShut = ({ name, addr }: Peer, port: number, peers: readonly Peer[]): Finding => ({
   check: 'gossip-port',
   severity: 'error',
   what: `gossip with ${name} (${addr}) works only over TCP: UDP ${port} is blocked on the path`,
-  cure: `Open UDP ${port} between the hosts, in both directions.`,
+  cure: `Open UDP ${port} between the hosts, in both directions.${peers.some(({ behindRouter }) => behindRouter) ? ' If a home router already forwards that port, restart the router, which may have mapped it to another host.' : ''}`,
 });
 
-function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number): Finding[] {
+function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echoes }: PeerFacts): Finding[] {
   if (echo === undefined) return [];
   const { name } = peer;
   const relay = relayOf(peer);
   const severity = relay === undefined ? 'error' : 'warn';
   const where = formatHostPort(echo.addr.ip, echo.addr.port);
   const id = dataPortBlocked(name);
+  // A neighbour that has chosen another path ignores the datagrams from this host's local address.
+  const open =
+    peer.routerPath === 'lan'
+      ? `Run "overlayd peers -o wide" on ${name}. If its DATA PATH for this host is not in the LAN after a minute, upgrade ${name}. Otherwise, open`
+      : 'Open';
   const findings: Finding[] = [];
   if (peer.routerPath === 'router' && peer.blocked !== undefined) {
     findings.push({
@@ -172,7 +178,8 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
       id,
       severity,
       what: `datagrams to ${name} (${peer.addr}) get no answer through the router: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
-      cure: routerPortFix(name, echo.addr, dataPort),
+      cure: silentRouterFix(echo, echoes, dataPort),
+      possibleCauses: [uplinkUnsteady(name)],
     });
   } else if (echo.state === 'silent') {
     const received = echo.receivedMs !== undefined && echo.receivedMs < RECEIVED_LATELY_MS;
@@ -181,7 +188,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
       id,
       severity,
       what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${received ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
-      cure: `Open UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
+      cure: `${open} UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
     });
   } else if (echo.state === 'shut-here') {
     findings.push({
@@ -189,7 +196,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, dataPort: number
       id,
       severity,
       what: `${name} (${where}) answers, but its own datagrams do not reach UDP ${dataPort} of this host${relay === undefined ? '' : `: traffic goes through ${relay}`}`,
-      cure: `Open UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
+      cure: `${open} UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
     });
   }
   return [...findings, ...clockFindings(name, echo)];
@@ -247,7 +254,9 @@ function sessionFindings(peer: Peer, encrypted: ReadonlySet<string>): Finding[] 
       what: `no encrypted session with ${name}, so no traffic ${of}: ${why}`,
       cure: fix,
       possibleCauses:
-        peer.routerPath === 'relay' ? [CAUSE.noRelay, CAUSE.anyDataPort] : [dataPortBlocked(name)],
+        peer.routerPath === 'relay'
+          ? [CAUSE.noRelay, CAUSE.anyDataPort]
+          : [dataPortBlocked(name), uplinkUnsteady(name)],
     },
   ];
 }

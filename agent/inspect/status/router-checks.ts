@@ -1,8 +1,10 @@
 /** Findings about the hosts on the other side of a port-translating router. */
+import { isStandIn } from '../../../proto/stand-in.ts';
+import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
-import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
+import { NO_RELAY_FIX, routerPortFix } from '../../platform/base/routers.ts';
 import { isAcrossRouter } from './schemas.ts';
 import type { Peer } from './schemas.ts';
 
@@ -13,6 +15,18 @@ export interface UnencryptedNetwork {
   /** The hosts that have containers on the network. */
   readonly hosts: ReadonlySet<string>;
   readonly hasMeshPort: boolean;
+}
+
+/** The advice for a peer across a router that answers no echo. `all` has the echoes of all peers. */
+export function silentRouterFix(echo: EchoStatus, all: readonly EchoStatus[], dataPort: number): string {
+  const { peer, addr, rttMs } = echo;
+  const isHere = isStandIn(addr.ip);
+  const witness = all.find((each) => isHere && isStandIn(each.addr.ip) && each.state === 'open');
+  if (witness !== undefined)
+    return `UDP ${dataPort} of this host is open for ${witness.peer}, which is behind a router too. Run "overlayd doctor" on ${peer}, and check that its router passes outgoing UDP, and that no firewall rule excludes its address.`;
+  const earlier =
+    'This path has worked before. Unless a firewall has changed, wait a minute, and then restart the router. ';
+  return `${rttMs === undefined ? '' : earlier}${routerPortFix(peer, addr, dataPort)}`;
 }
 
 /** Every host is an ingress host of a mesh port, so such a network needs containers on only one side. */

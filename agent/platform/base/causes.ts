@@ -39,6 +39,7 @@ export const CAUSE = {
 } as const;
 
 export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`;
+export const uplinkUnsteady = (name: string): string => `uplink/${name}`;
 export const dataPortBlocked = (name: string): string => `${CAUSE.anyDataPort}/${name}`;
 
 /** The causes that break the contact with all other hosts. */

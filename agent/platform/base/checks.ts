@@ -28,8 +28,8 @@ export const CHECKS = {
     'On a new host, run `overlayd init` or `overlayd join TOKEN`. Otherwise start overlayd, or join the cluster again.',
   ],
   'data-port': [
-    'The data port of this host or of another host is blocked.',
-    'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions. A host behind a router needs only outgoing UDP.',
+    'Datagrams between the data ports of this host and another host get no answer.',
+    'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions. Across a router, the port may be open, and the finding says how to find the cause.',
   ],
   docker: [
     "The doctor cannot reach Docker's API.",

@@ -19,12 +19,16 @@ export const ROUTER_OBSTACLE_FIX =
   'run "overlayd doctor" there, which names the older members to upgrade or the option to change';
 
 /**
- * The fix for a silent data port across a router. The router needs no change, because the host behind it
- * sends first.
+ * The advice for a silent data port across a router. Silence proves no closed port there, because an answer
+ * also needs the router's mapping and a session.
  */
 export function routerPortFix(peer: string, vtep: Address, ownPort: number, self = 'this host'): string {
   const [port, reachable, behind] = isStandIn(vtep.ip) ? [ownPort, self, peer] : [vtep.port, peer, self];
-  return `Open UDP ${port} for all sources in the firewall and security group of ${reachable}. The network of ${behind} must allow outgoing UDP.`;
+  return `To find the cause, run "tcpdump -ni any udp port ${port}" on ${reachable}. If nothing arrives from ${behind}, check that the firewall and security group of ${reachable} admit UDP ${port} from all sources, and that the router passes outgoing UDP. Otherwise, see "overlayd doctor" and the log on both hosts.`;
 }
+
+/** For a TCP connection that opens, and then carries no more data. */
+export const STALL_FIX =
+  "The path may drop large packets: lower the MTU of this host's interface, or turn on MSS clamping in the router.";
 
 export const NO_RELAY_FIX = 'Run overlayd without "--relay off" on a member that has a public address.';

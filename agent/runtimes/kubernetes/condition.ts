@@ -131,7 +131,7 @@ export class OwnCondition {
         check: 'kubernetes',
         severity: 'error',
         what,
-        cure: 'Open the gossip port between the Nodes.',
+        cure: 'Check that overlayd runs on the other Nodes, and that the gossip port is open between them.',
         possibleCauses: [CAUSE.alone],
       },
     ];

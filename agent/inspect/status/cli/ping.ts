@@ -79,7 +79,11 @@ function adviceOf({ name, data, gossip, relay, routerPath, fix }: Ping): string 
   const dataPath = {
     open: '',
     unknown: `Its data path is not checked: ${name} is not alive, or has just joined.`,
-    silent: `UDP ${port} of ${name} does not answer: open it there, in firewalls and security groups.${way}`,
+    // Without gossip, the host may just be down.
+    silent:
+      gossip.rttMs === undefined
+        ? ''
+        : `UDP ${port} of ${name} does not answer: open it there, in firewalls and security groups.${way}`,
     'shut-here': `${name} answers, but UDP ${port} of this host is blocked: open it here.${way}`,
   }[data.state];
   const viaRouter =

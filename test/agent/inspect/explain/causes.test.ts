@@ -136,6 +136,6 @@ void t.test('the causes at a router', async (test) => {
     { cause: 'no-relay' },
   ]);
   test.match((await explain('client', '10.1.0.3', outcome, ['198.51.100.1', '127.130.0.2'])).legs, [
-    { detail: 'UDP port 4789 is blocked from b to a.', fix: /for all sources .* of a\. The network of b/ },
+    { detail: 'No UDP passes through the router between a and b.', fix: /on a\. If nothing arrives from b/ },
   ]);
 });

@@ -32,6 +32,7 @@ type ByName<T> = Partial<Record<Name, T>>;
 interface Scene {
   readonly states?: ByName<MemberState>;
   readonly echoes?: ByName<EchoState>;
+  readonly echoRttMs?: number;
   readonly relays?: ByName<Name>;
   readonly isRelayOff?: boolean;
   /** The hosts with a container on the unencrypted network. */
@@ -108,7 +109,13 @@ function hostOf(self: Name, scene: Scene = {}) {
       fastPathTo: () => undefined,
       fastPathProblemTo: () => undefined,
     },
-    echoes: () => Object.entries(echoes).map(([peer, state]) => ({ peer, state, addr: vtep(peer as Name) })),
+    echoes: () =>
+      Object.entries(echoes).map(([peer, state]) => ({
+        peer,
+        state,
+        rttMs: scene.echoRttMs,
+        addr: vtep(peer as Name),
+      })),
     gossip: {
       ping: (name: Name, _waitMs: number, onAnswer: (rttMs: number) => void) =>
         name !== 'fixed' && onAnswer(20),
@@ -214,7 +221,7 @@ void t.test(
     test.notMatch(between.stdout, '100 % lost');
     test.match(await hostOf('server', { echoes: { nas: 'silent' } }).json<Ping>('ping nas -c 1'), {
       data: { addr: '203.0.113.1:40001', state: 'silent' },
-      fix: /^Open UDP 4789 for all sources .* of this host/,
+      fix: /^To find the cause, .* of this host admit UDP 4789/,
     });
   },
 );
@@ -252,17 +259,29 @@ void t.test(
   },
 );
 
-void t.test('a silent data port is opened on the server, whichever side reports it', async (test) => {
+void t.test('a silent data port is examined on the server, whichever side reports it', async (test) => {
   const server = hostOf('server', { echoes: { nas: 'silent' } });
   test.match(await server.causes(), {
     length: 1,
-    0: { cure: /all sources .* of this host\. The network of nas must allow outgoing UDP/ },
+    0: { cure: /If nothing arrives from nas, .* of this host admit UDP 4789/ },
   });
   test.match((await server.cli('status')).stdout, 'UDP 4789 from nas to this host');
   test.match(await hostOf('nas', { echoes: { server: 'silent' } }).causes(), {
     length: 1,
-    0: { cure: /all sources .* of server\. The network of this host/ },
+    0: { cure: /^To find the cause, .* on server\. If nothing arrives from this host/ },
   });
+});
+
+void t.test('the doctor does not blame a data port that it has seen open', async (test) => {
+  test.match(await hostOf('server', { echoes: { nas: 'silent', far: 'open' } }).causes(), [
+    { cure: /^UDP 4789 of this host is open for far/ },
+  ]);
+  test.match(await hostOf('nas', { echoes: { server: 'silent' }, echoRttMs: 20 }).causes(), [
+    { cure: /^This path has worked before/ },
+  ]);
+  test.match(await hostOf('nas', { echoes: { pi: 'silent' } }).causes(), [
+    { cure: /^Run "overlayd peers -o wide" on pi/ },
+  ]);
 });
 
 void t.test('a missing relay, and the loss of the only server, are one finding each', async (test) => {
