@@ -145,10 +145,11 @@ export class UplinkChannels {
       this.review(now);
       const [ip, before] = [this.standInOf(host.keyHex), this.#connections.get(host.keyHex)];
       const isFull = before === undefined && this.#connections.size >= UPLINKS_ACCEPTED_MAX;
-      if (ip === undefined || isFull || isStandIn(this.#deps.swim.self.addr.ip) || isStandIn(from.ip))
+      // The transport names a host of the same private network by its stand-in.
+      const sourceIp = this.#deps.sourceOf?.(from.ip) ?? from.ip;
+      if (ip === undefined || isFull || isStandIn(this.#deps.swim.self.addr.ip) || isStandIn(sourceIp))
         return this.#refuse(now, connection);
       if (before !== undefined) this.#close(now, before, 'the host has connected again');
-      const sourceIp = this.#deps.sourceOf?.(from.ip) ?? from.ip;
       channel.send([{ type: 'address-report', sourceIp, isReached: false }]);
       this.#open(now, connection, { ip, port: message.port });
     });

@@ -82,6 +82,8 @@ export const CAPABILITY = {
   uplinks: 131_072,
   /** Keeps its containers when it joins again after a removal in its absence (agent/overlay/removal). */
   keepsContainers: 262_144,
+  /** Sends no gossip through its uplink to a host with which it uses the private network. */
+  prefersLan: 524_288,
 } as const;
 
 const MAGIC_O = 0x4f;

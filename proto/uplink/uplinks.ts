@@ -23,7 +23,7 @@ import type { UplinkMessage } from './messages.ts';
 import { CarriedStreams } from './streams.ts';
 import type { StreamReceiver } from './streams.ts';
 
-/** The hosts that the transport reaches at their local address. */
+/** The hosts that the transport reaches at their local address, and that reach this host likewise. */
 export interface PrivateNetwork {
   has(ip: string): boolean;
   /** Called with the source of each packet that arrives through an uplink. */
@@ -90,7 +90,7 @@ export class Uplinks implements Detour {
     if (peer !== undefined) this.#setForwarder(peer, link);
     if (message.type !== 'packet') return this.#streams.handleMessage(now, link, message);
     const from = peer ?? link.wire.addr;
-    if (isStandIn(from.ip)) this.#deps.privateNetwork?.noteOutside(from.ip);
+    this.#deps.privateNetwork?.noteOutside(from.ip);
     this.#deps.swim.handleDatagram(now, message.body, from);
   }
 
@@ -118,9 +118,9 @@ export class Uplinks implements Detour {
   /** Without an uplink, streams to a reachable host still work, and carry this host's first announcement. */
   #routeTo(to: Address): { readonly link: Link; readonly peer: Address | undefined } | 'direct' | undefined {
     const { swim, privateNetwork } = this.#deps;
+    if (privateNetwork?.has(to.ip) === true) return 'direct';
     const link = this.#links.size === 0 ? undefined : this.#links.get(addressKey(to));
     if (!isStandIn(to.ip)) return link === undefined ? 'direct' : { link, peer: undefined };
-    if (privateNetwork?.has(to.ip) === true) return 'direct';
     if (link !== undefined) return { link, peer: undefined };
     if (!isStandIn(swim.self.addr.ip)) return undefined;
     const forwarder = this.#forwarderTo(to);

@@ -117,6 +117,7 @@ export class ForwardingView {
   readonly #vteps = new Map<string, Vtep>();
   readonly #ownersOfVtepKey = new Map<string, Set<string>>();
   readonly #interested = new Map<number, Set<string>>();
+  #oneWay: ReadonlySet<string> = new Set();
   #localIps: ReadonlyMap<string, string> = new Map();
   #isBehindRouter = false;
   #resolveVni: VniResolver;
@@ -254,12 +255,14 @@ export class ForwardingView {
 
   /**
    * Sets the addresses that replace announced ones, by announced address. Call again when the map has
-   * changed.
+   * changed. The hosts in `oneWay` treat this one as a host behind a router all the same.
    */
-  setLocalIps(localIps: ReadonlyMap<string, string>): void {
+  setLocalIps(localIps: ReadonlyMap<string, string>, oneWay: ReadonlySet<string> = new Set()): void {
+    this.#oneWay = oneWay;
     this.#localIps = localIps;
     this.#changedKinds.add('peers');
     for (const [owner, { announcedIp, port }] of this.#vteps) this.#setVtep(owner, announcedIp, port);
+    this.#refreshAcrossRouter();
   }
 
   /**
@@ -474,13 +477,17 @@ export class ForwardingView {
   #setBehindRouter(isBehindRouter: boolean): void {
     if (isBehindRouter === this.#isBehindRouter) return;
     this.#isBehindRouter = isBehindRouter;
+    this.#refreshAcrossRouter();
+  }
+
+  #refreshAcrossRouter(): void {
     for (const { ip, announcedIp, peer } of this.#vteps.values())
       if (peer !== undefined) this.#peers.setAcrossRouter(peer, this.#isAcrossRouter(ip, announcedIp));
   }
 
   /** A host that is reached at its local address shares the private network with this one. */
-  #isAcrossRouter(ip: string, announcedIp: string | undefined): boolean {
-    return isStandIn(ip) || (this.#isBehindRouter && ip === announcedIp);
+  #isAcrossRouter(ip: string, announcedIp = ''): boolean {
+    return isStandIn(ip) || (this.#isBehindRouter && (ip === announcedIp || this.#oneWay.has(announcedIp)));
   }
 
   /** Changes a host's VTEP address: adds the new peer, updates the rows, then deletes the old peer. */

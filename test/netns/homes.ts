@@ -122,6 +122,15 @@ export class Home {
     return nft(this.router.namespace, `add rule ip home pre ${rule}`);
   }
 
+  /** Lets the hosts of this home reach the forwarded ports at the public address too. */
+  hairpinTo(last: number): Promise<string> {
+    return nft(
+      this.router.namespace,
+      `add rule ip home pre iifname lan ip daddr ${this.publicIp} dnat to ${this.subnet}.${last}
+      add rule ip home post iifname lan oifname lan masquerade`,
+    );
+  }
+
   /** Drops the forwarded packets that match. */
   drop(match: string): Promise<string> {
     return nft(this.router.namespace, `add rule ip home filter ${match} drop`);

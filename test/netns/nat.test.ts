@@ -3,7 +3,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { withSoak } from '../soak.ts';
+import { IS_SOAK, withSoak } from '../soak.ts';
 import { CLOUD_PROGRAMS, Cloud, cloudTestbed, joinThrough, untilSendsTo } from './clouds.ts';
 import type { CloudHost, Hairpin } from './clouds.ts';
 import { attach, createNetwork, untilAllCached, virtualIpsOf, whileFrozen } from './fast-path-hosts.ts';
@@ -37,7 +37,7 @@ async function formCluster(t: Test, hairpin: Hairpin) {
   await untilSendsTo(daemons[1], a, a.localIp);
   for (const daemon of daemons.slice(0, 2)) await untilSendsTo(daemon, c);
   for (const place of [a, b]) await untilSendsTo(daemons[2], place);
-  return { places, daemons, start, second };
+  return { places, daemons, start, first, second };
 }
 
 async function attachAll(daemons: readonly Daemon[], network: string): Promise<Attached[]> {
@@ -138,7 +138,7 @@ for (const hairpin of withSoak(['public address'], ['router address'])) {
     `two clouds whose NAT hairpins with the ${hairpin}`,
     [...CLOUD_PROGRAMS, 'conntrack'],
     async (t) => {
-      const { places, daemons, start, second } = await formCluster(t, hairpin);
+      const { places, daemons, start, first, second } = await formCluster(t, hairpin);
       const [a, b, c] = places;
       await createNetwork(daemons[0], 'blue', 88);
       const blue = await attachAll(daemons, 'blue');
@@ -152,6 +152,13 @@ for (const hairpin of withSoak(['public address'], ['router address'])) {
       await start(c);
       for (const daemon of daemons.slice(0, 2)) await untilSendsTo(daemon, moved);
       await checkPings(t, blue, 'c learns its new public address after a restart');
+      if (!IS_SOAK) return;
+
+      await daemons[1].stop();
+      const neighbour = await first.remap(b, '198.51.100.98');
+      await untilSendsTo(await start(b), a, a.localIp);
+      await untilSendsTo(daemons[0], neighbour, b.localIp);
+      await checkPings(t, blue, 'b keeps the private network with a new public address');
     },
   );
 }

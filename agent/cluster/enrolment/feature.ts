@@ -267,8 +267,8 @@ export class ClusterFeature implements Feature {
         movedAddress,
         sourceOf: (ip) => gossip.addressMap.toLocal(ip),
         privateNetwork: {
-          has: (ip) => gossip.addressMap.entries.has(ip),
-          noteOutside: (ip) => gossip.addressMap.received.emit(ip),
+          has: (ip) => gossip.addressMap.isMutual(ip),
+          noteOutside: (ip) => gossip.addressMap.received.emit({ ip, kind: 'datagram' }),
         },
         onEvent: (_now, event) => this.#handleEvent(event),
         onWake: () => this.#wake(),

@@ -68,6 +68,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.adoptable |
     CAPABILITY.starting |
     CAPABILITY.nat |
+    CAPABILITY.prefersLan |
     CAPABILITY.policy |
     CAPABILITY.storedRules |
     CAPABILITY.checkpoints |

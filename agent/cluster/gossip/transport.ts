@@ -12,7 +12,7 @@ import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
-import type { AddressMap } from './address-map.ts';
+import type { AddressMap, Arrival } from './address-map.ts';
 import { GossipStreams } from './streams.ts';
 
 /**
@@ -201,7 +201,10 @@ export class GossipTransport {
 
   async #openServer(bindAddr: string, port: number): Promise<Server> {
     const server = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
-      const from = { ip: this.#senderAt(socket.remoteAddress ?? ''), port: socket.remotePort ?? 0 };
+      const from = {
+        ip: this.#senderAt(socket.remoteAddress ?? '', 'connection'),
+        port: socket.remotePort ?? 0,
+      };
       this.#streams.accept(socket, from, bindAddr === this.#bindAddr ? undefined : bindAddr);
     });
     server.maxConnections = MAX_CONNECTIONS;
@@ -242,14 +245,14 @@ export class GossipTransport {
   #handleDatagram(bytes: Uint8Array, { address, port }: RemoteInfo): void {
     if (this.#isClosed) return;
     const { swim, clock } = this.#options;
-    swim.handleDatagram(clock.now(), bytes, { ip: this.#senderAt(address), port });
+    swim.handleDatagram(clock.now(), bytes, { ip: this.#senderAt(address, 'datagram'), port });
     this.kick();
   }
 
-  #senderAt(source: string): string {
+  #senderAt(source: string, kind: Arrival['kind']): string {
     const { addressMap } = this.#options;
     const ip = canonicalIp(source);
-    addressMap?.received.emit(ip);
+    addressMap?.received.emit({ ip, kind });
     return addressMap?.toAnnounced(ip) ?? ip;
   }
 
@@ -259,6 +262,7 @@ export class GossipTransport {
 
   #send(to: Address, bytes: Uint8Array): void {
     const { ip, port } = this.#translated(to);
+    if (this.#options.addressMap?.withholds(ip) === true) return;
     const isMapped = this.#bindAddr.includes(':') && !ip.includes(':');
     sendDatagram(this.#udp, bytes, { ip: isMapped ? `::ffff:${ip}` : ip, port }, (error) => {
       if (error !== null) this.#warnOfSend(error, `${ip}:${port}`);

@@ -41,7 +41,7 @@ export class NatFeature implements Feature {
     const peers = new PrivatePeers({
       map,
       members: () => otherMembers(gossip.swim),
-      self: () => ({ localIp: running.now.advertiseAddr, isBehindNat: running.now.publicAddr !== undefined }),
+      self: () => ({ localIp: running.now.advertiseAddr, publicIp: running.now.publicAddr?.ip }),
       answersAt: (name, addr) =>
         isRunning({ name, addr }, { from: running.now.advertiseAddr, encryption, timeoutMs: ANSWER_MS }),
       now: monotonicMs,
@@ -73,6 +73,7 @@ export class NatFeature implements Feature {
       log,
     });
     this.publicAddress = own;
+    map.withholds = (ip) => own.mayCrossRouter(ip);
     const update = new CoalescedTask(
       () => {
         peers.update();
@@ -84,7 +85,7 @@ export class NatFeature implements Feature {
       () => void update.close(),
       () => peers.close(),
       () => own.close(),
-      map.received.watch((ip) => peers.handleSender(ip)),
+      map.received.watch((arrival) => peers.handleArrival(arrival)),
       map.changed.watch(() => this.#saving.schedule()),
       gossip.changed.members.watch(() => update.schedule()),
       gossip.changed.clusterRecords.watch((changes) => {
@@ -120,11 +121,16 @@ export class NatFeature implements Feature {
 
   #save(): void {
     const { running, gossip, addressFile, log } = this.#parts;
-    const { entries } = gossip.addressMap;
+    const { entries, oneWay } = gossip.addressMap;
+    const listOf = (isOneWay: boolean): [string, string][] | undefined => {
+      const list = [...entries].filter(([ip]) => oneWay.has(ip) === isOneWay);
+      return list.length === 0 ? undefined : list;
+    };
     try {
       addressFile.update({
         publicAddr: running.now.publicAddr,
-        privatePeers: entries.size === 0 ? undefined : [...entries],
+        privatePeers: listOf(false),
+        oneWayPeers: listOf(true),
       });
     } catch (err) {
       log.warn({ err }, 'cannot store the addresses behind NAT; this host finds them again after a restart');

@@ -11,7 +11,7 @@ import { backoffMs } from '../../../proto/backoff.ts';
 import type { AddressQuery, AddressReport } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -29,7 +29,7 @@ export interface PublicAddressOptions {
   readonly standIn: () => string | undefined;
   /** The other members; none unless this host is a member of a closed cluster. */
   readonly members: () => readonly Peer[];
-  readonly map: Pick<AddressMap, 'entries'>;
+  readonly map: Pick<AddressMap, 'entries' | 'toAnnounced'>;
   /** Resolves without a report if the witness gave none. */
   readonly ask: (query: AddressQuery) => Promise<AddressReport | undefined>;
   /**
@@ -56,6 +56,8 @@ const PAUSE_MS = { min: 2_000, max: 60_000 };
 const ISSUER_MS = 20_000;
 /** The most witnesses that one check asks. */
 const WITNESSES_MAX = 3;
+/** A host gives up forwarded ports only after this many earlier checks have failed too. */
+const FORWARDING_FAILURES = 2;
 
 export class PublicAddress {
   readonly #options: PublicAddressOptions;
@@ -66,6 +68,8 @@ export class PublicAddress {
   #subject = '';
   /** A witness outside the private network has reported. */
   #isSettled = false;
+  /** A check with a witness outside the private network has ended, with or without a report. */
+  #hasAskedOutside = false;
   /** The checks after a join ask this member first. */
   #issuer: (Witness & { readonly untilMs: number }) | undefined;
   #problem: Problem | undefined;
@@ -98,6 +102,19 @@ export class PublicAddress {
    */
   noteIssuer(name: string, addr: Address): void {
     this.#issuer = { name, addr, untilMs: this.#options.now() + ISSUER_MS };
+  }
+
+  /**
+   * Whether a datagram to this address may pass a router that forwards no port to this host. No answer would
+   * arrive. The router would also give its public gossip port to this host, even if it forwards that port to
+   * a neighbour, and the datagrams for the neighbour would then keep the wrong mapping alive.
+   */
+  mayCrossRouter(ip: string): boolean {
+    const { config, map } = this.#options;
+    const { advertiseAddr, publicAddr } = config();
+    if (publicAddr === undefined ? this.#hasAskedOutside : !isStandIn(publicAddr.ip)) return false;
+    if (isPrivateIp(ip) || map.toAnnounced(ip) !== ip || !isPrivateIp(advertiseAddr)) return false;
+    return publicAddr !== undefined || this.#witnesses().some(({ addr }) => addr.ip === ip);
   }
 
   /** Call when the members may have changed, and while `isDue` holds. */
@@ -142,6 +159,7 @@ export class PublicAddress {
       witness = this.#isSettled ? undefined : this.#unasked(this.#witnesses());
     }
     if (this.#isClosed) return;
+    this.#hasAskedOutside ||= outside.length > 0;
     if (problem !== undefined && this.#problem === undefined)
       this.#options.log.warn({}, `${problem.what}. ${problem.cure}`);
     this.#problem = problem;
@@ -171,14 +189,16 @@ export class PublicAddress {
     if (isStandIn(announced)) {
       const isDirect = sourceIp === advertiseAddr;
       // A witness in the same private network proves nothing about the router.
-      const mayReturn = isDirect
-        ? !this.#options.map.entries.has(addr.ip)
-        : this.#obstacle(sourceIp) === undefined;
+      const mayReturn = isDirect ? !this.#isBehindNat(witness) : this.#obstacle(sourceIp) === undefined;
       if (isReached && mayReturn) this.#announce(isDirect ? undefined : sourceIp, witness);
       return {};
     }
-    if (sourceIp === advertiseAddr || sourceIp === announced)
-      return { problem: isReached ? undefined : this.#blocked(name, sourceIp) };
+    if (sourceIp === advertiseAddr || sourceIp === announced) {
+      const ip = this.#isHiddenFromHomes(witness, seen) ? standIn() : undefined;
+      if (ip === undefined) return { problem: isReached ? undefined : this.#blocked(name, sourceIp) };
+      this.#announce(ip, witness);
+      return {};
+    }
     // Gossip does not reach this host, so it may have missed the upgrade of a member.
     if (!isReached && routerObstacle(config(), members()) !== undefined) await refreshMembers(addr);
     if (this.#isClosed || this.#subject !== this.#addresses()) return undefined;
@@ -199,6 +219,26 @@ export class PublicAddress {
     if (ip === undefined) return undefined;
     this.#announce(ip, witness);
     return {};
+  }
+
+  /**
+   * Whether this host needs a stand-in although the witness sees it at one of its own addresses. The hosts
+   * behind routers work only with members to which they can connect, and with other stand-ins.
+   */
+  #isHiddenFromHomes(witness: Witness, { sourceIp, isReached }: AddressReport): boolean {
+    const { config, members } = this.#options;
+    const homes = members().filter((member) => isUp(member) && isStandIn(member.addr.ip));
+    if (homes.length === 0 || routerObstacle(config(), members()) !== undefined) return false;
+    // All reachable members are in this private network, so no witness will ever see the router.
+    if (config().publicAddr === undefined)
+      return (
+        isPrivateIp(sourceIp) &&
+        this.#isBehindNat(witness) &&
+        !this.#witnesses().some((each) => this.#isOutside(each))
+      );
+    // Another host shares the public address, so it belongs to a router whose forwarding has stopped working.
+    const isShared = homes.some(({ meta }) => decodeMeta(meta)?.routerIp === sourceIp);
+    return !isReached && isShared && this.#failures >= FORWARDING_FAILURES;
   }
 
   #announce(ip: string | undefined, { name: peer, addr }: Witness): void {
@@ -254,6 +294,13 @@ export class PublicAddress {
     // A host whose public address has changed gets no replies to its pings, and takes all members for dead.
     const up = able.filter((member) => isUp(member));
     return up.length > 0 || this.#options.config().publicAddr === undefined ? up : able;
+  }
+
+  /** Such a witness sees the local address of this host only if both are behind the same NAT. */
+  #isBehindNat({ name }: Witness): boolean {
+    return this.#options
+      .members()
+      .some((each) => each.name === name && decodeMeta(each.meta)?.localIp !== undefined);
   }
 
   #isOutside({ addr }: Witness): boolean {

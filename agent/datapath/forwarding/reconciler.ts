@@ -117,8 +117,8 @@ export class Reconciler {
   }
 
   /** See ForwardingView. */
-  setLocalIps(localIps: ReadonlyMap<string, string>): void {
-    this.view.setLocalIps(localIps);
+  setLocalIps(localIps: ReadonlyMap<string, string>, oneWay: ReadonlySet<string>): void {
+    this.view.setLocalIps(localIps, oneWay);
     this.#settle();
   }
 

@@ -16,6 +16,8 @@ const addressSchema = z.object({
   publicAddr: placeSchema.optional(),
   /** The public and the local address of each host behind NAT that this host reaches at the local one. */
   privatePeers: z.array(z.tuple([ipSchema, ipSchema])).optional(),
+  /** The same for the hosts that do not reach this host at its own local address. */
+  oneWayPeers: z.array(z.tuple([ipSchema, ipSchema])).optional(),
 });
 
 export type StoredAddress = z.infer<typeof addressSchema>;

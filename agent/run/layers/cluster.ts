@@ -124,7 +124,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     signer,
   });
   const known = new KnownPeers(config.stateDir, wallMs(), log);
-  const addressMap = new AddressMap(storedAddress.privatePeers);
+  const addressMap = new AddressMap(storedAddress.privatePeers, storedAddress.oneWayPeers);
   const gossip = features.add(
     await Gossip.open({ config, swim, state, known, addressMap, keys, onFailure: fail, notices, log }),
   );
@@ -136,8 +136,8 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     new Forwarding({ config, state, records: gossip.changed.records, dataplane, notices, log }),
   );
   const { reconciler } = forwarding;
-  reconciler.setLocalIps(addressMap.entries);
-  addressMap.changed.watch(() => reconciler.setLocalIps(addressMap.entries));
+  reconciler.setLocalIps(addressMap.entries, addressMap.oneWay);
+  addressMap.changed.watch(() => reconciler.setLocalIps(addressMap.entries, addressMap.oneWay));
   const keyring = features.add(
     new KeyringFeature({
       config,

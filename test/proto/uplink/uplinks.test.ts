@@ -42,7 +42,13 @@ void t.test(
     );
     t.ok(host.uplinks.takesStream(0, { ...dial, to: home(3) }));
     for (const peer of [undefined, home(2)]) wire.receive({ type: 'packet', peer, body: BYTE });
-    t.same([host.packets, outside], [[server(1).ip, home(2).ip], [home(2).ip]]);
+    t.same(
+      [host.packets, outside],
+      [
+        [server(1).ip, home(2).ip],
+        [server(1).ip, home(2).ip],
+      ],
+    );
   },
 );
 

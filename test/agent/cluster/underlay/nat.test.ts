@@ -25,7 +25,7 @@ function privateBench(entries: [string, string][] = []) {
   const peers = new PrivatePeers({
     map,
     members: () => world.members,
-    self: () => ({ localIp: OWN_LOCAL, isBehindNat: true }),
+    self: () => ({ localIp: OWN_LOCAL, publicIp: OWN_PUBLIC }),
     answersAt: (_name, { ip }) => Promise.resolve(++world.probes > 0 && world.answering.includes(ip)),
     now: () => world.now,
     log: recordingLog().log,
@@ -42,14 +42,14 @@ function privateBench(entries: [string, string][] = []) {
 void tap.test('a local address is used only if it works in both directions', async (t) => {
   const answering = privateBench();
   t.equal(await answering.after(0), PUBLIC, 'the peer has sent nothing from there');
-  answering.peers.handleSender(LOCAL);
+  answering.peers.handleArrival({ ip: LOCAL, kind: 'connection' });
   t.equal(await answering.after(0), LOCAL);
   t.equal(answering.map.toAnnounced(LOCAL), PUBLIC);
 
   const { world, peers, after } = privateBench();
   world.answering = [];
   await after(0);
-  peers.handleSender(LOCAL);
+  peers.handleArrival({ ip: LOCAL, kind: 'connection' });
   t.equal(await after(1_000), PUBLIC, 'another machine has that address');
   for (let second = 0; second < 600; second++) await after(1_000);
   t.ok(world.probes < 15, 'the probes become rare');
@@ -80,7 +80,7 @@ void tap.test('a stored local address ends when a member contradicts it', async 
 const STAND_IN = '127.200.1.2';
 
 /** The witnesses see this host at `seenAt`, and reach it at `reachableAt`. */
-async function check(
+function publicBench(
   seenAt: string,
   reachableAt: string[],
   more = {},
@@ -110,9 +110,14 @@ async function check(
     random: () => 0,
     log: recordingLog().log,
   });
+  return { own, config: () => config };
+}
+
+async function check(...args: Parameters<typeof publicBench>) {
+  const { own, config } = publicBench(...args);
   await own.check();
   own.close();
-  return { announced: config.publicAddr?.ip ?? OWN_LOCAL, problem: own.problem ?? 'none' };
+  return { announced: config().publicAddr?.ip ?? OWN_LOCAL, problem: own.problem ?? 'none' };
 }
 
 void tap.test('a public address is learned only where that is safe', async (t) => {
@@ -186,6 +191,25 @@ void tap.test('a host keeps its stand-in until a witness reaches it', async (t) 
   t.equal(await announced('198.51.100.9', []), STAND_IN, 'the router has a new address');
   t.equal(await announced(OWN_PUBLIC, [OWN_PUBLIC]), OWN_PUBLIC, 'the router now forwards the ports');
   t.equal(await announced(OWN_LOCAL, [OWN_LOCAL]), OWN_LOCAL, 'the router is gone');
+  const neighbour = member('b', PUBLIC, LOCAL, CURRENT);
+  t.match(
+    await check(OWN_LOCAL, [OWN_LOCAL], standIn, [], neighbour),
+    { announced: STAND_IN },
+    'a neighbour is no proof',
+  );
+});
+
+void tap.test('a host that may be behind a router sends no gossip datagrams through it', async (t) => {
+  for (const [seenAt, reachableAt, expected] of [
+    [OWN_PUBLIC, [], true],
+    [OWN_PUBLIC, [OWN_PUBLIC], false],
+    [OWN_LOCAL, [OWN_LOCAL], false],
+  ] as const) {
+    const { own } = publicBench(seenAt, [...reachableAt], {}, [], server);
+    t.strictSame([own.mayCrossRouter(PUBLIC), own.mayCrossRouter(LOCAL)], [true, false]);
+    await own.check();
+    t.equal(own.mayCrossRouter(PUBLIC), expected);
+  }
 });
 
 void tap.test('a host behind a router leaves the LAN when it answers only through an uplink', async (t) => {
