@@ -30,8 +30,8 @@ import { hash, hashMore, store16 } from '../memory/bytes';
 /** The peer is static and announces nothing by gossip, so the core learns the source MACs of its frames. */
 export const PEER_LEARN: u32 = 1;
 /**
- * The peer or this host is behind a port-translating router. The router passes datagrams only between one pair
- * of ports. It may give an expired mapping to a stranger, so only encrypted frames may cross it.
+ * The peer or this host is behind a port-translating router. The router passes datagrams only between one
+ * pair of ports. It may give an expired mapping to a stranger, so only encrypted frames may cross it.
  */
 export const PEER_ACROSS_ROUTER: u32 = 2;
 const PEER_MAPPED: u32 = 0x4000;

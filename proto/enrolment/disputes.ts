@@ -16,19 +16,27 @@ import type { Lists, Roster } from './roster.ts';
 
 export interface Difference {
   readonly peer: Host;
-  /** The revocations that only this host applies, and those that only the peer applies. */
+  /** The revocations of this host that the peer has rejected. */
   readonly ours: readonly Revocation[];
-  readonly theirs: readonly Revocation[];
-  readonly ages: Lists['ages'];
+  /** The peer's lists, which this host has merged. */
+  readonly lists: Lists | undefined;
 }
 
-/** Returns whether any revocation was repeated. */
+/** Each one writes to the disk. The next SYNC continues. */
+const REPEATED_MAX = 16;
+
+/**
+ * Returns whether any revocation was repeated. Call this also if the views are equal: the peer may hold the
+ * undoing of a revocation that a third host still applies.
+ */
 export function settle(now: number, deps: EnrolmentDeps, roster: Roster, difference: Difference): boolean {
-  const repeatable = repeatableOf(deps, roster, difference);
+  const repeatable = repeatableOf(deps, roster, difference).slice(0, REPEATED_MAX);
   try {
-    // Once its signer is gone, a revocation counts as a removal. `revoke` would reserve the ranges again.
-    for (const { action, name, keyHex } of repeatable)
-      roster.revoke(now, { action: action === 'restore' ? action : 'forget', name, keyHex }, false);
+    for (const { action, name, keyHex } of repeatable) {
+      // Once its signer is gone, a revocation counts as a removal. Only a running host gets another day.
+      const isRemoval = action !== 'restore' && !isRunning(deps, roster, keyHex);
+      roster.revoke(now, { action: isRemoval ? 'forget' : action, name, keyHex }, false);
+    }
   } catch (error) {
     if (!(error instanceof EnrolmentError)) deps.onEvent(now, { type: 'save-failed', error });
     return false;
@@ -36,11 +44,15 @@ export function settle(now: number, deps: EnrolmentDeps, roster: Roster, differe
   return repeatable.length > 0;
 }
 
-function repeatableOf(
-  { state: { revocations, identities }, swim }: EnrolmentDeps,
-  { view, self }: Roster,
-  { peer, ours, theirs, ages }: Difference,
-): Revocation[] {
+function isRunning({ swim }: EnrolmentDeps, { view }: Roster, keyHex: string): boolean {
+  const name = view.nameOf(keyHex);
+  return view.isMember({ name, keyHex }) && isUp(swim.member(name));
+}
+
+function repeatableOf(deps: EnrolmentDeps, roster: Roster, { peer, ours, lists }: Difference): Revocation[] {
+  const { revocations, identities } = deps.state;
+  const { view, self } = roster;
+
   /** An ephemeral signer is left out, because no operator has decided on its removal. */
   const endOfSigner = ({ byKeyHex }: Revocation): Revocation | undefined =>
     view.isRevoked(byKeyHex) && !view.isEphemeral(byKeyHex) ? revocations.about(byKeyHex) : undefined;
@@ -56,19 +68,17 @@ function repeatableOf(
     const end = endOfSigner(revocation);
     if (end?.byKeyHex !== self.keyHex) return false;
     const endedForMs = Math.max(revocations.heldForMs(end.keyHex), revocations.ages.of(end));
-    return (ages?.get(revocation)?.heldForMs ?? 0) > endedForMs;
+    return (lists?.ages?.get(revocation)?.heldForMs ?? 0) > endedForMs;
   };
 
   const isOfAbsentWorker = ({ action, keyHex }: Revocation): boolean =>
-    action !== 'restore' && view.isEphemeral(keyHex) && !isUp(swim.member(view.nameOf(keyHex)));
+    action !== 'restore' &&
+    view.isEphemeral(keyHex) &&
+    !view.isRevoked(keyHex) &&
+    !isRunning(deps, roster, keyHex);
 
   if (view.isEphemeral(self.keyHex) || !view.isMember(peer)) return [];
-  const credible = identities.isAdmin(peer.name, peer.keyHex) ? theirs : [];
-  return [
-    ...ours.filter(isInherited),
-    // Another SYNC may have settled one meanwhile.
-    ...credible.filter(
-      (each) => revocations.wouldChange(each) && (wasInTime(each) || isOfAbsentWorker(each)),
-    ),
-  ];
+  const credible = identities.isAdmin(peer.name, peer.keyHex) ? (lists?.revocations ?? []) : [];
+  const theirs = credible.filter((each) => revocations.isNewer(each) && each.keyHex !== self.keyHex);
+  return [...ours.filter(isInherited), ...theirs.filter((each) => wasInTime(each) || isOfAbsentWorker(each))];
 }

@@ -86,7 +86,7 @@ const READ_GAP_MS = 20;
 const HANDSHAKES_PER_SECOND = 50;
 /**
  * Tokens from before a restart may have been cancelled meanwhile. They are accepted again after a successful
- * SYNC, or after this time, in which any member that can reach this host calls it. A host that knows no other
+ * SYNC, or after this time, in which the members normally call this host. A host that knows no other
  * member waits too, because it cannot tell a restart from a restore.
  */
 const CATCH_UP_MS = 15_000;

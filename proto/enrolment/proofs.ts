@@ -113,9 +113,17 @@ export class Proofs {
   }
 
   #merge(now: number, messages: readonly Message[]): ListReader {
-    const reader = new ListReader(this.#deps, this.#roster.ledger);
+    const roster = this.#roster;
+    const before = roster.ledger;
+    const reader = new ListReader(this.#deps, before);
     for (const message of messages) reader.take(message);
     this.#checkpoints.merge(now, reader.finish());
+    // The other members may never have received the admissions that this host has signed and lost.
+    const lost = [...roster.ledger.admissions.values()].filter(
+      ({ byKeyHex, keyHex, hex }) =>
+        byKeyHex === roster.self.keyHex && !before.admissions.has(hex) && !roster.view.isRevoked(keyHex),
+    );
+    roster.publish(now, lost);
     return reader;
   }
 

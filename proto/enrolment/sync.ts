@@ -65,7 +65,7 @@ export class Sync implements Conversation {
   #viewHash = '';
   #reader: ListReader | undefined;
   #rejected: readonly Revocation[] = [];
-  #ages: Lists['ages'];
+  #lists: Lists | undefined;
   #lacksCheckpoint = false;
   #delivered: readonly string[] = [];
   readonly #secrets: Invitation[] = [];
@@ -139,7 +139,7 @@ export class Sync implements Conversation {
       (lists?.checkpoint?.number ?? 0) >= (checkpoint?.number ?? 1) &&
       lists?.checkpoint?.hash !== checkpoint?.hash;
     const rejected = (lists?.revocations ?? []).filter((each) => deps.state.revocations.wouldChange(each));
-    this.#ages = lists?.ages;
+    this.#lists = lists;
     this.#rejected = rejected.slice(0, REJECTED_MAX);
     this.#viewHash = roster.view.hash;
     this.#expected = 'view';
@@ -150,10 +150,10 @@ export class Sync implements Conversation {
 
   #handleView(now: number, hash: string, rejected: readonly string[]): void {
     const { deps, roster } = this.#parts;
+    const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
+    if (settle(now, deps, roster, { peer: this.#peer(), ours, lists: this.#lists }))
+      return this.#fail(now, 'this host has repeated a revocation that only one of the two hosts applied');
     if (hash !== this.#viewHash) {
-      const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
-      if (settle(now, deps, roster, { peer: this.#peer(), ours, theirs: this.#rejected, ages: this.#ages }))
-        return this.#fail(now, 'this host has repeated a revocation that only one of the two hosts applied');
       const revocations = [
         ...ours.map(({ name, byName }) => ({ name, byName, accepted: 'here' as const })),
         ...this.#rejected.map(({ name, byName }) => ({ name, byName, accepted: 'there' as const })),

@@ -9,6 +9,7 @@ import type { Address } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import { below, shuffle } from '../rng.ts';
 import { isStandIn } from '../stand-in.ts';
+import { decodeMeta } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Channel } from './channel.ts';
@@ -36,6 +37,8 @@ const RETRY_GAP_MS = 5_000;
 const LOST_EVERY_MS = 2_000;
 const LOST_SHARED_BY = 16;
 const LOST_AT_ONCE_WHEN_ALONE = 3;
+/** About this many members call one that has restarted. */
+const RESTART_CALLERS = 8;
 const UNKNOWN_NAME_EVERY_MS = 10_000;
 const RANDOM_EVERY_MS = 60_000;
 /** A host does not count the time for which it is off or asleep, so it asks for the ages of revocations. */
@@ -58,6 +61,10 @@ export class Syncs {
   readonly #disputes = new Map<string, Dispute & { readonly isCertain: boolean }>();
   /** The issuers that have confirmed the secret of an invitation, as "ID KEY". */
   readonly #delivered = new Map<string, true>();
+  /** The last known epoch of each permanent member, by key. */
+  #epochs = new Map<string, bigint | undefined>();
+  /** The names of the members that this host has yet to call after their restart. */
+  readonly #restarted = new Set<string>();
   #lostMs = -Infinity;
   #randomMs = -Infinity;
   #tickMs = -Infinity;
@@ -189,7 +196,25 @@ export class Syncs {
       if (view.membership.admitted.has(keyHex)) this.withName(now, view.nameOf(keyHex), RETRY_GAP_MS);
       else this.#disputes.delete(keyHex);
     }
+    for (const name of this.#restarted)
+      if (!view.members.has(name) || this.withName(now, name)) this.#restarted.delete(name);
     this.deliver(now, REQUEST_GAP_MS);
+  }
+
+  /** A member that has restarted may have been restored, and then may know nobody that it could call. */
+  #noteRestarts(upCount: number): void {
+    const { swim, rng } = this.#deps;
+    const { view, self } = this.#roster;
+    const before = this.#epochs;
+    this.#epochs = new Map();
+    for (const { name, keyHex, isEphemeral } of view.members.values()) {
+      if (isEphemeral || keyHex === self.keyHex) continue;
+      const [member, known] = [swim.member(name), before.get(keyHex)];
+      const epoch = member === undefined ? known : decodeMeta(member.meta)?.epoch;
+      this.#epochs.set(keyHex, epoch);
+      if (known !== undefined && epoch !== known && rng.float() * upCount < RESTART_CALLERS)
+        this.#restarted.add(name);
+    }
   }
 
   /** Tries the members that are down in turn. */
@@ -221,6 +246,7 @@ export class Syncs {
       if (isSought || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip)) addresses.set(host.name, addr);
       if (isSought) (isUp(member) ? up : lost).push(host);
     }
+    this.#noteRestarts(up.length);
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
     this.#scanned = { version: swim.version, hash: view.hash, lost, up, hasUnknown };
     const isKnown = ([name, { ip, port }]: [string, Address]): boolean =>

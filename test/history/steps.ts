@@ -178,6 +178,11 @@ const COMMANDS: Record<string, Step> = {
     await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
     await world.wait(Number(seconds) * 1_000);
     world.revoked = undefined;
+    // The host stays revoked if the only copy of this decision is lost.
+    const admission = {};
+    world.admissions.push(admission);
+    world.knowledge.learn(host.name, admission);
+    world.backups.delete(host);
     return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, undo: true }));
   },
 };

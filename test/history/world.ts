@@ -50,7 +50,7 @@ export class World {
   containers: Container[] = [];
   /** The workers that an operator has removed, and that join again as newcomers. */
   readonly expelled = new Set<Host>();
-  /** The facts of the admissions after the cluster has formed. */
+  /** The facts of later admissions, and of undone revocations. */
   readonly admissions: object[] = [];
   /** The hosts that an operator has removed for good. Each is also the fact of its removal. */
   readonly retired: Host[] = [];

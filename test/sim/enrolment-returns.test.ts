@@ -47,6 +47,36 @@ for (const [end, pauseMs] of [
   });
 }
 
+void t.test('a restored host learns of a cancellation although no member has seen it down', async (t) => {
+  const cluster = new Cluster();
+  const [a] = cluster.chain('a');
+  const { token, id } = a.invite(EPHEMERAL);
+  cluster.sim.run(5_000);
+  const restore = a.backUp();
+  const b = cluster.member('b', a.invite().token);
+  b.cancel(id);
+  cluster.sim.run(5_000);
+  restore();
+  t.match(cluster.join(cluster.add('late'), token), { reason: 'cancelled' });
+});
+
+void t.test('a revocation that its signer has undone is not repeated', async (t) => {
+  const cluster = new Cluster();
+  const [a, laptop, x, signer] = cluster.chain('a', 'laptop', 'x', 'signer');
+  cluster.partition([a], [laptop, x, signer]);
+  signer.revoke(x);
+  cluster.sim.run(5_000);
+  laptop.node.crash();
+  signer.revoke(x, 'restore');
+  cluster.sim.run(45_000);
+  signer.node.crash();
+  a.revoke(signer);
+  cluster.sim.network.heal();
+  cluster.sim.run(45_000);
+  laptop.node.start();
+  t.ok(cluster.together([a, laptop, x], 70_000));
+});
+
 void t.test('a host behind a router finds its restored server', async (t) => {
   const homes = new Homes();
   const restore = homes.server('server').backUp();
