@@ -3,6 +3,11 @@ import type { PROMISES } from './promises.ts';
 
 export const CASES: readonly (readonly [title: string, promise: keyof typeof PROMISES, history: string])[] = [
   [
+    'the removal of a former name does not expel the renamed host',
+    'agreed',
+    'cluster 1 a b; create a red; run b red box1; rename b b2; wait 15; tidy a b',
+  ],
+  [
     'an update of another option on the other side does not turn deny off',
     'closed',
     'cluster 1 a b; create a red mesh=true; run a red box1; wait 12; cut b; update b red mesh=false; wait 15; update a red policy=deny',

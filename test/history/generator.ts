@@ -48,6 +48,7 @@ export function generate(seed: number): string {
       [`stop ${host}`, `start ${host}`],
       [`damage ${host} ${pick(['rules.json', 'rules.json', 'network-uses.json'])}`],
       [`reboot ${host}`],
+      [`rename ${host} ${host}2`, ...times(1, () => ['wait 5', `tidy ${pick(hosts)} ${host}`])],
       [`restore ${host}`],
       [`join ${host} d`, ...times(1, () => ['cut d']), ...pick(decisions)('d red')],
       [`backup ${host}`, `join ${host} d`, ...pick(decisions)('d red'), `restore ${host}`],

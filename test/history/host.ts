@@ -33,7 +33,8 @@ export class Host {
   readonly ip: string;
   readonly isWorker: boolean;
   readonly machine = new Machine();
-  /** These two take effect at the next start. */
+  /** These three take effect at the next start. A history calls a renamed host by its first name. */
+  nodeName: string;
   program: Program;
   environment: Record<string, string> = {};
   process: Process | undefined;
@@ -45,6 +46,7 @@ export class Host {
 
   constructor(options: HostOptions, program: Program) {
     ({ name: this.name, ip: this.ip, isWorker: this.isWorker } = options);
+    this.nodeName = this.name;
     this.program = program;
     this.#options = options;
     this.#stateDir = join(options.directory, this.name);
@@ -149,7 +151,7 @@ export class Host {
 
   #loadConfig(): ReturnType<Program['loadConfig']> {
     const environment = {
-      OVERLAYD_NODE_NAME: this.name,
+      OVERLAYD_NODE_NAME: this.nodeName,
       OVERLAYD_ADVERTISE_ADDR: this.ip,
       OVERLAYD_STATE_DIR: this.#stateDir,
       OVERLAYD_SOCKET: '/nonexistent/overlayd.sock',

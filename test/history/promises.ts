@@ -135,7 +135,7 @@ export class Promises {
   /** Call when the cluster has been whole for the deadline. */
   async checkAgreement(): Promise<void> {
     const { hosts, containers, exceptions } = this.#world;
-    const names = hosts.map(({ name }) => name).sort();
+    const names = hosts.map(({ nodeName }) => nodeName).sort();
     let first: unknown;
     for (const host of hosts) {
       const view = await this.#world.read(host, viewOf);

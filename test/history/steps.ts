@@ -154,6 +154,12 @@ const COMMANDS: Record<string, Step> = {
     if (worker === undefined || !mayExclude(world, host, worker)) return 'impossible';
     world.exceptions.add('removal');
     world.expelled.add(worker);
+    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name: worker.nodeName }));
+  },
+
+  /** `tidy HOST NAME` runs `peers rm` for a former name, once the host has learnt the new one. */
+  tidy({ world, host }, name) {
+    if (host.daemon?.cluster.node.members().has(name) !== false) return 'impossible';
     return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
   },
 
@@ -165,15 +171,18 @@ const COMMANDS: Record<string, Step> = {
     world.hosts = world.hosts.filter((each) => each !== other);
     world.exceptions.add('removal');
     world.retired.push(other);
-    const result = await world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+    const result = await world.command(host, (daemon) =>
+      daemon.api(removalApi.remove, { name: other.nodeName }),
+    );
     if (!(result instanceof Refusal)) world.knowledge.learn(host.name, other);
     return result;
   },
 
   /** `slip HOST OTHER SECONDS` revokes a permanent host, and undoes that after the time. */
-  async slip({ world, host }, node, seconds) {
-    const other = world.hosts.find((each) => each.name === node && !each.isWorker);
+  async slip({ world, host }, name, seconds) {
+    const other = world.hosts.find((each) => each.name === name && !each.isWorker);
     if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
+    const node = other.nodeName;
     world.revoked = other;
     await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
     await world.wait(Number(seconds) * 1_000);
@@ -208,6 +217,13 @@ const MISHAPS: Record<string, Step> = {
 
   restart({ world, host }) {
     host.kill();
+    return start(world, host);
+  },
+
+  /** `rename HOST NAME` restarts the host under another name. */
+  rename({ world, host }, name) {
+    host.kill();
+    host.nodeName = name;
     return start(world, host);
   },
 
@@ -249,7 +265,7 @@ const MISHAPS: Record<string, Step> = {
     const issuer = world.besides(host).find((each) => each !== host && mayExclude(world, each, host));
     if (issuer === undefined || host.isWorker) return 'impossible';
     const invited = await world.command(issuer, (daemon) =>
-      daemon.api(clusterApi.invite, { replace: host.name }),
+      daemon.api(clusterApi.invite, { replace: host.nodeName }),
     );
     if (invited instanceof Refusal) return invited;
     wipe(world, host, false);
@@ -298,6 +314,7 @@ async function admit(world: World, host: Host, issuer: Host, token: string): Pro
  */
 function mayExclude({ hosts, admissions, knowledge }: World, host: Host, other: Host): boolean {
   if (host.isWorker || host.daemon === undefined) return false;
+  if (other.nodeName !== other.name && !host.daemon.cluster.node.members().has(other.nodeName)) return false;
   const areKnown = admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
   return other.isWorker || (areKnown && !hosts.some(({ isWorker }) => isWorker));
 }

@@ -88,6 +88,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'platform/io/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
   'platform/store/checks': { checkStateDir: () => [] },
   'platform/store/directory-lock': { lockDirectory: () => nothing },
+  'cluster/gossip/member-query': { membersAt: nothing },
   'cluster/gossip/transport': { openGossipTransport },
   'cluster/peers/links': {
     PeerLinks: function () {

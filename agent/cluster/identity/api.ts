@@ -9,6 +9,8 @@ import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 named('Identity', identitySchema);
 named('RevokeResult', revokeResultSchema);
 
+const fingerprintSchema = z.string().min(1).max(64).optional();
+
 export const identityApi = {
   list: defineRoute({
     method: 'GET',
@@ -21,7 +23,7 @@ export const identityApi = {
     path: '/v1/identities/forget',
     summary: 'Revoke the key of a host everywhere, and accept the next key seen under its name',
     response: revokeResultSchema,
-    body: named('NodeRequest', z.strictObject({ name: nodeSchema })),
+    body: named('NodeRequest', z.strictObject({ name: nodeSchema, fingerprint: fingerprintSchema })),
   }),
   revoke: defineRoute({
     method: 'POST',
@@ -32,7 +34,7 @@ export const identityApi = {
       'RevokeRequest',
       z.strictObject({
         node: nodeSchema,
-        fingerprint: z.string().min(1).max(64).optional(),
+        fingerprint: fingerprintSchema,
         undo: z.boolean().optional(),
         andInvited: z.boolean().optional(),
       }),
@@ -47,13 +49,13 @@ export interface IdentityCommands {
   /** Revokes the key of a host everywhere, or (`undo`) accepts it again. */
   revoke(request: RevokeRequest): RevokeResult;
   /** Revokes the key, and accepts the next one seen under the name. */
-  forget(name: string): RevokeResult;
+  forget(name: string, fingerprint?: string): RevokeResult;
 }
 
 export function identityRoutes(identities: IdentityCommands): Route[] {
   return [
     route(identityApi.list, () => identities.list()),
-    route(identityApi.forget, ({ body }) => identities.forget(body.name)),
+    route(identityApi.forget, ({ body }) => identities.forget(body.name, body.fingerprint)),
     route(identityApi.revoke, ({ body }) => identities.revoke(body)),
   ];
 }

@@ -18,6 +18,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
+import { checkOwnKey, otherHolderOf } from './former-names.ts';
 import { identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
@@ -122,8 +123,19 @@ export class IdentityControl {
     ];
   }
 
-  /** Sorted by name. A name has several entries if several keys were seen under it. */
+  /** Sorted by name. A name has several entries if several keys were seen under it. Omits former names. */
   list(): Identity[] {
+    const { state, swim } = this.#options;
+    const isRunning = ({ name, state: is }: Identity): boolean => is === 'pinned' && isUp(swim.member(name));
+    return this.#entries().filter(
+      (entry) =>
+        entry.known !== 'first-sight' ||
+        state.identities.nameOf(hexOf(entry)) === entry.name ||
+        isRunning(entry),
+    );
+  }
+
+  #entries(): Identity[] {
     const { identities, revocations } = this.#options.state;
     const { enrolment } = this.#options;
     const found = new Map<string, Identity>();
@@ -153,23 +165,19 @@ export class IdentityControl {
         exitCode: 2,
       });
     }
-    if (undo)
-      return this.#publish(
-        'restore',
-        this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'),
-      );
+    if (undo) return this.#restore(this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'));
     // A host that was excluded from a closed cluster, or has dropped out of it, has a known key that is not
     // accepted.
     const hasMember = this.#options.enrolment.members().has(node);
     const isMeant = ({ state, known }: Identity): boolean =>
       state === 'pinned' ||
       (state === 'refused' && !hasMember && (known === 'first-sight' || known === 'admission'));
-    return this.#publish('revoke', this.#keyOf(node, fingerprint, isMeant), andInvited);
+    return this.#publish('revoke', this.#targetOf(node, fingerprint, isMeant), andInvited);
   }
 
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
   revokeOnce(node: string, andInvited: boolean): RevokeResult {
-    const keys = this.list().filter(({ name }) => name === node);
+    const keys = this.#entries().filter(({ name }) => name === node);
     const latest = sortBy(keys, ({ revoked }) => revoked?.at ?? '').at(-1);
     if (
       latest?.revoked === undefined ||
@@ -177,10 +185,11 @@ export class IdentityControl {
     )
       return this.revoke({ node, andInvited });
     this.#checkRight();
+    checkOwnKey(this.#options, node, hexOf(latest));
     return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
   }
 
-  forget(name: string): RevokeResult {
+  forget(name: string, fingerprint?: string): RevokeResult {
     this.#checkRight();
     const { identities } = this.#options.state;
     if (name === this.#options.self || identities.listed?.has(name) === true) {
@@ -195,15 +204,33 @@ export class IdentityControl {
     }
     return this.#publish(
       'forget',
-      this.#keyOf(name, undefined, ({ known, state }) => {
+      this.#targetOf(name, fingerprint, ({ known, state }) => {
         return known === 'first-sight' || known === 'admission' || state === 'revoked';
       }),
     );
   }
 
+  /** Of two admitted keys with one name the older wins, so a restored key would exclude its successor. */
+  #restore(host: Identity): RevokeResult {
+    const members = this.#options.enrolment.members();
+    const keyHex = hexOf(host);
+    const taken = this.list().find(
+      ({ name, key, known }) =>
+        key === host.key && known !== 'seen' && (members.get(name)?.keyHex ?? keyHex) !== keyHex,
+    );
+    if (taken === undefined) return this.#publish('restore', host);
+    throw new OverlaydError(
+      'OVL_REVOCATION_REFUSED',
+      `cannot undo the revocation of "${host.name}": another member is now named "${taken.name}", and would be excluded`,
+      {
+        hint: `Rename or remove that member, and run "overlayd revoke --undo ${host.name} --fingerprint ${host.fingerprint}".`,
+      },
+    );
+  }
+
   #publish(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
     const { state, swim, enrolment, renewGossipKey } = this.#options;
-    const keyHex = Buffer.from(key, 'base64').toString('hex');
+    const keyHex = hexOf({ key });
     if (andInvited && enrolment.cluster === undefined) {
       throw new OverlaydError('OVL_USAGE', 'this cluster is not closed, so no host has invited another', {
         hint: 'Omit --and-invited.',
@@ -286,9 +313,21 @@ export class IdentityControl {
     );
   }
 
+  /**
+   * Finds the host to revoke. A fingerprint selects the key under any of its names, so that a host cannot
+   * escape by renaming itself. That excludes a name under which the key was refused, which anyone can forge.
+   */
+  #targetOf(node: string, fingerprint: string | undefined, isMeant: (entry: Identity) => boolean): Identity {
+    const entry = this.#keyOf(node, fingerprint, isMeant);
+    const name = otherHolderOf(this.#options, node, hexOf(entry)) ?? node;
+    if (fingerprint === undefined || entry.known === 'seen' || name === this.#options.self)
+      checkOwnKey(this.#options, node, hexOf(entry));
+    return { ...entry, name };
+  }
+
   /** Finds the one entry that name and fingerprint identify. */
   #keyOf(node: string, fingerprint: string | undefined, isMeant: (entry: Identity) => boolean): Identity {
-    const all = this.list().filter(({ name }) => name === node);
+    const all = this.#entries().filter(({ name }) => name === node);
     if (fingerprint !== undefined && !/^[0-9a-f]*$/i.test(fingerprint))
       throw badFingerprint(fingerprint, 'is not the start of a fingerprint');
     if (fingerprint !== undefined && fingerprint.length < FINGERPRINT_MIN)
@@ -373,6 +412,8 @@ export class IdentityControl {
       log.error({ fingerprint: this.fingerprint }, `${what}. ${cure}`);
   }
 }
+
+const hexOf = ({ key }: Pick<Identity, 'key'>): string => Buffer.from(key, 'base64').toString('hex');
 
 const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isAccepted: boolean): string =>
   `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isAccepted}`;

@@ -36,7 +36,8 @@ export function checkSelfListed({ listed }: Identities, self: string, keyHex: st
   ];
 }
 
-export function rejectedFinding({ listed, admitted }: Identities, peer: string, keyHex: string): KeyFinding {
+export function rejectedFinding(identities: Identities, peer: string, keyHex: string): KeyFinding {
+  const { listed, admitted } = identities;
   const rejecting = (why: string): string => `rejecting ${peer}, ${why}; its announcements are ignored`;
   if (admitted !== undefined && admitted.get(peer)?.keyHex !== keyHex) {
     const invite = admitted.has(peer) ? `overlayd invite --replace ${peer}` : 'overlayd invite';
@@ -46,7 +47,8 @@ export function rejectedFinding({ listed, admitted }: Identities, peer: string, 
     );
   }
   if (listed === undefined) {
-    const fix = `If it was reinstalled, run: overlayd identities forget ${peer}`;
+    const holder = identities.nameOf(identities.usableKeyOf(peer) ?? '') ?? peer;
+    const fix = holder === peer ? `If it was reinstalled, run: overlayd identities forget ${peer}` : `Give it another --node-name, because "${peer}" stays reserved as a former name of "${holder}".`;
     return finding(rejecting('whose key differs from the one first seen'), fix);
   }
   const line = `"${peer} ${keyText(keyHex)}"`;

@@ -54,7 +54,7 @@ export function downHostFix(name: string): string {
 
 export interface DownHostsOptions {
   readonly swim: Pick<SwimNode, 'self' | 'members' | 'version'>;
-  readonly identities: Pick<Identities, 'usableKeyOf' | 'version' | 'rulesVersion'>;
+  readonly identities: Pick<Identities, 'usableKeyOf' | 'nameOf' | 'version' | 'rulesVersion'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** The signals for changes of the members and their identities. */
   readonly changes: readonly Watchable[];
@@ -183,18 +183,19 @@ export class DownHosts implements Feature {
       this.#set({ ...entry, state: 'down', sinceMs: this.#wallAt(this.#startedMs) });
   }
 
-  /**
-   * Drops revoked hosts, and the former names of renamed hosts: revoking such a name would cut off the
-   * running host.
-   */
+  /** Drops revoked hosts, and the former names of renamed hosts. */
   #dropRemoved(): void {
     const { swim, identities } = this.#options;
     const running = swim.members().filter(({ state }) => STATES[state] === 'up');
     const names = new Set(running.map(({ name }) => name));
     const keys = new Set(running.map(({ name }) => identities.usableKeyOf(name)));
+    const hasOtherName = (name: string, key: string): boolean => {
+      const latest = identities.nameOf(key) ?? name;
+      return keys.has(key) || (latest !== name && this.#hosts.has(latest));
+    };
     for (const name of this.#hosts.keys()) {
       const key = identities.usableKeyOf(name);
-      if (key === undefined || name === swim.self.name || (keys.has(key) && !names.has(name)))
+      if (key === undefined || name === swim.self.name || (!names.has(name) && hasOtherName(name, key)))
         this.#delete(name);
     }
   }

@@ -48,10 +48,11 @@ export const ipamApi = {
   }),
 };
 
-/** `nameOf` resolves a network's name or id. Throws OverlaydError. */
+/** `nameOf` resolves a network's name or id, and `checkHost` refuses a former name. Both throw OverlaydError. */
 export function ipamRoutes(
   addresses: Pick<Addresses, 'ranges' | 'collisions' | 'dockerRange' | 'reclaim'>,
   nameOf: (nameOrId: string) => string,
+  checkHost: (name: string) => void,
 ): Route[] {
   return [
     route(ipamApi.ranges, ({ parameters: { name: nameOrId = '' } }) => {
@@ -62,6 +63,7 @@ export function ipamRoutes(
       return { ipRange: await addresses.dockerRange(name, body) };
     }),
     route(ipamApi.reclaim, async ({ body }) => {
+      checkHost(body.host);
       return (await addresses.reclaim(body.host)).map(({ network, cidrs, refused }) => ({
         network,
         cidrs,

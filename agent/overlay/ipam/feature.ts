@@ -12,6 +12,7 @@ import { isRangeMessage } from '../../../proto/ipam/ask.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import { AddressPools } from './address-pools.ts';
+import { checkCurrentName } from '../../cluster/identity/former-names.ts';
 import { ipamRoutes } from './api.ts';
 import { PoolMembership } from './members.ts';
 import type { MembershipParts } from './members.ts';
@@ -79,7 +80,7 @@ export class AddressesFeature implements Feature {
     });
     this.#unwatch = gossip.changed.clusterRecords.watch((changes) => pools.handleChanges(changes));
     this.pools = pools;
-    this.routes = ipamRoutes(pools, options.nameOf);
+    this.routes = ipamRoutes(pools, options.nameOf, (host) => checkCurrentName({ state, swim: gossip.swim }, host));
     this.metrics = ipamMetrics(pools);
   }
 

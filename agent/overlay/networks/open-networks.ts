@@ -168,6 +168,7 @@ function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHos
     present: () => Array.from(state.records(0, TABLE.vtep), ({ owner }) => owner).filter(isOther),
     members: () => [...cluster.node.members().keys()].filter(isOther),
     keyOf: (host) => state.identities.usableKeyOf(host),
+    nameOf: (key) => state.identities.nameOf(key),
     hasLeft,
     capabilitiesOf(host) {
       const member = swim.member(host);

@@ -18,6 +18,8 @@ export interface OtherHosts {
   members(): readonly string[];
   /** Undefined after the host's removal. */
   keyOf(host: string): string | undefined;
+  /** The latest name of the host with this key. */
+  nameOf(key: string): string | undefined;
   hasLeft(host: string): boolean;
   capabilitiesOf(host: string): number | undefined;
 }
@@ -77,6 +79,7 @@ export class StoredUses {
     // A renamed host has its key under another name.
     const keys = new Set(present.map(({ key }) => key));
     const absent = [...this.#hosts.values()]
+      .map((host) => withName(host, others.nameOf(host.key) ?? host.name))
       .filter(({ name, key }) => !keys.has(key) && others.keyOf(name) === key)
       .map((host) => (others.hasLeft(host.name) ? { ...host, uses: [] } : host));
     const all = [...present, ...absent];
@@ -125,6 +128,10 @@ export class StoredUses {
     if (!this.#file.write({ sinceMs: this.#sinceMs, hosts: [...this.#hosts.values()] }))
       this.#summary = undefined;
   }
+}
+
+function withName(host: StoredHost, name: string): StoredHost {
+  return name === host.name ? host : { ...host, name, uses: host.uses.map((use) => ({ ...use, owner: name })) };
 }
 
 function summaryOf({ name, key, capabilities, uses }: StoredHost): string {

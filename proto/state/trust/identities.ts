@@ -62,6 +62,7 @@ export class Identities {
   /** Oldest change first. */
   readonly #pins = new Map<string, Pin>();
   readonly #max: number;
+  #names: { readonly version: number; readonly byKey: ReadonlyMap<string, string> } | undefined;
   /** In canonical form. */
   readonly #revokedKeys = new Set<string>();
   /** Increases with every change that must be stored. */
@@ -141,6 +142,20 @@ export class Identities {
     return (this.#listed?.get(name) ?? this.#admitted?.get(name) ?? this.#pins.get(name))?.keyHex;
   }
 
+  /** The latest name of a key. A renamed host leaves a pin under each of its former names. */
+  nameOf(keyHex: string): string | undefined {
+    const version = this.version + this.rulesVersion;
+    if (this.#names?.version !== version) {
+      const pins = [...this.#pins.values()].sort((a, b) => Number(a.minEpoch - b.minEpoch));
+      const byKey = new Map(pins.map((pin) => [pin.keyHex, pin.name]));
+      for (const list of [this.#listed, this.#admitted])
+        for (const [name, { keyHex: key }] of list ?? [])
+          if (list?.get(byKey.get(key) ?? '')?.keyHex !== key) byKey.set(key, name);
+      this.#names = { version, byKey: byKey.set(this.#selfHex, this.#self) };
+    }
+    return this.#names.byKey.get(keyHex);
+  }
+
   get listed(): IdentityList | undefined {
     return this.#listed;
   }
@@ -215,15 +230,18 @@ export class Identities {
   }
 
   /**
-   * Drops the pin of a name, so that its next key is pinned. False for unknown pairs, listed names and this
-   * host.
+   * Drops the pins of a host, also under its former names, so that the next keys are pinned. False for
+   * unknown pairs, listed names and this host.
    */
   forget(name: string, keyHex: string): boolean {
     if (name === this.#self || this.#listed?.has(name) === true) return false;
     const pin = this.#pins.get(name);
     if (pin === undefined || canonicalHex(pin.keyHex) !== canonicalHex(keyHex)) return false;
-    this.#pins.delete(name);
-    this.#refusedKeys.delete(name);
+    for (const each of this.#pins.values()) {
+      if (each.keyHex !== pin.keyHex || each.name === this.#self) continue;
+      this.#pins.delete(each.name);
+      this.#refusedKeys.delete(each.name);
+    }
     this.version++;
     return true;
   }

@@ -8,7 +8,7 @@ import { EXIT } from '../../../platform/cli/context.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
-import { reportRevoked } from './revoke.ts';
+import { FINGERPRINT, reportRevoked } from './revoke.ts';
 import { identityApi } from '../api.ts';
 
 export function identitiesCommand(context: CliContext): Command {
@@ -81,10 +81,11 @@ function forgetCommand(context: CliContext): Command {
     ['overlayd identities forget host-c'],
   )
     .argument('<HOST>', 'name of the host')
-    .action(async (name: string, _: unknown, command: Command) => {
+    .option('--fingerprint <FINGERPRINT>', FINGERPRINT)
+    .action(async (name: string, { fingerprint }: { fingerprint?: string }, command: Command) => {
       const options: ClientOptions = command.optsWithGlobals();
       const result = await withClient(options.socket, (client) =>
-        client.ask(identityApi.forget, { body: { name } }),
+        client.ask(identityApi.forget, { body: { name, fingerprint } }),
       );
       reportRevoked(context, options, result, 'is revoked; the next key seen under this name is accepted');
     });

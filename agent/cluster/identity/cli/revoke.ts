@@ -14,6 +14,7 @@ interface RevokeOptions extends ClientOptions {
   readonly andInvited?: true;
 }
 
+export const FINGERPRINT = 'the key to revoke: at least 8 digits of its fingerprint from "overlayd identities ls"';
 export const AND_INVITED = 'in a closed cluster: also the hosts that it invited, and those that they invited';
 
 export function revokeCommand(context: CliContext): Command {
@@ -29,10 +30,7 @@ export function revokeCommand(context: CliContext): Command {
     ],
   )
     .argument('<HOST>', 'name of the host')
-    .option(
-      '--fingerprint <FINGERPRINT>',
-      'the key to revoke: at least 8 digits of its fingerprint from "overlayd identities ls"',
-    )
+    .option('--fingerprint <FINGERPRINT>', FINGERPRINT)
     .option('--undo', 'undo the revocation')
     .addOption(new Option('--and-invited', AND_INVITED).conflicts('undo'))
     .action(async (node: string, options: RevokeOptions) => {
@@ -41,7 +39,8 @@ export function revokeCommand(context: CliContext): Command {
         client.ask(identityApi.revoke, { body: { node, fingerprint, undo, andInvited } }),
       );
       reportRevoked(context, options, result, undo === true ? 'is no longer revoked' : 'is revoked');
-      if (undo !== true && options.output !== 'json')
+      // With a fingerprint, the name may belong to another host.
+      if (undo !== true && fingerprint === undefined && options.output !== 'json')
         context.err(
           `if it is permanently gone, free its addresses with: overlayd peers rm ${printable(node)}\n`,
         );

@@ -18,6 +18,7 @@ void t.test('the uses of an absent host count until it returns, leaves or loses 
     present: () => present,
     members: () => [...keys.keys()],
     keyOf: (host: string) => keys.get(host),
+    nameOf: () => undefined,
     hasLeft: (host: string) => host === left,
     capabilitiesOf: (host: string) => (present.includes(host) ? 5 : undefined),
   };

@@ -173,7 +173,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
         missing: [],
       }),
     })),
-    ...ipamRoutes(addresses, nameOf),
+    ...ipamRoutes(addresses, nameOf, () => undefined),
     ...gossipRoutes(view),
     ...fakeClusterRoutes(),
     ...adoptionRoutes({ show: () => ({ hosts: [] }), start: () => ({ hosts: [] }) }),
