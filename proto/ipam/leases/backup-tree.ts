@@ -51,8 +51,10 @@ export function chooseBackupHosts(now: number, state: PoolState, alive: Readonly
   const { isRoot, backupHosts } = state.allocation;
   if (!state.hasAllocation || !isRoot || state.closed.isLeaseless || !state.isValid(now)) return;
   const [successor, observer] = backupHosts;
+  // A renamed backup host is a candidate under both names for a moment.
   const others = candidates(state, alive).filter(
-    ({ name }) => name !== successor?.name && name !== observer?.name,
+    ({ name, incarnation }) =>
+      !backupHosts.some((each) => each.name === name || each.incarnation === incarnation),
   );
   const newSuccessor = others.find(({ name }) => isOwnReplica(state, name));
   const [newObserver] = others;

@@ -45,6 +45,7 @@
  * - A host that lost its disk restores its allocation from the replica, and allocates nothing until then
  *   (backup-hosts.ts).
  * - A restarted host whose backup host is down continues with its saved lease (resumption.ts).
+ * - A renamed host keeps its allocation and its place in the tree (renames.ts).
  * - Removed hosts whose backup hosts are gone too are taken over from their records (orphans.ts).
  * - Hosts that start alone with the same configuration create separate pools. When they meet, the pool with
  *   the later lineage is discarded (backup-hosts.ts).
@@ -74,6 +75,7 @@ import { chooseBackupHosts, replaceBackupHosts } from '../leases/backup-tree.ts'
 import { beat, nextBeatMs } from '../leases/heartbeat.ts';
 import { Orphans, yieldUnverified } from '../leases/orphans.ts';
 import { yieldToPartner } from '../leases/removed-root.ts';
+import { followRenames } from '../leases/renames.ts';
 import { Resumption } from '../leases/resumption.ts';
 import type { Obstacle } from '../leases/resumption.ts';
 import { SILENT_MS, findNewerClaim, takeOver } from '../leases/takeovers.ts';
@@ -562,6 +564,7 @@ export class RangePool {
       const { members } = state.closed;
       yieldToEarlierPool(now, state);
       resetIfTakenOver(now, state);
+      followRenames(now, state, this.#alive);
       restoreOrAcceptRange(now, state);
       this.#creation.createIfNone(now, state, this.#alive);
       if (members === undefined) returnToLease(now, state, this.#alive);

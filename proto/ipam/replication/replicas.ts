@@ -7,7 +7,7 @@
  *   After a disk loss, this host first restores its own allocation, which lists the incarnations that it had
  *   taken over.
  */
-import { inherit, isBackupHost } from '../allocation.ts';
+import { inherit, isBackupHost, isSameBackupHost } from '../allocation.ts';
 import type { Allocation, AllocationRecord, BackupHost, Lineage, ReplicaRecord } from '../allocation.ts';
 import { isInside } from '../block.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -66,6 +66,10 @@ function receive(
     return;
   }
   if (incarnation === replica.incarnation && !isBackupHost(allocation, state.asBackupHost)) {
+    const hasOurFormerName = allocation.backupHosts.some((each) =>
+      isSameBackupHost({ ...each, name: state.self }, state.asBackupHost),
+    );
+    if (hasOurFormerName && record.isLeaseless !== true) return;
     // The owner has replaced this host. Drop the replica once that change is committed, unless the record is
     // outdated.
     const isSince = session > replica.session || allocation.rev > replica.allocation.rev;
