@@ -37,10 +37,17 @@ export class ClusterView {
   readonly hash: string;
   /** The admissions that each invitation led to, by its id. */
   readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();
+  /** The names that keys have given themselves last, or under which they were revoked. */
+  readonly #lastNames: ReadonlyMap<string, string>;
 
   constructor(crypto: TunnelCrypto, ledger: Ledger, revocations: readonly Revocation[]) {
     const { admissions, checkpoint } = ledger;
     this.membership = membershipOf(ledger, [...admissions.values()], revocations);
+    const renames = [...admissions.values()]
+      .filter(({ keyHex, byKeyHex }) => keyHex === byKeyHex)
+      .sort((a, b) => a.stamp - b.stamp);
+    const inForce = revocations.filter(({ action }) => action !== 'restore');
+    this.#lastNames = new Map([...renames, ...inForce].map(({ keyHex, name }) => [keyHex, name]));
     const { members, revoked } = this.membership;
     this.members = new Map(Array.from(members, ([name, host]) => [name, this.#describe(host)]));
     const lines = Array.from(members.values(), ({ name, keyHex }) => `${keyHex} ${name}`);
@@ -75,10 +82,15 @@ export class ClusterView {
     return ADMISSION_FLAG.repeated | (this.isEphemeral(keyHex) ? ADMISSION_FLAG.ephemeral : 0);
   }
 
-  /** The name of any key whose admission is still stored; otherwise the start of the key. */
+  /** The latest name of any key whose admission is still stored; otherwise the start of the key. */
   nameOf(keyHex: string): string {
     const { admitted, origins } = this.membership;
-    return (admitted.get(keyHex) ?? origins.get(keyHex))?.name ?? keyHex.slice(0, 8);
+    return (
+      admitted.get(keyHex)?.name ??
+      this.#lastNames.get(keyHex) ??
+      origins.get(keyHex)?.name ??
+      keyHex.slice(0, 8)
+    );
   }
 
   dropped(): AdmittedHost[] {

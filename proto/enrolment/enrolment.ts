@@ -64,6 +64,7 @@ import {
   withoutOldInvitations,
 } from './ledger.ts';
 import type { Ledger } from './ledger.ts';
+import { invitedBy } from './membership.ts';
 import { RecordReader, foundingFor } from './record-reader.ts';
 import { Roster, noteAges } from './roster.ts';
 import { Syncs } from './syncs.ts';
@@ -101,6 +102,7 @@ export class Enrolment implements EnrolmentNode {
   #cluster: Cluster | undefined;
   #joining: Joining | undefined;
   #startMs: number | undefined;
+  #isRenamed = false;
   #tickMs = 0;
   #readMs = 0;
   /**
@@ -188,6 +190,10 @@ export class Enrolment implements EnrolmentNode {
 
   droppedHosts(): readonly AdmittedHost[] {
     return this.#cluster?.roster.view.dropped() ?? [];
+  }
+
+  invitedBy(keyHex: string): readonly Host[] {
+    return invitedBy(this.#needCluster().roster.view.membership, keyHex, true, this.#self.keyHex);
   }
 
   invitations(): readonly InvitationInfo[] {
@@ -386,13 +392,24 @@ export class Enrolment implements EnrolmentNode {
     this.#startMs = now;
     const roster = this.#cluster?.roster;
     if (roster === undefined) return;
-    const { name, keyHex } = this.#self;
+    const { keyHex } = this.#self;
     // Adopted hosts that have not seen their admission yet can learn it from records only.
     const own = [...roster.ledger.admissions.values()].filter(({ byKeyHex }) => byKeyHex === keyHex);
     if (roster.ledger.isAdopting) roster.publish(now, own);
-    // A member that starts under another name admits itself under that name.
+    this.#takeOwnName(now, roster);
+  }
+
+  /**
+   * A member that runs under another name admits itself under that name. The name may become free only
+   * later, and a restored host learns late that it was renamed. This happens once in a run, so that two
+   * clones do not take turns.
+   */
+  #takeOwnName(now: number, roster: Roster): void {
+    const { name, keyHex } = this.#self;
     const before = roster.view.membership.admitted.get(keyHex);
-    if (before === undefined || before.name === name || roster.view.members.has(name)) return;
+    if (before === undefined || before.name === name || roster.view.members.has(name) || this.#isRenamed)
+      return;
+    this.#isRenamed = true;
     const content = {
       name,
       keyHex,
@@ -416,6 +433,7 @@ export class Enrolment implements EnrolmentNode {
     };
     roster.learn(now, withoutOldInvitations(roster.ledger, this.#expiry.read(now, wall()), isAbsent));
     if (roster.ledger.invitations.size < before) roster.withdrawDropped(now);
+    this.#takeOwnName(now, roster);
     checkpoints.tick(now);
     syncs.tick(now, channels);
     channels.tick(now);

@@ -230,6 +230,7 @@ export interface JoinStatus {
   readonly tokenId: string;
   /** The first eight hex digits of the ID of the token's cluster. */
   readonly clusterPrefix?: string;
+  readonly isReusable?: boolean;
   /** The latest error for each issuer of the token; undefined before the first attempt has ended. */
   readonly issuers: readonly { readonly addr: Address; readonly error: string | undefined }[];
   /** Set when an issuer has refused the token. No further attempts follow. */
@@ -430,6 +431,8 @@ export interface EnrolmentNode {
   members(): ReadonlyMap<string, AdmittedHost>;
   /** Hosts that are neither members nor revoked: their inviter was revoked, or another key has their name. */
   droppedHosts(): readonly AdmittedHost[];
+  /** The hosts that `revoke` with `andInvited` would revoke besides this key. */
+  invitedBy(keyHex: string): readonly Host[];
   /** Whether a newcomer with a valid token is asking this host for the name of this ephemeral member. */
   isNameWanted(now: number, keyHex: string): boolean;
   invitations(): readonly InvitationInfo[];

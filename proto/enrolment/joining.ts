@@ -71,6 +71,7 @@ const attemptWith = (issuer: Issuer): Attempt => ({
 
 export class Joining {
   readonly #clusterPrefix: string;
+  readonly #isReusable: boolean;
   readonly #parts: JoiningParts;
   readonly #psk: TunnelPsk;
   #attempts: readonly Attempt[];
@@ -82,6 +83,7 @@ export class Joining {
 
   constructor(parts: JoiningParts, token: Token) {
     this.#clusterPrefix = token.clusterPrefix;
+    this.#isReusable = token.isReusable;
     this.#parts = parts;
     this.#psk = tokenPsk(parts.deps.crypto, token.secret);
     this.#attempts = token.issuers.map(attemptWith);
@@ -99,6 +101,7 @@ export class Joining {
     return {
       tokenId: idText(this.#psk.id),
       clusterPrefix: this.#clusterPrefix,
+      isReusable: this.#isReusable,
       issuers,
       refusal,
       objection,

@@ -142,7 +142,9 @@ class Run {
   async #repeatLostRemovals(): Promise<void> {
     const world = this.#world;
     for (const retired of world.retired) {
-      const { name } = retired;
+      const isMember = (name: string): boolean =>
+        world.hosts[0]!.daemon?.cluster.node.members().has(name) === true;
+      const name = isMember(retired.nodeName) ? retired.nodeName : retired.name;
       const isLostOn = (host: Host): boolean =>
         !world.knowledge.knows(host.name, retired) && host.daemon?.cluster.node.members().has(name) === true;
       if (!world.hosts.every(isLostOn)) continue;

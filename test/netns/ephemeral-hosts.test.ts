@@ -57,7 +57,7 @@ netnsTest(
     t.match(await successor.client('join', token), { status: 0, stdout: /^joined cluster/ });
     await group.hasMembers(['h3']);
     t.match(await metricsOf(permanent), /^overlayd_ephemeral_removed_hosts_total 3$/m);
-    await finding(cutOff, /removal of ephemeral hosts is paused.* no other permanent host/);
+    await finding(cutOff, /removal of ephemeral hosts is paused.* no permanent host/);
 
     await group.ownAll(['h3'], 256n);
     const heir = await group.attach(permanent, { ips: [reused.ip] });
@@ -95,5 +95,34 @@ netnsTest(
     await reaches((await group.attach(restarted)).namespace, server.ip);
     await group.ownAll(['h2', 'h3'], 256n);
     t.match((await permanent.client('invite', 'ls')).stdout, /yes +open +never +ephemeral hosts/);
+  },
+);
+
+netnsTest(
+  'peers rm guards a renamed last permanent host, and warns of the cancelled token',
+  [],
+  async (t) => {
+    const group = await EphemeralGroup.open(t, { timeout: '10m' });
+    const worker = await group.addWorker();
+    await group.permanent.stop('SIGKILL');
+    await group.start(['--node-name', 'server'], { host: group.permanent.host });
+    await until('the worker knows the new name', WAIT_MS, async () =>
+      /^server .* pinned/m.test((await worker.client('identities')).stdout),
+    );
+    t.match(await worker.client('peers', 'rm', 'h1', '--force'), {
+      status: 2,
+      stderr: /belongs to "server"/,
+    });
+    t.match(await worker.client('identities', 'forget', 'server', '--fingerprint', 'abc'), {
+      stderr: /too short/,
+    });
+    t.match(await worker.client('peers', 'rm', 'server'), {
+      status: 4,
+      stderr: /no permanent host.*--force/s,
+    });
+    t.match(await worker.client('peers', 'rm', 'server', '--force', '--timeout', '1s'), {
+      stdout: /^server .* is revoked/,
+      stderr: /launch template with that token stops working.*invite --reusable --ephemeral/,
+    });
   },
 );

@@ -45,6 +45,7 @@ import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
 import type { ClusterStart } from './start.ts';
+import { TokenFindings } from './token-findings.ts';
 
 const REPORT_SECONDS = 2;
 
@@ -82,6 +83,7 @@ export class ClusterFeature implements Feature {
   readonly #options: ClusterOptions;
   readonly #file: ClusterFile;
   readonly #events: EventLog;
+  readonly #tokens: TokenFindings;
   readonly #unwatch: Unwatch;
   readonly #timer = new DeadlineTimer(() => this.#run());
   readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
@@ -109,6 +111,7 @@ export class ClusterFeature implements Feature {
     const node = this.#openNode(content?.membership);
     this.node = node;
     this.#events = new EventLog(node, gossip.swim, log);
+    this.#tokens = new TokenFindings(node, self);
     this.invitations = new Invitations(node, gossip.swim, () => this.#address!.otherIps(), log);
     this.control = new ClusterControl({
       self,
@@ -218,6 +221,7 @@ export class ClusterFeature implements Feature {
     return [
       ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
       ...checkHistory(this.node),
+      ...this.#tokens.list(this.#options.state.clock.read()),
     ];
   }
 
@@ -303,6 +307,7 @@ export class ClusterFeature implements Feature {
     if (event.type === 'joined') this.joined.emit({ name: event.through, addr: event.addr });
     if (event.type === 'uplink') this.uplinkOpened.emit(event);
     this.#events.handle(event);
+    this.#tokens.handle(event);
     this.invitations.handleEvent(event);
     this.#options.keyring.refresh();
   }

@@ -5,33 +5,44 @@ import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
-import { NEW_TOKEN, describeJoin, refusalText } from './refusals.ts';
+import { identityFingerprint } from '../identity/identity-names.ts';
+import { NEW_TOKEN, describeJoin, newTokenFix, refusalText } from './refusals.ts';
 import { shortId } from './schemas.ts';
 
-type Node = Pick<EnrolmentNode, 'joining' | 'cluster' | 'droppedHosts' | 'disputes'>;
+type Node = Pick<
+  EnrolmentNode,
+  'joining' | 'cluster' | 'droppedHosts' | 'disputes' | 'members' | 'phase' | 'isEphemeral'
+>;
 
 /** For a finding which shows that this host is no member. A revocation of this host explains more. */
 const EXCLUDED = { id: CAUSE.excluded, possibleCauses: [CAUSE.excluded] };
 
 /** `token`: the one in the configuration. */
 export function checkMembership(node: Node, self: string, token: string | undefined): Finding[] {
-  const dropped = node.droppedHosts().map(({ name, invitedBy }): Finding => {
+  const dropped = node.droppedHosts().map(({ name, keyHex, invitedBy, isEphemeral }): Finding => {
     const inviter = invitedBy === undefined ? 'its inviter' : `its inviter "${invitedBy.name}"`;
     const what = `"${name}" is not a member, because ${inviter} was revoked or another host has its name`;
-    if (name === self) return { check: 'membership', severity: 'error', what, cure: NEW_TOKEN, ...EXCLUDED };
+    const isTaken = node.members().has(name);
+    if (name === self && node.phase === 'excluded') {
+      const cure = `${isTaken ? 'Set another --node-name. If this host then is still no member, it needs a token. ' : ''}${newTokenFix(isEphemeral)}`;
+      return { check: 'membership', severity: 'error', what, cure, ...EXCLUDED };
+    }
     return {
       check: 'membership',
       severity: 'warn',
-      what,
+      what: isTaken ? `a second host named ${what}` : what,
       possibleCauses: CUT_OFF,
-      cure: `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
+      // `peers rm` would remove the member that has the name.
+      cure: isTaken
+        ? `If it belongs to the cluster, give it another --node-name. Otherwise run "overlayd revoke ${name} --fingerprint ${identityFingerprint(keyHex)}" on a member.`
+        : `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
     };
   });
   return [
     ...checkJoining(node, self),
     ...checkConfiguredToken(node, token),
     ...limited(dropped),
-    ...limited(node.disputes().map((dispute) => disputeFinding(dispute, self))),
+    ...limited(node.disputes().map((dispute) => disputeFinding(dispute, self, node.isEphemeral))),
   ];
 }
 
@@ -58,10 +69,14 @@ export function checkConfiguredToken(
   ];
 }
 
-function disputeFinding({ host, revocations, refusal, lacksCheckpoint }: Dispute, self: string): Finding {
+function disputeFinding(
+  { host, revocations, refusal, lacksCheckpoint }: Dispute,
+  self: string,
+  isEphemeral: boolean,
+): Finding {
   const finding = { check: 'membership', severity: 'error', possibleCauses: CUT_OFF } as const;
   if (refusal !== undefined) {
-    const [why, fix] = refusalText(refusal, self);
+    const [why, fix] = refusalText(refusal, self, isEphemeral);
     const what = `"${host}" does not send gossip keys to this host: ${why}`;
     const isExcluded = refusal.reason === 'revoked' || refusal.reason === 'not-member';
     if (!isExcluded) return { ...finding, what, cure: fix };

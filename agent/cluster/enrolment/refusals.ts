@@ -5,6 +5,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { membersBefore } from '../../platform/store/known-peers.ts';
+import { NEW_GROUP_TOKEN, NO_PERMANENT_HOST } from '../identity/group-advice.ts';
 import type { ClusterInfo } from './schemas.ts';
 
 export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
@@ -12,6 +13,12 @@ export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed
 export const NAME_PENDING = 'OVL_NAME_PENDING';
 const FORGET = 'Run "overlayd leave --forget" first.';
 const PEERS_SHOWN_MAX = 3;
+
+/** A token shows whether it is reusable, but not whether it is ephemeral. */
+export const newTokenFix = (mayBeEphemeral = false): string =>
+  mayBeEphemeral
+    ? `For an instance of an autoscaling group: ${NEW_GROUP_TOKEN} For a permanent host: ${NEW_TOKEN}`
+    : NEW_TOKEN;
 
 /** For a host that is not in a closed cluster. Throws OverlaydError if an earlier run had peers. */
 export function checkNoFormerPeers(stateDir: string, command: 'init' | 'join'): void {
@@ -37,11 +44,11 @@ export function otherCluster(own: string, ofToken: string): OverlaydError {
 
 /** Why the token has not admitted this host so far. */
 export function describeJoin(
-  { tokenId, issuers, refusal, objection, isNamePending }: JoinStatus,
+  { tokenId, issuers, refusal, objection, isNamePending, isReusable }: JoinStatus,
   self: string,
 ): NonNullable<ClusterInfo['joining']> {
   if (refusal !== undefined) {
-    const [error, hint] = refusalText(refusal, self);
+    const [error, hint] = refusalText(refusal, self, isReusable);
     return { state: 'refused', invitation: tokenId, code: 'OVL_TOKEN_REFUSED', error, hint };
   }
   if (objection !== undefined) {
@@ -70,7 +77,7 @@ export function describeJoin(
     invitation: tokenId,
     code: 'OVL_ISSUER_UNREACHABLE',
     error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
-    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".`,
+    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral.' : ''}`,
   };
 }
 
@@ -85,24 +92,28 @@ export function isTokenUnknown({ issuers }: JoinStatus): boolean {
   return issuers.every(({ error }) => error?.includes('does not know the token') === true);
 }
 
-export function unknownToken({ issuers }: JoinStatus): OverlaydError {
+export function unknownToken({ issuers, isReusable }: JoinStatus): OverlaydError {
   const addresses = issuers.map(({ addr }) => formatHostPort(addr.ip, addr.port)).join(', ');
   const message = `the token is not known at ${addresses}: it is too old, or another machine has that address`;
   return new OverlaydError('OVL_TOKEN_REFUSED', message, {
-    hint: `${NEW_TOKEN} If this host reaches that member at another address, add --addr ADDRESS.`,
+    hint: `${newTokenFix(isReusable)} If this host reaches that member at another address, add --addr ADDRESS.`,
     exitCode: 4,
   });
 }
 
-export function refusalText({ reason, detail }: Refusal, host: string): [what: string, fix: string] {
+export function refusalText(
+  { reason, detail }: Refusal,
+  host: string,
+  mayBeEphemeral = false,
+): [what: string, fix: string] {
   const by = detail === '' ? 'another host' : `"${detail}"`;
   const texts: Record<Refusal['reason'], [string, string]> = {
     used: [
       `the token was already used by ${by}`,
       `${NEW_TOKEN} If you do not know that host, remove it with "overlayd peers rm ${detail || 'HOST'}".`,
     ],
-    expired: ['the token has expired', NEW_TOKEN],
-    cancelled: ['the token was cancelled', NEW_TOKEN],
+    expired: ['the token has expired', newTokenFix(mayBeEphemeral)],
+    cancelled: ['the token was cancelled', newTokenFix(mayBeEphemeral)],
     revoked: [
       `the key of "${host}" was revoked by ${by}`,
       'Run "overlayd leave --forget" to get a new key, and join again.',
@@ -123,7 +134,7 @@ export function refusalText({ reason, detail }: Refusal, host: string): [what: s
       `the cluster's list of identities does not contain the key of "${host}"`,
       'Add the output of "overlayd identities ls -o lines" to the --identities file of the members, and join again.',
     ],
-    'not-member': [`"${host}" is not a member of the cluster`, NEW_TOKEN],
+    'not-member': [`"${host}" is not a member of the cluster`, newTokenFix(mayBeEphemeral)],
     outdated: [
       `the version of overlayd on "${host}" is too old for a cluster that has removed this many hosts`,
       'The token is still valid. Upgrade overlayd on that host, and join again.',
@@ -144,7 +155,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       'Run this on a member. "overlayd init" creates a closed cluster, and "overlayd init --adopt" closes a running one.',
     ],
     'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the file of --identities.'],
-    'not-permanent': ['OVL_NOT_PERMANENT', 4, 'Run this on a permanent host.'],
+    'not-permanent': ['OVL_NOT_PERMANENT', 4, `Run this on a permanent host. ${NO_PERMANENT_HOST}`],
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
     'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],
     'bad-request': ['OVL_BAD_REQUEST', 2],

@@ -4,6 +4,7 @@
  */
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { identityFingerprint } from './identity-names.ts';
@@ -23,7 +24,9 @@ export function otherHolderOf({ state, swim }: Sources, name: string, keyHex: st
   const ip = swim.member(name)?.addr.ip;
   return [...identities.pins()].find((pin) => {
     const member = swim.member(pin.name);
-    return isUp(member) && member?.addr.ip !== ip && identities.usableKeyOf(pin.name) === keyHex;
+    if (pin.keyHex !== keyHex || member === undefined || !isUp(member) || member.addr.ip === ip) return false;
+    // A member with another epoch has not proved that it has this key.
+    return identities.usableKeyOf(pin.name) === keyHex && decodeMeta(member.meta)?.epoch === pin.minEpoch;
   })?.name;
 }
 

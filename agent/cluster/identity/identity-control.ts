@@ -19,6 +19,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { checkOwnKey, otherHolderOf } from './former-names.ts';
+import { NO_PERMANENT_HOST } from './group-advice.ts';
 import { identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
@@ -33,7 +34,10 @@ export interface IdentityControlOptions {
   readonly state: Pick<State, 'identities' | 'revocations' | 'revoke' | 'setListed'>;
   readonly swim: Pick<SwimNode, 'member'>;
   readonly file: RevocationFile;
-  readonly enrolment: Pick<EnrolmentNode, 'cluster' | 'members' | 'droppedHosts' | 'invitations' | 'revoke'>;
+  readonly enrolment: Pick<
+    EnrolmentNode,
+    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke'
+  >;
   /**
    * Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted.
    * Throws OverlaydError.
@@ -159,7 +163,9 @@ export class IdentityControl {
 
   revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
     this.#checkRight();
-    if (node === this.#options.self && !undo) {
+    // Another key may have claimed the name of this host.
+    const isOwnKey = this.fingerprint.startsWith(fingerprint?.toLowerCase() ?? '');
+    if (node === this.#options.self && isOwnKey && !undo) {
       throw new OverlaydError('OVL_REVOKE_SELF', 'a host cannot revoke itself', {
         hint: 'Run this on another host, or let this one leave with "overlayd leave".',
         exitCode: 2,
@@ -187,6 +193,31 @@ export class IdentityControl {
     this.#checkRight();
     checkOwnKey(this.#options, node, hexOf(latest));
     return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
+  }
+
+  /** Throws OverlaydError if a removal would leave only ephemeral hosts, which can admit nobody. */
+  checkKeepsPermanentHost(node: string, andInvited: boolean): void {
+    const { enrolment, self } = this.#options;
+    const members = enrolment.members();
+    if (members.get(self)?.isEphemeral !== true) return;
+    const member = members.get(node);
+    const named = member
+      ? [member.keyHex]
+      : this.list()
+          .filter(({ name }) => name === node)
+          .map(hexOf);
+    const invited = andInvited ? named.flatMap((keyHex) => enrolment.invitedBy(keyHex)) : [];
+    const removed = new Set([...named, ...invited.map(({ keyHex }) => keyHex)]);
+    const permanent = [...members.values()].filter(({ isEphemeral }) => !isEphemeral);
+    if (permanent.length === 0 || permanent.some(({ keyHex }) => !removed.has(keyHex))) return;
+    throw new OverlaydError(
+      'OVL_LAST_PERMANENT',
+      `removing "${node}" would leave no permanent host, so no host could join this cluster again`,
+      {
+        hint: `Add another permanent host first. ${NO_PERMANENT_HOST} To remove the host anyway, add --force.`,
+        exitCode: 4,
+      },
+    );
   }
 
   forget(name: string, fingerprint?: string): RevokeResult {
@@ -253,6 +284,9 @@ export class IdentityControl {
     const addr = enrolment.members().get(name)?.isEphemeral === true && !isUp(peer) ? undefined : peer?.addr;
     const outcome = this.#issue({ action, name, keyHex, addr }, andInvited);
     this.save();
+    const cancelledEphemeral = enrolment
+      .invitations()
+      .flatMap(({ id, isEphemeral }) => (isEphemeral && outcome?.closedInvitations.includes(id) ? id : []));
     const gossipKey = isRotating === undefined ? 'clear' : isRotating ? 'rotating' : 'kept';
     return {
       identity: this.#entry(name, keyHex, action === 'restore' ? 'first-sight' : 'revocation'),
@@ -260,6 +294,7 @@ export class IdentityControl {
       ...(outcome !== undefined && {
         invited: outcome.invited.map((host) => this.#entry(host.name, host.keyHex, 'admission')),
         cancelledInvitations: [...outcome.closedInvitations],
+        ...(cancelledEphemeral.length > 0 && { cancelledEphemeral }),
         openInvitations: enrolment.invitations().flatMap(({ id, state: is }) => (is === 'open' ? id : [])),
       }),
     };
@@ -320,7 +355,7 @@ export class IdentityControl {
   #targetOf(node: string, fingerprint: string | undefined, isMeant: (entry: Identity) => boolean): Identity {
     const entry = this.#keyOf(node, fingerprint, isMeant);
     const name = otherHolderOf(this.#options, node, hexOf(entry)) ?? node;
-    if (fingerprint === undefined || entry.known === 'seen' || name === this.#options.self)
+    if (fingerprint === undefined || entry.known === 'seen' || hexOf(entry) === this.#selfHex)
       checkOwnKey(this.#options, node, hexOf(entry));
     return { ...entry, name };
   }
@@ -363,7 +398,8 @@ export class IdentityControl {
     const member = this.#options.enrolment.members().get(name);
     const invitedBy = member?.keyHex === keyHex ? member.invitedBy?.name : undefined;
     const isAdmitted = identities.admitted === undefined || member?.keyHex === keyHex;
-    const isPinned = name === this.#options.self || (isAdmitted && identities.keyOf(name) === keyHex);
+    const isSelf = name === this.#options.self && keyHex === this.#selfHex;
+    const isPinned = isSelf || (isAdmitted && identities.keyOf(name) === keyHex);
     return {
       name,
       fingerprint: identityFingerprint(keyHex),

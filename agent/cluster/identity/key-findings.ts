@@ -48,7 +48,10 @@ export function rejectedFinding(identities: Identities, peer: string, keyHex: st
   }
   if (listed === undefined) {
     const holder = identities.nameOf(identities.usableKeyOf(peer) ?? '') ?? peer;
-    const fix = holder === peer ? `If it was reinstalled, run: overlayd identities forget ${peer}` : `Give it another --node-name, because "${peer}" stays reserved as a former name of "${holder}".`;
+    const fix =
+      holder === peer
+        ? `If it was reinstalled, run: overlayd identities forget ${peer}`
+        : `Give it another --node-name, because "${peer}" stays reserved as a former name of "${holder}".`;
     return finding(rejecting('whose key differs from the one first seen'), fix);
   }
   const line = `"${peer} ${keyText(keyHex)}"`;

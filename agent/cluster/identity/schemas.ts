@@ -50,6 +50,8 @@ export const revokeResultSchema = z.object({
   invited: z.array(identitySchema).optional(),
   /** IDs of the invitations that the revocation cancelled. */
   cancelledInvitations: z.array(z.string()).optional(),
+  /** Those of them that were ephemeral, if any. Their launch templates no longer work. */
+  cancelledEphemeral: z.array(z.string()).optional(),
   /**
    * IDs of the invitations that stay open. The revoked host may have one of their tokens in its
    * configuration.

@@ -80,7 +80,9 @@ export class AddressesFeature implements Feature {
     });
     this.#unwatch = gossip.changed.clusterRecords.watch((changes) => pools.handleChanges(changes));
     this.pools = pools;
-    this.routes = ipamRoutes(pools, options.nameOf, (host) => checkCurrentName({ state, swim: gossip.swim }, host));
+    this.routes = ipamRoutes(pools, options.nameOf, (host) =>
+      checkCurrentName({ state, swim: gossip.swim }, host),
+    );
     this.metrics = ipamMetrics(pools);
   }
 

@@ -71,10 +71,11 @@ export class PoolMembership {
     const { node, state } = this.#parts;
     const records = state.records(0, TABLE.removal);
     const removed = new Set(Array.from(records, ({ value }) => toHex(value.subarray(0, KEY_BYTES))));
+    const members = new Set(Array.from(node.members().values(), ({ keyHex }) => keyHex));
     return state.revocations
       .list()
       .filter(({ action, keyHex }) => action === 'revoke' && !removed.has(keyHex))
       .filter((revocation) => state.revocations.ages.isRecent(revocation))
-      .filter(({ byName, byKeyHex }) => node.members().get(byName)?.keyHex === byKeyHex);
+      .filter(({ byKeyHex }) => members.has(byKeyHex));
   }
 }

@@ -131,7 +131,9 @@ export class StoredUses {
 }
 
 function withName(host: StoredHost, name: string): StoredHost {
-  return name === host.name ? host : { ...host, name, uses: host.uses.map((use) => ({ ...use, owner: name })) };
+  return name === host.name
+    ? host
+    : { ...host, name, uses: host.uses.map((use) => ({ ...use, owner: name })) };
 }
 
 function summaryOf({ name, key, capabilities, uses }: StoredHost): string {

@@ -32,7 +32,14 @@ export const removalApi = {
     path: '/v1/removals',
     summary: 'Remove a host permanently: revoke its key, free its address ranges, and replace the gossip key',
     response: revokeResultSchema,
-    body: named('RemovalRequest', z.strictObject({ name: nodeSchema, andInvited: z.boolean().optional() })),
+    body: named(
+      'RemovalRequest',
+      z.strictObject({
+        name: nodeSchema,
+        andInvited: z.boolean().optional(),
+        force: z.boolean().optional().describe('Also remove the last permanent host'),
+      }),
+    ),
   }),
   progress: defineRoute({
     method: 'GET',
@@ -44,14 +51,16 @@ export const removalApi = {
 };
 
 export interface RemovalCommands {
-  /** Can be repeated. Throws OverlaydError. */
-  remove(name: string, andInvited: boolean): RevokeResult;
+  /** Can be repeated. Only `force` removes the last permanent host. Throws OverlaydError. */
+  remove(name: string, andInvited: boolean, force: boolean): RevokeResult;
   progress(name: string): Removal;
 }
 
 export function removalRoutes(removals: RemovalCommands): Route[] {
   return [
-    route(removalApi.remove, ({ body }) => removals.remove(body.name, body.andInvited ?? false)),
+    route(removalApi.remove, ({ body }) =>
+      removals.remove(body.name, body.andInvited ?? false, body.force ?? false),
+    ),
     route(removalApi.progress, ({ parameters: { name = '' } }) => removals.progress(name)),
   ];
 }

@@ -8,12 +8,18 @@ import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { parseDuration } from '../../platform/cli/duration.ts';
 import { printJson, printable } from '../../platform/cli/output.ts';
-import { AND_INVITED, invitedText, revocationLimit } from '../../cluster/identity/cli/revoke.ts';
+import {
+  AND_INVITED,
+  invitedText,
+  revocationLimit,
+  warnOfGroups,
+} from '../../cluster/identity/cli/revoke.ts';
 import { removalApi } from './api.ts';
 import type { Removal } from './api.ts';
 
 interface RemoveOptions extends ClientOptions {
   readonly andInvited?: true;
+  readonly force?: true;
   readonly timeout?: number;
 }
 
@@ -25,6 +31,7 @@ export function removeCommand(context: CliContext): Command {
   return clientVerb('rm', what, ['overlayd peers rm host-c', 'overlayd peers rm host-c --and-invited'])
     .argument('<HOST>', 'name of the host; it may be running or down')
     .option('--and-invited', AND_INVITED)
+    .option('--force', 'also remove the last permanent host, after which no host can join')
     .option(
       '--timeout <DURATION>',
       `how long to wait for the other hosts (default: ${TIMEOUT})`,
@@ -43,8 +50,11 @@ async function remove(
   options: RemoveOptions,
 ): Promise<void> {
   const print = options.output === 'json' ? (): void => undefined : context.out;
-  const result = await client.ask(removalApi.remove, { body: { name, andInvited: options.andInvited } });
+  const result = await client.ask(removalApi.remove, {
+    body: { name, andInvited: options.andInvited, force: options.force },
+  });
   print(`${printable(name)} (${result.identity.fingerprint}) is revoked\n${invitedText(result)}`);
+  warnOfGroups(context, result);
   const others = (result.invited ?? []).filter(({ state }) => state === 'revoked');
   const names = [name, ...others.map((host) => host.name)];
   const left = await wait(client, names, options.timeout ?? parseDuration(TIMEOUT), print);

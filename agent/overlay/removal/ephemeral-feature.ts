@@ -2,6 +2,7 @@
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
+import { NO_PERMANENT_HOST } from '../../cluster/identity/group-advice.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -112,6 +113,22 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
     };
   }
   const { down, voters } = pause;
+  if (voters === 0) {
+    // The lack of a permanent host lasts, even if this host is also alone.
+    return {
+      check: 'ephemeral',
+      severity: 'warn',
+      what: `the cluster has no permanent host, so no host can join, and ${paused}`,
+      cure: `To admit a removed host or its backup again, run "overlayd revoke --undo HOST" here, and create a new token there. ${NO_PERMANENT_HOST}`,
+    };
+  }
+  if (down.length === voters) {
+    return {
+      ...finding,
+      what: `${paused}, because this host reaches no permanent host`,
+      cure: `Start or reconnect ${listed(down)}. ${NO_PERMANENT_HOST}`,
+    };
+  }
   const cause =
     pause.reason === 'no-contact'
       ? 'this host reaches no other permanent host'

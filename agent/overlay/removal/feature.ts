@@ -31,7 +31,7 @@ import type { Removal } from './api.ts';
 export interface RemovalOptions {
   readonly state: Pick<State, 'put' | 'delete' | 'records' | 'identities'>;
   readonly gossip: { touch(): void };
-  readonly identities: Pick<IdentityControl, 'revokeOnce'>;
+  readonly identities: Pick<IdentityControl, 'revokeOnce' | 'checkKeepsPermanentHost'>;
   readonly keyring: Pick<KeyringFeature, 'oldKeyHolders'>;
   readonly addresses: Pick<AddressPools, 'unreclaimed' | 'freeRemoved'>;
   readonly stateDir: string;
@@ -51,8 +51,11 @@ export class RemovalFeature implements Feature {
   readonly close = everySeconds(RETRY_SECONDS, () => this.#reclaimRemoved());
   readonly #options: RemovalOptions;
   readonly #file: StateFile<readonly RemovedHost[]>;
-  /** The records of this host, by name, with the time when this run wrote them. */
-  readonly #written = new Map<string, RemovedHost & { readonly atMs: number }>();
+  /** The records of this host, by the removed key, with the time when this run wrote them. */
+  readonly #written = new Map<
+    string,
+    RemovedHost & { readonly recordKey: Uint8Array; readonly atMs: number }
+  >();
 
   constructor(options: RemovalOptions) {
     this.#options = options;
@@ -60,7 +63,8 @@ export class RemovalFeature implements Feature {
     this.#announce(this.#file.read());
   }
 
-  remove(name: string, andInvited: boolean): RevokeResult {
+  remove(name: string, andInvited: boolean, force: boolean): RevokeResult {
+    if (!force) this.#options.identities.checkKeepsPermanentHost(name, andInvited);
     const result = this.#options.identities.revokeOnce(name, andInvited);
     const hosts = [result.identity, ...(result.invited ?? [])]
       .filter(({ state }) => state === 'revoked')
@@ -87,14 +91,18 @@ export class RemovalFeature implements Feature {
 
   progress(name: string): Removal {
     const { addresses, keyring, state } = this.#options;
-    const hasNewKey = this.#written.has(name) && state.identities.usableKeyOf(name) !== undefined;
+    const hasNewKey = this.#hasRemoved(name) && state.identities.usableKeyOf(name) !== undefined;
     const oldKeyOn = keyring.oldKeyHolders();
     return { ranges: addresses.unreclaimed(name, hasNewKey), ...(oldKeyOn !== undefined && { oldKeyOn }) };
   }
 
+  #hasRemoved(name: string): boolean {
+    return [...this.#written.values()].some((host) => host.name === name);
+  }
+
   /** Throws OverlaydError. */
   #store(added: readonly RemovedHost[]): void {
-    const all = new Map([...this.#written.values(), ...added].map(({ name, key }) => [name, { name, key }]));
+    const all = new Map([...this.#written.values(), ...added].map(({ name, key }) => [key, { name, key }]));
     this.#file.write([...all.values()]);
   }
 
@@ -102,8 +110,13 @@ export class RemovalFeature implements Feature {
     const { state, gossip } = this.#options;
     const now = monotonicMs();
     for (const { name, key } of hosts) {
-      state.put(now, 0, TABLE.removal, ...recordOf({ name, key }));
-      this.#written.set(name, { name, key, atMs: now });
+      const before = this.#written.get(key);
+      this.#written.delete(key);
+      const [recordKey, value] = recordOf({ name, key }, this.#hasRemoved(name));
+      state.put(now, 0, TABLE.removal, recordKey, value);
+      if (before !== undefined && toHex(before.recordKey) !== toHex(recordKey))
+        state.delete(now, 0, TABLE.removal, before.recordKey);
+      this.#written.set(key, { name, key, recordKey, atMs: now });
     }
     gossip.touch();
   }
@@ -117,8 +130,8 @@ export class RemovalFeature implements Feature {
     );
     if (ended.length === 0) return;
     for (const host of ended) {
-      this.#written.delete(host.name);
-      state.delete(now, 0, TABLE.removal, recordOf(host)[0]);
+      this.#written.delete(host.key);
+      state.delete(now, 0, TABLE.removal, host.recordKey);
     }
     gossip.touch();
     try {
@@ -131,22 +144,30 @@ export class RemovalFeature implements Feature {
   #reclaimRemoved(): void {
     const { state, addresses } = this.#options;
     this.#withdrawEnded();
-    const removed: RemovedOwner[] = [];
+    const hosts: RemovedHost[] = [];
     for (const { key, value } of state.records(0, TABLE.removal)) {
-      if (value.length < KEY_BYTES || !state.identities.isRevokedKey(toHex(value.subarray(0, KEY_BYTES))))
-        continue;
+      const keyHex = toHex(value.subarray(0, KEY_BYTES));
+      if (value.length < KEY_BYTES || !state.identities.isRevokedKey(keyHex)) continue;
       const name = Buffer.from(value.length > KEY_BYTES ? value.subarray(KEY_BYTES) : key).toString();
-      const usable = state.identities.usableKeyOf(name);
-      removed.push({ name, hasNewKey: usable !== undefined, isCreator: this.#written.has(name) });
+      hosts.push({ name, key: keyHex });
     }
+    // A later host with the name keeps its ranges, even while it is revoked.
+    const keys = new Set(hosts.map(({ key }) => key));
+    const removed = hosts.map(({ name, key }): RemovedOwner => ({
+      name,
+      hasNewKey: !keys.has(state.identities.keyOf(name) ?? key),
+      isCreator: this.#written.has(key),
+    }));
     addresses.freeRemoved(removed);
   }
 }
 
-/** A name that is too long for the key of a record follows the host's key in the value. */
-function recordOf({ name, key }: RemovedHost): [key: Uint8Array, value: Uint8Array] {
+/** A name that is too long for a record's key, or has a record already, follows the host's key in the value. */
+function recordOf({ name, key }: RemovedHost, hasRecord: boolean): [key: Uint8Array, value: Uint8Array] {
   const [text, bytes] = [encodeText(name), fromHex(key)];
-  return text.length <= KEY_MAX_BYTES ? [text, bytes] : [bytes, Uint8Array.of(...bytes, ...text)];
+  return text.length <= KEY_MAX_BYTES && !hasRecord
+    ? [text, bytes]
+    : [bytes, Uint8Array.of(...bytes, ...text)];
 }
 
 // `removals.json`: the hosts that were removed on this host, so that their addresses are freed also after a

@@ -33,7 +33,7 @@ export interface KeeperHostParts {
   readonly node: Pick<EnrolmentNode, 'members'>;
   readonly swim: Pick<SwimNode, 'self' | 'member'>;
   readonly state: Pick<State, 'identities' | 'revocations'>;
-  readonly removal: { remove(name: string, andInvited: boolean): unknown };
+  readonly removal: { remove(name: string, andInvited: boolean, force: boolean): unknown };
 }
 
 export function keeperHost({ node, swim, state, removal }: KeeperHostParts): KeeperHost {
@@ -56,5 +56,6 @@ export function keeperHost({ node, swim, state, removal }: KeeperHostParts): Kee
     }
     return found;
   };
-  return { name: swim.self.name, members, remove: (name) => void removal.remove(name, false) };
+  // A deleted Kubernetes Node is removed even if it was the last permanent host.
+  return { name: swim.self.name, members, remove: (name) => void removal.remove(name, false, true) };
 }

@@ -256,6 +256,10 @@ export const CHECKS = {
     'The MTU of a TAP does not match the underlay.',
     'Restart overlayd, which corrects the MTU, or remove `mtu=` from the configuration.',
   ],
+  token: [
+    'A reusable token is turning hosts away, or the token of an autoscaling group is about to expire or has ended.',
+    'Create a new token, and put it into the launch template; see [autoscaling](../guides/hosts.md#autoscaling).',
+  ],
   tun: [
     '`/dev/net/tun` is missing, or overlayd has no permission to open it.',
     'Run `modprobe tun`. In a container, add `--device /dev/net/tun`.',

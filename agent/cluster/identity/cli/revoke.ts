@@ -7,6 +7,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { identityApi } from '../api.ts';
+import { NEW_GROUP_TOKEN } from '../group-advice.ts';
 
 interface RevokeOptions extends ClientOptions {
   readonly fingerprint?: string;
@@ -14,7 +15,8 @@ interface RevokeOptions extends ClientOptions {
   readonly andInvited?: true;
 }
 
-export const FINGERPRINT = 'the key to revoke: at least 8 digits of its fingerprint from "overlayd identities ls"';
+export const FINGERPRINT =
+  'the key to revoke: at least 8 digits of its fingerprint from "overlayd identities ls"';
 export const AND_INVITED = 'in a closed cluster: also the hosts that it invited, and those that they invited';
 
 export function revokeCommand(context: CliContext): Command {
@@ -58,6 +60,7 @@ export function reportRevoked(
   context.out(`${printable(name)} (${fingerprint}) ${what}\n`);
   if (state !== 'revoked') return;
   context.out(invitedText(result));
+  warnOfGroups(context, result);
   const limit = revocationLimit(result);
   if (limit !== undefined) context.err(`${limit}\n`);
 }
@@ -77,6 +80,13 @@ export function invitedText({ invited = [], cancelledInvitations = [] }: RevokeR
   return lines
     .map(([what, list]) => (list.length === 0 ? '' : `${what}: ${printable(list.join(', '))}\n`))
     .join('');
+}
+
+export function warnOfGroups(context: CliContext, { cancelledEphemeral = [] }: RevokeResult): void {
+  for (const id of cancelledEphemeral)
+    context.err(
+      `warning: the ephemeral token ${printable(id)} is cancelled, because a revoked host knew its secret. A launch template with that token stops working, and its instances cannot return after a removal. ${NEW_GROUP_TOKEN}\n`,
+    );
 }
 
 /** Why the revoked machine could still return; undefined in a closed cluster without open invitations. */

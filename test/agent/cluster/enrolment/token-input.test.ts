@@ -186,6 +186,9 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
   const revocations = [{ name: 'a', byName: 'c', accepted: 'there' as const }];
   const node = {
     joining: undefined,
+    phase: 'excluded' as const,
+    isEphemeral: false,
+    members: () => new Map(),
     cluster: { id: '0'.repeat(32), founder: host, isEncryptedByDefault: false },
     droppedHosts: () => [{ ...host, invitedBy: { name: 'c', keyHex: '' } }],
     disputes: () => [{ host: 'e', revocations, refusal: undefined }],

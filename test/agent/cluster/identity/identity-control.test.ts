@@ -38,6 +38,7 @@ function hosts(directory: string): { cluster: Cluster; control: IdentityControl 
       cluster: undefined,
       members: () => new Map(),
       droppedHosts: () => [],
+      invitedBy: () => [],
       invitations: () => [],
       revoke: () => ({ invited: [], closedInvitations: [] }),
     },

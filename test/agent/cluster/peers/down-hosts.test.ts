@@ -52,7 +52,12 @@ class Observer {
         },
         members: () => [...members.values()],
       },
-      identities: { usableKeyOf: (host) => this.keys.get(host), nameOf: () => undefined, version: 0, rulesVersion: 0 },
+      identities: {
+        usableKeyOf: (host) => this.keys.get(host),
+        nameOf: () => undefined,
+        version: 0,
+        rulesVersion: 0,
+      },
       gossip: {
         send: (_, bytes) => this.other?.listener.handle(name, bytes),
         onMessages: (listener) => (this.listener = listener),

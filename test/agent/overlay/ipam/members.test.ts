@@ -78,3 +78,10 @@ void t.test('the admission decides the role of a host', async (test) => {
   test.equal(cluster('a').membership.roleIn('blue'), 'permanent');
   test.equal(cluster('e').membership.roleIn('blue'), 'ephemeral');
 });
+
+void t.test('a revoked host keeps its ranges when the signer is renamed', async (test) => {
+  const { world, after } = cluster();
+  world.members.delete('b');
+  world.members.set('f', { ...host('b'), name: 'f' });
+  test.equal(after(0), 'acef');
+});

@@ -1,0 +1,103 @@
+/** The advice about an autoscaling group's token and its permanent hosts, and that following it works. */
+import t from 'tap';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { removalApi } from '../../agent/overlay/removal/api.ts';
+import { GROUP, Operator, membersOn } from './operator.ts';
+import { join } from './steps.ts';
+
+const LAST = { code: 'OVL_LAST_PERMANENT' };
+
+await t.test(
+  'the removal of an issuer, its doctor and an instance report the cancelled token',
+  async (test) => {
+    const user = new Operator(test);
+    const a = await user.add('a');
+    await user.add('laptop', a);
+    const { token, id } = await user.ask(a, clusterApi.invite, GROUP);
+    await join(user.world, user.machine('w'), token);
+    test.notMatch(await user.doctor(a), 'token');
+    test.same((await user.ask(a, removalApi.remove, { name: 'laptop' })).cancelledEphemeral, [id]);
+    test.match(await user.doctor(a), 'info: all ephemeral tokens');
+
+    const x = user.machine('x');
+    x.environment = { OVERLAYD_JOIN: token };
+    await user.restart(x);
+    test.match(await user.doctor(x), /was cancelled.*invite --reusable --ephemeral/);
+    test.match(await user.doctor(a), `warn: token ${id} was cancelled, and is turning hosts away`);
+    x.kill();
+    await join(user.world, x, (await user.ask(a, clusterApi.invite, GROUP)).token);
+    test.notMatch(await user.doctor(a), 'token');
+  },
+);
+
+await t.test(
+  "the issuer's doctor warns a week before a group's token expires, and afterwards",
+  async (test) => {
+    const user = new Operator(test);
+    const a = await user.add('a');
+    const { token, id } = await user.ask(a, clusterApi.invite, { ...GROUP, ttlSeconds: 8 * 86_400 });
+    await join(user.world, user.machine('w'), token);
+    const x = user.machine('x');
+    const setDay = (day: number): void => {
+      for (const { machine } of user.world.hosts) machine.clockErrorMs = day * 86_400_000;
+    };
+    test.notMatch(await user.doctor(a), id);
+    setDay(2);
+    test.match(await user.doctor(a), `warn: the ephemeral token ${id} expires`);
+    setDay(9);
+    x.environment = { OVERLAYD_JOIN: token };
+    await user.restart(x);
+    test.match(await user.doctor(a), `warn: token ${id} has expired`);
+  },
+);
+
+await t.test('only force removes the last permanent host, whose backup can still return', async (test) => {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  const [b, w] = [await user.add('b', a), await user.add('w', a)];
+  await test.rejects(user.ask(w, removalApi.remove, { name: 'a', andInvited: true }), LAST);
+  b.kill();
+  await user.ask(w, removalApi.remove, { name: 'b' });
+  await user.wait(5);
+  a.backUp();
+  a.kill();
+  await user.wait(15);
+  test.match(await user.doctor(w), 'reaches no permanent host. Start or reconnect a. If all');
+  await test.rejects(user.ask(w, removalApi.remove, { name: 'a' }), LAST);
+  await user.ask(w, removalApi.remove, { name: 'a', force: true });
+  await user.wait(20);
+  test.match(await user.doctor(w), /the cluster has no permanent host.*revoke --undo/);
+
+  await user.ask(w, identityApi.revoke, { node: 'a', undo: true });
+  a.replaceDisk(true);
+  await user.restart(a);
+  await user.add('x', a);
+  await user.wait(10);
+  test.equal(membersOn(w), 'a w x');
+});
+
+await t.test('workers move to a new cluster when their only permanent host is lost', async (test) => {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  const workers = [await user.add('w', a), await user.add('x', a)];
+  await user.ask(a, networksApi.create, { name: 'red', subnets: ['10.60.0.0/24'] });
+  await user.wait(3);
+  const addresses: string[] = [];
+  for (const worker of workers) addresses.push(await user.run(worker));
+  a.kill();
+
+  const b = await user.add('b');
+  const { token } = await user.ask(b, clusterApi.invite, GROUP);
+  for (const worker of workers) {
+    await user.on(worker, ({ cluster }) => cluster.control.forget());
+    await user.wait(5);
+    await user.ask(worker, clusterApi.join, { token });
+  }
+  await user.wait(20);
+  test.equal(membersOn(b), 'b w x');
+  for (const host of [b, ...workers]) addresses.push(await user.run(host));
+  test.equal(new Set(addresses).size, 5);
+  for (const { machine } of workers) test.equal(machine.interfaces.size, 2, 'the first container stays');
+});
