@@ -48,7 +48,7 @@ export const ipamApi = {
   }),
 };
 
-/** `nameOf` resolves a network's name or id, and `checkHost` refuses a former name. Both throw OverlaydError. */
+/** `nameOf` resolves a network, and `checkHost` refuses a former name. Both throw OverlaydError. */
 export function ipamRoutes(
   addresses: Pick<Addresses, 'ranges' | 'collisions' | 'dockerRange' | 'reclaim'>,
   nameOf: (nameOrId: string) => string,

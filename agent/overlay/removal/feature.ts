@@ -162,7 +162,7 @@ export class RemovalFeature implements Feature {
   }
 }
 
-/** A name that is too long for a record's key, or has a record already, follows the host's key in the value. */
+/** A name that is too long for a record's key, or is taken, follows the host's key in the value. */
 function recordOf({ name, key }: RemovedHost, hasRecord: boolean): [key: Uint8Array, value: Uint8Array] {
   const [text, bytes] = [encodeText(name), fromHex(key)];
   return text.length <= KEY_MAX_BYTES && !hasRecord
