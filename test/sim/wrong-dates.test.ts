@@ -95,6 +95,8 @@ for (const days of [60, -60]) {
     const newcomer = cluster.add('newcomer');
     cluster.admit(newcomer, b);
     cluster.sim.run(60_000);
+    const shownMs = b.state.revocations.dateOf(b.state.revocations.about(second.keyHex)!);
+    t.equal(Math.round((b.state.clock.read() - shownMs) / 60_000), 3, 'a later removal shows its own date');
     for (const { name, state } of [a, b, away, restarted, newcomer]) {
       const { revocations } = state;
       const ages = [first, second].map(({ keyHex }) => revocations.ages.of(revocations.about(keyHex)!));

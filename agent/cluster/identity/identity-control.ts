@@ -16,7 +16,6 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { sortBy } from '../../platform/base/sort-by.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { checkOwnKey, otherHolderOf } from './former-names.ts';
 import { NO_PERMANENT_HOST } from './group-advice.ts';
@@ -114,7 +113,7 @@ export class IdentityControl {
   /** The revocation of this host, if other hosts reject it. */
   revokedSelf(): RevokedNote | undefined {
     const word = this.#options.state.revocations.ofSelf(monotonicMs());
-    return word && noteOf(word);
+    return word && noteOf(word, this.#options.state.revocations.dateOf(word));
   }
 
   findings(): Finding[] {
@@ -184,7 +183,9 @@ export class IdentityControl {
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
   revokeOnce(node: string, andInvited: boolean): RevokeResult {
     const keys = this.#entries().filter(({ name }) => name === node);
-    const latest = sortBy(keys, ({ revoked }) => revoked?.at ?? '').at(-1);
+    const stampOf = (entry: Identity): number =>
+      entry.revoked === undefined ? 0 : this.#options.state.revocations.about(hexOf(entry))!.stamp;
+    const latest = keys.toSorted((a, b) => stampOf(a) - stampOf(b)).at(-1);
     if (
       latest?.revoked === undefined ||
       keys.some(({ state, known }) => state !== 'revoked' && known !== 'seen')
@@ -408,8 +409,10 @@ export class IdentityControl {
       state: isRevoked ? 'revoked' : isPinned ? 'pinned' : 'refused',
       ...(invitedBy !== undefined && { invitedBy }),
       ...(listed?.keyHex === keyHex && { admin: listed.isAdmin }),
-      ...(isRevoked && { revoked: noteOf(word) }),
-      ...(disputes.length > 0 && { disputed: disputes.map(noteOf) }),
+      ...(isRevoked && { revoked: noteOf(word, revocations.dateOf(word)) }),
+      ...(disputes.length > 0 && {
+        disputed: disputes.map((each) => noteOf(each, revocations.dateOf(each))),
+      }),
     };
   }
 
@@ -454,8 +457,8 @@ const hexOf = ({ key }: Pick<Identity, 'key'>): string => Buffer.from(key, 'base
 const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isAccepted: boolean): string =>
   `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isAccepted}`;
 
-function noteOf({ byName, stamp, action }: Revocation): RevokedNote {
-  const at = new Date(Math.min(stamp, 8.64e15)).toISOString();
+function noteOf({ byName, action }: Revocation, dateMs: number): RevokedNote {
+  const at = new Date(Math.min(dateMs, 8.64e15)).toISOString();
   return { by: byName, at, as: action === 'forget' ? 'forgotten' : 'revoked' };
 }
 

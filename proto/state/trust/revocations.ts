@@ -294,6 +294,12 @@ export class Revocations {
     return this.#held.get(canonicalHex(keyHex))?.revocation;
   }
 
+  /** The date to show for a revocation. Its stamp is in the future after any wrong date in the cluster. */
+  dateOf(revocation: Revocation): number {
+    const held = this.#held.get(canonicalHex(revocation.keyHex));
+    return Math.min(revocation.stamp, held?.revocation === revocation ? held.takenMs : this.#deps.wall());
+  }
+
   /** The time since this host accepted the revocation in force for a key, by this host's date. */
   heldForMs(keyHex: string): number {
     const takenMs = this.#held.get(canonicalHex(keyHex))?.takenMs ?? Infinity;
