@@ -216,16 +216,18 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   #writeRows(): void {
     const { reconciler, dataplane } = this.parts;
     const wanted = new Map<number, RelayRow>();
+    // A peer that has changed its path loses its row before the next comparison of the peers.
+    const hasRow = (index: number): boolean => reconciler.view.peerRow(index) !== undefined;
     for (const { name, index, id, networks } of this.peers.values()) {
-      const relay = this.protocol.relayOf(name);
-      const next = (relay === undefined ? undefined : this.peers.get(relay)?.index) ?? index;
+      if (!hasRow(index)) continue;
+      const relay = this.peers.get(this.protocol.relayOf(name) ?? name);
+      const next = relay !== undefined && hasRow(relay.index) ? relay.index : index;
       wanted.set(index, { op: 'peer-relay', peer: index, next, id, networks });
     }
     for (const peer of this.#rows.keys()) {
       if (wanted.has(peer)) continue;
       this.#rows.delete(peer);
-      if (reconciler.view.peerRow(peer) !== undefined)
-        dataplane.apply([{ op: 'peer-relay', peer, next: peer, id: 0, networks: 0 }]);
+      if (hasRow(peer)) dataplane.apply([{ op: 'peer-relay', peer, next: peer, id: 0, networks: 0 }]);
     }
     const changes = [...wanted.values()].filter((row) => !isSame(row, this.#rows.get(row.peer)));
     for (const row of changes) this.#rows.set(row.peer, row);
