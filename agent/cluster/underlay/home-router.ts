@@ -60,10 +60,12 @@ export class HomeRouter implements Feature {
     const { cluster, links, gossip, running } = this.#parts;
     if (!isStandIn(gossip.swim.self.addr.ip)) return undefined;
     const open = (): UplinkStatus[] => cluster.node.uplinks().filter(({ isOpen }) => isOpen);
-    const works = (): boolean =>
-      links
-        .sessions()
-        .some(({ peer, state }) => state === 'established' && open().some(({ host }) => host === peer));
+    // A member in the same private network needs no session.
+    const answers = ({ host, addr }: UplinkStatus): boolean =>
+      links.sessions().some(({ peer, state }) => peer === host && state === 'established') ||
+      (gossip.addressMap.isMutual(addr.ip) &&
+        links.echo.status().some(({ peer, state }) => peer === host && state === 'open'));
+    const works = (): boolean => open().some(answers);
     await waitUntil(CONNECT_MS, works);
     if (works()) return this.#unsteady(LOSSES_MIN)[0];
     const [unsteady] = this.#unsteady(1);

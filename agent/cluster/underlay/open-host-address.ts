@@ -37,7 +37,7 @@ export interface HostAddressParts {
   readonly dataplane: Dataplane;
   readonly links: Pick<
     PeerLinks,
-    'setAddress' | 'sessions' | 'renewSession' | 'keptMappings' | 'announceMappings'
+    'setAddress' | 'sessions' | 'renewSession' | 'echo' | 'keptMappings' | 'announceMappings'
   >;
   readonly state: StateNode;
   readonly signer: Signer;
