@@ -187,7 +187,8 @@ const COMMANDS: Record<string, Step> = {
     await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
     await world.wait(Number(seconds) * 1_000);
     world.revoked = undefined;
-    // The host stays revoked if the only copy of this decision is lost.
+    // The host counts as revoked wherever this decision has not arrived, and for good if it is lost.
+    world.exceptions.add('admission');
     const admission = {};
     world.admissions.push(admission);
     world.knowledge.learn(host.name, admission);
