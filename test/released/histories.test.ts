@@ -23,8 +23,8 @@ await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => 
 const MIXED = {
   'the release proves its membership to a restored host':
     'cluster 1 b; backup b; join b a; create a red; wait 12; restore b',
-  'it accepts a revocation that another host has repeated':
-    'cluster 1 b a c e; cut c; retire b e; wait 40; retire c b',
+  'it accepts a revocation that is repeated on the report of an upgraded host':
+    'cluster 1 b a c e f; cut c; retire b e; wait 40; retire c b',
   'the release gets the merge of two updates':
     'cluster 1 a b c; create a red mesh=true; run c red box1; wait 12; cut b; update b red mesh=false; update b red guard=strict; update c red policy=deny',
   'its own deny wins against a concurrent update if an upgraded host has it':
