@@ -19,7 +19,7 @@ import type { Log } from '../../platform/base/log.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { checkOwnKey, otherHolderOf } from './former-names.ts';
 import { NO_PERMANENT_HOST } from './group-advice.ts';
-import { identityFingerprint, keyText } from './identity-names.ts';
+import { hexOf, identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
 
@@ -113,7 +113,7 @@ export class IdentityControl {
   /** The revocation of this host, if other hosts reject it. */
   revokedSelf(): RevokedNote | undefined {
     const word = this.#options.state.revocations.ofSelf(monotonicMs());
-    return word && noteOf(word, this.#options.state.revocations.dateOf(word));
+    return word && this.#noteOf(word);
   }
 
   findings(): Finding[] {
@@ -409,11 +409,14 @@ export class IdentityControl {
       state: isRevoked ? 'revoked' : isPinned ? 'pinned' : 'refused',
       ...(invitedBy !== undefined && { invitedBy }),
       ...(listed?.keyHex === keyHex && { admin: listed.isAdmin }),
-      ...(isRevoked && { revoked: noteOf(word, revocations.dateOf(word)) }),
-      ...(disputes.length > 0 && {
-        disputed: disputes.map((each) => noteOf(each, revocations.dateOf(each))),
-      }),
+      ...(isRevoked && { revoked: this.#noteOf(word) }),
+      ...(disputes.length > 0 && { disputed: disputes.map((each) => this.#noteOf(each)) }),
     };
+  }
+
+  #noteOf(revocation: Revocation): RevokedNote {
+    const at = new Date(Math.min(this.#options.state.revocations.dateOf(revocation), 8.64e15)).toISOString();
+    return { by: revocation.byName, at, as: revocation.action === 'forget' ? 'forgotten' : 'revoked' };
   }
 
   #report(word: Revocation, isAccepted: boolean): void {
@@ -452,15 +455,8 @@ export class IdentityControl {
   }
 }
 
-const hexOf = ({ key }: Pick<Identity, 'key'>): string => Buffer.from(key, 'base64').toString('hex');
-
 const idOf = ({ keyHex, stamp, action, byKeyHex }: Revocation, isAccepted: boolean): string =>
   `${canonicalHex(keyHex)} ${stamp} ${action} ${byKeyHex} ${isAccepted}`;
-
-function noteOf({ byName, action }: Revocation, dateMs: number): RevokedNote {
-  const at = new Date(Math.min(dateMs, 8.64e15)).toISOString();
-  return { by: byName, at, as: action === 'forget' ? 'forgotten' : 'revoked' };
-}
 
 const badFingerprint = (fingerprint: string, why: string): OverlaydError =>
   new OverlaydError('OVL_BAD_FINGERPRINT', `${JSON.stringify(fingerprint)} ${why}`, {

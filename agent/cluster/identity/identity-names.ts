@@ -15,3 +15,7 @@ export function identityFingerprint(keyHex: string): string {
 
 /** The key as written in the operator's list. */
 export const keyText = (keyHex: string): string => Buffer.from(keyHex, 'hex').toString('base64');
+
+/** The key of an entry in hex. This reverses `keyText`. */
+export const hexOf = ({ key }: { readonly key: string }): string =>
+  Buffer.from(key, 'base64').toString('hex');

@@ -8,12 +8,11 @@ import type { Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
-import { SOL_SOCKET, close, fcntl, setsockopt } from '../../platform/io/libc.ts';
+import { F_DUPFD_CLOEXEC, SOL_SOCKET, close, fcntl, setsockopt } from '../../platform/io/libc.ts';
 import { u32Bytes } from '../../platform/io/netlink.ts';
 import { closeAll } from '../../platform/io/passed-descriptors.ts';
 import type { Ports } from './redirection.ts';
 
-const F_DUPFD_CLOEXEC = 1_030;
 const SO_REUSEADDR = 2;
 
 export class DnsListener {

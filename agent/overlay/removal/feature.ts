@@ -9,6 +9,7 @@
 import { z } from 'zod';
 import { encodeText, fromHex, toHex } from '../../../proto/bytes.ts';
 import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
+import { getOrInsert } from '../../../proto/maps.ts';
 import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KEY_MAX_BYTES } from '../../../proto/state/records/record.ts';
@@ -22,6 +23,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import { StateFile, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { IdentityControl } from '../../cluster/identity/identity-control.ts';
+import { hexOf } from '../../cluster/identity/identity-names.ts';
 import type { RevokeResult } from '../../cluster/identity/schemas.ts';
 import type { AddressPools } from '../ipam/address-pools.ts';
 import type { KeyringFeature } from '../../cluster/keyring/feature.ts';
@@ -68,7 +70,7 @@ export class RemovalFeature implements Feature {
     const result = this.#options.identities.revokeOnce(name, andInvited);
     const hosts = [result.identity, ...(result.invited ?? [])]
       .filter(({ state }) => state === 'revoked')
-      .map((host) => ({ name: host.name, key: Buffer.from(host.key, 'base64').toString('hex') }));
+      .map((host) => ({ name: host.name, key: hexOf(host) }));
     try {
       this.#store(hosts);
     } catch (cause) {
@@ -109,10 +111,15 @@ export class RemovalFeature implements Feature {
   #announce(hosts: readonly RemovedHost[]): void {
     const { state, gossip } = this.#options;
     const now = monotonicMs();
+    const keysByName = new Map<string, Set<string>>();
+    const keysOf = (name: string): Set<string> => getOrInsert(keysByName, name, () => new Set());
+    for (const { name, key } of this.#written.values()) keysOf(name).add(key);
     for (const { name, key } of hosts) {
       const before = this.#written.get(key);
       this.#written.delete(key);
-      const [recordKey, value] = recordOf({ name, key }, this.#hasRemoved(name));
+      if (before !== undefined) keysOf(before.name).delete(key);
+      const [recordKey, value] = recordOf({ name, key }, keysOf(name).size > 0);
+      keysOf(name).add(key);
       state.put(now, 0, TABLE.removal, recordKey, value);
       if (before !== undefined && toHex(before.recordKey) !== toHex(recordKey))
         state.delete(now, 0, TABLE.removal, before.recordKey);

@@ -47,6 +47,7 @@ export const close: Call<[fd: number]> = setUp('int close(int)');
 export const dup: Call<[fd: number]> = setUp('int dup(int)');
 /** Makes `to` a duplicate of `from`, and atomically closes the file that `to` referred to. */
 export const dup3: Call<[from: number, to: number, flags: number]> = setUp('int dup3(int, int, int)');
+export const F_DUPFD_CLOEXEC = 1_030;
 export const fcntl: Call<[fd: number, command: number, argument: number]> = setUp('int fcntl(int, int, int)');
 /** `operation`: LOCK_EX and LOCK_NB of flock(2), as 2 and 4. */
 export const flock: Call<[fd: number, operation: number]> = setUp('int flock(int, int)');

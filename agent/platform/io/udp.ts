@@ -36,7 +36,6 @@ const PMTUDISC_PROBE = 3; // the same number for both families
 const SOL_UDP = 17;
 const UDP_NO_CHECK6_RX = 102;
 const UDP_GRO = 104;
-const F_DUPFD_CLOEXEC = 1030;
 
 const BUFFER_SIZE = 8 << 20;
 const STRAY_BUFFER_SIZE = 1; // the kernel raises it to its minimum
@@ -85,7 +84,7 @@ export function openUdp(request: UdpRequest): UdpSockets {
     const transmit = range(request.receivers).map(() =>
       range(request.transmitters).map(() => track(transmitSocket(request.addr))),
     );
-    const router = libc.fcntl(receive[0]!, F_DUPFD_CLOEXEC, 0);
+    const router = libc.fcntl(receive[0]!, libc.F_DUPFD_CLOEXEC, 0);
     if (router < 0) throw systemError('OVL_SOCKET', 'cannot duplicate a UDP socket');
     return { receive, transmit, router, gro, notes: [...new Set(notes)] };
   } catch (error) {
