@@ -23,6 +23,7 @@ import {
 import { noteSent } from '../rings/transmit';
 import { UNUSED_SECONDS } from '../stages/cache/draft';
 import { noteWaiting } from '../stages/nat/failover';
+import { isReportDue, reportPeriodically } from '../stages/policy/activity';
 import { reviewAudited } from '../stages/policy/rows';
 import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN } from '../stages/policy/rules';
 import { OWNER_LOCAL, OWNER_PEER } from '../tables/address-set';
@@ -31,6 +32,7 @@ import { entryTouch, fdbFind, fdbKey } from '../tables/fdb';
 import {
   connectionAdvance,
   connectionIsIdle,
+  connectionKeyOfRow,
   connectionSecondsLeft,
   connectionTouch,
 } from '../tables/connection';
@@ -168,9 +170,8 @@ function timesOut(row: usize): bool {
 function noteUse(entry: usize, record: CacheRecord): void {
   record.usedAt = nowSeconds();
   if (record.connection) touchConnection(record);
-  // The core has seen the first packet in each direction, so only the time changes.
-  if (record.senderConnection) connectionAdvance(record.senderConnection, 0);
-  if (record.receiverConnection) connectionAdvance(record.receiverConnection, 0);
+  if (record.senderConnection) touchPoliced(record.senderConnection, record.sender);
+  if (record.receiverConnection) touchPoliced(record.receiverConnection, record.receiver);
   if (recordHas(record, RECORD_FROM_PEER) || record.origin == HOST_PORT) return;
   const mac = loadMac(entry + KEY_ETHERNET + ETHERNET_SOURCE);
   const sender = fdbFind(fdbKey(record.network, mac));
@@ -180,6 +181,15 @@ function noteUse(entry: usize, record: CacheRecord): void {
   if (!gateway || !gatewayCheckHolder(record.network, gateway)) return;
   probeGateway(gateway, record.origin, mac, load<u32>(entry + KEY_ADDRESSES));
   hasQueuedFrames = true;
+}
+
+/** The core has seen the first packet in each direction, so only the row's time changes. */
+function touchPoliced(row: usize, port: u32): void {
+  if (isReportDue(row)) {
+    connectionKeyOfRow(row);
+    reportPeriodically(row, port);
+  }
+  connectionAdvance(row, 0);
 }
 
 function touchConnection(record: CacheRecord): void {

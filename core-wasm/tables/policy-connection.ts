@@ -59,9 +59,9 @@ export const POLICY_CONNECTION_VERSION: u32 = 1;
 
 /** The other end has opened the connection. */
 export const CONNECTION_INBOUND: u32 = 64;
-/** The connection was seen from its first packet, so its verdicts are reported. */
-export const CONNECTION_REPORTED: u32 = 128;
-/** The verdict ring has the connection's first packet, and still needs its first reply. */
+/** The connection was seen from its first packet, so its direction is certain and its verdicts count. */
+export const CONNECTION_OPENED: u32 = 128;
+/** The connection was reported, and its first reply must be reported too. */
 export const CONNECTION_AWAITS_ANSWER: u32 = 256;
 /** The connection was first seen in mid-stream, and neither a rule nor its ports confirmed its direction. */
 export const CONNECTION_GUESSED: u32 = 512;
@@ -158,7 +158,7 @@ export function policyConnectionWiden(row: usize): usize {
   if (portRow && connectionIsAlive(portRow)) {
     policyConnectionUpdate(portRow, policyConnectionOutcome(row), policyConnectionPermit(row));
   } else {
-    const flags = (state & CONNECTION_INBOUND) | CONNECTION_REPORTED | CONNECTION_ROUTED;
+    const flags = (state & CONNECTION_INBOUND) | CONNECTION_OPENED | CONNECTION_ROUTED;
     portRow = policyConnectionPut(
       portRow,
       endpoint,

@@ -1,7 +1,7 @@
 /**
- * Sums of the verdicts that wait for the verdict ring (rings/verdict.ts): those above a rate limit, and those
- * of connections that the kernel has opened. A sum is a record of that ring without the client's port, so a
- * busy connection takes one slot.
+ * Sums of the verdicts that wait for the verdict ring (rings/verdict.ts): those above a rate limit, those of
+ * connections that the kernel has opened, and reports of activity. A sum is a record of that ring without the
+ * client's port, so a busy connection takes one slot.
  *
  * The table has sets of 16 slots, and a bitmap of the used slots for each set. A full set gives up the sum
  * that most resembles the others, so a scan or a crowd of clients displaces only its own sums.
@@ -44,6 +44,8 @@ export const REPORT_NEW: u32 = 0;
 export const REPORT_ANSWERED: u32 = 1;
 export const REPORT_CHANGED: u32 = 2;
 const REPORT_SUM: u32 = 3;
+/** `count` and `answers` say only whether the client and the server have sent (policy/activity.ts). */
+export const REPORT_ACTIVE: u32 = 4;
 
 /** The offset in a port's policy row of u32[direction][verdict][2]: the lost verdicts and answers. */
 export const POLICY_LOST: u32 = 32;
@@ -94,7 +96,7 @@ export function sumAt(set: u32, way: u32): usize {
 
 export function addToSums(draft: usize): void {
   const fields = fieldsOf(draft);
-  fields.report = REPORT_SUM as u8;
+  if (fields.report != REPORT_ACTIVE) fields.report = REPORT_SUM as u8;
   fields.ticket = 0;
   store<u16>(draft + CONNECTION_PORTS_AT + (fields.isInbound ? 2 : 0), 0);
   // An ICMP echo has its identifier in both ports.
@@ -149,7 +151,9 @@ export function countAsLost(sum: usize): void {
   const fields = fieldsOf(sum);
   const counter = (fields.isInbound as u32) * 3 + verdictOf(fields.outcome);
   const at = POLICY_BASE + (fields.port as u32) * POLICY_SIZE + POLICY_LOST + counter * 8;
-  atomic.add<u32>(at, fields.count);
-  atomic.add<u32>(at + 4, fields.answers);
+  // A report of activity is one loss for the log, and no verdict for the metric.
+  const isActivity = fields.report == REPORT_ACTIVE;
+  atomic.add<u32>(at, isActivity ? 0 : fields.count);
+  atomic.add<u32>(at + 4, isActivity ? 1 : fields.answers);
   atomic.store<u32>(VERDICTS_LOST, 1);
 }

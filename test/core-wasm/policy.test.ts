@@ -5,6 +5,7 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { DryRunCore } from '../../agent/datapath/dataplane/dry-run.ts';
+import { isOpaque } from '../../agent/datapath/dataplane/policy-tables.ts';
 import {
   HOST_LINK_FORBIDDEN,
   HOST_MEMBERS_MAX,
@@ -55,6 +56,16 @@ const synAck = (request: Fields): Uint8Array => tcpFrame({ ...reversed(request),
 const data = (fields: Fields): Uint8Array => tcpFrame({ ...fields, flags: ACK });
 const events = (core: PolicedCore): string[] =>
   core.verdicts().records.map(({ event, direction, verdict }) => `${event} ${direction} ${verdict}`);
+/** Lets a second pass, and returns its reports of activity with the ends that have sent. */
+function activity(core: PolicedCore): string[] {
+  core.h.pass(1_000);
+  const records = core.verdicts().records.filter(({ event }) => event === 'active');
+  return records
+    .map(({ direction, verdict, destinationPort, count, answers }) =>
+      [direction, verdict, destinationPort, count && 'client', answers && 'server'].filter(Boolean).join(' '),
+    )
+    .sort();
+}
 
 for (const { version, own, next, gateway, outside, host, tooBig, echo } of FAMILIES) {
   const remote = REMOTES[version][0];
@@ -137,6 +148,66 @@ for (const { version, own, next, gateway, outside, host, tooBig, echo } of FAMIL
     sub.equal(core.outcome('peer', data(inbound)), 'port 1');
     sub.equal(core.outcome('peer', data(forbidden)), 'policy-in');
     sub.equal(core.outcome(1, data(reversed(forbidden))), 'policy-in');
+  });
+
+  test('a connection that is older than the policy is reported when either end sends, and so is its denial', (sub, core) => {
+    const subscriber = { ...inbound, destinationPort: 6379 };
+    core.setPort(1, { ...DENY, isAudit: true });
+    core.outcome('peer', data(inbound));
+    sub.same(activity(core), [`in audited ${PORT} client`]);
+    core.outcome(1, data(reversed(inbound)));
+    core.outcome(1, data(reversed(subscriber)));
+    sub.same(activity(core), ['in audited 6379 server', `in audited ${PORT} client server`].sort());
+    core.outcome('peer', data(subscriber));
+    sub.same(activity(core), ['in audited 6379 client']);
+
+    core.setPort(1, DENY);
+    core.outcome('peer', data(inbound));
+    sub.same(activity(core), [`in denied ${PORT} client server`], 'the connection has a row');
+    core.loseConnections();
+    core.outcome('peer', data(inbound));
+    core.outcome(1, data(reversed(subscriber)));
+    sub.same(activity(core), ['in denied 6379 server', `in denied ${PORT} client`].sort(), 'it has none');
+  });
+
+  test('the reset that answers a scan in mid-stream does not count as sent by a server', (sub, core) => {
+    core.setPort(1, { ...DENY, isAudit: true });
+    const seen = [0, 1].flatMap(() => {
+      core.outcome('peer', data(inbound), false);
+      core.outcome(1, tcpFrame({ ...reversed(inbound), flags: RST }), false);
+      core.setPort(1, DENY);
+      return activity(core);
+    });
+    sub.same(seen, [`in audited ${PORT} client`, `in denied ${PORT} client`]);
+  });
+
+  for (const usesCache of [true, false]) {
+    test(`a connection that ${usesCache ? 'the kernel' : 'the core'} forwards is reported once a minute, with its present verdict`, (sub, core) => {
+      core.setPort(1, { ...SERVER, isAudit: true });
+      core.outcome(0, syn(local), usesCache);
+      core.outcome(1, synAck(local), usesCache);
+      const minute = (): string[] =>
+        Array.from({ length: 60 }).flatMap(() => {
+          sub.equal(core.outcome(0, data(local), usesCache), usesCache ? 'kernel' : 'port 1');
+          return activity(core);
+        });
+      minute();
+      sub.same(minute(), [`in audited ${PORT} client server`]);
+      core.setMembers('clients', [{ prefix: own }]);
+      minute();
+      sub.same(minute(), [`in allowed ${PORT} client server`]);
+    });
+  }
+
+  test('an audit reports the frames that no rule can match', (sub, core) => {
+    core.setPort(1, { ...DENY, isAudit: true });
+    core.outcome('tunnel', ethernet(MAC_B, remoteMac(0), 0x88b5, pattern(50)));
+    core.h.pass(1_000);
+    const { records } = core.verdicts();
+    sub.same(
+      records.map((each) => [isOpaque(each), each.direction, each.verdict]),
+      [[true, 'in', 'audited']],
+    );
   });
 
   test('forged segments in mid-stream reach no server port, and open nothing', (sub, core) => {

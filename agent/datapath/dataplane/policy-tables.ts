@@ -193,6 +193,11 @@ export function protocolName(number: number): string {
   return Object.entries(PROTOCOLS).find(([, known]) => known === number)?.[0] ?? `${number}`;
 }
 
+/** True for the record of frames that no rule can match: they are not IP, are tagged, or hide their ports. */
+export function isOpaque({ event, source, destination }: VerdictRecord): boolean {
+  return event === 'active' && source === '::' && destination === '::';
+}
+
 function rulesOf({ ingress, egress }: PortPolicy): { rule: PolicyRule; isIngress: boolean }[] {
   return [
     ...(ingress === 'open' ? [] : ingress).map((rule) => ({ rule, isIngress: true })),

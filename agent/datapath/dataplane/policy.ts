@@ -18,12 +18,15 @@ export interface VerdictRecord {
    * - `changed`: a running connection got another verdict after a change of rules or sets.
    * - `sum`: the events of about a second that exceeded a rate limit, or that only the kernel has seen. They
    *   differ only in the source port, which the sum lacks.
-   *
-   * TCP connections that were first seen in mid-stream are not reported, and neither are frames without a
-   * readable IP header.
+   * - `active`: a running connection has sent. It is reported when it is first seen in mid-stream, when it
+   *   is judged again, and then once a minute. The record lacks the source port too. It also reports frames
+   *   without a readable IP header (`isOpaque`).
    */
-  readonly event: 'new' | 'answered' | 'changed' | 'sum';
-  /** The numbers of `new` or `changed` events, and of `answered` events, that the record stands for. */
+  readonly event: 'new' | 'answered' | 'changed' | 'sum' | 'active';
+  /**
+   * The numbers of `new` or `changed` events, and of `answered` events, that the record stands for. In an
+   * `active` record, they are above 0 if the client has sent, and if the server has.
+   */
   readonly count: number;
   readonly answers: number;
   /** The indexes of the local port and of its network. */

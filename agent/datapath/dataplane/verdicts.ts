@@ -22,7 +22,7 @@ const RECORD = {
   network: 56,
   ticket: 60,
 } as const;
-const EVENTS = ['new', 'answered', 'changed', 'sum'] as const;
+const EVENTS = ['new', 'answered', 'changed', 'sum', 'active'] as const;
 const VERDICTS = ['allowed', 'audited', 'denied'] as const;
 const CAUSES = ['open', 'rule', 'no-rule', 'pending', 'old-host'] as const;
 const DIRECTIONS = ['out', 'in'] as const;

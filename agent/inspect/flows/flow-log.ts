@@ -1,6 +1,6 @@
 /**
  * This host's flow log: sums verdicts by direction, both ends, protocol, port and verdict. It keeps no
- * payload and no client port.
+ * payload and no client port. A running connection keeps its line alive, and adds one if the log lacks it.
  *
  * A port scan adds a line for each port. Lines that were never answered are therefore evicted first, as long
  * as they take more than a quarter of the room, so that a scan does not displace the flows from which
@@ -42,7 +42,23 @@ interface Entry {
   /** Grows with each new line, so that a reader can page through a log that changes. */
   readonly id: number;
   readonly key: string;
+  /** Its counts have only the connections that were seen to open. */
   line: Line;
+  /** Which ends have sent in connections that were running. */
+  hasClientSent?: boolean;
+  hasServerSent?: boolean;
+}
+
+/**
+ * The running connections of a line count as one, because the core cannot tell which of them the log has. A
+ * reply is counted even if the line of its connection was evicted.
+ */
+function lineOf({ line, hasClientSent, hasServerSent }: Entry): Line {
+  const isEstablished =
+    hasClientSent === true && hasServerSent === true && line.decision.verdict !== 'denied';
+  const answered = Math.max(line.answered, Number(isEstablished));
+  const count = Math.max(line.count, answered, 1);
+  return answered === line.answered && count === line.count ? line : { ...line, count, answered };
 }
 
 /** The entries of the host or of one container, least recently used first. */
@@ -56,7 +72,7 @@ class Room {
 
   touch(entry: Entry): void {
     this.delete(entry);
-    (entry.line.answered > 0 ? this.#answered : this.#unanswered).add(entry);
+    (lineOf(entry).answered > 0 ? this.#answered : this.#unanswered).add(entry);
   }
 
   delete(entry: Entry): void {
@@ -96,6 +112,12 @@ export class FlowLog {
     this.#put({ ...observation, count, answered: answers, firstMs: nowMs, lastMs: nowMs });
   }
 
+  /** Notes that a running connection has sent. The counts say which of its ends have. */
+  addActivity(observation: Observation, { count, answers }: Counts, nowMs: number): void {
+    const line = { ...observation, count: 0, answered: 0, firstMs: nowMs, lastMs: nowMs };
+    this.#put(line, count > 0, answers > 0);
+  }
+
   addLoss(network: string, count: number, nowMs: number): void {
     const before = this.#losses.get(network)?.count ?? 0;
     this.#losses.set(network, { network, count: before + count, lastMs: nowMs });
@@ -104,9 +126,7 @@ export class FlowLog {
 
   /** The lines with their IDs, in ascending order. */
   *lines(): Generator<readonly [id: number, line: Line]> {
-    // A reply is counted even if the line of its connection was evicted.
-    for (const { id, line } of this.#entries.values())
-      yield [id, line.count < line.answered ? { ...line, count: line.answered } : line];
+    for (const entry of this.#entries.values()) yield [entry.id, lineOf(entry)];
   }
 
   /** The lost verdicts of the networks that have lost some since `sinceMs`. */
@@ -128,12 +148,12 @@ export class FlowLog {
 
   stored(): StoredLog {
     return {
-      lines: Array.from(this.#entries.values(), ({ line }) => line),
+      lines: Array.from(this.#entries.values(), lineOf),
       losses: [...this.#losses.values()],
     };
   }
 
-  #put(line: Line): void {
+  #put(line: Line, hasClientSent = false, hasServerSent = false): void {
     const key = `${line.direction} ${line.decision.verdict} ${pathKey(line)}`;
     const container = endKey(localEnd(line));
     let entry = this.#entries.get(key);
@@ -143,6 +163,8 @@ export class FlowLog {
       entry = { id: ++this.#id, key, line };
       this.#entries.set(key, entry);
     } else entry.line = summed(entry.line, line);
+    entry.hasClientSent ||= hasClientSent;
+    entry.hasServerSent ||= hasServerSent;
     this.#host.touch(entry);
     getOrInsert(this.#containers, container, () => new Room()).touch(entry);
     this.changes++;
@@ -150,7 +172,7 @@ export class FlowLog {
 
   #evict(entry: Entry | undefined, nowMs: number): void {
     if (entry === undefined) return;
-    this.addLoss(localEnd(entry.line).network ?? '', entry.line.count, nowMs);
+    this.addLoss(localEnd(entry.line).network ?? '', lineOf(entry).count, nowMs);
     this.#delete(entry);
   }
 

@@ -12,6 +12,7 @@ import { parseRules } from '../../../proto/policy/rules.ts';
 import type { Peer, Rule } from '../../../proto/policy/rules.ts';
 import type { OwnLists, StoredRules, SummedLists } from '../../../proto/policy/stored-rules.ts';
 import type { Path } from './advice.ts';
+import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, Flow, FlowEnd } from './schemas.ts';
 
 export type Container = Pick<FlowEnd, 'network' | 'host' | 'name' | 'runtime' | 'workload' | 'project'>;
@@ -64,7 +65,9 @@ export class FlowJudge {
   refuses(flow: Flow, direction: Direction, mode: string): boolean {
     const [own, , decision] = sideOf(flow, direction);
     if (own.kind !== 'container' || own.runtime === 'kubernetes' || isBuiltIn(decision)) return false;
-    const rules = this.listsOf(own)[direction];
+    const lists = this.listsOf(own);
+    if (flow.protocol === NON_IP) return mode !== 'labels' || (lists.in ?? lists.out) !== undefined;
+    const rules = lists[direction];
     if (rules === undefined && (direction === 'out' || mode === 'labels')) return false;
     // The rules of a container that is gone are known only from its verdicts.
     const wasOwnRule = decision?.cause === 'rule' && decision.stored === undefined;
@@ -75,6 +78,7 @@ export class FlowJudge {
 
   /** Whether these rules together allow the flow for all its logged addresses. */
   covers(rules: readonly Wanted[], flow: Path, direction: Direction): boolean {
+    if (flow.protocol === NON_IP) return false;
     const [own, other] = direction === 'in' ? [flow.to, flow.from] : [flow.from, flow.to];
     const peers = rules
       .filter((rule) => coversPort(rule, flow.protocol, flow.port ?? 0))

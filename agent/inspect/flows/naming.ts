@@ -4,10 +4,11 @@ import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { itemsOf, parseGroups, policyName } from '../../../proto/policy/rules.ts';
 import { ownNames } from '../../../proto/policy/stored-rules.ts';
-import { protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import { isOpaque, protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { DescribedRule, PolicyEnforcer, PolicedEndpoint } from '../../overlay/policy/interface.ts';
 import type { Observation } from './flow-log.ts';
+import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, FlowEnd } from './schemas.ts';
 
 export interface NamingOptions {
@@ -18,6 +19,7 @@ export interface NamingOptions {
 }
 
 const DNS_PORT = 53;
+const ANY_END: FlowEnd = { kind: 'unknown', name: '*', service: '*', addresses: [] };
 const GATEWAY_DNS: Decision = {
   verdict: 'allowed',
   cause: 'rule',
@@ -30,9 +32,12 @@ export function observationOf(
   record: VerdictRecord,
 ): Observation {
   const { direction, source, destination, destinationPort } = record;
-  const protocol = protocolName(record.protocol);
-  const own = (address: string): FlowEnd => localEndOf(options, local, address);
-  const other = (address: string): FlowEnd => remoteEndOf(options, local, address);
+  const hasAddresses = !isOpaque(record);
+  const protocol = hasAddresses ? protocolName(record.protocol) : NON_IP;
+  const own = (address: string): FlowEnd =>
+    localEndOf(options, local, hasAddresses ? address : (local.endpoint.ips[0] ?? address));
+  const other = (address: string): FlowEnd =>
+    hasAddresses ? remoteEndOf(options, local, address) : { ...ANY_END, network: local.network.name };
   return {
     direction,
     from: direction === 'in' ? other(source) : own(source),

@@ -107,7 +107,8 @@ export class Recorder {
     for (const record of records) {
       const local = policy.onPort(record.port);
       if (local === undefined || isStray(this.#options, local, record)) continue;
-      if (record.event !== 'changed' && record.count > 0) this.#count(local, record, record.count);
+      const isNew = record.event !== 'changed' && record.event !== 'active';
+      if (isNew && record.count > 0) this.#count(local, record, record.count);
       if (containerName(local) === undefined && this.#waiting.length < WAITING_MAX)
         this.#waiting.push({ local, record, atMs, untilSecond: this.#second + WAIT_SECONDS });
       else this.#add(local, record, atMs);
@@ -131,7 +132,9 @@ export class Recorder {
 
   #add(local: PolicedEndpoint, record: VerdictRecord, atMs: number): void {
     const observation = observationOf(this.#options, local, record);
-    if (!this.#isReportedAgain(record, observation)) this.#log.add(observation, record, atMs);
+    if (this.#isReportedAgain(record, observation)) return;
+    if (record.event === 'active') this.#log.addActivity(observation, record, atMs);
+    else this.#log.add(observation, record, atMs);
   }
 
   /** True for a pod's connection to a Service, which its port reports again with the backend. */

@@ -8,6 +8,9 @@ import { gapSchema } from '../listings/schemas.ts';
 /** The number of addresses that a flow keeps for each of its ends. */
 export const ADDRESSES_MAX = 4;
 
+/** The protocol of frames that no rule can match. */
+export const NON_IP = 'non-ip';
+
 const text = z.string();
 const count = z.int().nonnegative();
 const lost = count.describe(
@@ -87,10 +90,12 @@ export const flowSchema = z.object({
   network: text.describe('The network of the receiving container, or else of the sending container'),
   from: flowEndSchema.describe('The end that opened the connections'),
   to: flowEndSchema.describe('The receiving end. For a virtual IP, this is the backend'),
-  protocol: text.describe('tcp, udp, sctp, icmp or an IP protocol number'),
+  protocol: text.describe('tcp, udp, sctp, icmp, an IP protocol number, or non-ip'),
   port: z.int().optional().describe('The receiving port, for TCP, UDP and SCTP'),
   verdict: verdictSchema,
-  count: count.describe('The number of connections. Each denied packet counts as one'),
+  count: count.describe(
+    'The number of connections. Each denied first packet counts as one, and so do all connections together that are older than the log',
+  ),
   answered: count.describe('The number of connections that got a reply other than a TCP reset'),
   first: z.iso.datetime(),
   last: z.iso.datetime(),

@@ -12,7 +12,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import { isOpaque, otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
 
@@ -104,10 +104,11 @@ export class EarlyVerdicts {
       this.#corrected.delete(key);
     }
     for (const record of records.flatMap((each) => this.#afterCorrection(each))) {
-      const endpoint = policy.onPort(record.port)?.endpoint.id;
-      if (endpoint === undefined || (record.cause !== 'pending' && record.cause !== 'no-rule'))
-        settled.push(record);
-      else doubtful.push({ record, endpoint, untilMs: nowMs + WAIT_MS });
+      const local = policy.onPort(record.port);
+      const isRefusal = (record.cause === 'pending' || record.cause === 'no-rule') && !isOpaque(record);
+      if (local === undefined) settled.push(record);
+      else if (isRefusal) doubtful.push({ record, endpoint: local.endpoint.id, untilMs: nowMs + WAIT_MS });
+      else if (record.event !== 'active' || !this.#isAfterEnd(local, record)) settled.push(record);
     }
     this.#waiting = [];
     if (doubtful.length > 0) flushSets();
@@ -147,7 +148,7 @@ export class EarlyVerdicts {
       return [judged];
     }
     // A running connection has only paused.
-    if (record.event === 'changed') return [];
+    if (isRunning(record)) return [];
     if (record.ticket === undefined) return [record];
     this.#options.dataplane.retry(record);
     return [];
@@ -155,7 +156,7 @@ export class EarlyVerdicts {
 
   /** The reply of a corrected connection may be read when its client is gone, and can no longer be judged. */
   #afterCorrection(record: VerdictRecord): VerdictRecord | [] {
-    if (this.#corrected.size === 0 || record.event === 'new') return record;
+    if (this.#corrected.size === 0 || record.event === 'new' || record.event === 'active') return record;
     const { judged } = this.#corrected.get(keyOf(record)) ?? {};
     if (judged === undefined) return record;
     if (record.event === 'answered')
@@ -193,11 +194,12 @@ export class EarlyVerdicts {
    * The last packets of a connection may follow the end of the other container, whose names are gone with it.
    */
   #isAfterEnd({ network }: PolicedEndpoint, record: VerdictRecord): boolean {
-    return (
-      record.event === 'changed' &&
-      this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet'
-    );
+    return isRunning(record) && this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet';
   }
+}
+
+function isRunning({ event }: VerdictRecord): boolean {
+  return event === 'changed' || event === 'active';
 }
 
 function keyOf({ port, protocol, source, sourcePort, destination, destinationPort }: VerdictRecord): string {

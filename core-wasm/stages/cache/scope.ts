@@ -12,7 +12,7 @@
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import {
   CONNECTION_INBOUND,
-  CONNECTION_REPORTED,
+  CONNECTION_OPENED,
   CONNECTION_ROUTED,
   policyConnectionHas,
   policyConnectionWiden,
@@ -68,7 +68,7 @@ function scopeOfPolicy(packet: Packet, action: Action): u32 {
 }
 
 function scopeOfRow(row: usize, port: u32, packet: Packet, isIncoming: bool): u32 {
-  if (!row || !policyConnectionHas(row, CONNECTION_REPORTED)) return SCOPE_EXACT;
+  if (!row || !policyConnectionHas(row, CONNECTION_OPENED)) return SCOPE_EXACT;
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
   setKey(port, packet.tuple, isIncoming);
   if (!mayHavePortRow(port, isInbound)) return SCOPE_EXACT;

@@ -28,7 +28,7 @@ import {
   CONNECTION_AWAITS_ANSWER,
   CONNECTION_GUESSED,
   CONNECTION_INBOUND,
-  CONNECTION_REPORTED,
+  CONNECTION_OPENED,
   CONNECTION_ROUTED,
   policyConnectionFind,
   policyConnectionHas,
@@ -38,7 +38,12 @@ import {
   policyConnectionSetDirect,
   policyConnectionTakeFlag,
 } from '../../tables/policy-connection';
-import { connectionAdvance, connectionForget, connectionIsClosed } from '../../tables/connection';
+import {
+  connectionAdvance,
+  connectionForget,
+  connectionIsClosed,
+  connectionIsIdle,
+} from '../../tables/connection';
 import {
   CONNECTION_ANSWERED,
   CONNECTION_CLIENT_DONE,
@@ -50,10 +55,26 @@ import {
   connectionIsTcp,
 } from '../../tables/connection-state';
 import { LANE_RECEIVER, LANE_SENDER, fragmentNext, fragmentPut, inLane } from '../../tables/fragment';
-import { policyDrops, policyEndpoint, policyGeneration } from '../../tables/policy';
+import {
+  POLICY_EGRESS,
+  POLICY_INGRESS,
+  POLICY_PENDING,
+  policyDrops,
+  policyEndpoint,
+  policyGeneration,
+  policyHas,
+} from '../../tables/policy';
 import { REPORT_ANSWERED, REPORT_NEW, verdictOf } from '../../tables/verdict-sums';
 import { Action, EXTRA_PROVISIONAL } from '../action';
 import { Packet, READ_HAIRPIN, isFromPeer } from '../parse/packet';
+import {
+  SENT_BY_CLIENT,
+  SENT_BY_SERVER,
+  isReportDue,
+  reportActivity,
+  reportOpaque,
+  reportPeriodically,
+} from './activity';
 import { KIND_CONNECTION, KIND_ERROR, KIND_LATER_FRAGMENT, KIND_OPAQUE, Subject } from './classify';
 import { reportFirstPacket } from './hold';
 import { goesToServerPort, seemsFromServer } from './mid-stream';
@@ -62,7 +83,7 @@ import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge } from './rules';
 
 export function admit(packet: Packet, action: Action, subject: Subject, port: u32, isIncoming: bool): u32 {
   const kind = subject.kind;
-  if (kind == KIND_OPAQUE) return policyDrops(port) ? dropReason(port, isIncoming) : REASON_NONE;
+  if (kind == KIND_OPAQUE) return admitOpaque(port, isIncoming);
   if (kind == KIND_LATER_FRAGMENT) {
     const follows = fragmentNext(fragmentKey(subject, port, isIncoming)) == policyGeneration(port);
     return follows || !policyDrops(port) ? REASON_NONE : dropReason(port, isIncoming);
@@ -76,6 +97,12 @@ export function admit(packet: Packet, action: Action, subject: Subject, port: u3
   if (packet.isFragment)
     fragmentPut(fragmentKey(subject, port, isIncoming), reason ? 0 : policyGeneration(port));
   return reason;
+}
+
+function admitOpaque(port: u32, isIncoming: bool): u32 {
+  if (policyHas(port, POLICY_INGRESS | POLICY_EGRESS) && !policyHas(port, POLICY_PENDING))
+    reportOpaque(port, isIncoming);
+  return policyDrops(port) ? dropReason(port, isIncoming) : REASON_NONE;
 }
 
 function originOf(packet: Packet): u32 {
@@ -160,16 +187,20 @@ function admitUnknown(
   const flags = subject.tcpFlags;
   if ((flags & (TCP_SYN | TCP_ACK)) == TCP_ACK && seemsFromServer(port, isIncoming, origin)) {
     action.extras |= EXTRA_PROVISIONAL;
-    return reasonFor(judge(port, !isIncoming, ORIGIN_UNKNOWN), port, !isIncoming);
+    return admitFromServer(port, !isIncoming, flags);
   }
   let outcome = judge(port, isIncoming, origin);
   let state = isIncoming ? CONNECTION_INBOUND : 0;
   if (!isMidStream(subject)) {
-    state |= CONNECTION_REPORTED | CONNECTION_AWAITS_ANSWER;
+    state |= CONNECTION_OPENED | CONNECTION_AWAITS_ANSWER;
     if (reportFirstPacket(action, port, isIncoming, outcome) && !policyDrops(port))
       return REASON_POLICY_PENDING;
   } else if (!(flags & TCP_SYN)) {
     if (causeOf(outcome) != CAUSE_RULE && !goesToServerPort(isIncoming)) state |= CONNECTION_GUESSED;
+    if (flags & TCP_ACK && !(flags & TCP_RST)) {
+      state |= CONNECTION_AWAITS_ANSWER;
+      reportActivity(port, isIncoming, outcome, SENT_BY_CLIENT);
+    }
   } else if (verdictOf(outcome) != VERDICT_DENIED && !(flags & TCP_RST)) {
     // A SYN-ACK must be allowed in both directions. If it is dropped, the client repeats its SYN.
     state ^= CONNECTION_INBOUND;
@@ -188,6 +219,13 @@ function admitUnknown(
   return REASON_NONE;
 }
 
+/** Judges a segment in mid-stream that seems to be the server's. */
+function admitFromServer(port: u32, isInbound: bool, flags: u32): u32 {
+  const outcome = judge(port, isInbound, ORIGIN_UNKNOWN);
+  if (!(flags & TCP_RST)) reportActivity(port, isInbound, outcome, SENT_BY_SERVER);
+  return reasonFor(outcome, port, isInbound);
+}
+
 /**
  * True if the packet starts a new connection with the ends of `row`. A repeated SYN and a client's next echo
  * request do not, unless the row was denied.
@@ -196,7 +234,7 @@ function reopens(subject: Subject, row: usize, isIncoming: bool): bool {
   if (!subject.isOpening) return false;
   if (policyConnectionHas(row, CONNECTION_INBOUND) != isIncoming || policyConnectionPermit(row) == 0)
     return true;
-  if (!policyConnectionHas(row, CONNECTION_REPORTED)) return true;
+  if (!policyConnectionHas(row, CONNECTION_OPENED)) return true;
   return (
     !isIcmp(subject) &&
     policyConnectionHas(row, CONNECTION_ANSWERED | CONNECTION_RESET | CONNECTION_CLIENT_DONE)
@@ -215,18 +253,26 @@ function track(action: Action, subject: Subject, row: usize, port: u32, isIncomi
   if (flags & TCP_SYN) state |= CONNECTION_HANDSHAKE;
   if (flags & (TCP_FIN | TCP_RST)) state |= isReply ? CONNECTION_CONTAINER_DONE : CONNECTION_CLIENT_DONE;
   if (flags & TCP_RST) state |= CONNECTION_RESET;
-  else if (isReply && inline.always(isAnswer(row, flags)))
-    reportVerdict(port, REPORT_ANSWERED, isInbound, policyConnectionOutcome(row), 0);
+  else if (isReply && inline.always(isAnswer(row, flags))) reportAnswer(row, port, isInbound);
   else if (
     !isReply &&
     subject.isDirect &&
     (subject.isOpening || policyConnectionHas(row, CONNECTION_ROUTED | CONNECTION_PORT))
   )
     policyConnectionSetDirect(row);
+  if (inline.always(connectionIsIdle(row)) && !(flags & TCP_RST) && isReportDue(row))
+    reportPeriodically(row, port);
   inline.always(connectionAdvance(row, state));
   if (isIncoming) action.receiverConnection = row;
   else action.senderConnection = row;
   return REASON_NONE;
+}
+
+function reportAnswer(row: usize, port: u32, isInbound: bool): void {
+  const outcome = policyConnectionOutcome(row);
+  if (policyConnectionHas(row, CONNECTION_OPENED))
+    reportVerdict(port, REPORT_ANSWERED, isInbound, outcome, 0);
+  else reportActivity(port, isInbound, outcome, SENT_BY_CLIENT | SENT_BY_SERVER);
 }
 
 /** True for the first reply of a connection. A port row counts as its reply entry does. */

@@ -18,7 +18,7 @@ import {
 import { CAUSE_OLD_HOST, VERDICT_AUDITED, VERDICT_DENIED, causeOf, reportVerdict } from '../../rings/verdict';
 import {
   CONNECTION_INBOUND,
-  CONNECTION_REPORTED,
+  CONNECTION_OPENED,
   policyConnectionFind,
   policyConnectionHas,
   policyConnectionOutcome,
@@ -41,6 +41,7 @@ import { portNetwork } from '../../tables/port';
 import { REPORT_CHANGED, verdictOf } from '../../tables/verdict-sums';
 import { keyByDestination, keyBySource } from '../parse/tuple';
 import { Tuple } from '../parse/packet';
+import { reportRow } from './activity';
 import {
   ORIGIN_UNKNOWN,
   isRefusedHost,
@@ -91,9 +92,10 @@ export function checkRow(row: usize, port: u32, origin: u32): u32 {
   if (isCurrent) return reason;
   if (
     verdictOf(outcome) != verdictOf(policyConnectionOutcome(row)) &&
-    policyConnectionHas(row, CONNECTION_REPORTED)
+    policyConnectionHas(row, CONNECTION_OPENED)
   )
     reportVerdict(port, REPORT_CHANGED, isInbound, outcome, 0);
+  reportRow(row, port, outcome);
   policyConnectionUpdate(row, outcome, reason ? 0 : currentPermit(port));
   return reason;
 }

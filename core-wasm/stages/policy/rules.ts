@@ -107,6 +107,6 @@ function ownerOfOtherEnd(rule: RuleRow): u32 {
     : OWNER_NONE;
 }
 
-function refusal(port: u32, cause: u32): u32 {
+export function refusal(port: u32, cause: u32): u32 {
   return outcomeOf(policyHas(port, POLICY_AUDIT) ? VERDICT_AUDITED : VERDICT_DENIED, cause, 0);
 }

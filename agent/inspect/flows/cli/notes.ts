@@ -11,7 +11,7 @@ export function endText({ kind, name, host, addresses }: FlowEnd): string {
 
 export function portText({ protocol, port }: Flow): string {
   if (port !== undefined) return `${port}/${protocol}`;
-  return protocol === 'icmp' ? protocol : `protocol ${protocol}`;
+  return /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
 }
 
 export function durationText(ms: number | undefined): string | undefined {

@@ -306,3 +306,55 @@ void tap.test('a full disk stops nothing, and the log is written when there is r
   wait(30);
   t.ok(existsSync(join(directory, 'flows.json')));
 });
+
+void tap.test(
+  'running connections keep their line alive, and count as one if the log lacks it',
+  async (t) => {
+    const log = new FlowLog();
+    const [known, old, cut] = [
+      line('in', web, db, AUDITED),
+      line('in', db, web, AUDITED),
+      line('in', db, web, DENIED),
+    ];
+    log.addActivity(known, { count: 1, answers: 1 }, NOW);
+    for (const counts of [NEW, ANSWER]) log.add(known, counts, NOW);
+    for (const each of [old, cut]) log.addActivity(each, ANSWER, NOW);
+    const counts = (): number[][] => linesOf(log).map(({ count, answered }) => [count, answered]);
+    t.strictSame(
+      counts(),
+      [
+        [1, 1],
+        [1, 0],
+        [1, 0],
+      ],
+      'one end alone may be forged',
+    );
+    for (const each of [known, old, cut]) log.addActivity(each, { count: 9, answers: 0 }, NOW + 2);
+    log.expire(NOW + RETENTION_MS + 1);
+    t.strictSame(
+      counts(),
+      [
+        [1, 1],
+        [1, 1],
+        [1, 0],
+      ],
+      'a denied connection never counts as answered',
+    );
+    t.strictSame(linesOf(new FlowLog(log.stored())), linesOf(log));
+  },
+);
+
+void tap.test('frames that no rule can match get a line, and running connections no sample', async (t) => {
+  const { recorder, report, lines } = recorderIn(t.testdir());
+  t.teardown(() => recorder.close());
+  report({
+    event: 'active',
+    source: '::',
+    destination: '::',
+    protocol: 255,
+    verdict: 'audited',
+    cause: 'no-rule',
+  });
+  t.match(lines(), [{ from: { name: '*' }, to: { addresses: ['10.0.0.3'] }, protocol: 'non-ip', count: 1 }]);
+  t.strictSame(recorder.totals(), []);
+});
