@@ -48,12 +48,15 @@ dockerTest('bridge and overlay containers are apart', async (t) => {
   const mangle = (program: string, what: string): Promise<unknown> =>
     host.exec([program, '-w', '-t', 'mangle', what, 'FORWARD', '-j', 'ACCEPT']);
   for (const [program, address] of Object.entries({ iptables: web.ipv4, ip6tables: web6 })) {
-    await mangle(program, '-I');
-    t.ok(
-      await reaches(lan, address, 80, ANSWER_SECONDS),
-      `nothing but the rules of ${program} is between them`,
+    // The daemon moves its jump in front of the ACCEPT rule at its next repair.
+    await t.resolves(
+      until(`nothing but the rules of ${program} is between them`, 30_000, async () => {
+        await mangle(program, '-I');
+        const isReached = await reaches(lan, address);
+        await mangle(program, '-D');
+        return isReached;
+      }),
     );
-    await mangle(program, '-D');
     await host.exec([program, '-w', '-t', 'mangle', '-F', 'OVERLAYD']);
     await until('rules that were deleted are back', 6_000, async () => !(await reaches(lan, address)));
   }

@@ -2,18 +2,24 @@
  * Other programs' firewall rules stop a client of overlayd's published ports as they stop a client of a
  * bridge's.
  */
+import { SeededRng } from '../../proto/rng.ts';
 import { Probe } from '../kubernetes/probe.ts';
 import { gatewayFindings } from '../netns/gateway-host.ts';
 import { SILENCE_MS } from '../netns/outside.ts';
 import { ANSWER_MS } from '../netns/answers.ts';
+import { testSeed } from '../seed.ts';
+import { IS_SOAK } from '../soak.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { DOCKER } from './engine.ts';
+import { FirewallEdits, RESTART } from './firewall-edits.ts';
+import type { Verdict } from './firewall-edits.ts';
 
 const CLIENT = '198.51.100.9';
 /** Each network has one container, whose port 81 is published here. */
 const PORTS = { bridged: 8081, plain: 8082, mesh: 8083 } as const;
 const SUBNETS = { bridged: '10.54.0.0/16', plain: '10.55.0.0/16', mesh: '10.56.0.0/16' } as const;
 const NETWORKS = ['bridged', 'plain', 'mesh'] as const;
+const ROUNDS_OF_EDITS = IS_SOAK ? 20 : 2;
 const PRIVATE = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16'];
 
 /** The rules with which users of ufw protect containers: only private clients and `ufw route allow` pass. */
@@ -27,8 +33,6 @@ const UFW_FOR_CONTAINERS = [
   ...PRIVATE.map((range) => `-A DOCKER-USER -d ${range} -m conntrack --ctstate NEW -j DROP`),
   'COMMIT',
 ].join('\n');
-
-type Verdict = 'answered' | 'refused' | 'silent';
 
 interface Row {
   readonly title: string;
@@ -111,7 +115,7 @@ dockerTest('firewall rules treat the ports of overlayd like those of a bridge', 
   await engine.docker('network', 'create', '--subnet', SUBNETS.bridged, 'bridged');
   await hosts.createNetwork('plain', ['--subnet', SUBNETS.plain]);
   await hosts.createNetwork('mesh', ['--subnet', SUBNETS.mesh, '--opt', 'mesh']);
-  const client = Probe.start(outside);
+  const client = Probe.start(outside, [82]);
   const requests = NETWORKS.flatMap((network) =>
     (['TCP', 'UDP'] as const).map((protocol) => ({
       to: host.ipv4,
@@ -120,10 +124,13 @@ dockerTest('firewall rules treat the ports of overlayd like those of a bridge', 
       from: CLIENT,
     })),
   );
+  const containers: Probe[] = [];
   for (const name of NETWORKS) {
     const args = ['tcp', 'udp'].flatMap((protocol) => ['-p', `${PORTS[name]}:81/${protocol}`]);
     const container = await engine.run(name, name, { args });
-    Probe.start({ name, scratch: host.scratch, spawn: (argv) => container.spawn(argv) }, [81]);
+    containers.push(
+      Probe.start({ name, scratch: host.scratch, spawn: (argv) => container.spawn(argv) }, [81]),
+    );
   }
   for (const request of requests) await client.reach(request);
 
@@ -142,6 +149,44 @@ dockerTest('firewall rules treat the ports of overlayd like those of a bridge', 
   };
   await shell('sysctl -qw net.ipv4.icmp_ratemask=0');
   for (const row of IPTABLES_ROWS) await check(row);
+
+  const seed = testSeed();
+  await t.test(`random edits with the seed ${seed}`, async (sub) => {
+    const edits = new FirewallEdits(new SeededRng(seed), CLIENT, outside.ipv4);
+    const paths = NETWORKS.flatMap(
+      (network, i) =>
+        [
+          {
+            network,
+            direction: 'inbound',
+            from: client,
+            request: { to: host.ipv4, port: PORTS[network], from: CLIENT },
+          },
+          { network, direction: 'outbound', from: containers[i]!, request: { to: outside.ipv4, port: 82 } },
+        ] as const,
+    );
+    for (const step of edits.steps(ROUNDS_OF_EDITS)) {
+      if (step === RESTART) await hosts.stopDaemon(0).then(() => hosts.restartDaemon(0));
+      else await shell(step);
+      await gatewayFindings(hosts.daemon(0));
+      const results = await Promise.all(
+        paths.map(async ({ network, direction, from, request }) => {
+          const { bridge, overlayd, difference } = edits.expected(direction);
+          const expected = network === 'bridged' ? bridge : overlayd;
+          const timeoutMs = expected === 'silent' ? SILENCE_MS : ANSWER_MS;
+          const verdict = await from.order('verdictOf', { ...request, timeoutMs });
+          const path = `${network} ${direction}`;
+          return { found: `${path} ${verdict}`, wanted: `${path} ${expected}`, difference };
+        }),
+      );
+      const tolerated = new Set(results.flatMap(({ difference }) => difference ?? []));
+      const title = [step, ...tolerated].join('; tolerated: ');
+      const [found, wanted] = [results.map((each) => each.found), results.map((each) => each.wanted)];
+      if (!sub.strictSame(found, wanted, title))
+        throw new Error((await host.exec(['iptables', '-S'])).stdout);
+    }
+  });
+
   // Docker 20.10 moves its jump to DOCKER-USER to the top whenever it creates a network.
   const create = `${DOCKER} --host unix://${engine.socket} network create later`;
   await check({ ...BAN, title: 'a ban, and then a new bridge', change: `${BAN.change} && ${create}` });

@@ -80,6 +80,14 @@ netnsTest(
     await nft(host.namespace, 'add table inet mine { flags dormant; }');
     t.same(await checks(), [], 'a dormant table has no effect');
 
+    await shell('iptables -A FORWARD -j DROP; iptables -A FORWARD -d 203.0.113.9 -j DROP');
+    t.match(await gatewayFindings(daemon), [
+      { what: /no outbound access/, cure: /^Accept the traffic .* move it to the end of FORWARD/ },
+    ]);
+    await shell('iptables -D FORWARD -j DROP; iptables -A FORWARD -j DROP');
+    t.same(await checks(), [], 'a default at the end of FORWARD');
+    await shell('iptables -F FORWARD');
+
     await shell(
       'iptables-legacy -N DOCKER; iptables-legacy -A FORWARD -j DOCKER; iptables-legacy -A DOCKER -i docker0 -j ACCEPT',
     );

@@ -98,10 +98,14 @@ for (const mode of withSoak(['on'], ['off']))
           );
         await check();
         sub.notMatch((await host.exec(['iptables-save'])).stdout, /--dport 8080/, 'no port is published');
-        // These rules end each chain before overlayd's, which the daemon would restore after a flush.
-        for (const program of ['iptables', 'ip6tables'])
-          await host.exec([program, '-w', '-t', 'mangle', '-I', 'FORWARD', '-j', 'ACCEPT']);
-        await check();
+        // These rules end each chain before overlayd's.
+        const both = (args: string): Promise<{ stdout: string }> =>
+          host.exec(['sh', '-c', `iptables -w -t mangle ${args}; ip6tables -w -t mangle ${args}`]);
+        await until('a check ends before the daemon has moved its jump to the top', PATIENCE_MS, async () => {
+          await both('-I FORWARD -j ACCEPT');
+          await check();
+          return !(await both('-S FORWARD 1')).stdout.includes('OVERLAYD');
+        });
       },
     );
 

@@ -1,58 +1,69 @@
 /**
- * Decides where in FORWARD overlayd accepts the traffic of its containers.
+ * Decides where in FORWARD overlayd accepts the traffic of its containers: last, but before the firewall's
+ * default. The position depends only on the present rules of other programs.
  *
- * overlayd overrules only the chain's default: its policy, or a final rule that denies everything. Docker's
- * bridges pass that default too. Every other rule sees the packet first, so the jump follows a ban, the
- * chains of ufw and those of kube-proxy. A rule that denies everything is no default once it is in front of
- * the jump, because someone has then inserted it there.
+ * A default is a rule that no packet gets past, so a jump behind it would accept nothing. An emergency stop
+ * is the same rule in another place: in front of a container runtime's rules or, on a host without those, in
+ * front of a ban. The jump stays behind such a rule.
+ *
+ * The only question about an operator's chain is whether a packet can return from it. Bans in the chain do
+ * not change the answer. Without that question, a list of bans and a default would look the same.
  */
-import { parseRule } from './saved-rules.ts';
+import { PLACEHOLDER, parseRule } from './saved-rules.ts';
 import type { Table } from './saved-rules.ts';
 
 /** These programs insert their jumps at the top, so a rule in front of them was put there later. */
-const INSERTED_AT_THE_TOP = /^(DOCKER|KUBE-|NETAVARK|CNI-)/;
+const RUNTIME = /^(DOCKER|KUBE-|NETAVARK|CNI-)/;
 /** With these chains, ufw logs and applies its default. They are empty for some of its settings. */
 const UFW_DEFAULT = /^ufw6?-(after-logging|reject|track)-forward$/;
+/** This chain calls the rules of `ufw route`, which are never a default. */
+const UFW_RULES = /^ufw6?-before-forward$/;
 const DENIALS = ['DROP', 'REJECT'];
 const LOGS = ['LOG', 'NFLOG'];
+/** Calico keeps rules with these targets last, and would move them behind the jump again. */
+const KEPT_LAST = ['ACCEPT', 'MARK'];
 
-/**
- * Returns the number of rules that must precede the jump. `rules` are those of other programs in the chain,
- * and `current` of them precede the jump now.
- */
-export function acceptPosition(table: Table, rules: readonly string[], current?: number): number {
+/** Returns the number of rules that must precede the jump. `rules` are those of other programs in FORWARD. */
+export function acceptPosition(table: Table, rules: readonly string[]): number {
   const targets = rules.map((rule) => parseRule(rule).target);
-  const isDenial = rules.map((rule) => deniesEverything(table, rule));
-  const ufwRejects = targets.some((target, i) => UFW_DEFAULT.test(target) && isDenial[i]);
-  const first = Math.max(
-    Math.min(current ?? 0, ufwRejects ? targets.findIndex((each) => UFW_DEFAULT.test(each)) : Infinity),
-    targets.findLastIndex((target) => INSERTED_AT_THE_TOP.test(target)) + 1,
+  const first = targets.findLastIndex((target) => RUNTIME.test(target)) + 1;
+  const stopsAll = rules.map((rule, i) => i >= first && stopsEverything(table, rule));
+  const lastBan = rules.findLastIndex((rule, i) => !stopsAll[i] && mayDeny(table, rule));
+  const denial = targets.findIndex(
+    (target, i) => stopsAll[i] && (first > 0 || i > lastBan || UFW_DEFAULT.test(target)),
   );
-  const denial = isDenial.indexOf(true, first);
-  let position = denial < 0 ? rules.length : denial;
+  let position = denial < 0 ? targets.findLastIndex((target) => !KEPT_LAST.includes(target)) + 1 : denial;
   while (position > first && belongsToDefault(rules[position - 1]!, denial >= 0)) position--;
-  // Calico keeps an ACCEPT rule last, and would move it behind the jump again.
-  const isInPlace =
-    current !== undefined &&
-    current <= position &&
-    targets.slice(current, position).every((target) => target === 'ACCEPT');
-  return isInPlace ? current : position;
+  return position;
+}
+
+/** Whether the rule can stop a packet, itself or in the chain that it calls. ufw's default is left out. */
+export function mayDeny(table: Table, rule: string): boolean {
+  const { target } = parseRule(rule);
+  if (table.has(target)) return !UFW_DEFAULT.test(target);
+  return rule === PLACEHOLDER || [...DENIALS, 'NFQUEUE', 'RETURN'].includes(target);
 }
 
 /** Whether the rule only logs the default, or chooses the kind of rejection for a protocol. */
-function belongsToDefault(rule: string, precedesDenial: boolean): boolean {
+export function belongsToDefault(rule: string, precedesDenial: boolean): boolean {
   const { matches, target } = parseRule(rule);
   if (LOGS.includes(target)) return /^(-m limit( --limit\S* \S+)*)?$/.test(matches);
   return UFW_DEFAULT.test(target) || (precedesDenial && target === 'REJECT' && /^-p \S+$/.test(matches));
 }
 
-/** A chain counts if it has no ban: it only accepts or logs some packets, and then denies the rest. */
-function deniesEverything(table: Table, rule: string): boolean {
+/** Whether the rule has no condition, and denies the packet or calls a chain that ends with such a rule. */
+export function stopsEverything(table: Table, rule: string): boolean {
   const { matches, target } = parseRule(rule);
-  if (matches !== '') return false;
-  if (DENIALS.includes(target)) return true;
-  const decisive = table
-    .get(target)
-    ?.find((each) => !['ACCEPT', ...LOGS].includes(parseRule(each).target) && !belongsToDefault(each, true));
-  return decisive !== undefined && deniesEverything(table, decisive);
+  return matches === '' && !UFW_RULES.test(target) && neverReturns(table, target);
+}
+
+function neverReturns(table: Table, target: string): boolean {
+  for (const rule of table.get(target) ?? []) {
+    if (stopsEverything(table, rule)) return true;
+    const { matches, target: next } = parseRule(rule);
+    if (rule === PLACEHOLDER || next === 'RETURN' || (next === 'ACCEPT' && matches === '')) return false;
+    // A chain that is entered with "goto" returns to this chain's caller.
+    if (rule.endsWith(`-g ${next}`) && !neverReturns(table, next)) return false;
+  }
+  return DENIALS.includes(target);
 }

@@ -17,7 +17,8 @@ export interface Chain {
   readonly hook: string;
   /**
    * `first`: the jump comes before the rules of other programs in `hook`. `last`: only the hook's default
-   * follows it (accept-position.ts). Otherwise any position is fine.
+   * follows it (accept-position.ts). Otherwise the jump is appended and never moved, like Docker's NAT
+   * rules.
    */
   readonly position?: 'first' | 'last';
   /** The rules in the syntax of `iptables-save`, without `-A CHAIN`. */
@@ -95,7 +96,7 @@ function jumpsFor({ name, hook, position }: Chain, table: Table): string[] {
   // Of several jumps, the last one counts.
   const current = count === 0 ? undefined : actual.lastIndexOf(jump) - (count - 1);
   let wanted = current ?? others.length;
-  if (position === 'last') wanted = acceptPosition(table, others, current);
+  if (position === 'last') wanted = acceptPosition(table, others);
   if (position === 'first' && !others.slice(0, wanted).every((rule) => OWN_JUMP.test(rule))) wanted = 0;
   if (count === 1 && wanted === current) return [];
   const old = Array.from({ length: count }, () => `-D ${hook} ${jump}`);

@@ -24,6 +24,7 @@ import type { IsolationFeature } from './isolation/feature.ts';
 import { forwardingFix, isIpv6Off } from './kernel-settings.ts';
 import { MeshTable } from './mesh-table.ts';
 import type { ShownPorts } from './mesh-table.ts';
+import { overruledBanFindings } from './overruled.ts';
 import { chainsFor } from './rules.ts';
 import type { GatewayTarget } from './rules.ts';
 import { outbound } from './plan.ts';
@@ -67,7 +68,9 @@ export class Egress {
       options.log,
       `cannot update the firewall rules and routes for outbound access with IPv${options.family}`,
     );
-    this.#firewall = new Firewall(options.family, options.conntrack);
+    this.#firewall = new Firewall(options.family, options.conntrack, (rule) =>
+      options.log.warn({}, overruledMessage(options.family, rule)),
+    );
     this.#meshTable = new MeshTable(options.family);
     this.#meshFailure = new LastFailure(options.log, meshFailure(options.family));
   }
@@ -194,6 +197,7 @@ export class Egress {
     const found = leftover === undefined ? [] : [leftoverFinding(family, leftover)];
     if (this.#failure.error !== undefined) found.push(this.#failureFinding(this.#failure.error, withIpv6));
     if (outbound(this.#working).length === 0) return found;
+    found.push(...overruledBanFindings(family, this.#firewall.filter));
     if (this.#meshFailure.error !== undefined) found.push(meshFinding(family, this.#meshFailure.error));
     if (this.#refused !== undefined) {
       const what = `newly published ports do not reach their containers${withIpv6}: ${this.#refused.message}`;
@@ -240,6 +244,10 @@ export class Egress {
       ...(fixes.length > 0 && { cure: fixes.join(' ') }),
     };
   }
+}
+
+function overruledMessage(family: 4 | 6, rule: string): string {
+  return `the IPv${family} firewall rule "-A FORWARD ${rule}" counts as the firewall's default, and no longer applies to containers; to stop their traffic, give the rule a condition such as "-o ${HOST_LINK}"`;
 }
 
 function meshFailure(family: 4 | 6): string {

@@ -13,6 +13,7 @@ import { IPTABLES_MISSING, Iptables, nftTableOf } from './iptables.ts';
 import type { Listing, Variant } from './iptables.ts';
 import { activeNatRules, natDifference, natRulesOf } from './nat-changes.ts';
 import type { NatRule } from './nat-changes.ts';
+import { overtakenDefault } from './overruled.ts';
 import { readRules } from './saved-rules.ts';
 import type { Saved, Table } from './saved-rules.ts';
 import { commitThrough, rulesVersion, variantsWithOwnChains } from './variants.ts';
@@ -36,6 +37,7 @@ export class Firewall {
   readonly #family: 4 | 6;
   readonly #iptables: Iptables;
   readonly #conntrack: HostConntrack | undefined;
+  readonly #onOverruled: ((rule: string) => void) | undefined;
   #variant: Variant | undefined;
   #leftover: Leftover | undefined;
   /**
@@ -53,17 +55,23 @@ export class Firewall {
 
   /**
    * `conntrack` is told of every change of a NAT rule, and the sync waits until it has deleted the stale
-   * entries.
+   * entries. `onOverruled` is told when the jump in FORWARD has moved in front of a denial.
    */
-  constructor(family: 4 | 6, conntrack?: HostConntrack) {
+  constructor(family: 4 | 6, conntrack?: HostConntrack, onOverruled?: (rule: string) => void) {
     this.#family = family;
     this.#iptables = new Iptables(family);
     this.#conntrack = conntrack;
+    this.#onOverruled = onOverruled;
   }
 
   /** The variant that the program `iptables` uses; undefined until a table exists. */
   get variant(): Variant | undefined {
     return this.#variant;
+  }
+
+  /** The filter table as it was last read. */
+  get filter(): Table {
+    return this.#filter;
   }
 
   get leftover(): Leftover | undefined {
@@ -149,6 +157,8 @@ export class Firewall {
     if (repairs !== '') {
       this.#noteNatRules(saved);
       await this.#iptables.apply(repairs, listing);
+      const overtaken = chains.length === 0 ? undefined : overtakenDefault(this.#filter);
+      if (overtaken !== undefined) this.#onOverruled?.(overtaken);
     }
     await this.#noteWritten(chains);
     if (repairs !== '') {

@@ -17,6 +17,7 @@ import {
 } from '../../platform/io/nft-ruleset.ts';
 import type { NftRule, NftTable } from '../../platform/io/nft-ruleset.ts';
 import { isOwnChain } from './chains.ts';
+import { PLACEHOLDER } from './saved-rules.ts';
 
 const LIMIT_MS = 10_000;
 /** Keeps the rules of other programs, and waits for one that is changing them. */
@@ -24,8 +25,6 @@ const RESTORE = ['--noflush', '--wait=5'];
 /** Hosts with thousands of published ports have as many rules. */
 const OUTPUT_MAX = 64 << 20;
 const TABLES = ['mangle', 'filter', 'nat'];
-/** Stands for a rule, or for its conditions, in a table that was read through netlink. */
-export const PLACEHOLDER = '(nft rule)';
 
 /** Error codes for failures that another attempt does not fix. */
 export const IPTABLES_MISSING = 'OVL_IPTABLES_MISSING';

@@ -9,7 +9,7 @@
  * that conntrack considers invalid, which would leave without NAT. Other segments of an open connection pass,
  * so that conntrack picks it up again after a flush. With hairpin flows, the packet core believes a local
  * container's address on the host link, so this table first drops such packets if they have arrived through
- * another interface.
+ * another interface. The jump comes first, because an ACCEPT rule of another program would skip it.
  *
  * nat: masquerades outbound traffic, and DNATs connections to a gateway address to this host. The host does
  * not get the gateway address itself, because its kernel would answer ARP for it on every interface,
@@ -51,6 +51,7 @@ export function chainsFor(
       table: 'mangle',
       name: 'OVERLAYD',
       hook: 'FORWARD',
+      position: 'first',
       rules: [
         ...(hasHairpin
           ? subnets.map(({ subnet }) => `-s ${subnet} ! -i ${HOST_LINK} -o ${HOST_LINK} -j DROP`)

@@ -7,6 +7,10 @@ export type Saved = ReadonlyMap<string, Table>;
 
 /** The chain in which operators and ufw-docker put their rules for containers. */
 export const DOCKER_USER = 'DOCKER-USER';
+/** The rule in FORWARD that leads to overlayd's ACCEPT rules. */
+export const ACCEPT_JUMP = '-j OVERLAYD';
+/** Stands for a rule, or for its conditions, in a table that was read through netlink. */
+export const PLACEHOLDER = '(nft rule)';
 
 const COMMENT = /-m comment --comment (?:"(?:[^"\\]|\\.)*"|\S+) ?/g;
 

@@ -2,13 +2,11 @@
  * Finds the user's iptables rule that blocks a published port, for `overlayd doctor`. Rules that come before
  * the jump to the OVERLAYD chain, such as those in DOCKER-USER, take precedence over overlayd's ACCEPT rules.
  */
-import { PLACEHOLDER } from '../gateway/iptables.ts';
-import { listsPort } from '../gateway/saved-rules.ts';
+import { ACCEPT_JUMP, PLACEHOLDER, listsPort } from '../gateway/saved-rules.ts';
 import type { Saved } from '../gateway/saved-rules.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 
 const START = 'FORWARD';
-const OWN_JUMP = '-j OVERLAYD';
 /** These programs keep others away from their own bridges and Services. */
 const OTHER_RUNTIMES = /^(DOCKER(?!-USER)|KUBE-|LIBVIRT_|NETAVARK)/;
 const REFUSAL = /-j (?:DROP|REJECT)\b/;
@@ -32,7 +30,7 @@ export function findBlockingRule(
   seen: ReadonlySet<string> = new Set(),
 ): BlockingRule | undefined {
   for (const rule of rules.get('filter')?.get(chain) ?? []) {
-    if (rule === OWN_JUMP) return findBlockingRule(rules, protocol, port, 'OVERLAYD', seen);
+    if (rule === ACCEPT_JUMP) return findBlockingRule(rules, protocol, port, 'OVERLAYD', seen);
     if (!concerns(rule, protocol, port)) continue;
     const isForSomeClients = /(?:^| )(?:! )?-[si] /.test(rule);
     if (REFUSAL.test(rule)) return { rule: `-A ${chain} ${rule}`, isForSomeClients };

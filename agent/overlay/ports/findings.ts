@@ -3,6 +3,8 @@ import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Cause } from '../gateway/causes.ts';
+import { MOVE_DEFAULT } from '../gateway/overruled.ts';
+import { parseRule } from '../gateway/saved-rules.ts';
 import type { BlockingRule } from './blocking-rules.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
@@ -118,10 +120,14 @@ function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Findi
 }
 
 function blockingRuleFinding({ port, rule, isForSomeClients }: PortsFacts['blockingRules'][number]): Finding {
+  // Deleting a rule that denies everything would open much more than this port.
+  const deniesAll = /^-A \S+$/.test(parseRule(rule).matches);
   return {
     check,
     severity: isForSomeClients ? 'info' : 'warn',
     what: `a firewall rule of this host blocks ${isForSomeClients ? 'some' : 'external'} clients of the published port ${port}: ${rule}`,
-    cure: 'If that is not intended, delete the rule with "iptables -D …".',
+    cure: deniesAll
+      ? `If that is not intended, allow the container's port before that rule. ${MOVE_DEFAULT}`
+      : 'If that is not intended, delete the rule with "iptables -D …".',
   };
 }

@@ -9,6 +9,7 @@ import type { NftChain, NftRule } from '../../../platform/io/nft-ruleset.ts';
 import { legacyRule, legacyTables } from '../../../platform/io/xtables.ts';
 import type { LegacyRule, LegacyTable } from '../../../platform/io/xtables.ts';
 import { iptablesProgram, nftTableOf } from '../iptables.ts';
+import { MOVE_DEFAULT } from '../overruled.ts';
 import { evaluateRule } from './nft-rule.ts';
 import { isCertainlyDropped, matchExtension } from './probe.ts';
 import type { Action, Probe, Step } from './probe.ts';
@@ -100,7 +101,7 @@ export class ForeignChains {
     }
     if (family !== 'inet' && name === 'FORWARD') {
       const program = iptablesProgram(this.#family, 'nft');
-      const fix = `Remove the rule that drops them ("${program} -t ${table} -S" lists the rules), or accept the traffic of ${HOST_LINK} before it. Also check that Docker and overlayd use the same variant of iptables.`;
+      const fix = `Accept the traffic of ${HOST_LINK} before the rule that drops it ("${program} -t ${table} -S" lists the rules). ${table === 'filter' ? `${MOVE_DEFAULT} ` : ''}Also check that Docker and overlayd use the same variant of iptables.`;
       return { chain, fix };
     }
     const insert = (side: string): string =>
