@@ -11,6 +11,7 @@ import { FeatureStack } from '../platform/feature/stack.ts';
 import type { DescriptorStore } from '../platform/io/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../platform/io/socket-group.ts';
 import { Metrics } from '../platform/metrics/registry.ts';
+import { readUpgrade } from '../overlay/ports/upgrade-file.ts';
 import { Page } from '../inspect/page/page.ts';
 import { controlFastPath } from './fast-path-control.ts';
 import { waitForFirstSync } from './first-sync.ts';
@@ -38,6 +39,7 @@ export async function startDaemon(
   try {
     const group = socketGroup(config.socketGroup);
     const platform = openPlatform({ config, descriptors, features, log });
+    const upgrade = await readUpgrade(config.stateDir, log);
     const credentials = await readCredentials(platform);
     const datapath = await openDatapath(platform, credentials.keys.isClosed);
     beginStartPhase(datapath.dataplane);
@@ -48,7 +50,7 @@ export async function startDaemon(
     );
     const recovered = await recoverRuntimes(datapath);
     const cluster = await openCluster(datapath, credentials);
-    const overlay = await openOverlay(cluster, recovered);
+    const overlay = await openOverlay(cluster, recovered, upgrade);
     const runtimes = await openRuntimes(overlay, recovered, openKubernetes);
     openInspect(runtimes);
     features.add(await controlFastPath(overlay));

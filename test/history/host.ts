@@ -130,7 +130,10 @@ export class Host {
       kernelTunnel: inert,
     };
     const recovered = await program.recoverRuntimes(datapath);
-    const overlay = await program.openOverlay(await program.openCluster(datapath, credentials), recovered);
+    const overlay = await program.openOverlay(await program.openCluster(datapath, credentials), recovered, {
+      copiesMeshRules: false,
+      path: '',
+    });
     const layers = await program.openRuntimes(overlay, recovered, undefined);
     const { routes } = features;
     return {

@@ -83,15 +83,73 @@ netnsTest('firewall rules on an ingress host without Docker', PROGRAMS, async (t
   for (const to of [ingress.ipv4, '127.0.0.1'])
     t.equal((await own.reach({ to, port: 8080 })).server, 'web', `the host reaches the port at ${to}`);
 
+  await change(`iptables -N site; iptables -A site -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+    iptables -A site -j REJECT; iptables -D FORWARD -j REJECT; iptables -A FORWARD -j site`);
+  t.match(await change('iptables -I site -s 203.0.113.9 -j DROP'), [
+    { severity: 'warn', what: /does not apply to containers.*-A site -s 203.0.113.9/ },
+  ]);
+  t.equal(await verdict(tcp), 'answered', 'a ban in the default chain does not close the port');
+  t.same(
+    await change(`iptables -R site 1 -s ${outside.ipv4} -j REJECT
+    for side in -i -o; do iptables -I site 3 $side overlayd0 -j RETURN; done`).then((all) =>
+      all.filter(({ severity }) => severity !== 'info'),
+    ),
+    [],
+  );
+  t.equal(await verdict(tcp), 'refused', "the ban applies after the doctor's fix");
+  await change('iptables -D site 1');
+  t.equal(await verdict(tcp), 'answered', 'the port opens when the ban ends');
+  const stopped = await change(
+    'iptables -D site 2; iptables -D site 2; iptables -A FORWARD -s 203.0.113.9 -j DROP',
+  );
+  t.equal(await verdict(tcp), 'refused', 'a denial of everything in front of a ban applies');
+  t.match(stopped, [{ what: /blocks external clients/ }]);
+  for (const { cure } of stopped) t.match(cure, /^(?!.*(delete|remove)).*move it to the end of FORWARD/i);
+  await change('iptables -D FORWARD -j site; iptables -A FORWARD -j site');
+  t.equal(await verdict(tcp), 'answered', "the port opens after the doctor's fix");
+  await change('iptables -F FORWARD');
+  await change('iptables -I FORWARD -j REJECT');
+  t.equal(
+    await verdict(tcp),
+    'answered',
+    'a lone denial of everything is the default, even if it was inserted',
+  );
+  t.match(daemons[0]!.log(), /-A FORWARD -j REJECT.* counts as the firewall's default/);
+
   const byHostPort = '-p tcp -m tcp --dport 8080';
-  t.same(await change(`iptables -A DOCKER-USER ${byHostPort} -j DROP`), []);
-  t.equal(await verdict(tcp, SILENCE_MS), 'silent', "a rule for the host's port still closes it");
+  const noEffect = { severity: 'warn', what: /names the host's side of a mesh port, and so has no effect/ };
+  const checkRange = async (host: string): Promise<void> => {
+    const findings = await change(`iptables -F DOCKER-USER
+      iptables -A DOCKER-USER -d 10.55.0.0/16 -p tcp --dport 81 -j ACCEPT
+      iptables -A DOCKER-USER -p tcp --dport 1024:8099 -m conntrack --ctstate NEW -j DROP`);
+    t.same(findings, []);
+    t.equal(await verdict(tcp), 'answered', `an exception for the backend precedes a range on ${host}`);
+  };
+  const restart = async (edit: string): Promise<void> => {
+    await daemons[0]!.stop();
+    await shell(`cd ${ingress.scratch}/state; ${edit}`);
+    daemons[0] = await startHost(ingress);
+    await allKnown(daemons[0], 2);
+  };
+  await checkRange('a new host');
+  t.match(await change(`iptables -F DOCKER-USER; iptables -A DOCKER-USER ${byHostPort} -j DROP`), [noEffect]);
+  t.equal(await verdict(tcp), 'answered', "a rule for the host's port has no effect on a new host");
+
+  // The state directory of 0.3.0 lacks these files.
+  await restart('rm upgrade.json own-subnets.json');
+  t.match(await change(':'), [{ severity: 'info', what: /was upgraded/, cure: /state\/upgrade.json/ }]);
+  t.equal(await verdict(tcp, SILENCE_MS), 'silent', 'that rule still closes the port after an upgrade');
+  await change('iptables -I DOCKER-USER -p tcp --dport 81 -j ACCEPT');
+  t.equal(await verdict(tcp, SILENCE_MS), 'silent', "an exception for any container's port does not open it");
   await change(`iptables -I DOCKER-USER -s ${outside.ipv4} -d 240.0.0.1 -j ACCEPT`);
-  t.equal(await verdict(tcp), 'answered', 'an exception before that rule still applies');
+  t.equal(await verdict(tcp), 'answered', 'an exception for the virtual IP still applies');
   t.match(
     await change(`iptables -F DOCKER-USER; iptables -N ban; iptables -A DOCKER-USER ${byHostPort} -j ban`),
-    [{ severity: 'warn', what: /names the host's side of a mesh port.*--dport 8080 -j ban$/ }],
+    [noEffect],
   );
+  await checkRange('an upgraded host');
+  await restart('sed -i s/true/false/ upgrade.json');
+  t.notMatch(await shell('iptables-save'), /OVERLAYD-MESH/, 'the operator can end the copies');
 
   t.match(await change('iptables -F DOCKER-USER; iptables -A DOCKER-USER -p tcp --dport 81 -j REJECT'), [
     { what: /blocks external clients of the published port 8080\/tcp: .*--dport 81/ },

@@ -186,7 +186,8 @@ export class PortsFeature implements Feature {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
-    const { mesh, unread, source } = this.#options;
+    const { mesh, unread, source, upgrade } = this.#options;
+    const upgradeFile = upgrade.copiesMeshRules ? upgrade.path : undefined;
     const forwarded = { 4: this.#forwarded(4), 6: this.#forwarded(6) };
     const [rules, rules6] = [await this.#rules(4, forwarded[4]), await this.#rules(6, mesh.shown(6).ports)];
     const blockingRules = forwarded[4].flatMap(({ name, protocol, port }) => {
@@ -213,7 +214,10 @@ export class PortsFeature implements Feature {
       ...ofPolicy,
       ...blockedPortFindings(4, unreported, source()),
       ...blockedPortFindings(6, forwarded[6], source()),
-      ...limited([...hostPortFindings(rules, this.#shown(4)), ...hostPortFindings(rules6, this.#shown(6))]),
+      ...limited([
+        ...hostPortFindings(rules, this.#shown(4), upgradeFile),
+        ...hostPortFindings(rules6, this.#shown(6), upgradeFile),
+      ]),
     ];
   }
 

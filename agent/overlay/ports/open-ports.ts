@@ -20,7 +20,10 @@ import { familiesOf } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 import { KeptServicePorts } from './service-ports.ts';
 
-export interface PortsParts extends Pick<PortsOptions, 'endpoints' | 'gateway' | 'policy' | 'log'> {
+export interface PortsParts extends Pick<
+  PortsOptions,
+  'endpoints' | 'gateway' | 'policy' | 'upgrade' | 'log'
+> {
   readonly running: RunningConfig;
   readonly state: StateNode;
   readonly gossip: Pick<Gossip, 'changed'>;
@@ -88,6 +91,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     source: () => running.now.advertiseAddr,
     hasHostLink,
     hasHairpin,
+    upgrade: parts.upgrade,
     log,
   });
   return { ports, servicePorts: services };

@@ -34,6 +34,7 @@ import { refusalChains } from './refusals.ts';
 import { Reservations } from './reservations.ts';
 import { portChains } from './rules.ts';
 import { TargetCache, isSameList } from './target-cache.ts';
+import type { Upgrade } from './upgrade-file.ts';
 
 /** The limit of published ports on this host. Each one costs listeners and firewall rules. */
 const PORTS_MAX = 4_096;
@@ -49,6 +50,7 @@ export interface PublisherOptions {
     id: string,
   ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
   readonly hasHairpin: boolean;
+  readonly upgrade: Upgrade;
   readonly log: Log;
 }
 
@@ -262,7 +264,7 @@ export class Publisher {
 
   /** Passes the rules and routes of the reserved ports to the gateway. Returns whether they have changed. */
   #updateGateway(): boolean {
-    const { gateway, mesh, hasHairpin } = this.#options;
+    const { gateway, mesh, hasHairpin, upgrade } = this.#options;
     const targets = this.reserved();
     const subnets = this.subnets();
     const before = this.#forwarded;
@@ -274,7 +276,7 @@ export class Publisher {
       chains: (family, source) => [
         ...portChains(family, targets, subnets[family], source, hasHairpin),
         ...refusalChains(family, targets),
-        hostPortChain(shown[family]),
+        ...(upgrade.copiesMeshRules ? [hostPortChain(shown[family])] : []),
       ],
     });
     return !isSameList(before, this.#forwarded, (a, b) => a === b || JSON.stringify(a) === JSON.stringify(b));

@@ -29,6 +29,7 @@ import { KeptRules } from '../../overlay/policy/rule-store.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import { hasMeshRoute } from '../../overlay/ports/mesh-targets.ts';
 import { openPorts } from '../../overlay/ports/open-ports.ts';
+import type { Upgrade } from '../../overlay/ports/upgrade-file.ts';
 import { EphemeralFeature } from '../../overlay/removal/ephemeral-feature.ts';
 import { RemovalFeature } from '../../overlay/removal/feature.ts';
 import { ServicesFeature } from '../../overlay/services/feature.ts';
@@ -73,7 +74,11 @@ export interface OverlayLayer extends ClusterLayer, EndpointParts, TrafficParts 
   readonly removal: RemovalFeature;
 }
 
-export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<OverlayLayer> {
+export async function openOverlay(
+  below: ClusterLayer,
+  recovered: RecoveredEndpoints,
+  upgrade: Upgrade,
+): Promise<OverlayLayer> {
   const { running, features, log, dataplane, state, gossip, known, downHosts, keyring, identities, clone } =
     below;
   const { reconciler } = below.forwarding;
@@ -124,7 +129,7 @@ export async function openOverlay(below: ClusterLayer, recovered: RecoveredEndpo
   );
   features.add(new EphemeralFeature({ ...below, removal, disconnections }));
   const opened = { ...below, ...parts, isolation, removal };
-  return { ...opened, ...(await openTraffic(opened, recovered)) };
+  return { ...opened, ...(await openTraffic(opened, recovered, upgrade)) };
 }
 
 /** Opens the networks, their address pools, the endpoint store and network policy. */
@@ -220,6 +225,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
 async function openTraffic(
   below: Omit<OverlayLayer, keyof TrafficParts>,
   { runtimeNetworks }: RecoveredEndpoints,
+  upgrade: Upgrade,
 ): Promise<TrafficParts> {
   const { config, running, features, log, dataplane, state, swim, gossip, networks, endpoints, isolation } =
     below;
@@ -241,7 +247,14 @@ async function openTraffic(
   const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
   const { descriptors } = below;
   const gateway = features.add(new GatewayFeature({ ...shared, descriptors, runtimeNetworks, isolation }));
-  const { ports, servicePorts } = openPorts({ ...shared, state, namesCache, gateway, policy: below.policy });
+  const { ports, servicePorts } = openPorts({
+    ...shared,
+    state,
+    namesCache,
+    gateway,
+    policy: below.policy,
+    upgrade,
+  });
   features.add(ports);
   const services = features.add(
     new ServicesFeature({

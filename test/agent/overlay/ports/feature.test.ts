@@ -58,6 +58,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     source: () => '192.0.2.1',
     hasHostLink,
     hasHairpin: false,
+    upgrade: { copiesMeshRules: false, path: '' },
     log,
   });
   const start = async (id: string, network: string, hasOtherNetworks = false) => {
@@ -191,6 +192,7 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
     { what: /network "sealed" are not open on this host: the network is encrypted/ },
     {
       what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/,
+      cure: /^If that is not intended, allow the container's port before that rule/,
     },
     { what: /cannot open a mesh port on this host: 8080\/tcp is used by another program/ },
   ]);
