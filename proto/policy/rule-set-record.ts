@@ -71,6 +71,12 @@ export function sizeOfEntries(entries: readonly RuleEntry[]): number {
   return writeEntries(new ByteWriter(256), entries).finish().length;
 }
 
+/** Identifies the content of a set. Its time would not do, because an unchanged `policy apply` renews it. */
+export function revisionOf(entries: readonly RuleEntry[]): string {
+  const digest = digestOf(writeEntries(new ByteWriter(256), entries).finish());
+  return digest.toString(16).padStart(16, '0');
+}
+
 export function encodeRuleSet({ network, atMs, by, entries, declined }: RuleSet): Uint8Array {
   const out = new ByteWriter(256).text(network).varint(atMs).text(by);
   return writeEntries(writeEntries(out, entries), declined).finish();

@@ -7,8 +7,8 @@
 import type { PolicyNames } from './declared.ts';
 import { qualifiedNames } from './names-record.ts';
 import type { Direction } from './rows.ts';
-import { RULES_MAX, parsePolicy } from './rules.ts';
-import type { ParsedPolicy, PolicyText, Rule } from './rules.ts';
+import { RULES_MAX, itemsOf, parsePolicy, policyName } from './rules.ts';
+import type { ParsedPolicy, PolicyError, PolicyText, Rule } from './rules.ts';
 
 export interface RuleEntry extends PolicyText {
   /** A result of `parseTarget`. */
@@ -44,12 +44,12 @@ export const LIST_OF = { in: 'allow', out: 'allowOut' } as const satisfies Recor
 
 /**
  * An entry of a later release may not parse. It then allows nothing, and still restricts the same directions.
+ * It keeps its readable groups, because their entries may be all that closes a container.
  */
-function parseEntry(entry: RuleEntry): ParsedPolicy {
+function closedEntry(entry: RuleEntry): ParsedPolicy {
   const closed = (text: string | undefined): Rule[] | undefined => (text === undefined ? undefined : []);
-  return (
-    parsePolicy(entry).value ?? { allow: closed(entry.allow), allowOut: closed(entry.allowOut), groups: [] }
-  );
+  const groups = itemsOf(entry.groups ?? '').flatMap((item) => policyName(item) ?? []);
+  return { allow: closed(entry.allow), allowOut: closed(entry.allowOut), groups };
 }
 
 /** The names under which entries find a container, apart from the groups that entries give it. */
@@ -60,10 +60,16 @@ export function ownNames(names: PolicyNames, groups: readonly string[] = []): st
 }
 
 export class StoredRules {
-  readonly #entries: ReadonlyMap<string, ParsedPolicy>;
+  /** The entries that do not parse, by name. */
+  readonly errors = new Map<string, PolicyError>();
+  readonly #entries = new Map<string, ParsedPolicy>();
 
   constructor(entries: readonly RuleEntry[]) {
-    this.#entries = new Map(entries.map((entry) => [entry.name, parseEntry(entry)]));
+    for (const entry of entries) {
+      const { value, error } = parsePolicy(entry);
+      this.#entries.set(entry.name, value ?? closedEntry(entry));
+      if (error !== undefined) this.errors.set(entry.name, error);
+    }
   }
 
   /** The rules of one entry. */

@@ -38,7 +38,7 @@ export function generate(seed: number): string {
     (on) => [create(on), run(on)],
     (on) => [`update ${on} ${pick(UPDATES)}`],
     (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
-    (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`])],
+    (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`, `project ${on}`])],
     (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on)])],
   ];
   const disturb = (host: string): string[] =>

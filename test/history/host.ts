@@ -143,6 +143,7 @@ export class Host {
         definitions: layers.networks.open.definitions,
         modeChanges: layers.policy.modeChanges,
         evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
+        allContainers: async () => [],
       }),
       async api({ method, path }, body, name) {
         const route = routes.find(({ spec }) => spec.method === method && spec.path === path)!;

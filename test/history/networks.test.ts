@@ -106,6 +106,18 @@ await t.test('outdated rules stay in force, and the doctor reports them', async 
   });
 });
 
+await t.test(
+  "a project's change needs the latest rules, so that it removes none of another",
+  async (test) => {
+    const history = 'cluster 1 a b; create a red policy=labels; rules a red 80; run a red box1; wait 12';
+    test.match(await outcomeOf(test, `${history}; project b red`), { shown: 'host:80' });
+    test.match(await outcomeOf(test, `${history}; cut b; damage b; project b red`), { shown: 'host:80' });
+    test.match(await outcomeOf(test, `${history}; cut b; rules b red 81; damage b; project a red`), {
+      doctor: 'this host has an outdated version',
+    });
+  },
+);
+
 await t.test('the mark of the first rules interrupts no running container', async (test) => {
   const history =
     'cluster 1 a b; create a red policy=labels; run a red box1; wait 12; cut b; rules b red 80; damage b';

@@ -91,6 +91,21 @@ const COMMANDS: Record<string, Step> = {
     );
   },
 
+  /** `project HOST NETWORK` stores the entry of another project, beside the rules that the host has. */
+  project(context, name) {
+    const { content, exist } = context.world.rulesOf(name);
+    const rule = context.host.daemon?.rules.get(name)?.entries[0]?.allow ?? '';
+    return change(
+      context,
+      [
+        [content, rule],
+        [exist, rule && 'yes'],
+      ],
+      ({ ruleCommands }) =>
+        ruleCommands.apply(name, { project: 'zoo', entries: [{ name: 'zoo/web', allow: [] }] }),
+    );
+  },
+
   /** `run HOST NETWORK CONTAINER [LAST BYTE OF ITS FIXED ADDRESS]` */
   async run(context, networkName, name, fixed) {
     const { world, promises, host } = context;

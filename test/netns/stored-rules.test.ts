@@ -2,7 +2,7 @@
  * Rules that are stored with a network, on two hosts: they change while containers run, and outlive the
  * daemons.
  */
-import { truncateSync, writeFileSync } from 'node:fs';
+import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run, until } from '../../agent/demo/process.ts';
 import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
@@ -49,7 +49,8 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
       const pipe = `${overlayd} policy suggest blue --socket ${a.socket} | ${overlayd} policy apply blue - --socket ${b.socket}`;
       sub.match(await run(['sh', '-c', pipe], WAIT_MS), {
         status: 0,
-        stdout: /db: overlayd.allow \+api:80 \+backup:81\n[^]*deny no logged flow/,
+        stdout: /db: overlayd.allow \+api:80\n[^]*db \(h2\): from api:80\n[^]*deny no logged flow/,
+        stderr: /let nothing in to api, backup/,
       });
       await apiOf(a).ask(networksApi.update, { parameters: { name: 'blue' }, body: { policy: 'deny' } });
       sub.same(await wrong(true), []);
@@ -170,6 +171,27 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
         return entries.length === 0;
       });
       await until('only the own rule of db is left', WAIT_MS, async () => (await wrong(false)).length === 0);
+    },
+  );
+
+  await t.test(
+    'a restarted host restores the previous rules, and reports one that it cannot parse',
+    async (sub) => {
+      await b.stop('SIGKILL');
+      b = await bed.start(b.host);
+      await b.ready(1);
+      const undo = `${overlayd} policy show blue --previous --socket ${b.socket} | ${overlayd} policy apply blue - --if-unchanged --socket ${b.socket}`;
+      sub.match(await run(['sh', '-c', undo], WAIT_MS), { status: 0, stdout: /db \(h2\): from clients:80/ });
+      sub.same(await wrong(true), []);
+
+      await Promise.all([a.stop(), b.stop()]);
+      const path = join(stateOf(b.host), 'rules.json');
+      writeFileSync(path, readFileSync(path, 'utf8').replace('clients:80', 'later:kind:80'));
+      b = await bed.start(b.host);
+      sub.match(
+        (await problemsOf(b)).map(({ what }) => what).join(),
+        'cannot parse the stored overlayd.allow of "db"',
+      );
     },
   );
 });

@@ -61,6 +61,7 @@ export const rulesApi = {
     method: 'GET',
     summary: 'Get the rules that are stored with a network',
     response: ruleSetSchema,
+    query: { previous: 'true: the last different rules that this host has had' },
   }),
   apply: defineRoute({
     ...stored,
@@ -74,6 +75,6 @@ export const rulesApi = {
     method: 'DELETE',
     summary: 'Remove the rules that are stored with a network, on all hosts',
     response: rulesChangeSchema,
-    query: { dryRun: 'true: change nothing' },
+    query: { dryRun: 'true: change nothing', project: 'Remove only the entries PROJECT/…' },
   }),
 };

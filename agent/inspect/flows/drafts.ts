@@ -5,8 +5,9 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
-import type { StoredRules } from '../../../proto/policy/stored-rules.ts';
+import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
+import { projectOf } from './entries.ts';
 import { containerKey, ownTexts } from './judge.ts';
 import type { Container, FlowJudge, Wanted } from './judge.ts';
 import type { ContainerPolicy, Flow, FlowEnd } from './schemas.ts';
@@ -14,13 +15,15 @@ import type { ContainerPolicy, Flow, FlowEnd } from './schemas.ts';
 export const DIRECTIONS = ['in', 'out'] as const;
 
 export interface Draft {
-  /** The workload, after its Compose project if another project has a service of that name. */
+  /** The workload, after its Compose project if that is needed or stored entries have it. */
   readonly name: string;
   readonly workload: string;
   readonly runtime: string;
-  /** The rules by their text. */
+  /** The rules to store, by their text. */
   readonly in: Map<string, Wanted>;
   readonly out: Map<string, Wanted>;
+  /** The rules that containers of the workload have themselves. */
+  readonly own: Readonly<Record<Direction, Map<string, Wanted>>>;
   hasEgressRules: boolean;
   isRunning: boolean;
 }
@@ -32,6 +35,8 @@ export interface DraftsInput {
   readonly containers: readonly ContainerPolicy[];
   /** Containers whose egress is open get egress rules too. */
   readonly withEgress: boolean;
+  /** The stored entries of the network. */
+  readonly entries?: readonly RuleEntry[] | undefined;
 }
 
 export const compare = new Intl.Collator('en', { numeric: true }).compare;
@@ -44,13 +49,16 @@ export class Drafts {
   readonly #byContainer = new Map<string, Draft>();
   /** The Compose projects that have each service, by its network and name. */
   readonly #projects = new Map<string, Set<string>>();
+  /** The projects whose operators keep their entries apart, as `policy apply --project` does. */
+  readonly #separate: ReadonlySet<string | undefined>;
 
   constructor(
-    { network, flows, containers, withEgress }: DraftsInput,
+    { network, flows, containers, withEgress, entries = [] }: DraftsInput,
     stored: StoredRules,
     judge: FlowJudge,
   ) {
     this.#network = network;
+    this.#separate = new Set(entries.flatMap(({ name }) => projectOf(name) ?? []));
     const all = [...containers, ...flows.flatMap(({ from, to }) => [from, to])];
     for (const each of all)
       if (each.project !== undefined)
@@ -82,10 +90,11 @@ export class Drafts {
     for (const container of containers) this.#addOwn(container, judge);
   }
 
-  /** Puts the container's project before one of its names, if another project has the same service. */
+  /** Puts the container's project before one of its names, if the name alone would not do. */
   qualified(container: Container & Pick<FlowEnd, 'service'>, name: string): string {
     const { project } = container;
-    const isShared = (this.#projects.get(serviceKey(container))?.size ?? 0) > 1;
+    const isShared =
+      (this.#projects.get(serviceKey(container))?.size ?? 0) > 1 || this.#separate.has(project);
     // A rule would read a number before the slash as an address.
     return isShared && project !== undefined && policyName(project) !== undefined
       ? `${project}/${name}`
@@ -113,7 +122,9 @@ export class Drafts {
     for (const direction of isImageReplaced === true ? (['in'] as const) : DIRECTIONS) {
       for (const text of own[LIST_OF[direction]] ?? []) {
         const { value } = parseRules(text);
-        addRules(draft, direction, value ?? []);
+        // A stored list replaces that of an image, so it needs the image's rules.
+        const isOfImage = direction === 'out' && own.isEgressOfImage === true;
+        addRules(isOfImage ? draft : draft.own, direction, value ?? []);
         if (value === undefined)
           this.warnings.push(
             `The rule ${JSON.stringify(text)} of ${container.name} is not valid, and is left out.`,
@@ -123,12 +134,18 @@ export class Drafts {
   }
 }
 
-export function addRules(draft: Draft, direction: Direction, rules: readonly Wanted[]): void {
-  for (const rule of rules) draft[direction].set(formatRule(rule), rule);
+export function addRules(lists: Draft['own'], direction: Direction, rules: readonly Wanted[]): void {
+  for (const rule of rules) lists[direction].set(formatRule(rule), rule);
 }
 
-function newDraft(fields: Omit<Draft, Direction | 'isRunning'>, stored: StoredRules): Draft {
-  const draft: Draft = { ...fields, in: new Map(), out: new Map(), isRunning: false };
+function newDraft(fields: Omit<Draft, Direction | 'own' | 'isRunning'>, stored: StoredRules): Draft {
+  const draft: Draft = {
+    ...fields,
+    in: new Map(),
+    out: new Map(),
+    own: { in: new Map(), out: new Map() },
+    isRunning: false,
+  };
   for (const direction of DIRECTIONS)
     addRules(draft, direction, stored.rulesOf(fields.name.toLowerCase(), direction) ?? []);
   return draft;

@@ -10,6 +10,11 @@ export function entryJson(entry: RuleEntry): StoredEntry {
   return json;
 }
 
+/** The Compose project in the name of an entry. */
+export function projectOf(name: string): string | undefined {
+  return name.includes('/') ? name.split('/')[0] : undefined;
+}
+
 /** Entries with the same name add up. The result is sorted by name, and no list repeats an item. */
 export function summedEntries(entries: readonly StoredEntry[]): RuleEntry[] {
   const sums = new Map<string, StoredEntry>();

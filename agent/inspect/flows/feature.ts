@@ -91,6 +91,7 @@ export class FlowsFeature implements Feature {
       ...options,
       definitions,
       evidenceOf: (network) => this.#evidence(network, { network }),
+      allContainers: () => this.containers(),
     });
     this.routes = [
       route(flowsApi.flows, async ({ query }) => {
@@ -104,10 +105,12 @@ export class FlowsFeature implements Feature {
       route(flowsApi.suggestion, ({ query }) =>
         this.#suggest(this.#filterOf(query), flagOf(query, 'out'), flagOf(query, 'all')),
       ),
-      route(rulesApi.show, ({ parameters: { name = '' } }) => stored.show(name)),
+      route(rulesApi.show, ({ parameters: { name = '' }, query }) =>
+        stored.show(name, flagOf(query, 'previous')),
+      ),
       route(rulesApi.apply, ({ parameters: { name = '' }, body }) => stored.apply(name, body)),
       route(rulesApi.remove, ({ parameters: { name = '' }, query }) =>
-        stored.remove(name, flagOf(query, 'dryRun')),
+        stored.remove(name, flagOf(query, 'dryRun'), query['project']),
       ),
     ];
   }
@@ -175,7 +178,8 @@ export class FlowsFeature implements Feature {
       network,
       withEgress,
       entries,
-      declined: withDeclined ? [] : declined,
+      declined,
+      withDeclined,
       storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
     });
     return { network, mode: this.#networks(network)[0]?.mode ?? 'off', ...suggested, lost, missing };

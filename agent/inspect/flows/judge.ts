@@ -70,8 +70,7 @@ export class FlowJudge {
     const rules = lists[direction];
     if (rules === undefined && (direction === 'out' || mode === 'labels')) return false;
     // The rules of a container that is gone are known only from its verdicts.
-    const wasOwnRule = decision?.cause === 'rule' && decision.stored === undefined;
-    if (wasOwnRule && this.#runningLike(own) === undefined) return false;
+    if (isOwnRule(decision) && !this.knowsRulesOf(own)) return false;
     const inForce = rules?.filter(({ isSurplus }) => isSurplus !== true) ?? [];
     return !this.covers(inForce, flow, direction);
   }
@@ -86,6 +85,11 @@ export class FlowJudge {
     if (peers.some((peer) => this.#isPeer(peer, other, own.network ?? ''))) return true;
     const prefixes = peers.flatMap((peer) => (peer.kind === 'prefix' ? peer.prefix : []));
     return prefixes.length > 0 && other.addresses.every((ip) => isInAny(prefixes, ip));
+  }
+
+  /** Whether the container or another of its workload is running, so that its own rules are known. */
+  knowsRulesOf(end: Container): boolean {
+    return this.#runningLike(end) !== undefined;
   }
 
   #isPeer(peer: Peer, end: FlowEnd, ownNetwork: string): boolean {
@@ -116,6 +120,11 @@ export class FlowJudge {
 /** A built-in rule has no number, and needs no written one. */
 export function isBuiltIn(decision: Decision | undefined): boolean {
   return decision?.cause === 'rule' && decision.rule !== undefined && decision.number === undefined;
+}
+
+/** Whether a label or an option of the container has allowed the flow. */
+export function isOwnRule(decision: Decision | undefined): boolean {
+  return decision?.cause === 'rule' && decision.stored === undefined;
 }
 
 function ownLists(container: ContainerPolicy): OwnLists {

@@ -29,7 +29,7 @@ import type { NewRule } from './suggest.ts';
 export function validEntries(given: readonly StoredEntry[]): RuleEntry[] {
   const named = given.map((entry) => {
     const { value: name, error } = parseTarget(entry.name);
-    if (error !== undefined) throw invalid(error);
+    if (error !== undefined) throw invalidRules(error);
     return canonical({ ...entry, name });
   });
   const entries = summedEntries(
@@ -37,9 +37,14 @@ export function validEntries(given: readonly StoredEntry[]): RuleEntry[] {
   );
   // Two entries with one name may exceed a limit together.
   for (const entry of entries) canonical(entryJson(entry));
+  return entries;
+}
+
+/** Throws OverlaydError. */
+export function checkSize(entries: readonly RuleEntry[]): void {
   const size = sizeOfEntries(entries);
-  if (size <= ENTRIES_MAX_BYTES) return entries;
-  throw invalid({
+  if (size <= ENTRIES_MAX_BYTES) return;
+  throw invalidRules({
     message: `the names and rules take ${size} bytes, and the limit for a network is ${ENTRIES_MAX_BYTES}`,
     fix: 'Use groups, prefixes or port ranges to shorten the rules.',
   });
@@ -52,7 +57,10 @@ function canonical({ name, allow, allowOut, groups }: StoredEntry): StoredEntry 
     groups: groups?.join(),
   });
   if (error !== undefined)
-    throw invalid({ ...error, message: `${POLICY_LABELS[error.list]} of ${quote(name)}: ${error.message}` });
+    throw invalidRules({
+      ...error,
+      message: `${POLICY_LABELS[error.list]} of ${quote(name)}: ${error.message}`,
+    });
   return {
     name,
     allow: value.allow?.map(formatRule),
@@ -61,7 +69,7 @@ function canonical({ name, allow, allowOut, groups }: StoredEntry): StoredEntry 
   };
 }
 
-function invalid({ message, fix }: Omit<ParseError, 'position'>): OverlaydError {
+export function invalidRules({ message, fix }: Omit<ParseError, 'position'>): OverlaydError {
   return new OverlaydError('OVL_RULES_INVALID', message, { hint: fix, exitCode: 2 });
 }
 

@@ -2,9 +2,8 @@
  * `overlayd policy show`, `apply` and `rm`. They are beside the flow log, because a change reports the logged
  * flows that it denies, and remembers them for `suggest`.
  */
-import { isDeepStrictEqual } from 'node:util';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
-import { RULES_MAX } from '../../../proto/policy/rules.ts';
+import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
 import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -16,11 +15,15 @@ import { optionOf } from '../../overlay/networks/options.ts';
 import type { ModeChange } from '../../overlay/policy/mode-change.ts';
 import type { KeptRules } from '../../overlay/policy/rule-store.ts';
 import { DIRECTIONS } from './drafts.ts';
-import { entryJson } from './entries.ts';
+import { entryJson, projectOf } from './entries.ts';
 import { FlowJudge, sideOf } from './judge.ts';
 import { paced } from './merge.ts';
+import { Matches, openingsOf } from './openings.ts';
 import { changesOf, nextDeclined, validEntries } from './rule-changes.ts';
-import type { ContainerPolicy, Flow, RulesChange, RulesRequest, RuleSetJson } from './schemas.ts';
+import { scopedChange } from './rule-scope.ts';
+import type { ScopedChange } from './rule-scope.ts';
+import { ruleWarnings } from './rule-warnings.ts';
+import type { ContainerPolicy, Flow, ListChange, RulesChange, RulesRequest, RuleSetJson } from './schemas.ts';
 import { suggest } from './suggest.ts';
 import type { NewRule } from './suggest.ts';
 
@@ -28,15 +31,29 @@ import type { NewRule } from './suggest.ts';
 export interface Evidence extends Pick<RulesChange, 'missing'> {
   readonly flows: readonly Flow[];
   readonly containers: readonly ContainerPolicy[];
+  readonly lost?: number;
 }
 
 export interface RuleCommandsOptions {
   readonly definitions: Pick<NetworkDefinitions, 'known' | 'resolve' | 'refresh'>;
-  readonly rules: Pick<KeptRules, 'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing'>;
+  readonly rules: Pick<
+    KeptRules,
+    'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing' | 'refuseGap' | 'previous'
+  >;
   readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'confirmRules'>;
   readonly evidenceOf: (network: string) => Promise<Evidence>;
+  /** The running containers of all networks. */
+  readonly allContainers: () => Promise<readonly ContainerPolicy[]>;
   readonly log: Log;
 }
+
+/** The network of a command. Its definition is undefined if it was removed. */
+interface Target {
+  readonly name: string;
+  readonly network: ResolvedNetwork | undefined;
+}
+
+const NO_EVIDENCE: Evidence = { flows: [], containers: [], missing: [] };
 
 export class RuleCommands {
   readonly #options: RuleCommandsOptions;
@@ -46,108 +63,206 @@ export class RuleCommands {
   }
 
   /** Throws OverlaydError. */
-  show(nameOrId: string): RuleSetJson {
+  show(nameOrId: string, isPrevious = false): RuleSetJson {
+    const { rules } = this.#options;
     const { name: network } = this.#find(nameOrId);
-    this.#options.rules.refuseMissing(network);
-    const set = this.#options.rules.get(network);
+    if (!isPrevious) rules.refuseMissing(network);
+    const set = isPrevious ? rules.previous(network) : rules.get(network);
+    if (isPrevious && set === undefined)
+      throw new OverlaydError(
+        'OVL_RULES_NO_PREVIOUS',
+        `this host has no earlier version of the stored rules of network "${network}"`,
+        {
+          hint: 'Ask a host that was running before the last change. "overlayd policy rm" undoes the first rules.',
+        },
+      );
     return {
       network,
       entries: set?.entries.map(entryJson) ?? [],
       declined: set?.declined.map(entryJson) ?? [],
       ...(set && { changedAt: new Date(set.atMs).toISOString(), changedBy: set.by }),
+      revision: revisionOf(this.#entriesOf(network)),
     };
   }
 
   /** Rejects with OverlaydError, and then changes nothing. */
-  async apply(
-    nameOrId: string,
-    { entries: given, reviewed, dryRun = false }: RulesRequest,
-  ): Promise<RulesChange> {
-    const { definitions, modeChanges } = this.#options;
-    const entries = validEntries(given);
+  async apply(nameOrId: string, request: RulesRequest): Promise<RulesChange> {
+    const { definitions, modeChanges, evidenceOf } = this.#options;
+    const hasEntries = validEntries(request.entries).length > 0;
     definitions.refresh();
     const network = definitions.known(nameOrId);
     refuseConfigured(network);
-    if (entries.length > 0) modeChanges.checkStoredRules(network);
+    if (hasEntries) modeChanges.checkStoredRules(network);
     const { name } = network.value;
-    const evidence = await this.#options.evidenceOf(name);
-    const leftOut = await this.#leftOut(name, entries, evidence, reviewed);
-    return this.#change({ name, network, entries, evidence, leftOut, dryRun });
+    const evidence = await evidenceOf(name);
+    const leftOut = await this.#leftOut(name, request, evidence);
+    return this.#change({ name, network }, request, evidence, (earlier, changes) =>
+      nextDeclined(earlier, changes, leftOut),
+    );
   }
 
   /** Also forgets the declined rules. Rejects with OverlaydError. */
-  async remove(nameOrId: string, dryRun: boolean): Promise<RulesChange> {
-    const { name, network } = this.#find(nameOrId);
-    const evidence = network
-      ? await this.#options.evidenceOf(name)
-      : { flows: [], containers: [], missing: [] };
-    return this.#change({ name, network, entries: [], evidence, leftOut: undefined, dryRun });
+  async remove(nameOrId: string, dryRun: boolean, project?: string): Promise<RulesChange> {
+    const target = this.#find(nameOrId);
+    const evidence = target.network ? await this.#options.evidenceOf(target.name) : NO_EVIDENCE;
+    return this.#change(target, { entries: [], project, dryRun }, evidence, (earlier) =>
+      earlier.filter(({ name }) => project !== undefined && projectOf(name) !== project.toLowerCase()),
+    );
   }
 
   /**
    * The rules of a removed network wait for the next one of its name, so they can still be shown and removed.
    */
-  #find(nameOrId: string): { readonly name: string; readonly network: ResolvedNetwork | undefined } {
+  #find(nameOrId: string): Target {
     const { definitions, rules } = this.#options;
     const isRemoved = definitions.resolve(nameOrId) === undefined && rules.get(nameOrId) !== undefined;
     const network = isRemoved ? undefined : definitions.known(nameOrId);
     return { name: network?.value.name ?? nameOrId, network };
   }
 
-  async #change(change: {
-    readonly name: string;
-    readonly network: ResolvedNetwork | undefined;
-    readonly entries: readonly RuleEntry[];
-    readonly evidence: Evidence;
-    readonly leftOut: readonly NewRule[] | undefined;
-    readonly dryRun: boolean;
-  }): Promise<RulesChange> {
+  /** Nothing is awaited between reading and writing, so two commands on one host never undo each other. */
+  async #change(
+    { name, network }: Target,
+    request: RulesRequest,
+    evidence: Evidence,
+    declinedAfter: (earlier: readonly RuleEntry[], changes: readonly ListChange[]) => RuleEntry[],
+  ): Promise<RulesChange> {
     const { rules, modeChanges, log } = this.#options;
-    const { name, network, entries, evidence, leftOut, dryRun } = change;
+    const { dryRun = false } = request;
     const mode = network === undefined ? 'off' : optionOf(definitionOf(network), 'policy');
-    const next = this.#judgeWith(name, new StoredRules(entries), evidence);
-    const present = this.#judgeWith(name, this.#storedOf(name), evidence);
-    const denied = await deniedFlows(name, mode, evidence.flows, next, present);
-
-    rules.refresh();
+    const scoped = this.#scoped(name, request, evidence);
+    const { entries } = scoped;
     const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
+    const staleness = this.#checkRevision(name, request);
     const changes = changesOf(before, entries);
-    const declined = leftOut === undefined ? [] : nextDeclined(earlier, changes, leftOut);
+    const declined = declinedAfter(earlier, changes);
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
     if (dryRun) rules.checkRoom({ network: name, entries, declined });
     else rules.change({ network: name, entries, declined });
-    if (!dryRun && changes.length > 0)
-      log.info({ network: name }, 'the stored rules of a network were changed');
+    const changed = [...new Set(changes.map((each) => each.name))];
+    if (!dryRun && changed.length > 0)
+      log.info({ network: name }, `the stored rules of a network were changed: ${listed(changed)}`);
     const unconfirmed = dryRun || network === undefined ? [] : await modeChanges.confirmRules(network);
 
-    const warnings = entries.length === 0 ? [] : warningsOf(name, mode, entries, evidence.containers, next);
-    if (!dryRun && rules.gapOf(name) === 'unmarked')
+    const { denied, opened, warnings: effects } = await this.#effects(name, mode, before, scoped, evidence);
+    const warnings = [...(changes.length > 0 ? staleness : []), ...scoped.warnings, ...effects];
+    const revision = revisionOf(entries);
+    if (!dryRun) warnings.push(...this.#storageWarnings(name, revision, unconfirmed));
+    if (unconfirmed.length > 0 && entries.length > scoped.given.length)
       warnings.push(
-        `the labels of network "${name}" leave no room to record that it has rules, so a host that lacks them leaves its containers open. To prevent that, create the network again with fewer labels.`,
+        `the stored rules are replaced as a whole, so this undoes another project's change that only ${listed(unconfirmed)} may have.`,
       );
-    const winner = rules.get(name);
-    if (!dryRun && winner && !isDeepStrictEqual(winner.entries.map(entryJson), entries.map(entryJson)))
+    const { lost = 0, missing } = evidence;
+    return {
+      network: name,
+      mode,
+      dryRun,
+      changes,
+      opened,
+      denied,
+      unconfirmed,
+      warnings,
+      revision,
+      lost,
+      missing,
+    };
+  }
+
+  /** Throws OverlaydError. */
+  #scoped(network: string, request: RulesRequest, { containers, missing }: Evidence): ScopedChange {
+    const { rules } = this.#options;
+    rules.refresh();
+    // Such a change builds on the stored rules, and would remove the entries that this host lacks.
+    if ((request.project ?? request.fileProject) !== undefined || request.ifUnchanged === true)
+      rules.refuseGap(network);
+    const stored = this.#entriesOf(network);
+    return scopedChange(request, { stored, containers, isComplete: missing.length === 0 });
+  }
+
+  /** Returns the warning about a stale file. Throws OverlaydError if the request forbids such a file. */
+  #checkRevision(network: string, { revision, ifUnchanged = false }: RulesRequest): string[] {
+    const set = this.#options.rules.get(network);
+    if (revision === revisionOf(set?.entries ?? []) || (revision === undefined && !ifUnchanged)) return [];
+    const author = set ? `, last on ${set.by} at ${new Date(set.atMs).toISOString()}` : '';
+    const stale = `the stored rules of network "${network}" have changed since the file was written${author}`;
+    if (!ifUnchanged)
+      return [
+        `${stale}. The file replaces that change, and "overlayd policy show ${network} --previous" then prints it.`,
+      ];
+    throw new OverlaydError(
+      'OVL_RULES_CHANGED',
+      revision === undefined ? 'the file names no revision' : stale,
+      {
+        hint: `Edit the present output of "overlayd policy show ${network}", and keep its first lines. Nothing was changed.`,
+      },
+    );
+  }
+
+  async #effects(
+    network: string,
+    mode: string,
+    before: readonly RuleEntry[],
+    { entries, given }: ScopedChange,
+    { flows, containers }: Evidence,
+  ): Promise<Pick<RulesChange, 'denied' | 'opened' | 'warnings'>> {
+    // Rules may name the containers of routed networks, and their rules may name a group of this network.
+    const mayCross = entries.some(
+      ({ allow = '', allowOut = '', groups }) => groups !== undefined || (allow + allowOut).includes('@'),
+    );
+    const others = mayCross ? await this.#options.allContainers() : [];
+    const all = [...containers, ...others.filter((each) => each.network !== network && each.state !== 'off')];
+    const matchesWith = (version: readonly RuleEntry[]): Matches => {
+      const stored = new StoredRules(version);
+      return new Matches(
+        all,
+        new FlowJudge(all, (name) => (name === network ? stored : this.#storedOf(name))),
+      );
+    };
+    const [present, next] = [matchesWith(before), matchesWith(entries)];
+    const opened = await openingsOf(all, mode, present, next);
+    const unrestricted = DIRECTIONS.flatMap((direction) => {
+      const names = opened.flatMap((each) =>
+        each.isUnrestricted && each.direction === direction ? each.container : [],
+      );
+      const kind = direction === 'in' ? 'incoming' : 'outgoing';
+      return names.length === 0
+        ? []
+        : `the change lifts all limits on the ${kind} connections of ${listed(names)}.`;
+    });
+    return {
+      denied: await deniedFlows(network, mode, flows, next.judge, present.judge),
+      opened,
+      warnings: [...ruleWarnings(network, mode, given, containers, next), ...unrestricted],
+    };
+  }
+
+  #storageWarnings(network: string, revision: string, unconfirmed: readonly string[]): string[] {
+    const { rules } = this.#options;
+    const warnings: string[] = [];
+    if (rules.gapOf(network) === 'unmarked')
       warnings.push(
-        `a later change on ${winner.by} has replaced these rules. See "overlayd policy show ${name}".`,
+        `the labels of network "${network}" leave no room to record that it has rules, so a host that lacks them leaves its containers open. To prevent that, create the network again with fewer labels.`,
+      );
+    const winner = rules.get(network);
+    if (winner && revisionOf(winner.entries) !== revision)
+      warnings.push(
+        `a later change on ${winner.by} has replaced these rules. See "overlayd policy show ${network}".`,
       );
     else if (unconfirmed.length > 0)
       warnings.push(
         `the change is stored, but ${listed(unconfirmed)} did not confirm it. A host applies it when it is reachable. Repeat this command to check.`,
       );
-    return { network: name, mode, dryRun, changes, denied, unconfirmed, warnings, missing: evidence.missing };
+    return warnings;
   }
 
   /**
-   * The rules that `suggest` would add to these entries for the flows that the user has reviewed. Without a
-   * period, these are all logged flows of the containers for which the entries have a list.
+   * The rules that `suggest` would add to the new entries for the flows that the user has reviewed. Without a
+   * period, these are all logged flows of the containers for which the request has a list.
    */
-  async #leftOut(
-    network: string,
-    entries: readonly RuleEntry[],
-    evidence: Evidence,
-    reviewed: RulesRequest['reviewed'],
-  ): Promise<readonly NewRule[]> {
+  async #leftOut(network: string, request: RulesRequest, evidence: Evidence): Promise<readonly NewRule[]> {
+    const { reviewed, project } = request;
     if (reviewed === 'none') return [];
+    const { entries, given } = this.#scoped(network, request, evidence);
     const isReviewed = ({ first, last }: Flow): boolean =>
       reviewed === undefined ||
       (Date.parse(first) <= Date.parse(reviewed.last) && Date.parse(last) >= Date.parse(reviewed.first));
@@ -155,17 +270,18 @@ export class RuleCommands {
     // The other flows still show which Compose projects share a name.
     const flows = evidence.flows.map((flow) => (isReviewed(flow) ? flow : { ...flow, answered: 0 }));
     const { added } = await suggest({ ...evidence, network, flows, entries, storedOf, withEgress: false });
-    if (reviewed !== undefined) return added;
-    const stored = new StoredRules(entries);
+    if (reviewed !== undefined)
+      return added.filter(({ name }) => project === undefined || projectOf(name) === project.toLowerCase());
+    const stored = new StoredRules(given);
     return added.filter(({ name, direction }) => stored.rulesOf(name.toLowerCase(), direction));
+  }
+
+  #entriesOf(network: string): readonly RuleEntry[] {
+    return this.#options.rules.get(network)?.entries ?? [];
   }
 
   #storedOf(network: string): StoredRules {
     return this.#options.rules.get(network)?.rules ?? NO_STORED_RULES;
-  }
-
-  #judgeWith(network: string, stored: StoredRules, { containers }: Evidence): FlowJudge {
-    return new FlowJudge(containers, (name) => (name === network ? stored : this.#storedOf(name)));
   }
 }
 
@@ -194,29 +310,4 @@ async function deniedFlows(
     denied.push({ flow, direction, isAllowedNow: !sides.some((each) => present.refuses(flow, each, mode)) });
   }
   return denied.sort((a, b) => Number(b.isAllowedNow) - Number(a.isAllowedNow));
-}
-
-function warningsOf(
-  network: string,
-  mode: string,
-  entries: readonly RuleEntry[],
-  all: readonly ContainerPolicy[],
-  judge: FlowJudge,
-): string[] {
-  const containers = all.filter(({ runtime }) => runtime !== 'kubernetes');
-  const used = new Set(containers.flatMap((each) => judge.listsOf(each).entries));
-  const unused = entries.map(({ name }) => name).filter((name) => !used.has(name));
-  const full = containers.filter((each) =>
-    DIRECTIONS.some((direction) => judge.listsOf(each)[direction]?.some(({ isSurplus }) => isSurplus)),
-  );
-  const warnings = [
-    mode === 'off' &&
-      `network "${network}" has the policy mode off, so it ignores the rules. Run "overlayd networks update ${network} --policy audit".`,
-    unused.length > 0 && `no running container has the policy name ${listed(unused)}.`,
-    containers.length < all.length &&
-      'stored rules do not apply to Kubernetes pods, which keep to NetworkPolicy.',
-    full.length > 0 &&
-      `${listed(full.map(({ name }) => name))} would have more than ${RULES_MAX} rules, and the last stored ones match nothing.`,
-  ];
-  return warnings.filter((warning) => warning !== false);
 }

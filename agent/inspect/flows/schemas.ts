@@ -165,6 +165,8 @@ const storedEntrySchema = z.strictObject({
   groups: z.array(text).optional().describe('Further policy names of the containers'),
 });
 
+const revision = text.optional().describe('A hash of the entries that are stored now');
+
 export const ruleSetSchema = z.object({
   network: text,
   entries: z.array(storedEntrySchema.strip()),
@@ -173,12 +175,31 @@ export const ruleSetSchema = z.object({
     .describe('The rules that were removed or left out, which a suggestion omits'),
   changedAt: z.iso.datetime().optional(),
   changedBy: text.optional().describe('The host on which the rules were changed'),
+  revision,
 });
 
 export const rulesRequestSchema = z.strictObject({
   entries: z
     .array(storedEntrySchema)
-    .describe('They replace all stored entries. Entries with one name add up'),
+    .describe('They replace all stored entries, unless a project is given. Entries with one name add up'),
+  own: z
+    .array(storedEntrySchema)
+    .optional()
+    .describe('Rules in entries that the containers have themselves. They are not stored'),
+  project: text
+    .optional()
+    .describe('Replace only the entries PROJECT/…. Services get that prefix, also in rules'),
+  services: z
+    .array(text)
+    .optional()
+    .describe('The services of the project. The default is those that are running'),
+  fileProject: text
+    .optional()
+    .describe('The name in a Compose file. Entries of other projects stay, unless entries has them'),
+  revision: text
+    .optional()
+    .describe('The revision on which the entries are based. Another one causes a warning'),
+  ifUnchanged: z.boolean().optional().describe('Fail unless revision is the stored one'),
   reviewed: z
     .union([z.object({ first: z.iso.datetime(), last: z.iso.datetime() }), z.literal('none')])
     .optional()
@@ -198,11 +219,24 @@ const listChangeSchema = z.object({
   removed: z.array(text),
 });
 
+const openingSchema = z.object({
+  container: text,
+  host: text,
+  network: text,
+  direction: directionSchema.describe('in: it accepts more connections; out: it may open more'),
+  isUnrestricted: z.boolean().describe('It has no list for this direction any more'),
+  rules: z.array(text).describe('Otherwise, the rules that allow more than before'),
+});
+
 export const rulesChangeSchema = z.object({
   network: text,
   mode: text,
   dryRun: z.boolean(),
   changes: z.array(listChangeSchema),
+  opened: z
+    .array(openingSchema)
+    .default([])
+    .describe('The running containers that the change opens. The modes off and audit are judged as deny'),
   denied: z
     .array(
       z.object({
@@ -216,6 +250,8 @@ export const rulesChangeSchema = z.object({
     ),
   unconfirmed: z.array(text).describe('The hosts that have not confirmed the change in time'),
   warnings: z.array(text),
+  revision: text.optional().describe('A hash of the new entries'),
+  lost: lost.optional(),
   missing,
 });
 
@@ -227,6 +263,11 @@ const suggestedRulesSchema = z.object({
   runtime,
   allow: z.array(text),
   allowOut: z.array(text).optional().describe('Absent if egress stays open'),
+  own: z
+    .object({ allow: z.array(text), allowOut: z.array(text) })
+    .partial()
+    .optional()
+    .describe('Those of the rules that only the containers have, which "policy apply" does not store'),
 });
 
 export const suggestionSchema = z.object({
@@ -252,6 +293,7 @@ export const suggestionSchema = z.object({
     .array(flowSchema)
     .describe('Flows that got no rule, because none of their connections was answered'),
   warnings: z.array(text),
+  revision,
   lost,
   missing,
 });
@@ -301,6 +343,7 @@ export type StoredEntry = z.infer<typeof storedEntrySchema>;
 export type RuleSetJson = z.infer<typeof ruleSetSchema>;
 export type RulesRequest = z.infer<typeof rulesRequestSchema>;
 export type RulesChange = z.infer<typeof rulesChangeSchema>;
+export type Opening = z.infer<typeof openingSchema>;
 export type ListChange = z.infer<typeof listChangeSchema>;
 export type SuggestedRules = z.infer<typeof suggestedRulesSchema>;
 export type Suggestion = z.infer<typeof suggestionSchema>;

@@ -1,28 +1,32 @@
 /**
  * Derives the rules that would allow the logged flows of a network.
  *
- * A suggestion replaces the stored rules or a container's labels, so it keeps the rules of both. Docker's
- * labels apply on all of a container's networks, so the flows on its other networks get their rules too.
+ * A suggestion replaces the stored rules or a container's labels, so it keeps the rules of both. It marks the
+ * rules of labels, because a stored copy would outlive its label. Docker's labels apply on all of a
+ * container's networks, so the flows on its other networks get their rules too.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
-import { RULES_MAX, formatPeer, formatRule, parseTarget } from '../../../proto/policy/rules.ts';
-import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
+import { RULES_MAX, formatPeer, formatRule, parseRules, parseTarget } from '../../../proto/policy/rules.ts';
+import { LIST_OF, NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
+import { listed } from '../../platform/base/limits.ts';
 import { isFew, rulesFor } from './advice.ts';
 import { DIRECTIONS, Drafts, addRules, compare } from './drafts.ts';
 import type { Draft, DraftsInput } from './drafts.ts';
 import { entryJson } from './entries.ts';
-import { FlowJudge, isBuiltIn, sideOf } from './judge.ts';
+import { FlowJudge, isBuiltIn, isOwnRule, sideOf } from './judge.ts';
 import type { Wanted } from './judge.ts';
 import { paced } from './merge.ts';
 import type { Flow, FlowEnd, StoredEntry, SuggestedRules, Suggestion } from './schemas.ts';
 
 export interface SuggestInput extends DraftsInput {
-  /** The stored entries of the network, and the rules that the user has declined. */
-  readonly entries?: readonly RuleEntry[] | undefined;
+  /** The rules that the user has declined. */
   readonly declined?: readonly RuleEntry[] | undefined;
+  /** The declined rules, and those of removed labels, are suggested too. */
+  readonly withDeclined?: boolean;
   /** The stored rules of the other networks. */
   readonly storedOf?: (network: string) => StoredRules;
 }
@@ -62,6 +66,7 @@ class Suggester {
   readonly #input: SuggestInput;
   readonly #judge: FlowJudge;
   readonly #drafts: Drafts;
+  readonly #stored: StoredRules;
   readonly #declined: StoredRules;
   readonly #warnings: Set<string>;
   readonly #unanswered = new Set<Flow>();
@@ -75,9 +80,10 @@ class Suggester {
     const { network, entries = [], declined = [], storedOf = () => NO_STORED_RULES } = input;
     const stored = new StoredRules(entries);
     this.#input = input;
+    this.#stored = stored;
     this.#judge = new FlowJudge(input.containers, (name) => (name === network ? stored : storedOf(name)));
     this.#drafts = new Drafts(input, stored, this.#judge);
-    this.#declined = new StoredRules(declined);
+    this.#declined = new StoredRules(input.withDeclined === true ? [] : declined);
     this.#warnings = new Set(this.#drafts.warnings);
   }
 
@@ -87,9 +93,18 @@ class Suggester {
     if (draft === undefined) return;
     this.#used.push(flow);
     if ((direction === 'out' && !draft.hasEgressRules) || isBuiltIn(decision)) return;
-    const current = [...draft[direction].values(), ...(this.#judge.listsOf(own)[direction] ?? [])];
+    const isKnown = this.#judge.knowsRulesOf(own);
+    const current = [
+      ...draft[direction].values(),
+      ...(isKnown ? [] : draft.own[direction].values()),
+      ...(this.#judge.listsOf(own)[direction] ?? []),
+    ];
     if (this.#judge.covers(current, flow, direction)) return;
-    if (flow.answered === 0) this.#unanswered.add(flow);
+    const label = isOwnRule(decision) ? parseRules(decision?.rule ?? '').value?.[0] : undefined;
+    if (label !== undefined && !draft.isRunning) addRules(draft.own, direction, [label]);
+    else if (label !== undefined && this.#isRemoved(label, own, direction))
+      this.#omit({ name: draft.name, direction, rule: formatRule(label) });
+    else if (flow.answered === 0) this.#unanswered.add(flow);
     else if (other.kind === 'outside' || other.kind === 'internet') {
       const key = JSON.stringify([
         draft.runtime,
@@ -113,16 +128,39 @@ class Suggester {
     for (const group of this.#classes.values()) this.#addClass(group);
     for (const [draft, { direction }, rule] of this.#added.values()) addRules(draft, direction, [rule]);
     const drafts = this.#drafts.list().filter((draft) => this.#isWorthWriting(draft));
+    // Workloads of different runtimes may share an entry.
+    const toStore = new Set(
+      drafts.flatMap((draft) =>
+        DIRECTIONS.flatMap((direction) =>
+          joined(draft[direction]).map((rule) => keyOf(draft, direction, rule)),
+        ),
+      ),
+    );
     const times = this.#used.flatMap(({ first, last }) => [first, last]).sort();
     return {
-      workloads: drafts.map(rulesOf),
+      workloads: drafts.map((draft) => rulesOf(draft, toStore)),
       stored: this.#otherEntries(drafts),
       declined: [...this.#omitted.values()],
       added: Array.from(this.#added.values(), ([, rule]) => rule),
       unanswered: [...this.#unanswered],
       warnings: [...this.#warnings],
+      revision: revisionOf(this.#input.entries ?? []),
       ...(times.length > 0 && { first: times[0], last: times.at(-1) }),
     };
+  }
+
+  /**
+   * Whether the user has removed the label's rule in order to deny its flows. A wide rule is removed in order
+   * to narrow it, and a rule that is still there may have stopped matching.
+   */
+  #isRemoved(label: Wanted, own: FlowEnd, direction: Direction): boolean {
+    if (this.#input.withDeclined === true || !this.#judge.knowsRulesOf(own)) return false;
+    if (label.peer.kind === 'any' || label.protocol === undefined) return false;
+    return !this.#judge.listsOf(own)[direction]?.some((rule) => formatRule(rule) === formatRule(label));
+  }
+
+  #omit(rule: NewRule): void {
+    this.#omitted.set(JSON.stringify(rule), rule);
   }
 
   #addContainer(draft: Draft, flow: Flow, direction: Direction, other: FlowEnd): void {
@@ -156,7 +194,7 @@ class Suggester {
     for (const wanted of rules) {
       const rule = { name: draft.name, direction, rule: formatRule(wanted) };
       const isDeclined = declined.some((each) => this.#isSame(each, wanted, flow, direction));
-      if (isDeclined) this.#omitted.set(JSON.stringify(rule), rule);
+      if (isDeclined) this.#omit(rule);
       else this.#added.set(JSON.stringify([draft.runtime, rule]), [draft, rule, wanted]);
       isAdded ||= !isDeclined;
     }
@@ -173,13 +211,22 @@ class Suggester {
 
   /** Also adds the draft's warnings. A job with a generated name would only leave an empty entry behind. */
   #isWorthWriting({ name, workload, runtime, isRunning, ...lists }: Draft): boolean {
+    const copies = DIRECTIONS.flatMap((direction) =>
+      (this.#stored.rulesOf(name.toLowerCase(), direction) ?? [])
+        .map(formatRule)
+        .filter((rule) => lists.own[direction].has(rule)),
+    );
+    if (copies.length > 0)
+      this.#warnings.add(
+        `${name} has ${listed(copies)} both as its own and as a stored rule, so removing one of the two has no effect.`,
+      );
     const isContainerName = runtime !== 'compose' && runtime !== 'nomad';
     if (isContainerName && GENERATED.test(workload) && !isRunning && lists.in.size + lists.out.size === 0)
       return false;
     if (isContainerName) this.#warnIfGenerated(workload);
     if (parseTarget(name).error !== undefined)
       this.#warnings.add(`${name} is not a policy name, so "overlayd policy apply" refuses its entry.`);
-    if (joined(lists.in).length + joined(lists.out).length > RULES_MAX)
+    if ([lists.in, lists.out, lists.own.in, lists.own.out].flatMap(joined).length > RULES_MAX)
       this.#warnings.add(
         `${name} has more than ${RULES_MAX} rules, which is too many. Combine them into groups or port ranges.`,
       );
@@ -193,36 +240,54 @@ class Suggester {
     );
   }
 
-  /** The stored entries that are no workload's, and the stored groups of those that are. */
+  /**
+   * The stored entries that are no workload's, and the stored groups of those that are. An entry that does
+   * not parse stays whole, so `apply` refuses it and does not drop its rules.
+   */
   #otherEntries(drafts: readonly Draft[]): StoredEntry[] {
     const names = new Set(drafts.map(({ name }) => name.toLowerCase()));
     return (this.#input.entries ?? []).flatMap((entry) => {
       const { name, groups } = entry;
-      if (!names.has(name)) return entryJson(entry);
+      if (!names.has(name) || this.#stored.errors.has(name)) return entryJson(entry);
       return groups === undefined ? [] : entryJson({ name, groups });
     });
   }
 }
 
-function rulesOf({ name, workload, runtime, hasEgressRules, ...draft }: Draft): SuggestedRules {
-  return {
-    name,
-    workload,
-    runtime,
-    allow: joined(draft.in),
-    ...(hasEgressRules && { allowOut: joined(draft.out) }),
-  };
+function keyOf({ name }: Draft, direction: Direction, rule: string): string {
+  return `${name.toLowerCase()} ${direction} ${rule}`;
+}
+
+/** Own rules are not joined with others, so that `apply` can leave them out. */
+function rulesOf(draft: Draft, toStore: ReadonlySet<string>): SuggestedRules {
+  const { name, workload, runtime, hasEgressRules } = draft;
+  const rules: SuggestedRules = { name, workload, runtime, allow: [] };
+  for (const direction of hasEgressRules ? DIRECTIONS : (['in'] as const)) {
+    const [list, own] = [LIST_OF[direction], joined(draft.own[direction])];
+    const all = [draft[direction], draft.own[direction]].flatMap(joinedRules).sort(byPeerAndPort);
+    rules[list] = [...new Set(all.map(formatRule))];
+    const onlyOwn = own.filter((rule) => !toStore.has(keyOf(draft, direction, rule)));
+    if (onlyOwn.length > 0) rules.own = { ...rules.own, [list]: onlyOwn };
+  }
+  return rules;
+}
+
+const kindOf = (rule: Wanted): string => formatRule({ ...rule, ports: [1, 1] });
+
+function byPeerAndPort(a: Wanted, b: Wanted): number {
+  return compare(kindOf(a), kindOf(b)) || (a.ports?.[0] ?? 0) - (b.ports?.[0] ?? 0);
+}
+
+function joined(rules: ReadonlyMap<string, Wanted>): string[] {
+  return joinedRules(rules).map(formatRule);
 }
 
 /**
  * Joins the ports of one peer and protocol where they overlap or are adjacent, and never opens a port between
  * them.
  */
-function joined(rules: ReadonlyMap<string, Wanted>): string[] {
-  const kindOf = (rule: Wanted): string => formatRule({ ...rule, ports: [1, 1] });
-  const sorted = [...rules.values()].sort(
-    (a, b) => compare(kindOf(a), kindOf(b)) || (a.ports?.[0] ?? 0) - (b.ports?.[0] ?? 0),
-  );
+function joinedRules(rules: ReadonlyMap<string, Wanted>): Wanted[] {
+  const sorted = [...rules.values()].sort(byPeerAndPort);
   const result: Wanted[] = [];
   for (const rule of sorted) {
     const before = result.at(-1);
@@ -238,5 +303,5 @@ function joined(rules: ReadonlyMap<string, Wanted>): string[] {
       };
     else result.push(rule);
   }
-  return result.map(formatRule);
+  return result;
 }

@@ -7,12 +7,12 @@
  * and a command on 0.4.0.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { z } from 'zod';
 import { rulesMarkOf } from '../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../proto/networks/change-times.ts';
 import type { RuleSet } from '../../../proto/policy/rule-set-record.ts';
 import { RuleStore } from '../../../proto/policy/rule-store.ts';
 import type { KnownSet } from '../../../proto/policy/rule-store.ts';
+import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -22,11 +22,12 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { StateFile, listUnder } from '../../platform/store/state-file.ts';
-import type { StateFormat } from '../../platform/store/state-file.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
 import { RecordTimer } from '../networks/record-timer.ts';
+import { PreviousRules } from './previous-rules.ts';
+import { RULES_FILE } from './rule-files.ts';
 
 export interface KeptRulesOptions {
   readonly self: string;
@@ -50,6 +51,7 @@ const RELEVANT: ReadonlySet<number> = new Set([
 export class KeptRules {
   readonly changed = new Signal();
   readonly #store: RuleStore;
+  readonly #previous: PreviousRules;
   readonly #timer: RecordTimer;
   readonly #definitions: KeptRulesOptions['definitions'];
   /** By the name of the network. */
@@ -59,13 +61,18 @@ export class KeptRules {
   /** Throws OverlaydError. */
   constructor({ self, stateDir, state, changed, definitions, log }: KeptRulesOptions) {
     const file = new StateFile(stateDir, RULES_FILE, log);
+    const saved = file.read();
+    this.#previous = new PreviousRules(stateDir, saved, log);
     this.#store = new RuleStore(monotonicMs(), {
       self,
       state,
       wall: () => state.clock.read(),
-      saved: file.read(),
+      saved,
       lastUses: () => lastUses(definitions),
-      keep: (sets) => file.write(sets),
+      keep: (sets) => {
+        file.write(sets);
+        this.#previous.follow(sets);
+      },
       onChange: () => this.changed.emit(),
     });
     this.#definitions = definitions;
@@ -87,6 +94,11 @@ export class KeptRules {
     return this.#store.get(network);
   }
 
+  /** The last version with other entries that this host has had. */
+  previous(network: string): RuleSet | undefined {
+    return this.#previous.get(network);
+  }
+
   /**
    * Compares this host's rules for a network with the mark. `missing`: the network has rules, and this host
    * has none. `outdated`: this host has older ones. `unmarked`: the network's labels have no room for a mark.
@@ -101,16 +113,25 @@ export class KeptRules {
 
   /** Call before the rules are shown for editing. Throws OverlaydError. */
   refuseMissing(network: string): void {
-    if (this.gapOf(network) !== 'missing') return;
-    const { what, cure } = gapFinding(network, 'missing');
+    if (this.gapOf(network) === 'missing') this.refuseGap(network);
+  }
+
+  /** Throws OverlaydError unless this host has the latest rules that it knows of. */
+  refuseGap(network: string): void {
+    const gap = this.gapOf(network);
+    if (gap !== 'missing' && gap !== 'outdated') return;
+    const { what, cure } = gapFinding(network, gap);
     throw new OverlaydError('OVL_RULES_MISSING', what, { hint: cure });
   }
 
   findings(): Finding[] {
     const gaps = Array.from(this.#marks.keys(), (name) => [name, this.gapOf(name)] as const);
-    return limited(
-      gaps.flatMap(([name, gap]) => (gap === 'missing' || gap === 'outdated' ? gapFinding(name, gap) : [])),
-    );
+    return limited([
+      ...gaps.flatMap(([name, gap]) =>
+        gap === 'missing' || gap === 'outdated' ? gapFinding(name, gap) : [],
+      ),
+      ...this.#definitions.all().flatMap(({ name }) => parseFindings(this.get(name))),
+    ]);
   }
 
   /** Applies the records that have arrived, without the usual delay. */
@@ -174,8 +195,18 @@ function gapFinding(network: string, gap: 'missing' | 'outdated'): Finding & { r
       gap === 'missing'
         ? `this host lacks the stored rules of network "${network}", so an enforcing policy mode keeps its containers here closed`
         : `this host has an outdated version of the stored rules of network "${network}", which stays in force`,
-    cure: `The rules arrive when a host that has them is reachable. If none has them, run "overlayd policy apply ${network} FILE" or "overlayd policy rm ${network}".`,
+    cure: `The rules arrive when a host that has them is reachable. If none has them, run "overlayd policy apply ${network} FILE --all" or "overlayd policy rm ${network}".`,
   };
+}
+
+function parseFindings(set: KnownSet | undefined): Finding[] {
+  if (set === undefined) return [];
+  return Array.from(set.rules.errors, ([name, { list, message }]) => ({
+    check: 'policy',
+    severity: 'error',
+    what: `this host cannot parse the stored ${POLICY_LABELS[list]} of ${quote(name)} on network "${set.network}", so that entry allows nothing here: ${message}`,
+    cure: `Upgrade overlayd on this host to the version of "${set.by}", or remove the rule with "overlayd policy show ${set.network}" and "apply".`,
+  }));
 }
 
 function lastUses(definitions: KeptRulesOptions['definitions']): Map<string, number> {
@@ -184,25 +215,3 @@ function lastUses(definitions: KeptRulesOptions['definitions']): Map<string, num
   for (const { name } of definitions.all()) uses.set(name, Infinity);
   return uses;
 }
-
-const text = z.string().optional();
-const entries = z.array(z.object({ name: z.string(), allow: text, allowOut: text, groups: text }));
-const setSchema = z.object({
-  network: z.string(),
-  atMs: z.int().nonnegative(),
-  by: z.string(),
-  entries,
-  declined: entries,
-});
-
-/** If all hosts were down, there is no other copy. */
-const RULES_FILE: StateFormat<readonly RuleSet[]> = {
-  name: 'rules.json',
-  subject: 'the stored rules of networks',
-  ...listUnder('sets', z.array(setSchema)),
-  encode: (sets) => ({ sets: sets.map((set) => setSchema.parse(set)) }),
-  writing: 'durable',
-  ifDamaged: 'set-aside',
-  failsOnReadError: true,
-  consequence: 'their containers stay closed until the rules arrive from another host, or are applied again',
-};

@@ -87,3 +87,15 @@ void t.test("stored rules beyond a container's limit match nothing, and the othe
   sub.strictSame([rows?.ingress.length, rows?.egress.length], [1, 255]);
   sub.match(rules[1], { text: 'b:2', problem: TOO_MANY_RULES });
 });
+
+void t.test(
+  'an entry that does not parse allows nothing, and keeps the group that closes its container',
+  async (sub) => {
+    const rules = new StoredRules([
+      { name: 'db', allowOut: 'api,later:kind:443', groups: 'closed' },
+      { name: 'closed', allow: '' },
+    ]);
+    sub.match(rules.addTo({}, ['db']), { in: { length: 0 }, out: { length: 0 } });
+    sub.strictSame([...rules.errors.keys()], ['db']);
+  },
+);

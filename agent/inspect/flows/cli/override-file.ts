@@ -5,15 +5,21 @@
 import { Document } from 'yaml';
 import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS, POLICY_LISTS } from '../../../../proto/policy/rules.ts';
+import { listed } from '../../../platform/base/limits.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { settingOf } from '../advice.ts';
+import { entryJson, summedEntries } from '../entries.ts';
 import type { Flow, RuleSetJson, RulesRequest, StoredEntry, SuggestedRules, Suggestion } from '../schemas.ts';
+import type { NewRule } from '../suggest.ts';
 import { lossNote, portText } from './notes.ts';
 
 export const OTHERS_KEY = 'x-overlayd';
+/** The key under OTHERS_KEY for the rules that containers have themselves. */
+export const OWN_KEY = 'own';
 const FLOWS_SHOWN = 20;
 const STORED_HEADER = 'The stored rules of network';
 const NO_FLOWS = 'No flows were logged.';
+const REVISION = /^\s*#\s*Revision: ([\da-f]+)\s*$/im;
 const PERIOD = /^\s*#\s*The log covers (\d{4}-\S+Z) to (\d{4}-\S+Z)\./m;
 
 export function overrideFile(suggestion: Suggestion): string {
@@ -29,13 +35,65 @@ export function overrideFile(suggestion: Suggestion): string {
       );
   }
   if (suggestion.stored?.length) others.set('stored', servicesOf(suggestion.stored));
+  const own = suggestion.workloads.flatMap(({ name, workload, own: lists }) =>
+    lists === undefined ? [] : { name: name ?? workload, ...lists },
+  );
+  if (own.length > 0) others.set(OWN_KEY, servicesOf(summedEntries(own).map(entryJson)));
   const content = { services, ...(others.size > 0 && { [OTHERS_KEY]: others }) };
-  return fileOf(content, headerOf(suggestion, others.size > 0));
+  return fileOf(content, headerOf(suggestion, others));
 }
 
-export function storedFile({ network, entries, changedAt, changedBy }: RuleSetJson): string {
+export function storedFile(
+  { network, entries, changedAt, changedBy, revision }: RuleSetJson,
+  isPrevious = false,
+): string {
   const change = changedAt === undefined ? '' : `, changed on ${changedBy} at ${changedAt}`;
-  return fileOf({ services: servicesOf(entries) }, [`${STORED_HEADER} "${network}"${change}.`]);
+  return fileOf({ services: servicesOf(entries) }, [
+    `${STORED_HEADER} "${network}"${isPrevious ? ' in their previous version' : ''}${change}.`,
+    ...revisionLine(revision),
+  ]);
+}
+
+/** The revision of the stored rules at the time when the file was written. */
+export function revisionIn(text: string): string | undefined {
+  return REVISION.exec(text)?.[1]?.toLowerCase();
+}
+
+function revisionLine(revision: string | undefined): string[] {
+  return revision === undefined ? [] : [`Revision: ${revision}`];
+}
+
+/** Everything that the reader of a suggestion must know, for standard error. A pipe swallows comments. */
+export function suggestionNotes({
+  workloads,
+  lost,
+  missing,
+  warnings,
+  unanswered,
+  declined = [],
+}: Suggestion): string[] {
+  const closed = workloads.flatMap(({ name, workload, allow }) =>
+    allow.length === 0 ? (name ?? workload) : [],
+  );
+  const note = (items: readonly string[], text: string): string[] =>
+    items.length === 0 ? [] : [text.replace('LIST', () => listed(items))];
+  return [
+    ...warnings,
+    ...note(
+      closed,
+      'these rules let nothing in to LIST. The log lacks a connection that has sent nothing since the audit began.',
+    ),
+    ...note(
+      unansweredTexts(unanswered),
+      'these flows were never answered, and got no rule: LIST. Add those that you need, such as one-way UDP.',
+    ),
+    ...note(
+      declined.map(declinedText),
+      'these rules are omitted, because you have removed them or left them out: LIST. --all includes them.',
+    ),
+    ...lossNote(lost),
+    ...missing.map(({ message }) => message),
+  ];
 }
 
 /** The flows that the author of a file has had before them, as its first comment tells. */
@@ -91,15 +149,20 @@ function optionsOf(rules: SuggestedRules, network: string): string {
 }
 
 function headerOf(
-  { network, first, last, lost, missing, warnings, unanswered, declined = [] }: Suggestion,
-  hasOthers: boolean,
+  { network, first, last, lost, missing, warnings, unanswered, declined = [], revision }: Suggestion,
+  others: ReadonlyMap<string, unknown>,
 ): string[] {
   const covered = first === undefined ? NO_FLOWS : `The log covers ${first} to ${last}.`;
   return [
     `Rules for network "${network}": the current ones, and those that the answered flows need.`,
     covered,
-    'Connections that were opened before the network had a policy mode are not in the log.',
-    ...(hasOthers
+    ...revisionLine(revision),
+    ...(others.has(OWN_KEY)
+      ? [
+          `Containers have the rules under "${OWN_KEY}" themselves, so "overlayd policy apply" does not store them.`,
+        ]
+      : []),
+    ...(others.size > Number(others.has(OWN_KEY))
       ? [
           `${OTHERS_KEY} has the rules of the containers that Compose does not start, and the other stored entries.`,
         ]
@@ -109,21 +172,25 @@ function headerOf(
     ),
     ...listing(
       'You have removed these rules or left them out, so they are omitted. --all includes them:',
-      declined.map(({ name, direction, rule }) => `${name}: ${settingOf(undefined, direction)} ${rule}`),
+      declined.map(declinedText),
     ),
-    ...unansweredLines(unanswered),
+    ...listing(
+      'These flows were never answered, and got no rule. Add those that you need, such as one-way UDP:',
+      unansweredTexts(unanswered),
+    ),
   ];
 }
 
+function declinedText({ name, direction, rule }: NewRule): string {
+  return `${name}: ${settingOf(undefined, direction)} ${rule}`;
+}
+
 /** One-way UDP comes first, because it may need a rule. Unanswered TCP is usually a scan. */
-function unansweredLines(flows: readonly Flow[]): string[] {
+function unansweredTexts(flows: readonly Flow[]): string[] {
   const sorted = flows.toSorted(
     (a, b) => Number(b.protocol === 'udp') - Number(a.protocol === 'udp') || b.count - a.count,
   );
-  return listing(
-    'These flows were never answered, and got no rule. Add those that you need, such as one-way UDP:',
-    [...new Set(sorted.map((flow) => `${flow.from.service} > ${flow.to.service} ${portText(flow)}`))],
-  );
+  return [...new Set(sorted.map((flow) => `${flow.from.service} > ${flow.to.service} ${portText(flow)}`))];
 }
 
 function listing(title: string, lines: readonly string[]): string[] {

@@ -117,13 +117,10 @@ function suggestCommand(context: CliContext): Command {
       const suggestion = await withClient(options.socket, (client) =>
         client.ask(flowsApi.suggestion, { query }),
       );
+      const { overrideFile, suggestionNotes } = await import('./override-file.ts');
       const notes = modeNotes([{ name: suggestion.network, mode: suggestion.mode }]);
       if (options.output === 'json') printJson(context, suggestion);
-      else context.out((await import('./override-file.ts')).overrideFile(suggestion));
-      printNotes(context, [
-        ...notes,
-        ...suggestion.warnings,
-        ...suggestion.missing.map(({ message }) => message),
-      ]);
+      else context.out(overrideFile(suggestion));
+      printNotes(context, [...notes, ...suggestionNotes(suggestion)]);
     });
 }

@@ -1,12 +1,11 @@
 /**
  * Reads the file of `overlayd policy apply`, which override-file.ts writes. Any Compose file is such a file:
- * only the policy labels of its services count.
+ * only its name and the policy labels of its services count. The JSON of `policy show` is one too.
  *
- * A rule that is silently skipped could leave a container open. So a misspelt label, and a key at which no
- * label is read, are errors.
+ * A rule that is silently skipped could leave a container open. So a misspelt label, a label in a place where
+ * none is read, an unknown section and an empty one are errors.
  */
-import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
-import type { Document } from 'yaml';
+import { isMap, isNode, isScalar, isSeq } from 'yaml';
 import {
   POLICY_LABELS,
   POLICY_LISTS,
@@ -17,20 +16,13 @@ import {
 } from '../../../../proto/policy/rules.ts';
 import type { PolicyText } from '../../../../proto/policy/rules.ts';
 import { ENTRIES_MAX } from '../../../platform/api/input.ts';
-import { OverlaydError } from '../../../platform/base/errors.ts';
-import { printable } from '../../../platform/cli/output.ts';
 import { didYouMean, nearest } from '../../../platform/config/nearest.ts';
 import type { RulesRequest, StoredEntry } from '../schemas.ts';
-import { OTHERS_KEY, reviewedBy } from './override-file.ts';
+import { OTHERS_KEY, OWN_KEY, reviewedBy, revisionIn } from './override-file.ts';
+import { YamlFile, isEmpty } from './yaml-file.ts';
+import type { Field } from './yaml-file.ts';
 
 type List = keyof PolicyText;
-
-/** A key of a mapping, or a setting, with the node from which its line is known. */
-interface Field {
-  readonly key: string;
-  readonly at: unknown;
-  readonly value: unknown;
-}
 
 const LABEL_PREFIX = /^overlayd[._-]/;
 const OTHER_LABELS = /^overlayd\.(service|endpoint|image-labels)$/;
@@ -42,90 +34,175 @@ const SETTING =
   /(?:--label\s+["']?overlayd\.|--network\s+["']?[\w.-]+:|--|[,;]|^)(allow[-_]out|allow|groups?)(?:=|\s+)/gi;
 /** The keys with which Compose takes labels from other files. */
 const OTHER_FILES = new Set(['include', 'extends', 'label_file']);
-/** Bounds the work that aliases can cause. */
-const FIELDS_MAX = 200_000;
-const MERGES_MAX = 16;
+/** The top-level keys of the Compose specification. Extensions begin with `x-`. */
+const SECTIONS = [
+  'version',
+  'name',
+  'services',
+  'jobs',
+  'networks',
+  'volumes',
+  'configs',
+  'secrets',
+  'models',
+  OTHERS_KEY,
+];
+const RUNTIMES = /^(docker|podman|cni|nomad|attach|stored|own)$/;
+const JSON_KEYS = ['network', 'entries', 'declined', 'changedAt', 'changedBy', 'revision'];
+const LABEL_ITEM = /^\s*overlayd\.(allow[\w-]*|groups?)\s*(=|$)/i;
 const NO_RULES_HINT =
   'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm".';
+const INDENTATION_HINT =
+  'Check the indentation. Rules belong under "services", a service\'s name, and "labels".';
 
 /** `source` names the file in messages. Throws OverlaydError. */
 export function parseRuleFile(text: string, source: string): RulesRequest {
-  const entries = new RuleFile(text, source).entries();
-  const reviewed = reviewedBy(text);
-  return { entries, ...(reviewed !== undefined && { reviewed }) };
+  const [reviewed, revision] = [reviewedBy(text), revisionIn(text)];
+  const request = new RuleFile(new YamlFile(text, source)).read(reviewed !== undefined);
+  return {
+    ...request,
+    ...(reviewed !== undefined && { reviewed }),
+    ...(revision !== undefined && { revision }),
+  };
 }
 
 class RuleFile {
-  readonly #source: string;
-  readonly #raw: string;
-  readonly #lines = new LineCounter();
-  readonly #document: Document.Parsed;
-  readonly #aliases = new Map<unknown, unknown>();
-  #fieldCount = 0;
-  #entryCount = 0;
+  readonly #yaml: YamlFile;
+  /** The nodes that `#refuseLabelsIn` has searched. */
+  readonly #searched = new Set<unknown>();
 
-  constructor(text: string, source: string) {
-    this.#source = source;
-    this.#raw = text;
-    // In this schema every scalar is text, so `007` and `no` stay names.
-    this.#document = parseDocument(text, {
-      lineCounter: this.#lines,
-      prettyErrors: false,
-      schema: 'failsafe',
-      // The library's check takes quadratic time, so `#fields` does it.
-      uniqueKeys: false,
-    });
+  constructor(yaml: YamlFile) {
+    this.#yaml = yaml;
   }
 
-  entries(): StoredEntry[] {
-    const { errors, contents } = this.#document;
-    const [error] = errors;
-    if (error !== undefined) {
-      const message = error.code === 'MULTIPLE_DOCS' ? 'a second YAML document begins here' : error.message;
-      throw this.#error(
-        error.pos[0],
-        message,
-        'Correct the YAML. A list that begins with "*" or "[" needs quotes.',
-      );
-    }
-    this.#findAnchors();
-    const top = isMap(contents) ? this.#fields(contents, 'the file') : [];
+  /** Only the output of `show` or `suggest` may have no rules. Its services may be of several projects. */
+  read(isGenerated: boolean): RulesRequest {
+    const { contents } = this.#yaml;
+    const top = isMap(contents) ? this.#yaml.fields(contents, 'the file') : [];
+    if (top.some(({ key }) => key === 'entries')) return this.#json(top);
     this.#refuseOtherFiles(top);
-    const sections = top.filter(({ key }) => ['services', OTHERS_KEY].includes(key.toLowerCase()));
-    const misspelt = top.find((field) => !sections.includes(field) && nearest(field.key, ['services']));
-    if (misspelt !== undefined || sections.length === 0) {
-      const message = misspelt ? `unknown key ${quote(misspelt.key)}` : 'the file has no "services"';
-      throw this.#error(misspelt?.at ?? contents, message, NO_RULES_HINT);
-    }
-    const fields = sections.flatMap(({ key, value }) =>
-      key.toLowerCase() === OTHERS_KEY
-        ? this.#fields(value, key).flatMap((runtime) => this.#fields(runtime.value, runtime.key))
-        : this.#fields(value, key),
-    );
-    const entries = fields.flatMap((field) => this.#entry(field) ?? []);
-    if (entries.length > 0 || fields.length === 0) return entries;
-    throw this.#error(fields[0]!.at, 'no service has a policy label', NO_RULES_HINT);
+    const named = (name: string): Field[] => top.filter(({ key }) => key.toLowerCase() === name);
+    const [first] = [...named('services'), ...named(OTHERS_KEY)];
+    if (first === undefined) throw this.#yaml.error(contents, 'the file has no "services"', NO_RULES_HINT);
+    for (const section of top) this.#checkSection(section);
+
+    const services = named('services').flatMap((section) => this.#filled(section));
+    const runtimes = named(OTHERS_KEY).flatMap((section) => this.#filled(section));
+    const others = (isOwn: boolean): Field[] =>
+      runtimes.flatMap((runtime) => ((runtime.key === OWN_KEY) === isOwn ? this.#filled(runtime) : []));
+    const [entries, own] = [this.#entries([...services, ...others(false)]), this.#entries(others(true))];
+    if (entries.length === 0 && (!isGenerated || services.length > 0))
+      throw this.#yaml.error((services[0] ?? first).at, 'no service has a policy label', NO_RULES_HINT);
+    const fileProject = named('name').map((name) => this.#yaml.text(name))[0];
+    return {
+      entries,
+      ...(own.length > 0 && { own }),
+      ...(!isGenerated && { services: services.map(({ key }) => key) }),
+      ...(fileProject !== undefined && { fileProject }),
+    };
   }
 
-  #entry({ key, at, value }: Field): StoredEntry | undefined {
-    const node = this.#resolve(value);
-    const settings =
-      isScalar(node) && !isEmpty(node) ? this.#options(node) : this.#labels(this.#fields(node, key));
-    if (settings.size === 0) return undefined;
-    if (++this.#entryCount > ENTRIES_MAX)
-      throw this.#error(
+  #checkSection(section: Field): void {
+    const name = section.key.toLowerCase();
+    if (name === 'services' || name === OTHERS_KEY) return;
+    // An extension may be a template for aliases. One with nearly our name must not hide a section of rules.
+    if (name.startsWith('x-') && !(nearest(name, [OTHERS_KEY]) && this.#hasRuntimes(section))) return;
+    if (SECTIONS.includes(name)) return this.#refuseLabelsIn(section, false);
+    const message = `unknown key ${quote(section.key)}${didYouMean(name, SECTIONS)}`;
+    throw this.#yaml.error(section.at, message, INDENTATION_HINT);
+  }
+
+  #hasRuntimes({ key, value }: Field): boolean {
+    return isMap(value) && this.#yaml.fields(value, key).some((field) => RUNTIMES.test(field.key));
+  }
+
+  /** A key with nothing below it comes from a template or a wrong indentation. Compose wants `{}` too. */
+  #filled({ key, at, value }: Field): Field[] {
+    const node = this.#yaml.resolve(value);
+    if (isEmpty(node) && !(isNode(node) && node.tag === '!reset'))
+      throw this.#yaml.error(
         at,
-        `a network has at most ${ENTRIES_MAX} entries`,
-        'Use groups for containers with the same rules.',
+        `${quote(key)} is empty`,
+        'Check the indentation of the next lines, or remove the key.',
       );
+    return this.#yaml.fields(node, key);
+  }
+
+  /** Networks and volumes may share the labels of a service through an alias. */
+  #refuseLabelsIn(field: Field, followsAliases: boolean): void {
+    const pending = [field];
+    for (const { key, at, value } of pending) {
+      if (key.toLowerCase() === OTHERS_KEY || LABEL_ITEM.test(key)) {
+        const message = `${quote(key)} is inside ${quote(field.key)}, where no rules are read`;
+        throw this.#yaml.error(at, message, INDENTATION_HINT);
+      }
+      const node = followsAliases ? this.#yaml.resolve(value) : value;
+      if (key.startsWith('x-') || this.#searched.has(node)) continue;
+      this.#searched.add(node);
+      const textOf = (each: unknown): string => (isScalar(each) ? String(each.value) : '');
+      if (isMap(node))
+        for (const pair of node.items)
+          pending.push({ key: textOf(pair.key), at: pair.key, value: pair.value });
+      // The words of a command are no labels.
+      if (isSeq(node) && key !== 'command' && key !== 'entrypoint')
+        for (const item of node.items) pending.push({ key: textOf(item), at: item, value: item });
+    }
+  }
+
+  #json(top: readonly Field[]): RulesRequest {
+    const known = (fields: readonly Field[], keys: readonly string[]): Map<string, Field> => {
+      const other = fields.find(({ key }) => !keys.includes(key));
+      if (other === undefined) return new Map(fields.map((field) => [field.key, field]));
+      const message = `unknown key ${quote(other.key)}${didYouMean(other.key, keys)}`;
+      throw this.#yaml.error(other.at, message, `Use ${keys.join(', ')}.`);
+    };
+    const fields = known(top, JSON_KEYS);
+    const { at, value } = fields.get('entries')!;
+    if (!isSeq(value) || (value.items.length === 0 && !fields.has('network')))
+      throw this.#yaml.error(at, '"entries" is no list of entries', NO_RULES_HINT);
+    const entries = value.items.map((item) => {
+      const entry = known(this.#yaml.fields(item, 'an entry'), ['name', ...POLICY_LISTS]);
+      const name = entry.get('name');
+      const lists = new Map(
+        POLICY_LISTS.flatMap((list) => (entry.has(list) ? [[list, entry.get(list)!]] : [])),
+      );
+      if (name !== undefined && lists.size > 0)
+        return this.#entry({ ...name, key: this.#yaml.text(name) }, lists);
+      throw this.#yaml.error(item, 'an entry needs a name and a list', NO_RULES_HINT);
+    });
+    const revision = fields.get('revision');
+    return { entries, reviewed: 'none', ...(revision && { revision: this.#yaml.text(revision) }) };
+  }
+
+  #entries(fields: readonly Field[]): StoredEntry[] {
+    const entries: StoredEntry[] = [];
+    for (const field of fields) {
+      if (field.key.toLowerCase() === OTHERS_KEY)
+        throw this.#yaml.error(field.at, `${quote(OTHERS_KEY)} is no service`, INDENTATION_HINT);
+      const node = this.#yaml.resolve(field.value);
+      const settings =
+        isScalar(node) && !isEmpty(node) ? this.#options(node) : this.#labels(this.#filled(field));
+      if (settings.size === 0) continue;
+      if (entries.length === ENTRIES_MAX)
+        throw this.#yaml.error(
+          field.at,
+          `a network has at most ${ENTRIES_MAX} entries`,
+          'Use groups for containers with the same rules.',
+        );
+      entries.push(this.#entry(field, settings));
+    }
+    return entries;
+  }
+
+  #entry({ key, at }: Field, settings: ReadonlyMap<List, Field>): StoredEntry {
     const { value: name, error: badName } = parseTarget(key);
-    if (badName !== undefined) throw this.#error(at, badName.message, badName.fix);
-    const texts = Object.fromEntries(Array.from(settings, ([list, field]) => [list, this.#text(field)]));
+    if (badName !== undefined) throw this.#yaml.error(at, badName.message, badName.fix);
+    const texts = Object.fromEntries(Array.from(settings, ([list, field]) => [list, this.#yaml.text(field)]));
     const { error } = parsePolicy(texts);
     if (error !== undefined) {
       const item = /^\S+/.exec(texts[error.list]!.slice(error.position - 1))?.[0] ?? '';
       const message = `${POLICY_LABELS[error.list]} of ${quote(key)}: ${error.message}`;
-      throw this.#error(this.#offsetOf(settings.get(error.list)!, item), message, error.fix);
+      throw this.#yaml.error(this.#yaml.offsetOf(settings.get(error.list)!, item), message, error.fix);
     }
     return {
       name,
@@ -133,24 +210,23 @@ class RuleFile {
     };
   }
 
-  /** Compose takes labels as a mapping, or as a list of `KEY=VALUE`. */
+  /** Compose takes labels as a mapping, or as a list of `KEY=VALUE`. Those under `build` are the image's. */
   #labels(service: readonly Field[]): Map<List, Field> {
     this.#refuseOtherFiles(service);
     const settings = new Map<List, Field>();
-    for (const { key, at, value } of service) {
-      const node = this.#resolve(value);
-      if (key.toLowerCase() !== 'labels') {
-        const isDeployed = key === 'deploy' && isMap(node) && this.#labels(this.#fields(node, key)).size > 0;
-        if (isDeployed || LABEL_PREFIX.test(key) || /^(allow.*|groups|lab[el]+s?)$/i.test(key))
-          throw this.#error(
-            at,
-            `no rules are read from ${quote(key)}`,
-            'Put them under the "labels" of the service.',
-          );
-        continue;
-      }
-      for (const label of isSeq(node) ? node.items.map((item) => this.#pair(item)) : this.#fields(node, key))
-        this.#set(settings, this.#listOf(label), label);
+    for (const field of service) {
+      const { key, at, value } = field;
+      const node = this.#yaml.resolve(value);
+      if (key.toLowerCase() === 'labels') {
+        for (const label of isSeq(node) ? node.items.map((item) => this.#pair(item)) : this.#filled(field)) {
+          const list = this.#listOf(label);
+          if (list === undefined) this.#refuseLabelsIn(label, true);
+          else this.#set(settings, list, label);
+        }
+      } else if (LABEL_PREFIX.test(key) || /^(allow.*|groups|lab[el]+s?)$/i.test(key)) {
+        const hint = 'Put them under the "labels" of the service.';
+        throw this.#yaml.error(at, `no rules are read from ${quote(key)}`, hint);
+      } else if (key !== 'build') this.#refuseLabelsIn(field, true);
     }
     return settings;
   }
@@ -159,13 +235,13 @@ class RuleFile {
     const field = fields.find(({ key }) => OTHER_FILES.has(key));
     if (field === undefined) return;
     const hint = 'Apply the output of "docker compose config", which has the labels of all files.';
-    throw this.#error(field.at, `overlayd does not follow ${quote(field.key)}`, hint);
+    throw this.#yaml.error(field.at, `overlayd does not follow ${quote(field.key)}`, hint);
   }
 
   #pair(item: unknown): Field {
-    const node = this.#resolve(item);
+    const node = this.#yaml.resolve(item);
     if (!isScalar(node))
-      throw this.#error(item, 'a label in a list must be KEY=VALUE', 'Write "=" in place of ": ".');
+      throw this.#yaml.error(item, 'a label in a list must be KEY=VALUE', 'Write "=" in place of ": ".');
     const [, key = '', value = ''] = /^([^=]*)=?(.*)$/s.exec(String(node.value)) ?? [];
     return { key, at: node, value };
   }
@@ -177,7 +253,7 @@ class RuleFile {
     const known = Object.values(POLICY_LABELS);
     const isOurs = LABEL_PREFIX.test(label) || nearest(label, known) !== undefined;
     if (!isOurs) return undefined;
-    throw this.#error(
+    throw this.#yaml.error(
       at,
       `unknown label ${quote(key)}${didYouMean(label, known)}`,
       `Use ${known.join(', ')}.`,
@@ -188,7 +264,7 @@ class RuleFile {
   #options(node: { readonly value: unknown }): Map<List, Field> {
     const [before = '', ...parts] = String(node.value).split(SETTING);
     if (before.trim() !== '')
-      throw this.#error(
+      throw this.#yaml.error(
         node,
         `no rules are read from ${quote(before)}`,
         'Write "labels:" and the labels below it.',
@@ -202,99 +278,13 @@ class RuleFile {
     return settings;
   }
 
-  #set(settings: Map<List, Field>, list: List | undefined, field: Field): void {
-    if (list === undefined) return;
+  #set(settings: Map<List, Field>, list: List, field: Field): void {
     if (settings.has(list))
-      throw this.#error(
+      throw this.#yaml.error(
         field.at,
         `${POLICY_LABELS[list]} is given twice`,
         'Join the two lists with a comma.',
       );
     settings.set(list, field);
   }
-
-  /** A label without a value is empty, as in Compose. A YAML list of rules is accepted too. */
-  #text({ key, at, value }: Field): string {
-    if (typeof value === 'string') return value;
-    const node = this.#resolve(value);
-    const items = (isSeq(node) ? node.items : [node]).map((each) => this.#resolve(each));
-    if (items.every(isEmpty)) return '';
-    if (items.every((item) => isScalar(item))) return items.map((item) => String(item.value)).join(', ');
-    throw this.#error(at, `${key} must be a text`, `Write the rules in quotes, as in 'web:80, api:8080'.`);
-  }
-
-  /** The fields of a mapping, with those that its merge keys (`<<`) add. */
-  #fields(value: unknown, what: string, depth = 0): Field[] {
-    const node = this.#resolve(value);
-    if (isEmpty(node)) return [];
-    if (!isMap(node))
-      throw this.#error(node, `${quote(what)} must have "key: value" lines`, 'Check the indentation.');
-    this.#fieldCount += node.items.length + 1;
-    if (this.#fieldCount > FIELDS_MAX || depth > MERGES_MAX)
-      throw this.#error(node, 'the aliases of the file repeat too much', 'Use fewer aliases.');
-    const fields = new Map<string, Field>();
-    const seen = new Set<string>();
-    for (const pair of node.items) {
-      const key = isScalar(pair.key) ? String(pair.key.value) : '';
-      if (seen.has(key)) throw this.#error(pair.key, `${quote(key)} is given twice`, 'Join the two.');
-      seen.add(key);
-      const merged = key === '<<' ? this.#resolve(pair.value) : undefined;
-      if (merged === undefined) fields.set(key, { key, at: pair.key, value: pair.value });
-      for (const each of isSeq(merged) ? merged.items : [merged])
-        for (const field of this.#fields(each, key, depth + 1))
-          if (!fields.has(field.key)) fields.set(field.key, field);
-    }
-    return [...fields.values()];
-  }
-
-  /** One pass finds the nodes of all aliases. The library would search the document for each. */
-  #findAnchors(): void {
-    const anchors = new Map<string, unknown>();
-    visit(this.#document, {
-      Node: (_, node) => {
-        if (isAlias(node)) this.#aliases.set(node, anchors.get(node.source));
-        else if (node.anchor !== undefined) anchors.set(node.anchor, node);
-      },
-    });
-  }
-
-  #resolve(value: unknown): unknown {
-    if (!isAlias(value)) return value;
-    const node = this.#aliases.get(value);
-    if (node === undefined)
-      throw this.#error(
-        value,
-        `${quote(`*${value.source}`)} is an unknown alias`,
-        'Put a list that begins with "*" in quotes.',
-      );
-    return node;
-  }
-
-  /** A list may span several lines. Returns the place of `item` in it, or else the field's node. */
-  #offsetOf({ at, value }: Field, item: string): unknown {
-    const node = this.#resolve(value);
-    const [start, end] = (isNode(node) && node.range) || [];
-    const found =
-      start === undefined || item === ''
-        ? -1
-        : this.#raw.slice(start, end).lastIndexOf(item.replace(/[,+].*/, ''));
-    return found < 0 ? at : start! + found;
-  }
-
-  /** `at` is a node or an offset. */
-  #error(at: unknown, message: string, hint: string): OverlaydError {
-    const offset = typeof at === 'number' ? at : (isNode(at) && at.range?.[0]) || 0;
-    const line = Math.max(1, this.#lines.linePos(offset).line);
-    const text = printable(`${this.#source}, line ${line}: ${message}`);
-    return new OverlaydError('OVL_RULES_INVALID', text, {
-      hint: `${hint} Nothing was changed.`,
-      exitCode: 2,
-    });
-  }
-}
-
-function isEmpty(node: unknown): boolean {
-  if (!isScalar(node)) return node === null || node === undefined;
-  const { source = '', type } = node;
-  return source === '' || (type === 'PLAIN' && /^(~|null)$/i.test(source));
 }

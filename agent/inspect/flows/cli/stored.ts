@@ -1,26 +1,31 @@
 /** `overlayd policy apply`, `show` and `rm`: the rules that are stored with a network. */
 import { createReadStream } from 'node:fs';
+import { Option } from 'commander';
 import type { Command } from 'commander';
-import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printable, renderTable } from '../../../platform/cli/output.ts';
-import type { Column } from '../../../platform/cli/output.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
 import { decodeText } from '../../../platform/config/text.ts';
+import { queryOf } from '../../listings/cli/listing.ts';
 import { rulesApi } from '../api.ts';
-import type { ListChange, RulesChange } from '../schemas.ts';
-import { endText, portText, printNotes } from './notes.ts';
+import { printChange } from './change.ts';
 
 interface ChangeFlags extends ClientOptions {
   readonly dryRun?: boolean;
+  readonly project?: string;
+}
+
+interface ApplyFlags extends ChangeFlags {
+  readonly all?: boolean;
+  readonly ifUnchanged?: boolean;
 }
 
 const FILE_MAX_BYTES = 1 << 20;
-const FLOWS_SHOWN = 30;
-const DRY_RUN = 'show what would change, and which logged flows would be denied; change nothing';
+const DRY_RUN =
+  'show what would change, which containers would open, and which logged flows would be denied; change nothing';
 
 export function applyCommand(context: CliContext): Command {
   return clientVerb(
@@ -29,15 +34,32 @@ export function applyCommand(context: CliContext): Command {
     [
       'overlayd policy suggest blue | overlayd policy apply blue -',
       'overlayd policy apply blue rules.yaml --dry-run',
+      'overlayd policy apply blue compose.yaml --project shop',
     ],
   )
     .argument('<NETWORK>', 'the network')
     .argument('<FILE>', 'a file as "policy suggest" and "policy show" print it, or "-" for stdin')
     .option('--dry-run', DRY_RUN)
-    .action(async (name: string, path: string, options: ChangeFlags) => {
+    .option(
+      '--project <PROJECT>',
+      "replace only the rules of this Compose project, and let the file's services mean only its containers",
+    )
+    .addOption(
+      new Option('--all', 'replace the rules of other projects too, although the file has a name').conflicts(
+        'project',
+      ),
+    )
+    .option(
+      '--if-unchanged',
+      'fail if the stored rules have changed since "show" or "suggest" wrote the file',
+    )
+    .action(async (name: string, path: string, options: ApplyFlags) => {
       const { parseRuleFile } = await import('./rule-file.ts');
       const source = path === '-' ? 'stdin' : path;
-      const body = { ...parseRuleFile(await readText(path, source), source), dryRun: options.dryRun };
+      const { services, fileProject, ...file } = parseRuleFile(await readText(path, source), source);
+      const { dryRun, project, all = false, ifUnchanged } = options;
+      const scope = project !== undefined ? { project, services } : all ? {} : { fileProject };
+      const body = { ...file, ...scope, ifUnchanged, dryRun };
       const change = await withClient(options.socket, (client) =>
         client.ask(rulesApi.apply, { parameters: { name }, body }),
       );
@@ -48,14 +70,17 @@ export function applyCommand(context: CliContext): Command {
 export function showCommand(context: CliContext): Command {
   return clientVerb('show', 'print the rules that are stored with a network, as a file for "policy apply"', [
     'overlayd policy show blue > rules.yaml',
+    'overlayd policy show blue --previous | overlayd policy apply blue -',
   ])
     .argument('<NETWORK>', 'the network')
-    .action(async (name: string, options: ClientOptions) => {
+    .option('--previous', 'print the rules as they were before the last change')
+    .action(async (name: string, options: ClientOptions & { readonly previous?: boolean }) => {
+      const query = queryOf({ previous: options.previous?.toString() });
       const set = await withClient(options.socket, (client) =>
-        client.ask(rulesApi.show, { parameters: { name } }),
+        client.ask(rulesApi.show, { parameters: { name }, query }),
       );
       if (options.output === 'json') printJson(context, set);
-      else context.out((await import('./override-file.ts')).storedFile(set));
+      else context.out((await import('./override-file.ts')).storedFile(set, options.previous));
     });
 }
 
@@ -65,8 +90,9 @@ export function removeCommand(context: CliContext): Command {
   ])
     .argument('<NETWORK>', 'the network')
     .option('--dry-run', DRY_RUN)
+    .option('--project <PROJECT>', 'remove only the entries PROJECT/…')
     .action(async (name: string, options: ChangeFlags) => {
-      const query = options.dryRun === true ? { dryRun: 'true' } : {};
+      const query = queryOf({ dryRun: options.dryRun?.toString(), project: options.project });
       const change = await withClient(options.socket, (client) =>
         client.ask(rulesApi.remove, { parameters: { name }, query }),
       );
@@ -96,43 +122,3 @@ async function readText(path: string, source: string): Promise<string> {
   if (size <= FILE_MAX_BYTES) return decodeText(Buffer.concat(chunks));
   throw refusal(`${source} is larger than the limit of 1 MiB`, 'Name a file that has only the rules.');
 }
-
-function printChange(context: CliContext, options: ClientOptions, change: RulesChange): void {
-  const { network, mode, dryRun, changes, denied, warnings, missing } = change;
-  if (options.output === 'json') printJson(context, change);
-  else {
-    const lists = `${changes.length} ${changes.length === 1 ? 'list' : 'lists'}`;
-    const result =
-      changes.length === 0 ? 'no rule changes' : `${lists} ${dryRun ? 'would change' : 'changed'}`;
-    for (const each of changes) context.out(`${printable(changeText(each))}\n`);
-    context.out(`network ${printable(network)}: ${result}${dryRun ? ' (dry run)' : ''}\n`);
-    const under = mode === 'labels' || mode === 'deny' ? '' : ' under the mode deny';
-    if (denied.length === 0) context.out(`These rules deny no logged flow${under}.\n`);
-    else {
-      context.out(
-        `These rules deny ${denied.length} logged ${denied.length === 1 ? 'flow' : 'flows'}${under}:\n`,
-      );
-      context.out(renderTable(denied.slice(0, FLOWS_SHOWN), COLUMNS, options, context.width));
-      if (denied.length > FLOWS_SHOWN)
-        context.out(`and ${denied.length - FLOWS_SHOWN} more; -o json lists all\n`);
-    }
-  }
-  printNotes(context, [...warnings, ...missing.map(({ message }) => message)]);
-}
-
-function changeText({ name, list, action, added, removed }: ListChange): string {
-  const items = [...added.map((item) => `+${item}`), ...removed.map((item) => `-${item}`)];
-  const note = { add: items.length === 0 ? ['(nothing)'] : [], change: [], remove: ['(list removed)'] }[
-    action
-  ];
-  return [`${name}:`, POLICY_LABELS[list], ...items, ...note].join(' ');
-}
-
-const COLUMNS: Column<RulesChange['denied'][number]>[] = [
-  { title: 'FROM', value: ({ flow }) => printable(endText(flow.from)) },
-  { title: 'TO', value: ({ flow }) => printable(endText(flow.to)) },
-  { title: 'PORT', value: ({ flow }) => printable(portText(flow)) },
-  { title: 'COUNT', align: 'right', value: ({ flow }) => flow.count },
-  { title: 'DENIED BY', value: ({ direction }) => (direction === 'in' ? 'allow' : 'allow-out') },
-  { title: 'UNTIL NOW', value: ({ isAllowedNow }) => (isAllowedNow ? 'allowed' : 'no rule') },
-];

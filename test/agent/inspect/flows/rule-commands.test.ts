@@ -1,18 +1,18 @@
 /** `overlayd policy apply` and `rm`: what they report, and which rules `suggest` omits afterwards. */
 import tap from 'tap';
-import { overrideFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
+import { overrideFile, storedFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
 import { parseRuleFile } from '../../../../agent/inspect/flows/cli/rule-file.ts';
 import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
 import { RuleCommands } from '../../../../agent/inspect/flows/rule-commands.ts';
 import type { RuleCommandsOptions } from '../../../../agent/inspect/flows/rule-commands.ts';
-import type { Line, RulesChange } from '../../../../agent/inspect/flows/schemas.ts';
+import type { Line, RulesChange, RulesRequest } from '../../../../agent/inspect/flows/schemas.ts';
 import { suggest } from '../../../../agent/inspect/flows/suggest.ts';
 import type { RuleChange } from '../../../../agent/overlay/policy/rule-store.ts';
 import { StoredRules } from '../../../../proto/policy/stored-rules.ts';
 import type { Test } from 'tap';
 import { directoryOf, localHost } from '../../overlay/networks/local-host.ts';
 import { recordingLog } from '../../recording-log.ts';
-import { AUDITED, NOW, OPEN, container, line, ofClass, running } from './lines.ts';
+import { AUDITED, NOW, OPEN, byRule, container, line, ofClass, running } from './lines.ts';
 
 const [web, api, db, worker] = [
   container('web-1'),
@@ -26,14 +26,16 @@ async function setUp(
   t: Test,
   lines: Line[],
   containers = [web, api, db, worker].map((each) => running(each)),
+  mode = 'audit',
 ) {
   const { definitions } = await localHost(t, directoryOf(t));
-  definitions.create({ name: 'blue', labels: { 'overlayd.policy': 'audit' } });
+  definitions.create({ name: 'blue', labels: { 'overlayd.policy': mode } });
+  const missing: RulesChange['missing'] = [];
   let set: RuleChange | undefined;
   const evidenceOf = async () => ({
     flows: await mergeLines(lines, new Set(['blue'])),
     containers,
-    missing: [],
+    missing,
   });
   const commands = new RuleCommands({
     definitions,
@@ -44,9 +46,11 @@ async function setUp(
       checkRoom: () => undefined,
       gapOf: () => undefined,
       refuseMissing() {},
+      refuseGap() {},
     },
     modeChanges: { checkStoredRules: () => undefined, confirmRules: async () => [] },
     evidenceOf,
+    allContainers: async () => containers,
     log: recordingLog().log,
   } as unknown as RuleCommandsOptions);
   const suggested = async (): Promise<string> => {
@@ -55,7 +59,12 @@ async function setUp(
   };
   const rulesOfDb = async () =>
     parseRuleFile(await suggested(), 'f').entries.find(({ name }) => name === 'db')?.allow;
-  return { commands, suggested, rulesOfDb };
+  const apply = (text: string, more: Partial<RulesRequest> = {}) =>
+    commands.apply('blue', { ...parseRuleFile(text, 'f'), ...more });
+  /** Each entry as `NAME ALLOW`. */
+  const stored = () =>
+    commands.show('blue').entries.map(({ name, allow = [] }) => [name, ...allow].join(' '));
+  return { commands, suggested, rulesOfDb, apply, stored, missing };
 }
 
 const deniedBy = ({ denied }: RulesChange): string[] =>
@@ -87,7 +96,10 @@ void tap.test('a dry run lists the changes and the denied flows, and stores noth
     { name: 'worker', list: 'groups', action: 'add' },
   ]);
   t.strictSame(deniedBy(change), ['api-1 > db-1 in true', 'api-1 > outside out true']);
-  t.strictSame(change.warnings, ['no running container has the policy name worker.']);
+  t.strictSame(change.warnings, [
+    'no running container has the policy name worker.',
+    'no running container matches the peer clients.',
+  ]);
   t.strictSame(deniedBy(await commands.remove('blue', true)), [
     'api-1 > db-1 in true',
     'worker-1 > db-1 in false',
@@ -157,4 +169,157 @@ void tap.test('invalid and oversized entries change nothing', async (t) => {
     await t.rejects(commands.apply('blue', { entries }), { code: 'OVL_RULES_INVALID', message });
   await t.rejects(commands.apply('green', { entries: [] }), { code: 'OVL_NETWORK_NOT_FOUND' });
   t.strictSame(commands.show('blue').entries, []);
+});
+
+const ofProject = (project: string, service: string) =>
+  container(`${project}-${service}-1`, { project, service, policyName: service, workload: service });
+const [shopRedis, shopWorker, blogStore, blogWorker] = [
+  ofProject('shop', 'redis'),
+  ofProject('shop', 'worker'),
+  ofProject('blog', 'store'),
+  ofProject('blog', 'worker'),
+];
+const projects = () =>
+  [shopRedis, shopWorker, blogStore, blogWorker].map((each) => ({
+    ...running(each),
+    ownNames: [each.service, each.name, `${each.project}/${each.service}`, `${each.project}/*`],
+  }));
+const SHOP = 'name: shop\nservices:\n  redis: { labels: [overlayd.allow=worker:80] }\n  worker: { image: a }';
+const BLOG = 'name: blog\nservices:\n  blog/store: { labels: [overlayd.allow=blog/worker:80] }';
+const openedBy = ({ opened }: RulesChange): string[] =>
+  opened.map(
+    (each) => `${each.container} ${each.direction} ${each.isUnrestricted ? 'all' : each.rules.join()}`,
+  );
+
+void tap.test("a project's file keeps the entries of other projects, unless all are replaced", async (t) => {
+  const { apply, stored, commands, missing } = await setUp(t, [], projects(), 'labels');
+  t.match((await apply(SHOP)).warnings, [/several Compose projects have the service worker/]);
+  const { entries } = commands.show('blue');
+  const more = ['wiki/db', 'blog/old', 'stopped'].map((name) => ({ name, allow: [] }));
+  await commands.apply('blue', { entries: [...entries, ...more] });
+
+  missing.push({ reason: 'host-down', message: '' });
+  t.match(await apply(BLOG, { dryRun: true }), { changes: { length: 2 } }, 'a silent host may run "stopped"');
+  missing.pop();
+  const change = await apply(BLOG);
+  t.strictSame(stored(), ['blog/store blog/worker:80', 'redis worker:80', 'wiki/db']);
+  t.match(change.warnings, [/the entries redis, wiki\/db are kept/]);
+  t.strictSame(openedBy(change), []);
+
+  for (const dryRun of [true, false]) {
+    const all = await apply(BLOG, { fileProject: undefined, dryRun });
+    t.strictSame(openedBy(all), ['shop-redis-1 in all']);
+    t.strictSame(all.warnings, ['the change lifts all limits on the incoming connections of shop-redis-1.']);
+  }
+  t.strictSame(stored(), ['blog/store blog/worker:80']);
+});
+
+void tap.test(
+  'a change with a project touches only its entries, and means only its containers',
+  async (t) => {
+    const lines = [
+      line('in', blogWorker, blogStore, AUDITED, { port: 81 }),
+      line('in', shopWorker, shopRedis, AUDITED, { port: 82 }),
+    ];
+    const { apply, stored, commands, suggested } = await setUp(t, lines, projects());
+    await commands.apply('blue', { entries: [{ name: 'worker', allow: [] }], reviewed: 'none' });
+    await Promise.all([
+      apply(BLOG, { project: 'blog', reviewed: 'none' }),
+      apply(SHOP, { project: 'Shop', reviewed: 'none' }),
+    ]);
+    const both = ['blog/store blog/worker:80', 'shop/redis shop/worker:80', 'worker'];
+    t.strictSame(stored(), both, 'two commands at once both count');
+
+    const refused: [text: string, project: string, message: RegExp][] = [
+      [BLOG.replace(':80', ':1'), 'shop', /the file changes blog\/store/],
+      [
+        `${SHOP}\n  a: { labels: [overlayd.groups=b] }\n  b: { labels: [overlayd.allow=] }`,
+        'shop',
+        /names a group/,
+      ],
+      [SHOP, 'a/b', /not the name of a Compose project/],
+    ];
+    for (const [text, project, message] of refused) await t.rejects(apply(text, { project }), { message });
+    t.strictSame(stored(), both);
+
+    const { warnings } = await apply(await suggested(), { project: 'shop' });
+    t.match(warnings, [/blog\/store, blog\/worker are not applied/, /the entries worker have no project/]);
+    t.strictSame(stored(), [both[0], 'shop/redis shop/worker:80 shop/worker:82', 'shop/worker', 'worker']);
+    t.match(await suggested(), 'blog/worker:80-81', 'the flow of the other project is not declined');
+    await commands.remove('blue', false, 'shop');
+    t.strictSame(stored(), [both[0], 'worker']);
+  },
+);
+
+void tap.test('a stale file causes a warning, or is refused on request', async (t) => {
+  const { apply, stored, commands } = await setUp(t, []);
+  await commands.apply('blue', { entries: [{ name: 'db', allow: ['api:80', 'outside:80'] }] });
+  const copy = storedFile(commands.show('blue'));
+  await apply(copy);
+  t.strictSame((await apply(copy.replace(', outside:80', ''), { ifUnchanged: true })).warnings, []);
+  const second = copy.replace('api:80', 'web:80');
+  for (const text of [second, second.replaceAll(/#.*/g, '')])
+    await t.rejects(apply(text, { ifUnchanged: true }), { code: 'OVL_RULES_CHANGED', exitCode: 1 });
+  t.strictSame(stored(), ['db api:80']);
+  t.match((await apply(second)).warnings, [/have changed since the file was written, last on a/]);
+});
+
+void tap.test('a change names the containers that it opens, and no others', async (t) => {
+  const { commands } = await setUp(t, [], undefined, 'deny');
+  const worker1 = { name: 'worker', allowOut: ['db'] };
+  const before = [
+    { name: 'db', allow: ['clients:80-90', 'outside:1'] },
+    { name: 'api', groups: ['clients'] },
+  ];
+  await commands.apply('blue', { entries: [...before, worker1] });
+  const opened = async (...entries: RulesRequest['entries']) =>
+    openedBy(await commands.apply('blue', { entries, dryRun: true }));
+  t.strictSame(await opened(worker1, { name: 'db', allow: ['api:85', 'host:1'] }), [], 'narrower rules');
+  t.strictSame(await opened(worker1, { name: 'db', allow: ['api:80-91', 'api:80/udp', 'api', 'later:80'] }), [
+    'db-1 in api:80-91,api:80/udp,api,later:80',
+  ]);
+  t.strictSame(await opened(...before, worker1, { name: 'web', groups: ['clients'] }), [
+    'db-1 in clients:80-90',
+  ]);
+  t.strictSame(await opened(), ['worker-1 out all'], 'under deny, a container without a list is closed');
+});
+
+void tap.test('a peer that matches no container is reported with the nearest name', async (t) => {
+  const { commands } = await setUp(t, []);
+  const { warnings } = await commands.apply('blue', {
+    entries: [{ name: 'db', allow: ['apu:5432', 'web', 'host'] }],
+  });
+  t.strictSame(warnings, ['no running container matches the peer apu (did you mean "api"?).']);
+});
+
+void tap.test('a suggestion has the rules of labels, and applying it stores none of them', async (t) => {
+  const lines = [
+    line('in', ofClass('outside'), db, byRule('outside:80')),
+    line('in', api, db, AUDITED),
+    line('in', web, db, AUDITED, { port: 81 }),
+  ];
+  const containers = [
+    running(db, { allow: ['outside:80', 'web:80'], allowOut: ['api'] }),
+    running(api),
+    running(web),
+  ];
+  const { apply, commands, suggested, rulesOfDb } = await setUp(t, lines, containers);
+  t.strictSame(
+    await rulesOfDb(),
+    ['api:80', 'outside:80', 'web:80', 'web:81'],
+    'it still works as an override',
+  );
+  const ofDb = () => commands.show('blue').entries.find(({ name }) => name === 'db');
+  await apply(await suggested());
+  t.strictSame(ofDb(), { name: 'db', allow: ['api:80', 'web:81'] });
+
+  containers[0] = running(db);
+  await apply(await suggested());
+  t.strictSame(
+    ofDb(),
+    { name: 'db', allow: ['api:80', 'web:81'] },
+    'the old flow does not bring the label back',
+  );
+  containers[0] = running(db, { allow: ['api:80'] });
+  t.match(await suggested(), 'db has api:80 both as its own and as a stored rule');
 });

@@ -18,7 +18,13 @@ void tap.test('every form of Compose labels gives the same rules', async (t) => 
     'services:\n  db:\n    labels: { overlayd.allow: [api:5432, web:80], overlayd.allow-out: [] }',
     'x-base: &base\n  labels: &labels\n    overlayd.allow: api:5432 web:80\n    overlayd.allow-out: old\n' +
       'services:\n  db:\n    <<: *base\n    labels: !override\n      <<: [*labels]\n      overlayd.allow-out: ~',
-    `---\nname: shop\n${PLAIN}      traefik.enable: true\n      overlayd.service: sql\n    image: postgres\n  idle:\nvolumes: {}`,
+    `---\nname: shop\n${PLAIN}      traefik.enable: true\n      overlayd.service: sql\n    image: postgres\n  idle: {}\nvolumes: {}`,
+    `version: '3'\nx-unused: { labels: [overlayd.allow=a] }\nx-overlay: { driver: overlayd }\n${PLAIN}` +
+      '    build: { labels: [overlayd.allow-out=a] }\n    command: [run, --label, overlayd.allow=a]\n' +
+      '  a: { labels: {} }\n  b: !reset null\n  c: { labels: !reset null, x-note: { overlayd.allow: a } }\n' +
+      'networks:\n  default:\n  blue: { labels: { overlayd.policy: deny } }\nvolumes:\nconfigs: {}\nsecrets: {}\nmodels: {}',
+    `${PLAIN.replace('labels:', 'labels: &all')}volumes:\n  data: { labels: *all }`,
+    JSON.stringify({ network: 'shop', entries: DB, declined: [], changedBy: 'a' }, undefined, 2),
   ];
   for (const form of forms) t.strictSame(entriesOf(form), DB, form);
   const windows = Buffer.from(`\ufeff${PLAIN.replaceAll('\n', '\r\n')}`, 'utf16le');
@@ -33,6 +39,21 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
     ['overlayd: cannot reach the daemon', 1, /has no "services"/],
     ['services:\n  db: { image: postgres }', 2, /no service has a policy label/],
     ['x-overlayd: {}\nservice:\n  db: {}', 2, /unknown key "service"/],
+    [`${PLAIN}api:\n    labels: { overlayd.allow: web }`, 6, /unknown key "api"/],
+    [`nmae: shop\n${PLAIN}`, 1, /unknown key "nmae" \(did you mean "name"/],
+    [`${PLAIN}x-overlay:\n  podman: { job: allow=a }`, 6, /unknown key "x-overlay"/],
+    [`${PLAIN}    api:\n      labels:\n        overlayd.allow: web`, 8, /inside "api"/],
+    [`${PLAIN}      api:\n        labels: [overlayd.allow=web]`, 7, /inside "api"/],
+    [`${PLAIN}volumes:\n  api:\n    labels:\n      - overlayd.allow=web`, 9, /inside "volumes"/],
+    [`${PLAIN}  x-overlayd:\n    podman: { job: allow=a }`, 6, /"x-overlayd" is no service/],
+    ['services:\n', 1, /"services" is empty/],
+    ['\nservices: {}\n', 2, /no service has a policy label/],
+    [`${PLAIN}  api:\n`, 6, /"api" is empty/],
+    [`${PLAIN}  api:\n    labels:\n`, 7, /"labels" is empty/],
+    [`${PLAIN}x-overlayd:\n  podman:\n`, 7, /"podman" is empty/],
+    ['{"entries": [\n{"name": "db", "allow_out": []}]}', 2, /did you mean "allowOut"/],
+    ['{"entries": [\n{"name": "db"}]}', 2, /needs a name and a list/],
+    ['entries: []', 1, /no list of entries/],
     [labels('a: b', 'overlayd.allow: web:8o'), 5, /overlayd.allow of "db": rule 1, "web:8o"/],
     [labels('overlayd.allow: |', '  web:80,', '  api:99999,', '  cron:1'), 6, /"api:99999"/],
     [labels('overlayd.allow_out: db'), 4, /did you mean "overlayd.allow-out"/],
@@ -44,11 +65,11 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
     [labels('overlayd.allow: { web: 80 }'), 4, /must be a text/],
     [labels('overlayd.groups: a b c d e f g h i'), 4, /at most 8 groups/],
     [
-      'services:\n  db:\n    labels:\n    overlayd.allow-out: a',
+      'services:\n  db:\n    labels: {}\n    overlayd.allow-out: a',
       4,
       /no rules are read from "overlayd.allow-out"/,
     ],
-    ['services:\n  db:\n    deploy:\n      labels: [overlayd.allow=a]', 3, /no rules are read from "deploy"/],
+    ['services:\n  db:\n    deploy:\n      labels: [overlayd.allow=a]', 4, /inside "deploy"/],
     ['services:\n  db:\n    label_file: a', 3, /does not follow "label_file"/],
     ['services:\n  db: api:5432', 2, /no rules are read/],
     ['services:\n  - db', 2, /"key: value"/],
@@ -56,7 +77,7 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
     ['services:\n\tdb: {}', 2, /Tabs/],
     [`${PLAIN}---\n${PLAIN}`, 6, /second YAML document/],
     [
-      `x: &a {labels: [overlayd.allow=a]}\nservices:\n${Array.from({ length: 5_000 }, (_, i) => ` s${i}: *a\n`).join('')}`,
+      `x-a: &a {labels: [overlayd.allow=a]}\nservices:\n${Array.from({ length: 5_000 }, (_, i) => ` s${i}: *a\n`).join('')}`,
       4_099,
       /at most 4096 entries/,
     ],
@@ -75,9 +96,9 @@ void tap.test('the file of "policy show" gives its entries back, and declines no
     { name: '007', groups: ['no', 'null'] },
     { name: 'null', groups: ['null'] },
   ];
-  for (const each of [entries, []])
-    t.strictSame(parseRuleFile(storedFile({ network: 'shop', entries: each, declined: [] }), 'f'), {
-      entries: each,
-      reviewed: 'none',
-    });
+  for (const each of [entries, []]) {
+    const set = { network: 'shop', entries: each, declined: [], revision: '0123456789abcdef' };
+    for (const text of [storedFile(set), storedFile(set, true), JSON.stringify(set)])
+      t.strictSame(parseRuleFile(text, 'f'), { entries: each, reviewed: 'none', revision: set.revision });
+  }
 });

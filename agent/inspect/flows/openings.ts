@@ -1,0 +1,105 @@
+/**
+ * Finds the running containers that a change of stored rules opens: a container loses its last list, gets a
+ * rule that allows more, or has a rule for a group that gains a member.
+ */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { coversPort } from '../../../proto/policy/match.ts';
+import { formatPeer, formatRule } from '../../../proto/policy/rules.ts';
+import type { Peer } from '../../../proto/policy/rules.ts';
+import type { SourcedRule } from '../../../proto/policy/stored-rules.ts';
+import { DIRECTIONS } from './drafts.ts';
+import type { FlowJudge, Wanted } from './judge.ts';
+import { paced } from './merge.ts';
+import type { ContainerPolicy, Opening } from './schemas.ts';
+
+/** The running containers that each name matches, under one version of the stored rules. */
+export class Matches {
+  readonly judge: FlowJudge;
+  /** By the network in lower case, and the name. */
+  readonly #holders = new Map<string, Map<string, Set<ContainerPolicy>>>();
+
+  constructor(containers: readonly ContainerPolicy[], judge: FlowJudge) {
+    this.judge = judge;
+    for (const container of containers) {
+      const names = getOrInsert(this.#holders, container.network.toLowerCase(), () => new Map());
+      for (const name of judge.namesOf(container))
+        getOrInsert(names, name, () => new Set<ContainerPolicy>()).add(container);
+    }
+  }
+
+  namesOn(network: string): string[] {
+    return [...(this.#holders.get(network.toLowerCase())?.keys() ?? [])];
+  }
+
+  of(network: string, name: string): ReadonlySet<ContainerPolicy> {
+    return this.#holders.get(network.toLowerCase())?.get(name) ?? new Set();
+  }
+}
+
+/** As for denied flows, the modes `off` and `audit` are judged as `deny`. */
+export async function openingsOf(
+  containers: readonly ContainerPolicy[],
+  mode: string,
+  before: Matches,
+  after: Matches,
+): Promise<Opening[]> {
+  const openings: Opening[] = [];
+  /** The replicas of a service have the same lists. */
+  const known = new Map<string, string[]>();
+  for await (const container of paced(containers)) {
+    const { name, host, network, runtime, state } = container;
+    if (runtime === 'kubernetes' || state === 'invalid') continue;
+    for (const direction of DIRECTIONS) {
+      const [old, next] = [before, after].map(({ judge }) => {
+        const rules = judge.listsOf(container)[direction]?.filter(isInForce);
+        return rules ?? (direction === 'in' && mode !== 'labels' ? [] : undefined);
+      });
+      if (old === undefined) continue;
+      const key = JSON.stringify([network, old.map(formatRule), next?.map(formatRule)]);
+      const rules = getOrInsert(known, key, () => {
+        const wider = next?.filter((rule) => !isIncluded(rule, old, network, before, after));
+        return [...new Set(wider?.map(formatRule))];
+      });
+      if (next === undefined || rules.length > 0)
+        openings.push({
+          container: name,
+          host,
+          network,
+          direction,
+          isUnrestricted: next === undefined,
+          rules,
+        });
+    }
+  }
+  return openings;
+}
+
+function isInForce({ isSurplus }: SourcedRule): boolean {
+  return isSurplus !== true;
+}
+
+/** Whether the old rules have allowed everything that `rule` allows. */
+function isIncluded(
+  rule: Wanted,
+  old: readonly Wanted[],
+  network: string,
+  before: Matches,
+  after: Matches,
+): boolean {
+  const { peer, protocol, ports = [0, 0] } = rule;
+  const peers = old
+    .filter((each) => ports.every((port) => coversPort(each, protocol, port)))
+    .map((each) => each.peer);
+  const networkOf = (each: Peer): string => ('network' in each ? each.network : undefined) ?? network;
+  const isSame = peers.some((each) => formatPeer(each) === formatPeer(peer));
+  if (peer.kind === 'host' || peer.kind === 'internet')
+    return isSame || peers.some(({ kind }) => kind === 'outside');
+  if (peer.kind !== 'name') return isSame;
+  if (peers.some((each) => each.kind === 'any' && networkOf(each) === networkOf(peer))) return true;
+  const matched = [...after.of(networkOf(peer), peer.name)];
+  if (matched.length === 0) return isSame;
+  const earlier = peers.flatMap((each) =>
+    each.kind === 'name' ? before.of(networkOf(each), each.name) : [],
+  );
+  return matched.every((container) => earlier.some((holders) => holders.has(container)));
+}

@@ -1,0 +1,73 @@
+/** Warns where the entries of `policy apply` match fewer or more containers than their author expects. */
+import { RULES_MAX, parsePolicy } from '../../../proto/policy/rules.ts';
+import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { didYouMean } from '../../platform/config/nearest.ts';
+import { DIRECTIONS } from './drafts.ts';
+import type { Matches } from './openings.ts';
+import type { ContainerPolicy } from './schemas.ts';
+
+/** `listed` shows this many names, and only those get the search for a similar one. */
+const SHOWN_MAX = 10;
+
+/** `all` has the running containers of the network. */
+export function ruleWarnings(
+  network: string,
+  mode: string,
+  entries: readonly RuleEntry[],
+  all: readonly ContainerPolicy[],
+  matches: Matches,
+): string[] {
+  if (entries.length === 0) return [];
+  const { judge } = matches;
+  const containers = all.filter(({ runtime }) => runtime !== 'kubernetes');
+  const used = new Set(containers.flatMap((each) => judge.listsOf(each).entries));
+  const targets = entries.map(({ name }) => name);
+  const unused = targets.filter((name) => !used.has(name));
+  const peers = [...new Set(entries.flatMap(peersOf))];
+  const holdersOf = (peer: string): ContainerPolicy[] => [...matches.of(...partsOf(peer, network))];
+  const unmatched = peers.filter((peer) => holdersOf(peer).length === 0);
+  const withNearest = (names: readonly string[]): string =>
+    listed(
+      names.map((text, index) => {
+        const [on, name] = partsOf(text, network);
+        return index < SHOWN_MAX ? `${text}${didYouMean(name, matches.namesOn(on))}` : text;
+      }),
+      SHOWN_MAX,
+    );
+  // A group is meant to span projects, but the name of a service rarely is.
+  const shared = [...new Set([...targets, ...peers])].filter((text) => {
+    const [, name] = partsOf(text, network);
+    const services = holdersOf(text).filter(({ workload }) => workload.toLowerCase() === name);
+    return new Set(services.flatMap(({ project }) => project ?? [])).size > 1;
+  });
+  const full = containers.filter((each) =>
+    DIRECTIONS.some((direction) => judge.listsOf(each)[direction]?.some(({ isSurplus }) => isSurplus)),
+  );
+  const warnings = [
+    mode === 'off' &&
+      `network "${network}" has the policy mode off, so it ignores the rules. Run "overlayd networks update ${network} --policy audit".`,
+    unused.length > 0 && `no running container has the policy name ${withNearest(unused)}.`,
+    unmatched.length > 0 && `no running container matches the peer ${withNearest(unmatched)}.`,
+    shared.length > 0 &&
+      `several Compose projects have the service ${listed(shared)}, and the rules mean all of them. To mean one, apply its file with --project, or write PROJECT/${shared[0]}.`,
+    containers.length < all.length &&
+      'stored rules do not apply to Kubernetes pods, which keep to NetworkPolicy.',
+    full.length > 0 &&
+      `${listed(full.map(({ name }) => name))} would have more than ${RULES_MAX} rules, and the last stored ones match nothing.`,
+  ];
+  return warnings.filter((warning) => warning !== false);
+}
+
+/** The names in the entry's rules, as `NAME` or `NAME@NETWORK`. */
+function peersOf(entry: RuleEntry): string[] {
+  const { allow = [], allowOut = [] } = parsePolicy(entry).value ?? {};
+  return [...allow, ...allowOut].flatMap(({ peer }) =>
+    peer.kind === 'name' ? [peer.name, peer.network].filter(Boolean).join('@') : [],
+  );
+}
+
+function partsOf(peer: string, ownNetwork: string): [network: string, name: string] {
+  const [name = '', network = ownNetwork] = peer.split('@');
+  return [network, name];
+}
