@@ -232,6 +232,24 @@ dockerTest("policy from Docker's labels", async (t) => {
       'the bare name in the label matches both projects',
     );
     await reports(/use the name "api", which matches the Compose projects other, shop/);
+
+    const apply = (text: string, ...flags: string[]) => {
+      writeFileSync(file, text);
+      return hosts.daemon(0).client('policy', 'apply', SHOP, file, ...flags);
+    };
+    const named = 'name: other\nservices:\n  api: { labels: [overlayd.allow=shop/db:80] }';
+    sub.match(await apply(named, '--dry-run'), { status: 0, stderr: /the entries shop\/db are kept/ });
+    sub.match(await apply(named, '--dry-run', '--all'), { stdout: /shop\/db: .* \(list removed\)/ });
+    sub.match(await apply(named, '--project', 'other'), {
+      stdout: /\n {2}other-api \(h1\): from shop\/db:80\n/,
+    });
+    sub.match(await apply(COMPOSE, '--project', 'shop'), {
+      stdout: /shop\/db: overlayd.allow \+shop\/api:5432 -/,
+    });
+    sub.strictSame(
+      await wrongVerdicts(db, [...targets([other.ipv4], 80, true), ...targets([api.ipv4], 80, false)]),
+      [],
+    );
     await store(SHOP);
     await engine.docker('rm', '-f', 'other-api');
   });

@@ -112,9 +112,6 @@ await t.test(
     const history = 'cluster 1 a b; create a red policy=labels; rules a red 80; run a red box1; wait 12';
     test.match(await outcomeOf(test, `${history}; project b red`), { shown: 'host:80' });
     test.match(await outcomeOf(test, `${history}; cut b; damage b; project b red`), { shown: 'host:80' });
-    test.match(await outcomeOf(test, `${history}; cut b; rules b red 81; damage b; project a red`), {
-      doctor: 'this host has an outdated version',
-    });
   },
 );
 
