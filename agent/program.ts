@@ -30,12 +30,13 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
     containers: async (context) =>
       (await import('./inspect/listings/cli/containers.ts')).containersCommand(context),
     services: async (context) => {
-      const { publishCommand, unpublishCommand } = await import('./overlay/ports/cli.ts');
+      const { claimCommand, publishCommand, unpublishCommand } = await import('./overlay/ports/cli.ts');
       const { servicesCommand } = await import('./inspect/listings/cli/services.ts');
       const { joinServiceCommand, leaveServiceCommand } = await import('./runtimes/manual/cli.ts');
       const more = [
         publishCommand(context),
         unpublishCommand(context),
+        claimCommand(context),
         joinServiceCommand(),
         leaveServiceCommand(),
       ];

@@ -81,15 +81,17 @@ export class ServicePorts {
     return this.#nextMs;
   }
 
-  /** Opens or closes a port. Throws what `keep` throws, and RangeError when there are too many. */
-  change(now: number, port: Omit<ServicePortRecord, 'atMs' | 'by'>): void {
-    const key = keyOf(port);
-    const before = this.#ports.get(key);
-    if (before === undefined && this.#ports.size >= SERVICE_PORTS_MAX)
-      throw new RangeError(`the limit of ${SERVICE_PORTS_MAX} published ports is reached`);
+  /** Opens or closes all ports or none. Throws what `keep` throws, and RangeError when there are too many. */
+  change(now: number, ...changed: readonly Omit<ServicePortRecord, 'atMs' | 'by'>[]): void {
     const { wall, self, keep } = this.#options;
-    const atMs = Math.max(Math.floor(wall()), (before?.atMs ?? 0) + 1);
-    const ports = new Map(this.#ports).set(key, { ...port, atMs, by: self });
+    const ports = new Map(this.#ports);
+    for (const port of changed) {
+      const key = keyOf(port);
+      const atMs = Math.max(Math.floor(wall()), (ports.get(key)?.atMs ?? 0) + 1);
+      ports.set(key, { ...port, atMs, by: self });
+    }
+    if (ports.size > SERVICE_PORTS_MAX)
+      throw new RangeError(`the limit of ${SERVICE_PORTS_MAX} published ports is reached`);
     keep([...ports.values()]);
     this.#set(ports);
     this.#isKept = true;

@@ -84,6 +84,8 @@ export const CAPABILITY = {
   keepsContainers: 262_144,
   /** Sends no gossip through its uplink to a host with which it uses the private network. */
   prefersLan: 524_288,
+  /** Tells other hosts which mesh ports it does not open (proto/state/wire/rpc.ts). */
+  meshPortCheck: 1_048_576,
 } as const;
 
 const MAGIC_O = 0x4f;

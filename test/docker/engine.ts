@@ -78,6 +78,7 @@ export interface DockerdOptions {
   readonly liveRestore?: boolean;
   /** Uses the containerd image store. Needs Docker 28. */
   readonly containerdStore?: boolean;
+  readonly userlandProxy?: boolean;
 }
 
 export interface RunOptions {
@@ -307,6 +308,7 @@ export class Engine {
         `unix://${this.socket}`,
         `--cgroup-parent=/${cgroup}`,
         ...(this.#options.liveRestore === true ? ['--live-restore'] : []),
+        ...(this.#options.userlandProxy === false ? ['--userland-proxy=false'] : []),
       ]),
       join(this.#scratch, 'dockerd.log'),
     );

@@ -65,6 +65,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
   const capabilities =
     CAPABILITY.relocation |
     CAPABILITY.listing |
+    CAPABILITY.meshPortCheck |
     CAPABILITY.adoptable |
     CAPABILITY.starting |
     CAPABILITY.nat |

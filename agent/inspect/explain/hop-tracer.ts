@@ -45,7 +45,7 @@ export interface HopTracerOptions extends DirectoryOptions, PolicyOptions {
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'dryRun' | 'hostLink'>;
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named' | 'ipOwner' | 'vtep'>;
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
-  readonly ports: Pick<PortsFeature, 'pathOf' | 'meshNetworkOf'>;
+  readonly ports: Pick<PortsFeature, 'pathOf' | 'meshNetworkOf' | 'whyMeshPortIsClosed'>;
   readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
 
@@ -94,11 +94,17 @@ export class HopTracer {
     // A host's name stands for one address, which the client may be unable to use.
     const to = ipKind(from) === 'loopback' ? from : ofFamily([given, ...ownIps(swim)], from);
     if (to === undefined) throw lacksFamily({ name: host, ips: [] }, from);
-    const path =
-      protocol === 'icmp'
-        ? undefined
-        : ports.pathOf({ from, to: behindNat(swim, to), protocol, port }, this.#isGateway(to));
-    if (path === undefined) return { from, to, leg: { host, outcome: 'to-host' } };
+    if (protocol === 'icmp') return { from, to, leg: { host, outcome: 'to-host' } };
+    const arriving = { from, to: behindNat(swim, to), protocol, port };
+    const path = ports.pathOf(arriving, this.#isGateway(to));
+    if (path === undefined) {
+      const closed = ports.whyMeshPortIsClosed(arriving);
+      const remark = closed && {
+        detail: `Mesh port ${port}/${protocol} is not open on ${host}: ${closed.why}.`,
+        fix: `On ${host}: ${closed.fix}`,
+      };
+      return { from, to, leg: { host, outcome: 'to-host', ...remark } };
+    }
     const { connection, isMesh, proxy } = path;
     if (proxy === 'denies') {
       const [receiver = { name: '', ips: [connection.to] }] = new Directory(this.#options).find(

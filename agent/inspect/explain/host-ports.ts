@@ -48,7 +48,8 @@ export class HostPorts {
     const hop = isLocal
       ? (unknown ?? (await this.#trace(leg.host, connection)))
       : await this.fromOutside(connection);
-    if (hop === undefined || (hop.leg.outcome === 'to-host' && hop.leg.cause === undefined)) return [first];
+    if (hop === undefined || (hop.leg.outcome === 'to-host' && (hop.leg.cause ?? hop.leg.fix) === undefined))
+      return [first];
     if (unknown !== undefined) return [unknown];
     const { detail, ...bare } = leg;
     return [detail === NOT_TRANSLATED_YET ? { ...first, leg: bare } : first, hop];

@@ -5,11 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { procNetBytes } from '../../platform/io/proc-net.ts';
+import { listenersIn, procNetBytes } from '../../platform/io/proc-net.ts';
 import type { Leg } from './schemas.ts';
-
-/** The socket states TCP_LISTEN and, for an unconnected UDP socket, TCP_CLOSE. */
-const LISTENING = { tcp: '0A', udp: '07' } as const;
 
 export interface Destination {
   readonly name: string;
@@ -33,12 +30,9 @@ export function listenerRemark(
   const entry = ipFamily(ip) === 4 ? `-- ${ip}\n` : Buffer.from(ipToBytes(ip) ?? []).toString('hex');
   const table = read(protocol);
   if (addresses?.includes(entry) !== true || table === undefined) return undefined;
-  const bound = `${table}${read(`${protocol}6`) ?? ''}`.split('\n').flatMap((line) => {
-    const [, address = '', portHex = '', state] =
-      /^\s*\d+: (\w{8}|\w{32}):(\w{4}) \S+ (\w\w) /.exec(line) ?? [];
-    const isWanted = state === LISTENING[protocol] && Number.parseInt(portHex, 16) === port;
-    return isWanted ? (bytesToIp(procNetBytes(address)) ?? []) : [];
-  });
+  const bound = listenersIn(`${table}${read(`${protocol}6`) ?? ''}`, protocol).flatMap((socket) =>
+    socket.port === port ? (bytesToIp(procNetBytes(socket.address)) ?? []) : [],
+  );
   const accepting = [ip, '::', ...(ipFamily(ip) === 4 ? ['0.0.0.0'] : [])];
   if (bound.some((address) => accepting.includes(address))) return undefined;
   const where = `${protocol.toUpperCase()} port ${port}`;

@@ -8,8 +8,8 @@ import { TokenBucket } from '../../../proto/token-bucket.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
-import { requestSchema, responseSchema } from './schemas.ts';
-import type { ListingRequest, ListingResponse, Row } from './schemas.ts';
+import { checkRequestSchema, closedPortsSchema, requestSchema, responseSchema } from './schemas.ts';
+import type { ClosedPorts, ListingRequest, ListingResponse, Row } from './schemas.ts';
 
 /**
  * The size limit for the rows of a response. The other half of the message is reserved for the fields around
@@ -42,6 +42,8 @@ export interface ExchangeOptions extends RpcTransport {
   readonly attached: () => readonly { readonly name: string; readonly vni: number }[];
   /** The matching rows of all networks. */
   readonly rows: (request: ListingRequest) => readonly Row[];
+  /** The mesh ports among these ranges that this host does not open. */
+  readonly closedPorts: (ports: readonly string[]) => Promise<ClosedPorts>;
 }
 
 export class ListingExchange extends PeerRpc {
@@ -52,13 +54,28 @@ export class ListingExchange extends PeerRpc {
     super(LISTING, options, (json) => budget.run(() => respond(options, json)) ?? []);
   }
 
+  /** Like `ask`, for a host with the capability `meshPortCheck`. */
+  async askClosedPorts(
+    host: string,
+    ports: readonly string[],
+    timeoutMs: number,
+  ): Promise<ClosedPorts | undefined> {
+    return closedPortsSchema.safeParse(await this.call(host, { subject: 'mesh-ports', ports }, timeoutMs))
+      .data;
+  }
+
   /** Resolves to undefined if the host sends no valid response in time. */
   async ask(host: string, request: ListingRequest, timeoutMs: number): Promise<ListingResponse | undefined> {
     return responseSchema.safeParse(await this.call(host, request, timeoutMs)).data;
   }
 }
 
-function respond({ attached, rows }: ExchangeOptions, json: unknown): ListingResponse {
+function respond(
+  { attached, rows, closedPorts }: ExchangeOptions,
+  json: unknown,
+): ListingResponse | Promise<ClosedPorts> {
+  const check = checkRequestSchema.safeParse(json).data;
+  if (check !== undefined) return closedPorts(check.ports);
   const request = requestSchema.parse(json);
   const byNetwork = new Map<string, Row[]>();
   for (const row of rows(request)) getOrInsert(byNetwork, row.network, () => []).push(row);

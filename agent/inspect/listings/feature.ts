@@ -8,9 +8,13 @@ import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
+import { formatPorts } from '../../platform/config/port-ranges.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { NetworksFeature } from '../../overlay/networks/feature.ts';
 import { fdbEntrySchema } from '../../overlay/networks/schemas.ts';
+import { portsApi, portsOfTexts } from '../../overlay/ports/api.ts';
+import type { MeshPortCheck } from '../../overlay/ports/api.ts';
+import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import { serviceSchema } from '../../overlay/services/schemas.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import type { ServicesFeature } from '../../overlay/services/feature.ts';
@@ -21,12 +25,16 @@ import { matchingContainers } from './container-filter.ts';
 import { ListingExchange } from './exchange.ts';
 import { hostState, listingTransport, notReadyGaps } from './hosts.ts';
 import type { ListingHosts } from './hosts.ts';
+import { checkMeshPorts } from './mesh-port-check.ts';
 import { NAMES_MAX, filterSchema } from './schemas.ts';
-import type { Filter, Gap, Listing, ListingRequest, Row } from './schemas.ts';
+import type { ClosedPorts, Filter, Gap, Listing, ListingRequest, Row } from './schemas.ts';
 
 export interface ListingsOptions extends ListingHosts {
   readonly networks: Pick<NetworksFeature, 'open' | 'fdb' | 'nameOf'>;
   readonly services: Pick<ServicesFeature, 'list' | 'show'>;
+  readonly ports: Pick<PortsFeature, 'closedAmong'>;
+  /** The names of all hosts, including those that are down. */
+  readonly hosts: () => readonly string[];
 }
 
 interface Subject<R extends Row> {
@@ -55,6 +63,7 @@ export class ListingsFeature implements Feature {
     this.#exchange = new ListingExchange({
       ...listingTransport(options),
       attached: () => joined.list(),
+      closedPorts: (ports) => this.#closedPorts(ports),
       rows: (request) =>
         request.subject === 'containers'
           ? matchingContainers(networks.fdb.entries(), request)
@@ -72,6 +81,7 @@ export class ListingsFeature implements Feature {
         );
       }),
       route(listingsApi.services, ({ query: { network, name } }) => this.services(network, name)),
+      route(portsApi.check, ({ body }) => this.#checkMeshPorts(formatPorts(portsOfTexts(body.ports)))),
     ];
   }
 
@@ -87,6 +97,20 @@ export class ListingsFeature implements Feature {
 
   close(): void {
     this.#exchange.close();
+  }
+
+  async #closedPorts(ports: readonly string[]): Promise<ClosedPorts> {
+    return { closed: await this.#options.ports.closedAmong(portsOfTexts(ports)) };
+  }
+
+  #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
+    const { gossip, hosts } = this.#options;
+    const { name: self } = gossip.swim.self;
+    return checkMeshPorts([...new Set([self, ...hosts()])], {
+      stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, CAPABILITY.meshPortCheck)),
+      ask: (host, timeoutMs) =>
+        host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs),
+    });
   }
 
   async #list<R extends Row>(

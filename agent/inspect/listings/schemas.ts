@@ -1,6 +1,8 @@
 /** The JSON of the cluster-wide listings, as used in the admin API and between hosts. */
 import { z } from 'zod';
 import { fdbEntrySchema } from '../../overlay/networks/schemas.ts';
+import { closedRangeSchema, portRangesSchema } from '../../overlay/ports/api.ts';
+import { MESH_PORTS_MAX } from '../../overlay/ports/mesh-ports.ts';
 import { serviceSchema } from '../../overlay/services/schemas.ts';
 
 export const gapSchema = z.object({
@@ -48,6 +50,10 @@ export const responseSchema = z.array(
   z.object({ vni: z.int(), rows: z.array(z.unknown()), omitted: z.int().nonnegative() }),
 );
 
+export const checkRequestSchema = z.object({ subject: z.literal('mesh-ports'), ports: portRangesSchema });
+export const closedPortsSchema = z.object({ closed: z.array(closedRangeSchema).max(MESH_PORTS_MAX) });
+
+export type ClosedPorts = z.infer<typeof closedPortsSchema>;
 export type Filter = z.infer<typeof filterSchema>;
 export type ListingRequest = z.infer<typeof requestSchema>;
 export type ListingResponse = z.infer<typeof responseSchema>;

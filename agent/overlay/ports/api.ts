@@ -2,6 +2,9 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
+import { parsePortRange, portsOfRange } from '../../platform/config/port-ranges.ts';
+import type { HostPort } from '../../platform/config/port-ranges.ts';
+import { MESH_PORTS_MAX } from './mesh-ports.ts';
 import type { ServiceName } from './service-publisher.ts';
 
 const openPortSchema = z.object({
@@ -27,7 +30,9 @@ const servicePortSchema = z.object({
   port: port.describe('The port on which the containers listen'),
 });
 named('ServicePort', servicePortSchema);
-const servicePortsSchema = z.array(servicePortSchema).min(1).max(256);
+/** The limit of ports in one command. */
+export const COMMAND_PORTS_MAX = 256;
+const servicePortsSchema = z.array(servicePortSchema).min(1).max(COMMAND_PORTS_MAX);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
 const changeSchema = z.strictObject({
   network: z.string().optional().describe('Required if several networks have the name'),
@@ -35,6 +40,46 @@ const changeSchema = z.strictObject({
 });
 named('ServicePortsChange', changeSchema);
 const parameters = { name: 'The name or alias of the containers' };
+
+/** The ranges are counted before they are expanded, because another host may have sent them. */
+export const portRangesSchema = z
+  .array(z.string().refine((text) => parsePortRange(text) !== undefined, 'expected a port or a range'))
+  .refine(
+    (texts) => texts.reduce((sum, text) => sum + (parsePortRange(text)?.count ?? 0), 0) <= MESH_PORTS_MAX,
+    `expected at most ${MESH_PORTS_MAX} ports`,
+  )
+  .describe(`Ports and ranges such as 443/udp or 8000-8010/tcp, with at most ${MESH_PORTS_MAX} ports in all`);
+
+/** Expands ranges that `portRangesSchema` has accepted. */
+export function portsOfTexts(texts: readonly string[]): HostPort[] {
+  return texts.flatMap((text) => portsOfRange(parsePortRange(text)!));
+}
+
+const CLOSED_REASONS = 'in-use, excluded (by ingress-ports), ingress-off or failed';
+export const closedRangeSchema = z.object({
+  ports: z.string().max(32).describe('A port or a range'),
+  reason: z.string().max(64).describe(CLOSED_REASONS),
+});
+export type ClosedRange = z.infer<typeof closedRangeSchema>;
+const checkSchema = z.object({
+  closed: z.array(closedRangeSchema.extend({ host: z.string() })),
+  unknown: z.array(
+    z.object({ host: z.string(), reason: z.string().describe('host-down, older-version or no-answer') }),
+  ),
+});
+export type MeshPortCheck = z.infer<typeof checkSchema>;
+named('MeshPortCheck', checkSchema);
+const claimedSchema = z.array(
+  named(
+    'ClaimedPort',
+    servicePortSchema.omit({ port: true }).extend({
+      state: z
+        .string()
+        .describe(`open, unpublished, or the reason why the port is closed: ${CLOSED_REASONS}`),
+    }),
+  ),
+);
+const rangesSchema = named('PortRanges', z.strictObject({ ports: portRangesSchema }));
 
 export const portsApi = {
   list: defineRoute({
@@ -59,15 +104,31 @@ export const portsApi = {
     parameters,
     body: changeSchema,
   }),
+  claim: defineRoute({
+    method: 'POST',
+    path: '/v1/mesh-ports/claim',
+    summary: 'Hand ports that other programs have used on this host over to the mesh ports',
+    response: claimedSchema,
+    body: rangesSchema,
+  }),
+  check: defineRoute({
+    method: 'POST',
+    path: '/v1/mesh-ports/check',
+    summary: 'Ask all hosts which of these ports they do not open as mesh ports. Nothing is changed',
+    response: checkSchema,
+    body: rangesSchema,
+  }),
 };
 
 interface PortCommands {
   list(): readonly OpenPort[];
-  /** `publish` and `unpublish` throw OverlaydError. */
+  /** The following commands throw OverlaydError. */
   publish(service: ServiceName, ports: ServicePorts): Promise<void>;
   unpublish(service: ServiceName, ports: ServicePorts): Promise<void>;
+  claim(ports: readonly HostPort[]): Promise<z.infer<typeof claimedSchema>>;
 }
 
+/** The listings serve `portsApi.check`, because they query other hosts. */
 export function portsRoutes(commands: PortCommands): Route[] {
   return [
     route(portsApi.list, () => commands.list()),
@@ -79,5 +140,6 @@ export function portsRoutes(commands: PortCommands): Route[] {
       await commands.unpublish({ name, network }, ports);
       return ports;
     }),
+    route(portsApi.claim, ({ body }) => commands.claim(portsOfTexts(body.ports))),
   ];
 }

@@ -1,36 +1,53 @@
-/** `overlayd services publish` and `unpublish`. */
+/** `overlayd services publish`, `unpublish` and `claim`. */
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson, printable } from '../../platform/cli/output.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { portsApi } from './api.ts';
+import {
+  formatPortRange,
+  formatPorts,
+  formatSpan,
+  parsePortRange,
+  portsOfRange,
+} from '../../platform/config/port-ranges.ts';
+import type { PortRange } from '../../platform/config/port-ranges.ts';
+import { COMMAND_PORTS_MAX, portsApi } from './api.ts';
 import type { ServicePorts } from './api.ts';
+import { reasonText } from './closed-ports.ts';
+import { askHosts, checkWarnings, hostFields } from './host-check.ts';
+import { keyOfPort } from './mesh-ports.ts';
 
 type Flags = ClientOptions & { readonly network?: string };
-type Port = ServicePorts[number];
-
-const PORT = /^(?:(\d{1,5}):)?(\d{1,5})(?:\/(tcp|udp))?$/;
+/** `port` is the container port of the first host port. */
+type Mapping = PortRange & { readonly port: number };
 
 export function publishCommand(context: CliContext): Command {
   return clientVerb('publish', 'open mesh ports for running containers', [
     'overlayd services publish web 8080:80',
+    'overlayd services publish sip 10000-10100:10000-10100/udp',
     'overlayd services publish dns 53:53/udp 53:53 --network blue',
   ])
     .argument('<NAME>', 'name or alias of the containers, on a network with --opt mesh')
-    .argument('<PORT...>', 'host port and container port: 8080:80 or 8080:80/udp')
+    .argument('<PORT...>', 'host port and container port: 8080:80, 8080:80/udp or 8000-8010:9000-9010')
     .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
       const { network, ...options } = command.optsWithGlobals<Flags>();
-      const ports = texts.map((text) => readPort(text, true));
+      const mappings = texts.map((text) => readMapping(text, true));
+      const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
       await withClient(options.socket, (client) =>
         client.ask(portsApi.publish, { parameters: { name }, body }),
       );
-      printPorts(context, options, ports, ({ hostPort, port, protocol }) => {
-        return `mesh port ${hostPort}/${protocol} is forwarded to port ${port} of ${name}`;
+      const check = await askHosts(options.socket, mappings.map(formatPortRange));
+      const lines = mappings.map((mapping) => {
+        const target = formatSpan(mapping.port, mapping.count);
+        return `mesh port ${formatPortRange(mapping)} is forwarded to port ${target} of ${name}`;
       });
+      const json = ports.map((port) => ({ ...port, ...hostFields(check, port) }));
+      print(context, options, json, lines);
+      for (const line of checkWarnings(check)) context.err(`overlayd: ${printable(line)}\n`);
     });
 }
 
@@ -39,45 +56,74 @@ export function unpublishCommand(context: CliContext): Command {
     'overlayd services unpublish web 8080:80',
   ])
     .argument('<NAME>', 'name for which the ports were published')
-    .argument('<PORT...>', 'the published mapping, or only its host port: 8080 or 8080/udp')
+    .argument('<PORT...>', 'the published mapping, or only its host port: 8080, 8080/udp or 8000-8010')
     .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
       const { network, ...options } = command.optsWithGlobals<Flags>();
-      const ports = texts.map((text) => readPort(text, false));
+      const mappings = texts.map((text) => readMapping(text, false));
+      const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
       await withClient(options.socket, (client) =>
         client.ask(portsApi.unpublish, { parameters: { name }, body }),
       );
-      printPorts(
-        context,
-        options,
-        ports,
-        ({ hostPort, protocol }) => `port ${hostPort}/${protocol} is closed`,
-      );
+      const lines = mappings.map((mapping) => `port ${formatPortRange(mapping)} is closed`);
+      print(context, options, ports, lines);
     });
 }
 
-function readPort(text: string, needsBoth: boolean): Port {
-  const [, first, last = '', protocol = 'tcp'] = PORT.exec(text) ?? [];
-  const [hostPort, port] = [Number(first ?? last), Number(last)];
-  const isPort = (each: number): boolean => each >= 1 && each <= 65_535;
-  if (isPort(hostPort) && isPort(port) && (first !== undefined || !needsBoth))
-    return { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, port };
-  throw new OverlaydError(
-    'OVL_USAGE',
-    `${JSON.stringify(text)} is not a valid port mapping: write it as 8080:80 or 8080:80/udp`,
-    {
+export function claimCommand(context: CliContext): Command {
+  return clientVerb('claim', 'hand a port that another program has used on this host over to its mesh port', [
+    'overlayd services claim 443 443/udp',
+  ])
+    .argument('<PORT...>', 'port of this host: 8080, 8080/udp or 8000-8010')
+    .action(async (texts: readonly string[], _: unknown, command: Command) => {
+      const options = command.optsWithGlobals<Flags>();
+      const ports = formatPorts(portsOf(texts.map((text) => readMapping(text, false))));
+      const claimed = await withClient(options.socket, (client) =>
+        client.ask(portsApi.claim, { body: { ports } }),
+      );
+      const lines = claimed.map(({ state, ...port }) => {
+        if (state === 'unpublished') return `port ${keyOfPort(port)} opens on this host once it is published`;
+        if (state === 'open') return `mesh port ${keyOfPort(port)} is open on this host`;
+        return `mesh port ${keyOfPort(port)} is still not open on this host: ${reasonText(state)}`;
+      });
+      print(context, options, claimed, lines);
+    });
+}
+
+function readMapping(text: string, needsBoth: boolean): Mapping {
+  const [, left, right = ''] = /^(?:([\d-]+):)?(.*)$/.exec(text) ?? [];
+  const [host, container] = [parsePortRange(left ?? right), parsePortRange(right)];
+  const invalid = (why: string): OverlaydError =>
+    new OverlaydError('OVL_USAGE', `${JSON.stringify(text)} is not a valid port mapping: ${why}`, {
       exitCode: 2,
-    },
+    });
+  if (host === undefined || container === undefined || (left === undefined && needsBoth))
+    throw invalid(
+      `write it as ${needsBoth ? '8080:80, 8080:80/udp or 8000-8010:9000-9010' : '8080, 8080/udp or 8000-8010'}`,
+    );
+  if (host.count !== container.count) throw invalid('both sides must have the same number of ports');
+  return { ...container, hostPort: host.hostPort, port: container.hostPort };
+}
+
+/** Throws OverlaydError. */
+function portsOf(mappings: readonly Mapping[]): ServicePorts {
+  const count = mappings.reduce((sum, mapping) => sum + mapping.count, 0);
+  if (count > COMMAND_PORTS_MAX)
+    throw new OverlaydError(
+      'OVL_USAGE',
+      `one command takes at most ${COMMAND_PORTS_MAX} ports, not ${count}`,
+      {
+        hint: 'Split the ports into several commands.',
+        exitCode: 2,
+      },
+    );
+  return mappings.flatMap((mapping) =>
+    portsOfRange(mapping).map((port, i) => ({ ...port, port: mapping.port + i })),
   );
 }
 
-function printPorts(
-  context: CliContext,
-  options: ClientOptions,
-  ports: ServicePorts,
-  text: (port: Port) => string,
-): void {
-  if (options.output === 'json') printJson(context, ports);
-  else context.out(ports.map((port) => `${printable(text(port))}\n`).join(''));
+function print(context: CliContext, { output }: ClientOptions, json: object, lines: readonly string[]): void {
+  if (output === 'json') printJson(context, json);
+  else context.out(lines.map((line) => `${printable(line)}\n`).join(''));
 }

@@ -4,14 +4,18 @@
  */
 import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
 import type { Route } from '../../platform/api/route.ts';
-import { limited } from '../../platform/base/finding.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import type { HostPort } from '../../platform/config/port-ranges.ts';
 import type { Endpoint, EndpointChange } from '../endpoints/endpoint.ts';
-import type { Feature } from '../../platform/feature/feature.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
+import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
 import { savedRules } from '../gateway/firewall.ts';
@@ -23,8 +27,9 @@ import type { Saved } from '../gateway/saved-rules.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import type { PolicyEnforcer } from '../policy/interface.ts';
 import { portsRoutes } from './api.ts';
-import type { OpenPort } from './api.ts';
+import type { ClosedRange, OpenPort } from './api.ts';
 import { ClientFilter, clientRulesOf } from './client-rules.ts';
+import { causeOf, groupClosed } from './closed-ports.ts';
 import { portsFindings } from './findings.ts';
 import { hostPortFindings } from './host-port-rules.ts';
 import { PROXY_LIMIT, rangeLimits } from './limits.ts';
@@ -37,7 +42,7 @@ import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
 import { findBlockingRule } from './blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
-import { portKey } from './mesh-ports.ts';
+import { keyOfPort, portKey } from './mesh-ports.ts';
 import { isForwarded } from './rules.ts';
 import type { ServicePublisherOptions } from './service-publisher.ts';
 import { ServicePublisher } from './service-publisher.ts';
@@ -59,11 +64,14 @@ export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOpt
   /** Returns the address that this host advertises. */
   readonly source: () => string;
   readonly hasHostLink: boolean;
+  readonly isIngress: boolean;
   readonly policy: Pick<PolicyEnforcer, 'list' | 'members' | 'changed'>;
 }
 
 const RETRY_SECONDS = 2;
 const AUDIT_SECONDS = 60;
+/** The interval at which an ingress host looks for the ports of other programs. */
+const SURVEY_SECONDS = 10;
 
 export class PortsFeature implements Feature {
   readonly metrics: readonly Metric[];
@@ -98,6 +106,13 @@ export class PortsFeature implements Feature {
       list: () => this.published(),
       publish: (service, ports) => services.publish(service, ports),
       unpublish: (service, ports) => services.unpublish(service, ports),
+      claim: async (ports) => {
+        await this.publisher.claim(ports);
+        const closureOf = this.publisher.closures();
+        const stateOf = (port: HostPort): string =>
+          mesh.ports.has(keyOfPort(port)) ? (closureOf(port)?.reason ?? 'open') : 'unpublished';
+        return ports.map((port) => ({ ...port, state: stateOf(port) }));
+      },
     });
     const schedule = (): void => this.publisher.schedule();
     const copyRules = (): void => this.publisher.setClientRules(clientRulesOf(options.policy));
@@ -108,6 +123,7 @@ export class PortsFeature implements Feature {
       options.endpoints.watch((change) => this.#logUnpublished(change)),
       options.egress.changed.watch(schedule),
       ...options.meshChanges.map((source) => source.watch(schedule)),
+      options.isIngress ? everySeconds(SURVEY_SECONDS, () => void this.publisher.survey()) : () => undefined,
       watchBatched([], schedule, {
         seconds: RETRY_SECONDS,
         auditSeconds: AUDIT_SECONDS,
@@ -140,6 +156,29 @@ export class PortsFeature implements Feature {
     });
   }
 
+  /** The ports that this host does not open as mesh ports, or would not open if they were published. */
+  async closedAmong(ports: readonly HostPort[]): Promise<ClosedRange[]> {
+    // The survey may have to wait for a sync of many ports, and the requester does not wait that long.
+    void this.publisher.survey();
+    const closureOf = this.publisher.closures(await this.publisher.foreignPorts());
+    return groupClosed(ports, closureOf).flatMap(({ closure: { reason }, ranges }) =>
+      ranges.map((range) => ({ ports: range, reason })),
+    );
+  }
+
+  /** Undefined unless the connection leads to a mesh port that this host does not open. */
+  whyMeshPortIsClosed({ protocol, port: hostPort }: PortConnection): Cause | undefined {
+    const key = portKey(protocol, hostPort);
+    if (!this.#options.mesh.ports.has(key)) return undefined;
+    const closure = this.publisher.closures()({ protocol, hostPort });
+    return closure && causeOf(closure, [key]);
+  }
+
+  /** The option `ingress-ports` is read at each sync. */
+  prepareReload(): ReloadStep {
+    return { commit: () => this.publisher.sync() };
+  }
+
   /** The name of the network that has this mesh port. */
   meshNetworkOf({ protocol, port }: PortConnection): string | undefined {
     return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
@@ -159,12 +198,10 @@ export class PortsFeature implements Feature {
       return { everywhere: true, ...(holder !== network && { conflict: holder }) };
     };
     const opened: SharedPorts['opened'] = (name) =>
-      services
-        .filter((service) => service.name === name)
-        .map(({ protocol, hostPort, port }) => {
-          const range = { protocol, hostPort, port, count: 1 };
-          return { ...range, ...sharing(range) };
-        });
+      publishedRanges(services.filter((service) => service.name === name)).map((numbered) => {
+        const range = { ...numbered, protocol: numbered.protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp' };
+        return { ...range, ...sharing(range) };
+      });
     return { opened, sharing };
   }
 
@@ -181,12 +218,13 @@ export class PortsFeature implements Feature {
   async findings(): Promise<Finding[]> {
     const { gateway, network } = this.#options;
     const endpoints = this.publisher.endpoints();
+    await this.publisher.survey();
     await gateway.refresh();
     const unlinked = [...new Set(endpoints.map((each) => each.network))].flatMap((id) => {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
-    const { mesh, unread, source, upgrade } = this.#options;
+    const { mesh, occupied, unread, source, upgrade } = this.#options;
     const upgradeFile = upgrade.copiesMeshRules ? upgrade.path : undefined;
     const forwarded = { 4: this.#forwarded(4), 6: this.#forwarded(6) };
     const [rules, rules6] = [await this.#rules(4, forwarded[4]), await this.#rules(6, mesh.shown(6).ports)];
@@ -198,6 +236,7 @@ export class PortsFeature implements Feature {
       unpublished: this.#options.endpoints.list().flatMap((each) => this.#unpublished(each) ?? []),
       unreserved: this.publisher.unreserved,
       unopened: this.publisher.unopened,
+      closed: groupClosed(mesh.ports.values(), this.publisher.closures()),
       unlinked,
       isForwarding: this.publisher.targets().length === 0 || isForwarding(4),
       mesh: [...mesh.ports.values()],
@@ -211,6 +250,7 @@ export class PortsFeature implements Feature {
     const unreported = forwarded[4].filter(({ name }) => !reported.has(name));
     return [
       ...found,
+      ...(occupied.failure === undefined ? [] : [findingOf('published-ports', occupied.failure)]),
       ...ofPolicy,
       ...blockedPortFindings(4, unreported, source()),
       ...blockedPortFindings(6, forwarded[6], source()),

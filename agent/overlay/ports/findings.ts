@@ -2,10 +2,13 @@
 import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
 import type { Cause } from '../gateway/causes.ts';
 import { MOVE_DEFAULT } from '../gateway/overruled.ts';
 import { parseRule } from '../gateway/saved-rules.ts';
 import type { BlockingRule } from './blocking-rules.ts';
+import { causeOf } from './closed-ports.ts';
+import type { groupClosed } from './closed-ports.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 import type { Unpublished } from './unpublished.ts';
@@ -19,6 +22,8 @@ export interface PortsFacts {
   readonly isForwarding: boolean;
   /** For each mesh port that overlayd could not bind on this host, the reason. */
   readonly unopened: readonly string[];
+  /** The mesh ports that this host does not open. */
+  readonly closed: ReturnType<typeof groupClosed>;
   readonly mesh: readonly MeshPort[];
   /** Mesh networks whose endpoint records this host cannot read. */
   readonly unread: readonly { readonly name: string; readonly encrypted: boolean }[];
@@ -33,6 +38,7 @@ export function portsFindings(facts: PortsFacts): Finding[] {
   return [
     ...limited(mesh.flatMap(conflictFindings)),
     ...limited(mesh.flatMap(noBackendFindings)),
+    ...facts.closed.flatMap(closedFindings),
     ...limited(unread.map(unreadFinding)),
     ...limited(blockingRules.map(blockingRuleFinding)),
     ...limited(
@@ -56,7 +62,7 @@ export function portsFindings(facts: PortsFacts): Finding[] {
         check,
         severity: 'warn',
         what: `cannot open a mesh port on this host: ${why}`,
-        cure: 'Stop the program that uses the port ("ss -lnp" shows it), or start overlayd with --ingress off.',
+        cure: 'If a program uses the port ("ss -anp" shows it), stop it. To leave the port closed, list the other mesh ports in the option ingress-ports.',
       })),
     ),
     ...limited(
@@ -78,6 +84,22 @@ export function portsFindings(facts: PortsFacts): Finding[] {
           } as const,
         ]),
   ];
+}
+
+/** `unopened` has the ports that have failed, and `--ingress off` needs no remark. */
+function closedFindings({ closure, ranges }: PortsFacts['closed'][number]): Finding[] {
+  if (closure.reason === 'failed' || closure.reason === 'ingress-off') return [];
+  const finding = (severity: Finding['severity'], ports: readonly string[]): Finding => {
+    const { why, fix } = causeOf(closure, ports);
+    return {
+      check,
+      severity,
+      what: `mesh port ${listed(ports)} is not open on this host: ${why}`,
+      cure: fix,
+    };
+  };
+  if (closure.reason === 'excluded') return [finding('info', ranges)];
+  return limited(ranges.map((range) => finding('warn', [range])));
 }
 
 function conflictFindings({ protocol, hostPort, network, conflicts }: MeshPort): Finding[] {

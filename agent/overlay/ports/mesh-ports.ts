@@ -80,6 +80,10 @@ const MESH_BACKENDS_MAX = 65_536;
 
 export const portKey = (protocol: string, hostPort: number): string => `${hostPort}/${protocol}`;
 
+export function keyOfPort({ protocol, hostPort }: Pick<PublishedPort, 'protocol' | 'hostPort'>): string {
+  return portKey(protocol, hostPort);
+}
+
 export function familiesOf({ subnets }: MeshNetwork): (4 | 6)[] {
   return subnets.map((subnet) => (subnet.includes(':') ? 6 : 4));
 }

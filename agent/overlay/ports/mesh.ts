@@ -5,14 +5,17 @@
 import { randomInt } from 'node:crypto';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { rangeContains } from '../../platform/config/port-ranges.ts';
+import type { HostPort, PortRange } from '../../platform/config/port-ranges.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { ShownPorts } from '../gateway/mesh-table.ts';
 import type { LeftOut } from '../services/service-rows.ts';
 import { meshLimits } from './limits.ts';
-import { canBeMeshPort, familiesOf, meshPorts, portKey } from './mesh-ports.ts';
+import { canBeMeshPort, familiesOf, keyOfPort, meshPorts, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
 import { openMeshPort, meshTargets, shownPorts } from './mesh-targets.ts';
 import type { OpenMeshPort, DnatTarget } from './mesh-targets.ts';
+import type { OccupiedPorts } from './occupied-ports.ts';
 import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
 
 export interface MeshOptions {
@@ -23,6 +26,9 @@ export interface MeshOptions {
    */
   readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
   readonly isIngress: boolean;
+  /** Returns the option `ingress-ports`. Undefined means all ports. */
+  readonly ingressPorts: () => readonly PortRange[] | undefined;
+  readonly occupied: Pick<OccupiedPorts, 'admit'>;
   readonly file: { read(): readonly OpenMeshPort[]; write(ports: readonly OpenMeshPort[]): void };
 }
 
@@ -44,7 +50,7 @@ export class Mesh {
     this.#restored = options.isIngress ? options.file.read() : [];
   }
 
-  /** The mesh networks with their endpoints, as of the last `update`. */
+  /** The mesh networks with their endpoints, as of the last `readNetworks`. */
   get networks(): readonly MeshNetwork[] {
     return this.#networks;
   }
@@ -68,21 +74,30 @@ export class Mesh {
     return canBeMeshPort(port) && this.#networks.some(({ ids }) => ids.has(network));
   }
 
-  /** Recomputes the table from the networks and their endpoints. */
+  /** The reason why the configuration of this host leaves a mesh port out. Undefined if it does not. */
+  whyLeftOut(port: HostPort): 'ingress-off' | 'excluded' | undefined {
+    const { isIngress, ingressPorts } = this.#options;
+    if (!isIngress) return 'ingress-off';
+    return ingressPorts()?.some((range) => rangeContains(range, port)) === false ? 'excluded' : undefined;
+  }
+
+  /** Call it before `update`. */
+  readNetworks(): void {
+    this.#networks = this.#options.networks();
+  }
+
+  /** Recomputes the table from the networks and their endpoints, and the ports that this host opens. */
   update(): void {
-    const { networks, setPorts, isIngress, file } = this.#options;
-    this.#networks = networks();
+    const { setPorts, isIngress, occupied, file } = this.#options;
     const omitted = new Set<string>();
     this.#ports = meshPorts(this.#networks, omitted);
     if (!isIngress) return;
-    this.#limits = meshLimits([...omitted], setPorts(this.#ports.values()));
     if (monotonicMs() >= this.#restoredUntilMs) this.#restored = [];
-    this.#open = new Map(
-      [...this.#restored, ...Array.from(this.#ports.values(), openMeshPort)].map((target) => [
-        portKey(target.protocol, target.hostPort),
-        target,
-      ]),
-    );
+    const all = [...this.#restored, ...Array.from(this.#ports.values(), openMeshPort)];
+    const wanted = all.filter((port) => this.whyLeftOut(port) === undefined);
+    this.#open = new Map(occupied.admit(wanted).map((port) => [keyOfPort(port), port]));
+    const open = [...this.#ports.values()].filter((port) => this.#open.has(keyOfPort(port)));
+    this.#limits = meshLimits([...omitted], setPorts(open));
     file.write([...this.#open.values()]);
   }
 
@@ -97,12 +112,13 @@ export class Mesh {
 
   /**
    * Chooses the mesh port for a mapping: a port in its range that the network already has, or one that no
-   * other network has and that `isFree` on this host. Throws OverlaydError.
+   * other network has and that `isFree` on this host, unless this host leaves it out. Throws
+   * OverlaydError.
    */
   async choose(
     network: string,
     mapping: PortMapping,
-    isFree: (target: DnatTarget) => Promise<boolean>,
+    isFree: (target: DnatTarget, port: HostPort) => Promise<boolean>,
   ): Promise<PublishedPort> {
     const { protocol, port, hostPort: first, hostPortEnd: last } = mapping;
     const own = this.#networks.find(({ ids }) => ids.has(network));
@@ -119,8 +135,10 @@ export class Mesh {
       // would fail `isFree`.
       if (first === last && first !== 0 && this.#open.has(portKey(protocol, hostPort)))
         return { protocol, port, hostPort };
-      const [target] = meshTargets([{ protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, families }]);
-      if (!this.#options.isIngress || (await isFree(target!))) return { protocol, port, hostPort };
+      const candidate: HostPort = { protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort };
+      const [target] = meshTargets([{ ...candidate, families }]);
+      if (this.whyLeftOut(candidate) !== undefined || (await isFree(target!, candidate)))
+        return { protocol, port, hostPort };
     }
     throw portTaken(mapping);
   }

@@ -1,5 +1,6 @@
 /** Connects published ports to the cluster's records, the endpoint store, the packet core and the gateway. */
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
@@ -10,6 +11,7 @@ import type { OpenNetworks } from '../networks/open-networks.ts';
 import type { NamesCache } from '../services/names-cache.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
+import { ForeignListeners } from '../../platform/io/foreign-listeners.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { PortsFeature } from './feature.ts';
 import type { PortsOptions } from './feature.ts';
@@ -18,6 +20,7 @@ import { meshNetworks } from './mesh-networks.ts';
 import { MESH_FILE, MESH_IPS } from './mesh-targets.ts';
 import { familiesOf } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
+import { OCCUPIED_FILE, OccupiedPorts } from './occupied-ports.ts';
 import { KeptServicePorts } from './service-ports.ts';
 
 export interface PortsParts extends Pick<
@@ -55,6 +58,13 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     log,
   });
   const rows = new ServiceRows({ dataplane, ...ROWS });
+  const file = new StateFile(stateDir, MESH_FILE, log);
+  const occupied = new OccupiedPorts({
+    file: new StateFile(stateDir, OCCUPIED_FILE, log),
+    opened: file.peek(),
+    now: monotonicMs,
+    log,
+  });
   const mesh = new Mesh({
     networks: () =>
       meshNetworks({
@@ -70,7 +80,9 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
       return rows.leftOut;
     },
     isIngress,
-    file: new StateFile(stateDir, MESH_FILE, log),
+    ingressPorts: () => running.now.ingressPorts,
+    occupied,
+    file,
   });
   const ports = new PortsFeature({
     endpoints,
@@ -78,6 +90,9 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     gateway,
     policy: parts.policy,
     mesh,
+    occupied,
+    foreignListeners: new ForeignListeners(),
+    isIngress,
     services,
     meshChanges: [definitions.changed, joined.changed, changed, reconciler.changed.ports, services.changed],
     network: (id) => local.find(id),

@@ -4,11 +4,15 @@
  * A runtime asks for ports by setting an endpoint's `portRequest`. The publisher reserves them and stores the
  * result in the endpoint's `published`. The listeners (reservations.ts) and the firewall rules (rules.ts) are
  * derived from the stored endpoints and the mesh ports, so they are restored after a failure or restart, and
- * removed with their endpoint.
+ * removed with their endpoint. Mesh ports leave the ports of other programs alone (occupied-ports.ts).
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { formatPorts } from '../../platform/config/port-ranges.ts';
+import type { HostPort } from '../../platform/config/port-ranges.ts';
+import type { ForeignListener, ForeignListeners } from '../../platform/io/foreign-listeners.ts';
 import { namespaceExists } from '../../platform/io/netns.ts';
 import type {
   Endpoint,
@@ -22,16 +26,20 @@ import type { GatewayFeature } from '../gateway/feature.ts';
 import type { EgressTable } from '../networks/egress.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { ClientRules } from './client-rules.ts';
+import type { Closure } from './closed-ports.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import { hostPortChain } from './host-port-rules.ts';
 import type { Mesh } from './mesh.ts';
+import { keyOfPort } from './mesh-ports.ts';
 import { MESH_IPS, withHeldPorts } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
+import type { ContainerPort, OccupiedPorts } from './occupied-ports.ts';
 import type { ProxySlots } from './proxy-slots.ts';
 import { ProxyThread } from './proxy-thread.ts';
 import { refusalChains } from './refusals.ts';
 import { Reservations } from './reservations.ts';
+import { PORT_TAKEN, portTaken } from './reserve.ts';
 import { portChains } from './rules.ts';
 import { TargetCache, isSameList } from './target-cache.ts';
 import type { Upgrade } from './upgrade-file.ts';
@@ -45,7 +53,12 @@ export interface PublisherOptions {
   readonly endpoints: EndpointSource;
   readonly gateway: Pick<GatewayFeature, 'refresh' | 'setPortForwarding'>;
   readonly egress: Pick<EgressTable, 'expected' | 'isUnrouted' | 'changed'>;
-  readonly mesh: Pick<Mesh, 'isMeshPort' | 'update' | 'targets' | 'shown' | 'choose'>;
+  readonly mesh: Pick<
+    Mesh,
+    'isMeshPort' | 'readNetworks' | 'update' | 'targets' | 'shown' | 'choose' | 'whyLeftOut'
+  >;
+  readonly occupied: OccupiedPorts;
+  readonly foreignListeners: Pick<ForeignListeners, 'list'>;
   readonly network: (
     id: string,
   ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
@@ -64,6 +77,12 @@ export class Publisher {
   /** Serializes all changes of reservations. */
   readonly #queue = new SerialQueue();
   readonly #task = new CoalescedTask(() => this.sync(), { delayMs: DELAY_MS });
+  readonly #survey = new CoalescedTask(
+    async () => {
+      if (await this.#observe()) this.schedule();
+    },
+    { queue: this.#queue },
+  );
   /** The number of endpoints with published ports at the last sync. */
   #syncedCount = 0;
   /** The targets and subnets that the gateway got last. */
@@ -159,6 +178,64 @@ export class Publisher {
     return this.#reservations.failuresOf(this.#meshIds());
   }
 
+  /**
+   * Returns a function that tells why this host does not open a mesh port, or would not open it. `found` is
+   * a result of `foreignPorts`, which may be newer than the record.
+   */
+  closures(found: readonly HostPort[] = []): (port: HostPort) => Closure | undefined {
+    const { mesh, occupied } = this.#options;
+    const listening = new Set(found.map(keyOfPort));
+    const failed = new Set(
+      mesh
+        .targets()
+        .flatMap(({ id, published }) => published.filter((port) => this.#reservations.hasFailed(id, port)))
+        .map(keyOfPort),
+    );
+    return (port) => {
+      const reason = mesh.whyLeftOut(port);
+      if (reason !== undefined) return { reason };
+      const occupant = occupied.occupantOf(port);
+      const isPresent = occupied.isInUse(port) || listening.has(keyOfPort(port));
+      if (isPresent || occupant !== undefined)
+        return { reason: 'in-use', kind: occupant?.kind ?? 'program', isPresent };
+      return failed.has(keyOfPort(port)) ? { reason: 'failed' } : undefined;
+    };
+  }
+
+  /** Records the ports of other programs. */
+  survey(): Promise<void> {
+    return this.#survey.run();
+  }
+
+  /** The ports on which other programs listen now. Undefined if that cannot be determined. */
+  async foreignPorts(): Promise<ForeignListener[] | undefined> {
+    const { foreignListeners, log } = this.#options;
+    const found = await foreignListeners
+      .list()
+      .catch((err: unknown) => log.debug({ err }, 'cannot list the listening sockets of this host'));
+    // The socket on such a port belongs to a container runtime, or shares the port with a container.
+    const reserved = this.reserved().flatMap(({ published }) => published);
+    const own = new Set(
+      [...reserved, ...this.#containerPorts().filter(({ isHeld }) => isHeld)].map(keyOfPort),
+    );
+    return found?.filter((port) => !own.has(keyOfPort(port)));
+  }
+
+  /** Hands ports of other programs over to the mesh, all or none. Throws OverlaydError. */
+  claim(ports: readonly HostPort[]): Promise<void> {
+    const { occupied, log } = this.#options;
+    return this.#change(async () => {
+      await this.#observe();
+      const used = ports.find((port) => occupied.isInUse(port));
+      if (used !== undefined)
+        throw new OverlaydError(PORT_TAKEN, `port ${keyOfPort(used)} is still in use on this host`, {
+          hint: 'Stop the program or container that uses it ("ss -lnp" shows it), and try again.',
+        });
+      occupied.claim(ports);
+      log.info({}, `port ${listed(formatPorts(ports))} of this host was handed over to the mesh ports`);
+    });
+  }
+
   /** The listener for the endpoint store. It refuses a port request by throwing OverlaydError. */
   async handleEndpoint({ before, after }: EndpointChange): Promise<void> {
     if (
@@ -191,13 +268,25 @@ export class Publisher {
   }
 
   /**
-   * Reserves a mesh port for the network, and then calls `announce` to tell the other hosts. Throws
-   * OverlaydError.
+   * Reserves mesh ports for the network, and then calls `announce` to tell the other hosts. A port that is
+   * kept for another program is accepted, and stays closed on this host. Throws OverlaydError.
    */
-  openMeshPort(network: string, port: PortMapping, announce: () => void): Promise<void> {
+  openMeshPorts(network: string, ports: readonly PublishedPort[], announce: () => void): Promise<void> {
+    const { mesh, occupied } = this.#options;
     return this.#change(async () => {
       await this.#syncReservations();
-      await this.#chooseMeshPort(network, port);
+      await this.#observe();
+      for (const port of ports)
+        await mesh.choose(network, { ...port, hostPortEnd: port.hostPort }, async (target, candidate) => {
+          // A test with `bind` could make a restarting program fail.
+          const isKept = occupied.occupantOf(candidate) !== undefined;
+          if (isKept ? !occupied.isInUse(candidate) : await this.#bindMeshPort(target, candidate))
+            return true;
+          throw portTaken(
+            candidate,
+            'The port is in use on this host. To open it only on other hosts, run this command on one of them.',
+          );
+        });
       announce();
     });
   }
@@ -205,7 +294,11 @@ export class Publisher {
   /** Stops the proxy. The firewall rules stay, so connections that the kernel forwards continue. */
   async close(): Promise<void> {
     await this.#task.close();
-    await this.#queue.run(() => this.#proxy.close());
+    await this.#survey.close();
+    await this.#queue.run(async () => {
+      await this.#observe();
+      await this.#proxy.close();
+    });
   }
 
   async #publish(endpoint: Endpoint, request: PortRequest): Promise<void> {
@@ -257,9 +350,34 @@ export class Publisher {
   }
 
   async #syncReservations(): Promise<void> {
-    this.#options.mesh.update();
+    const { mesh, occupied } = this.#options;
+    mesh.readNetworks();
+    occupied.noteContainers(this.#containerPorts());
+    mesh.update();
     this.#syncedCount = this.endpoints().length;
     await this.#reservations.sync(this.targets());
+    if (this.unopened.length === 0 || !(await this.#observe())) return;
+    mesh.update();
+    await this.#reservations.sync(this.targets());
+  }
+
+  #containerPorts(): ContainerPort[] {
+    return this.endpoints().flatMap(({ id: endpoint, network, published }) =>
+      published.flatMap((port) => {
+        const { protocol, hostPort, isHeld = false } = port;
+        const isMesh = this.#options.mesh.isMeshPort(network, port);
+        return protocol === 'sctp' ? [] : { protocol, hostPort, endpoint, isMesh, isHeld };
+      }),
+    );
+  }
+
+  /**
+   * Records the ports of other programs, and returns whether that concerns a mesh port. It runs in the queue,
+   * because a listener that overlayd closes meanwhile would pass for another program's.
+   */
+  async #observe(): Promise<boolean> {
+    const found = await this.foreignPorts();
+    return found !== undefined && this.#options.occupied.observe(found);
   }
 
   /** Passes the rules and routes of the reserved ports to the gateway. Returns whether they have changed. */
@@ -359,11 +477,25 @@ export class Publisher {
   }
 
   async #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
+    const { mesh, occupied } = this.#options;
     const isHeld = port.isHeld === true;
-    const chosen = await this.#options.mesh.choose(network, port, (target) =>
-      this.#reservations.openIfFree(withHeldPorts(target, isHeld ? [port] : [])),
-    );
+    const chosen = await mesh.choose(network, port, async (target, candidate) => {
+      // As on a bridge network, `-p` gets a port of its own host that a program has just given up.
+      if (isHeld || occupied.occupantOf(candidate)?.isContested !== true)
+        return this.#bindMeshPort(withHeldPorts(target, isHeld ? [port] : []), candidate);
+      // A contested port stays closed on this host, so it is chosen only if the user has named it.
+      if (port.hostPort === 0 || port.hostPort !== port.hostPortEnd) return false;
+      await this.#observe();
+      return !occupied.isInUse(candidate);
+    });
     return { ...chosen, ...(isHeld && { isHeld }) };
+  }
+
+  /** Returns false if the port is in use. */
+  async #bindMeshPort(target: DnatTarget, port: HostPort): Promise<boolean> {
+    const isFree = await this.#reservations.openIfFree(target);
+    if (isFree) this.#options.occupied.forget(port);
+    return isFree;
   }
 
   #meshIds(): Set<string> {

@@ -86,6 +86,10 @@ export class Reservations {
     return this.#open.get(keyOf(id, port))?.isOpen() === true;
   }
 
+  hasFailed(id: string, port: PublishedPort): boolean {
+    return this.#failed.has(keyOf(id, port));
+  }
+
   redirectsOf(target: DnatTarget): Redirect[] {
     const redirects: Redirect[] = [];
     for (const { key, port } of this.#portsOf(target))

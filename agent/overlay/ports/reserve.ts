@@ -80,9 +80,14 @@ export async function reserve(mapping: PortMapping, options: ReserveOptions): Pr
   throw portTaken(mapping);
 }
 
-export function portTaken({ hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>): OverlaydError {
+export function portTaken(
+  { hostIp, hostPort }: Pick<PortMapping, 'hostIp' | 'hostPort'>,
+  hint?: string,
+): OverlaydError {
   const address = formatHostPort(hostIp ?? ALL_ADDRESSES[4], hostPort);
-  return new OverlaydError(PORT_TAKEN, `Bind for ${address} failed: port is already allocated`);
+  return new OverlaydError(PORT_TAKEN, `Bind for ${address} failed: port is already allocated`, {
+    ...(hint !== undefined && { hint }),
+  });
 }
 
 /** Reserves exactly this port. Returns undefined if it is in use. Throws OverlaydError for other failures. */

@@ -47,10 +47,10 @@ export class KeptServicePorts {
     return this.#ports.list();
   }
 
-  /** Throws OverlaydError. */
-  change(port: Omit<ServicePortRecord, 'atMs' | 'by'>): void {
+  /** Changes all ports or none. Throws OverlaydError. */
+  change(ports: readonly Omit<ServicePortRecord, 'atMs' | 'by'>[]): void {
     try {
-      this.#ports.change(monotonicMs(), port);
+      this.#ports.change(monotonicMs(), ...ports);
     } catch (cause) {
       if (!(cause instanceof RangeError)) throw cause;
       throw new OverlaydError('OVL_PORTS_MAX', cause.message, {

@@ -4,8 +4,9 @@
  */
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
 import type { KeptServicePorts } from './service-ports.ts';
-import { portKey } from './mesh-ports.ts';
+import { MESH_PORTS_MAX, keyOfPort, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort, ServicePort } from './mesh-ports.ts';
 import type { Publisher } from './publisher.ts';
 import { portTaken } from './reserve.ts';
@@ -16,7 +17,7 @@ export interface ServicePublisherOptions {
   /** Networks without `--opt mesh` that have containers of this name. */
   readonly othersWith: (name: string) => readonly string[];
   readonly kept: Pick<KeptServicePorts, 'change' | 'list'>;
-  readonly publisher: Pick<Publisher, 'openMeshPort' | 'sync'>;
+  readonly publisher: Pick<Publisher, 'openMeshPorts' | 'sync'>;
 }
 
 /** A service as the user names it. The network is needed only if several networks have the name. */
@@ -34,18 +35,22 @@ export class ServicePublisher {
     this.#options = options;
   }
 
-  /** Throws OverlaydError at the first port that fails. The ports before it stay open. */
-  async publish(service: ServiceName, ports: readonly Port[]): Promise<void> {
+  /** Opens all ports or none. Throws OverlaydError. */
+  async publish(service: ServiceName, given: readonly Port[]): Promise<void> {
+    const ports = distinct(given);
     const name = service.name.toLowerCase();
     // The mesh networks follow a container's start only after a moment.
     await this.#options.publisher.sync();
     const network = this.#networkOf({ ...service, name });
     const [id = ''] = network.ids;
-    for (const port of ports) {
-      this.#refuseIfTaken(network, name, port);
-      const mapping = { ...port, hostPortEnd: port.hostPort };
-      await this.#options.publisher.openMeshPort(id, mapping, () => this.#record(id, name, port, false));
-    }
+    await this.#options.publisher.openMeshPorts(id, ports, () => {
+      for (const port of ports) this.#refuseIfTaken(network, name, port);
+      if (new Set([...this.#options.ports().keys(), ...ports.map(keyOfPort)]).size > MESH_PORTS_MAX)
+        throw new OverlaydError('OVL_PORTS_MAX', `a cluster has at most ${MESH_PORTS_MAX} mesh ports`, {
+          hint: 'Publish fewer ports. "overlayd services" lists the mesh ports.',
+        });
+      this.#options.kept.change(ports.map((port) => recordOf(id, name, port, false)));
+    });
   }
 
   /** Throws OverlaydError. If one of the ports is not published, none is closed. */
@@ -57,32 +62,20 @@ export class ServicePublisher {
     const { networks, kept, publisher } = this.#options;
     await publisher.sync();
     const known = networks().filter((each) => network === undefined || isNamed(each, network));
-    const open = ports.map(({ protocol, hostPort }) => {
-      const found = kept
-        .list()
-        .find(
-          (port) =>
-            port.name === name &&
-            port.hostPort === hostPort &&
-            port.protocol === PROTOCOL_NUMBERS[protocol] &&
-            known.some(({ ids }) => ids.has(port.network)),
-        );
+    const published = kept.list();
+    const closed = ports.map(({ protocol, hostPort }) => {
+      const found = published.find(
+        (port) =>
+          port.name === name &&
+          port.hostPort === hostPort &&
+          port.protocol === PROTOCOL_NUMBERS[protocol] &&
+          known.some(({ ids }) => ids.has(port.network)),
+      );
       if (found === undefined) throw notPublished(name, portKey(protocol, hostPort));
-      return { id: found.network, port: { protocol, hostPort, port: found.port } };
+      return recordOf(found.network, name, { protocol, hostPort, port: found.port }, true);
     });
-    for (const { id, port } of open) this.#record(id, name, port, true);
+    kept.change(closed);
     await publisher.sync();
-  }
-
-  #record(network: string, name: string, { protocol, hostPort, port }: Port, isClosed: boolean): void {
-    this.#options.kept.change({
-      network,
-      protocol: PROTOCOL_NUMBERS[protocol],
-      hostPort,
-      port,
-      name,
-      isClosed,
-    });
   }
 
   #networkOf({ name, network }: ServiceName): MeshNetwork {
@@ -115,13 +108,33 @@ export class ServicePublisher {
   #refuseIfTaken(network: MeshNetwork, name: string, { protocol, hostPort }: Port): void {
     const there = this.#options.ports().get(portKey(protocol, hostPort));
     if (there?.network.name !== network.name) return;
-    const own = network.endpoints.filter(({ names }) => names.includes(name)).flatMap(({ ips }) => ips);
+    const own = there.network.endpoints.filter(({ names }) => names.includes(name)).flatMap(({ ips }) => ips);
     const isOther = [...there.backends.values()].some(({ ip }) => !own.includes(ip));
-    const isNamedOther = network.services.some(
+    const isNamedOther = there.network.services.some(
       (port) => port.name !== name && port.protocol === protocol && port.hostPort === hostPort,
     );
     if (isOther || isNamedOther) throw portTaken({ hostPort });
   }
+}
+
+/** Throws OverlaydError if one host port has two container ports. */
+function distinct(ports: readonly Port[]): Port[] {
+  const byKey = new Map(ports.map((port) => [keyOfPort(port), port]));
+  const twice = ports.find((port) => byKey.get(keyOfPort(port))?.port !== port.port);
+  if (twice === undefined) return [...byKey.values()];
+  throw new OverlaydError('OVL_USAGE', `port ${keyOfPort(twice)} is mapped to two container ports`, {
+    hint: 'Give each host port once.',
+    exitCode: 2,
+  });
+}
+
+function recordOf(
+  network: string,
+  name: string,
+  { protocol, hostPort, port }: Port,
+  isClosed: boolean,
+): Omit<ServicePortRecord, 'atMs' | 'by'> {
+  return { network, protocol: PROTOCOL_NUMBERS[protocol], hostPort, port, name, isClosed };
 }
 
 function isNamed({ name, ids }: MeshNetwork, nameOrId: string): boolean {

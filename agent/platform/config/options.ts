@@ -20,6 +20,7 @@ import {
   NODE_GOSSIP_PORT,
 } from './defaults.ts';
 import { parseInterval } from './interval.ts';
+import { parsePortRange } from './port-ranges.ts';
 import type { VALUE_SCHEMAS } from './schema.ts';
 
 /** The name of a schema, or a list of choices. */
@@ -249,6 +250,14 @@ const TABLE = {
     default: 'on',
     read: isOn,
   }),
+  'ingress-ports': option('ingressPorts', 'portList', {
+    value: 'PORT[-PORT][/udp]',
+    description: 'open only these mesh ports on this host; a port without "/udp" is TCP; repeatable',
+    defaultText: 'all ports',
+    example: '[80, 443, 443/udp, 8000-8010]',
+    reloadable: true,
+    read: (texts) => texts?.flatMap((text) => parsePortRange(text) ?? []),
+  }),
   'wire-version': option('wireVersion', 'wireVersion', {
     description: 'highest protocol version to use, 1 or 2; hosts negotiate a common one',
     default: TUNNEL_VERSIONS.max,
@@ -369,6 +378,7 @@ const KINDS: Readonly<Record<string, OptionRow['kind']>> = {
   wireVersion: 'integer',
   workers: 'integer',
   joinList: 'list',
+  portList: 'list',
   networkList: 'list',
   staticPeerList: 'list',
 };

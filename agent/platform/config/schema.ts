@@ -16,6 +16,7 @@ import {
   parseHostPort,
 } from './address.ts';
 import { parseInterval } from './interval.ts';
+import { formatPortRange, parsePortRange } from './port-ranges.ts';
 import { isTokenText } from './token.ts';
 import { TUNNEL_VERSIONS } from '../../../proto/versions.ts';
 import { LOG_LEVELS } from '../base/log-options.ts';
@@ -149,6 +150,10 @@ const subnetPair = textOf(
 );
 
 const port = integer(1, 65535);
+const portRange = textOf('a port or range such as 443, 443/udp or 8000-8010', (text) => {
+  const range = parsePortRange(text);
+  return range && formatPortRange(range);
+});
 
 export const networkSchema = z.strictObject({
   name: networkName,
@@ -195,6 +200,7 @@ export const VALUE_SCHEMAS = {
   advertise: textOf(ADVERTISE_VALUES, parseAdvertise),
   unicastIp,
   port,
+  portList: z.array(portRange, 'expected a list of ports'),
   joinList: z.array(joinValue, 'expected a list of HOST[:PORT]'),
   networkList: z.array(networkSchema, 'expected a list of networks'),
   staticPeerList: z.array(staticPeerSchema, 'expected a list of static peers'),

@@ -31,6 +31,8 @@ function spell({ key, kind, type }: OptionRow, value: unknown): unknown {
   const list = listOf(key === 'networks' ? withNames(value) : value);
   if (!Array.isArray(list)) return list;
   if (key === 'networks') return list.map(spellNetwork);
+  if (type === 'portList')
+    return list.flatMap((item) => partsOf(typeof item === 'number' ? `${item}` : item));
   return key === 'join' ? list.flatMap(partsOf) : list;
 }
 

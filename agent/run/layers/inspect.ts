@@ -5,6 +5,7 @@ import { doctorRoutes } from '../../inspect/doctor/api.ts';
 import { interfaceFindings } from '../../inspect/doctor/interface-checks.ts';
 import { backendFindings } from '../../inspect/doctor/policy-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
+import { knownHosts } from '../../inspect/explain/hosts.ts';
 import { explainNetworks } from '../../inspect/explain/networks.ts';
 import { FlowsFeature } from '../../inspect/flows/feature.ts';
 import { ListingsFeature } from '../../inspect/listings/feature.ts';
@@ -23,7 +24,8 @@ export function openInspect(below: RuntimesLayer): void {
     new CaptureFeature({ dataplane, fastPath: below.fastPath, networks: () => joined.list(), nameOf }),
   );
   const listing = { gossip, identities: state.identities, networks, notReady, log };
-  const listings = features.add(new ListingsFeature({ ...listing, services }));
+  const hosts = (): string[] => knownHosts(swim, downHosts).map(({ name }) => name);
+  const listings = features.add(new ListingsFeature({ ...listing, services, ports: below.ports, hosts }));
   features.add(
     new ExplainFeature({
       ...naming,

@@ -27,7 +27,7 @@ export const EXPLAIN: Procedure = {
 /**
  * Asks for the containers or services of networks that this host holds no records of
  * (agent/inspect/listings/schemas.ts). The messages travel over TCP, and only to hosts with the capability
- * `listing`.
+ * `listing`. Hosts with the capability `meshPortCheck` also tell which mesh ports they do not open.
  */
 export const LISTING: Procedure = {
   request: { kind: 22, maxBytes: 64 << 10 },

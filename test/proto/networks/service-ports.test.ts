@@ -118,6 +118,10 @@ void t.test(
     });
     const full = cluster.host('b', saved);
     sub.throws(() => full.change(0, { ...web, network: 'ef'.repeat(16) }), RangeError);
+    const nearlyFull = cluster.host('d', saved.slice(1));
+    const two = [1, 2].map((hostPort) => ({ ...web, network: 'ef'.repeat(16), hostPort }));
+    sub.throws(() => nearlyFull.change(0, ...two), RangeError);
+    sub.equal(nearlyFull.list().length, SERVICE_PORTS_MAX - 1, 'neither port is opened');
     const broken = cluster.host('c', [], () => {
       throw new Error('the disk is full');
     });

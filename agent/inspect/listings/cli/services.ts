@@ -1,12 +1,15 @@
 /** `overlayd services [ls|inspect]`: names on all hosts, with addresses and published ports. */
 import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { listed } from '../../../platform/base/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printRows, printable, renderTable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
+import { formatPorts, formatSpan, portsOfRange } from '../../../platform/config/port-ranges.ts';
+import { askHosts, checkWarnings, hostFields } from '../../../overlay/ports/host-check.ts';
 import { servicesApi } from '../../../overlay/services/api.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../../overlay/services/schemas.ts';
 import { listingsApi } from '../api.ts';
@@ -45,6 +48,8 @@ const BACKEND_COLUMNS: readonly Column<ServiceBackend>[] = [
   { title: 'PORTS', value: ({ host, ports }) => list(ports.map((each) => portText(host, each))) },
 ];
 
+/** The number of hosts that the table names for a closed mesh port. */
+const CLOSED_SHOWN = 3;
 const VERBS = ['ls', 'inspect'];
 
 /** `further` adds the subcommands of other features. */
@@ -99,7 +104,34 @@ function inspectCommand(context: CliContext): Command {
     });
 }
 
-function ask({ socket, network }: ServicesOptions, name?: string): Promise<Listing<Service>> {
+/** Returns the services, with the hosts on which their mesh ports are not open. */
+async function ask(options: ServicesOptions, name?: string): Promise<Listing<Service>> {
+  const { rows, missing } = await askListing(options, name);
+  const meshPorts = rows
+    .flatMap((service) => [service, ...service.members].flatMap(({ ports = [] }) => ports))
+    .flatMap(({ everywhere, protocol, hostPort, count }) =>
+      everywhere === true
+        ? portsOfRange({ protocol: protocol === 'udp' ? 'udp' : 'tcp', hostPort, count })
+        : [],
+    );
+  if (meshPorts.length === 0) return { rows, missing };
+  const check = await askHosts(options.socket, formatPorts(meshPorts));
+  const withHosts = (ports: readonly ServicePorts[]): ServicePorts[] =>
+    ports.map((each) => (each.everywhere === true ? { ...each, ...hostFields(check, each) } : each));
+  // It is obvious that a host that is down opens no port.
+  const unknown = check.unknown.filter(({ reason }) => reason !== 'host-down');
+  const gaps = checkWarnings({ closed: [], unknown }).map((message) => ({ reason: 'no-answer', message }));
+  return {
+    rows: rows.map((service) => ({
+      ...service,
+      ...(service.ports !== undefined && { ports: withHosts(service.ports) }),
+      members: service.members.map((backend) => ({ ...backend, ports: withHosts(backend.ports) })),
+    })),
+    missing: [...missing, ...gaps],
+  };
+}
+
+function askListing({ socket, network }: ServicesOptions, name?: string): Promise<Listing<Service>> {
   const query = queryOf({ network });
   return withClient(socket, (client) =>
     listingOrLocal(client.ask(listingsApi.services, { query: queryOf({ network, name }) }), () =>
@@ -136,11 +168,13 @@ function hostOf({ host, alive }: ServiceBackend): string {
 }
 
 /** Formats ports as `docker ps` does, prefixed with the host. The host `*` marks a mesh port. */
-function portText(host: string, ports: ServicePorts): string {
-  const { hostAddress, hostPort, port, count, protocol, everywhere, conflict } = ports;
-  const range = (first: number): string => (count > 1 ? `${first}-${first + count - 1}` : `${first}`);
+function portText(host: string, ports: ServicePorts & ReturnType<typeof hostFields>): string {
+  const { hostAddress, hostPort, port, count, protocol, everywhere, conflict, closedOn = [] } = ports;
+  const range = (first: number): string => formatSpan(first, count);
   const address = hostAddress?.includes(':') === true ? `[${hostAddress}]` : hostAddress;
   const place = everywhere === true ? '*' : (address ?? host);
   const note = conflict === undefined ? '' : ` (conflict: network "${conflict}" owns this port)`;
-  return `${place}:${range(hostPort)}->${range(port)}/${protocol}${note}`;
+  const closed = closedOn.map((each) => `${each.host}: ${count > 1 ? `${each.ports} ` : ''}${each.reason}`);
+  const hosts = closed.length === 0 ? '' : ` (not on ${listed(closed, CLOSED_SHOWN)})`;
+  return `${place}:${range(hostPort)}->${range(port)}/${protocol}${note}${hosts}`;
 }

@@ -7,6 +7,7 @@ import tap from 'tap';
 import { collect, downHosts } from '../../../../agent/inspect/listings/collect.ts';
 import type { ListedNetwork, Source } from '../../../../agent/inspect/listings/collect.ts';
 import { ListingExchange } from '../../../../agent/inspect/listings/exchange.ts';
+import { checkMeshPorts } from '../../../../agent/inspect/listings/mesh-port-check.ts';
 import type { ListingRequest, Row } from '../../../../agent/inspect/listings/schemas.ts';
 import type { NetworkUse } from '../../../../agent/overlay/networks/schemas.ts';
 import { LISTING, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
@@ -19,6 +20,10 @@ const use = (host: string, more: Partial<NetworkUse> = {}): NetworkUse => ({
   attached: false,
   away: false,
   ...more,
+});
+
+const closedPorts = async (ports: readonly string[]) => ({
+  closed: ports.map((each) => ({ ports: each, reason: 'in-use' })),
 });
 
 const network = (vni: number, ...uses: NetworkUse[]): ListedNetwork => ({ name: `n${vni}`, vni, uses });
@@ -38,12 +43,14 @@ function cluster(
         isTrusted: () => true,
         attached: () => attached,
         rows: () => attached.flatMap(({ name }) => rowsOf(name)),
+        closedPorts,
         log,
       }).handle('asker', bytes);
     },
     isTrusted: () => true,
     attached: () => [],
     rows: () => [],
+    closedPorts,
     log,
   });
   const source: Source<Row> = {
@@ -114,15 +121,31 @@ void tap.test('malformed requests and rejected hosts get no answer', async (t) =
     isTrusted: (host) => host !== 'unlisted',
     attached: () => [],
     rows: () => [],
+    closedPorts,
     log: recordingLog().log,
   });
   const request: ListingRequest = { subject: 'services', names: [], vnis: [1] };
   const good = encodeRpc(LISTING, { type: 'request', id: 1, text: JSON.stringify(request) });
-  for (const text of ['', '{', '{"subject":"keys"}'])
+  for (const text of ['', '{', '{"subject":"keys"}', '{"subject":"mesh-ports","ports":["1-65535"]}'])
     exchange.handle('h1', encodeRpc(LISTING, { type: 'request', id: 1, text }));
   exchange.handle('h1', good.subarray(0, 9));
   exchange.handle('unlisted', good);
   exchange.handle('h2', good);
   await turn();
   t.strictSame(answered, ['h2']);
+});
+
+void tap.test('a check of mesh ports names the hosts that give no response as unknown', async (t) => {
+  const check = await checkMeshPorts(['up', 'silent', 'old', 'down'], {
+    stateOf: (host) => cluster([]).source.stateOf(host),
+    ask: async (host) => (host === 'silent' ? undefined : closedPorts(['22/tcp'])),
+  });
+  t.strictSame(check, {
+    closed: [{ host: 'up', ports: '22/tcp', reason: 'in-use' }],
+    unknown: [
+      { host: 'down', reason: 'host-down' },
+      { host: 'old', reason: 'older-version' },
+      { host: 'silent', reason: 'no-answer' },
+    ],
+  });
 });

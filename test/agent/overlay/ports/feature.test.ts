@@ -10,6 +10,7 @@ import { wantedText } from '../../../../agent/overlay/ports/wanted-text.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { MemoryEndpoints, containerEndpoint } from '../../endpoint-source.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { memoryOccupied } from './memory-occupied.ts';
 
 const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = {
   blue: { name: 'blue', internal: false },
@@ -40,7 +41,9 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       networks: [],
       ports: new Map(),
       isMeshPort: () => false,
+      readNetworks: () => undefined,
       update: () => undefined,
+      whyLeftOut: () => undefined,
       targets: () => [],
       shown: (family) => shownPorts(family, []),
       choose: () => Promise.reject(new Error('no network has ports on all hosts')),
@@ -51,6 +54,9 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       change: () => undefined,
       close: () => undefined,
     },
+    occupied: memoryOccupied().occupied,
+    foreignListeners: { list: async () => [] },
+    isIngress: false,
     meshChanges: [],
     policy: { list: () => [], members: () => [], changed: new Signal() },
     othersWith: () => [],
@@ -145,6 +151,7 @@ void t.test('what else the doctor finds', async (sub) => {
     unpublished: [],
     unreserved: [],
     unopened: [],
+    closed: [],
     unlinked: [],
     mesh: [],
     unread: [],
@@ -183,7 +190,7 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
   sub.match(feature.sharedPorts('old')?.opened('db'), [{ hostPort: 5432, everywhere: true }]);
   const blockingRules = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSomeClients: false }];
   const unread = [{ name: 'sealed', encrypted: true }];
-  const facts = { unpublished: [], unreserved: [], unlinked: [], isForwarding: true };
+  const facts = { unpublished: [], unreserved: [], unlinked: [], closed: [], isForwarding: true };
   const unopened = ['8080/tcp is used by another program'];
   sub.match(portsFindings({ ...facts, unopened, mesh: [...ports.values()], unread, blockingRules }), [
     { what: /^conflict: port 8080\/tcp is published on the networks "old" and "new"/ },

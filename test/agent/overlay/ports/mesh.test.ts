@@ -4,6 +4,7 @@ import { Mesh } from '../../../../agent/overlay/ports/mesh.ts';
 import type { MeshOptions } from '../../../../agent/overlay/ports/mesh.ts';
 import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import type { DnatTarget, OpenMeshPort } from '../../../../agent/overlay/ports/mesh-targets.ts';
+import { parsePortRange } from '../../../../agent/platform/config/port-ranges.ts';
 
 const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as const;
 const blue = network('blue', 8080);
@@ -27,6 +28,7 @@ function update(mesh: Mesh): { hostPort: number }[] {
   const open = (): number[] =>
     mesh.targets().flatMap(({ published }) => published.map(({ hostPort }) => hostPort));
   const before = open();
+  mesh.readNetworks();
   mesh.update();
   const after = open();
   return [...after, ...before].flatMap((hostPort) =>
@@ -42,6 +44,8 @@ function setUp(more: Partial<MeshOptions> = {}, kept: readonly OpenMeshPort[] = 
     networks: () => networks,
     setPorts: () => [],
     isIngress: true,
+    ingressPorts: () => undefined,
+    occupied: { admit: (ports) => [...ports] },
     file,
     ...more,
   });
@@ -110,7 +114,7 @@ void t.test('the firewall sees a local backend, else another one, else the subne
   const local = { ...remote!, ips: ['10.1.0.3'], isLocal: true } as const;
   const services = [{ name: 'db', protocol: 'tcp', hostPort: 15_432, port: 5432 }] as const;
   networks[0] = { ...blue, endpoints: [remote!, local], services };
-  mesh.update();
+  update(mesh);
   const { ports } = mesh.shown(4);
   sub.same(
     ports.map(({ hostPort, ip, port }) => `${hostPort} ${ip}:${port}`),
@@ -119,6 +123,19 @@ void t.test('the firewall sees a local backend, else another one, else the subne
   sub.same(mesh.shown(6).ports, []);
   const restarted = setUp({ networks: () => [] }, written.at(-1));
   sub.same(restarted.mesh.shown(4).ports, ports, 'a restarted daemon shows the same before it has records');
+});
+
+void t.test('ingress-ports limits the open ports, also the saved ones, and can change', async (sub) => {
+  let ranges = [parsePortRange('8081-8090')!, parsePortRange('8080/udp')!];
+  const kept: OpenMeshPort[] = [{ protocol: 'tcp', hostPort: 9000, families: [4] }];
+  const { mesh, changed, written } = setUp({ ingressPorts: () => ranges }, kept);
+  sub.same(changed, [8081]);
+  sub.equal(written.at(-1)?.length, 1);
+  const refuse = () => Promise.reject(new Error('a port that is left out must not be bound'));
+  sub.match(await mesh.choose('blue', { ...http, hostPort: 22, hostPortEnd: 22 }, refuse), { hostPort: 22 });
+  ranges = [];
+  sub.same(update(mesh), [{ hostPort: 8081 }]);
+  sub.same(mesh.targets(), [], 'an empty list opens no port');
 });
 
 void t.test('--ingress off', async (sub) => {

@@ -30,12 +30,12 @@ function setUp(networks: readonly MeshNetwork[]) {
     othersWith: (name) => (name === 'inner' ? ['plain'] : []),
     kept: {
       list: () => records.filter(({ isClosed }) => !isClosed),
-      change: (port) => {
-        records.splice(0, records.length, { ...port, atMs: 0, by: 'a' });
+      change: (ports) => {
+        records.splice(0, Infinity, ...ports.map((port) => ({ ...port, atMs: 0, by: 'a' })));
       },
     },
     publisher: {
-      openMeshPort: async (_, __, record) => Promise.resolve(record()),
+      openMeshPorts: async (_, __, record) => Promise.resolve(record()),
       sync: () => Promise.resolve(),
     },
   });
@@ -53,6 +53,26 @@ void t.test('opened and closed', async (sub) => {
   sub.match(records, [{ isClosed: false }], 'a refused command closes none of its ports');
   await services.unpublish({ name: 'web' }, [http]);
   sub.match(records, [{ isClosed: true }]);
+});
+
+void t.test('several ports are published together or not at all', async (sub) => {
+  const { services, records } = setUp([network('blue', ['web', 'db'])]);
+  const publish = (...ports: [hostPort: number, port: number][]) =>
+    services.publish(
+      { name: 'web' },
+      ports.map(([hostPort, port]) => ({ ...http, hostPort, port })),
+    );
+  await sub.rejects(publish([80, 80], [81, 81], [82, 82]), { message: /:81 failed/ });
+  await sub.rejects(publish([80, 80], [80, 81]), { message: 'port 80/tcp is mapped to two container ports' });
+  await sub.rejects(publish(...Array.from({ length: 4096 }, (_, i): [number, number] => [100 + i, 80])), {
+    message: 'a cluster has at most 4096 mesh ports',
+  });
+  sub.same(records, []);
+  await publish([79, 80], [80, 80], [80, 80]);
+  sub.same(
+    records.map(({ hostPort }) => hostPort),
+    [79, 80],
+  );
 });
 
 void t.test('what cannot be, with the fix', async (sub) => {

@@ -23,7 +23,7 @@ import type { KeyringCommands } from '../../../../agent/cluster/keyring/api.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from '../../../../agent/overlay/networks/api.ts';
 import type { NetworkCommands } from '../../../../agent/overlay/networks/api.ts';
 import type { FdbEntry } from '../../../../agent/overlay/networks/schemas.ts';
-import { portsRoutes } from '../../../../agent/overlay/ports/api.ts';
+import { portsApi, portsRoutes } from '../../../../agent/overlay/ports/api.ts';
 import { removalRoutes } from '../../../../agent/overlay/removal/api.ts';
 import { configApi } from '../../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../../agent/runtimes/docker/mirror/api.ts';
@@ -189,7 +189,13 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       forget: (name) => view.identityForget(name),
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
-    ...portsRoutes({ list: () => [], publish: async () => undefined, unpublish: async () => undefined }),
+    ...portsRoutes({
+      list: () => [],
+      publish: async () => undefined,
+      unpublish: async () => undefined,
+      claim: async () => [],
+    }),
+    route(portsApi.check, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
     ...pluginRoutes(async () => ({ exitCode: 0 })),
     ...machineRoutes({ join: async () => undefined, leave: async () => undefined }),

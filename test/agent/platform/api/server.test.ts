@@ -46,6 +46,8 @@ const BODIES: Readonly<Record<string, object | string>> = {
     netns: '/run/netns/web',
   },
   '/v1/attachments/:id': { health: 'healthy' },
+  '/v1/mesh-ports/claim': { ports: ['22'] },
+  '/v1/mesh-ports/check': { ports: ['8000-8010/udp'] },
   '/v1/reclaim': { host: 'host-x' },
   '/v1/keyring/add': { key: 'AAAA' },
   '/v1/keyring/use': { fingerprint: 'a9d0' },

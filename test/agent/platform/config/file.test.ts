@@ -179,6 +179,14 @@ void tap.test('files that cannot be read', async (t) => {
 void tap.test('as people write it', async (t) => {
   const read = (text: string): unknown => parseConfigFile(text, 'o.yaml').values;
   t.strictSame(read('join: host-a, host-b:7946\n'), { join: ['host-a', 'host-b:7946'] });
+  t.strictSame(read('ingress-ports: [80, "443/udp, 8000-8010"]\n'), {
+    'ingress-ports': ['80/tcp', '443/udp', '8000-8010/tcp'],
+  });
+  for (const bad of ['0', '1.5', '90-80', '80/sctp', '""', 'all'])
+    t.match(
+      messageOf(`ingress-ports: ${bad}\n`),
+      /^o\.yaml:1:\d+: ingress-ports\[0\]: expected a port or range/,
+    );
   t.strictSame(read('join: ["a,b", c]\n'), { join: ['a', 'b', 'c'] });
   t.match(
     messageOf('join: ""\n'),

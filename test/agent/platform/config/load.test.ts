@@ -58,6 +58,7 @@ void tap.test('defaults', async (t) => {
       raisesNeighbourLimits: true,
       raisesPriority: true,
       isIngress: true,
+      ingressPorts: undefined,
       wireVersion: 2,
       identitiesFile: undefined,
       workers: 1,

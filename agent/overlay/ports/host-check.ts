@@ -1,0 +1,57 @@
+/** For the `services` commands: asks which hosts do not open some mesh ports, and formats the result. */
+import { getOrInsert } from '../../../proto/maps.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { withClient } from '../../platform/cli/client-command.ts';
+import type { ClientOptions } from '../../platform/cli/client-command.ts';
+import { parsePortRange } from '../../platform/config/port-ranges.ts';
+import { portsApi } from './api.ts';
+import type { MeshPortCheck } from './api.ts';
+import { reasonText } from './closed-ports.ts';
+
+/** The name of the unknown host if no host could be asked. */
+const ALL_HOSTS = '*';
+
+/** Asks all hosts about mesh ports. The caller has done its work, so a failure only makes them unknown. */
+export function askHosts(socket: ClientOptions['socket'], ports: string[]): Promise<MeshPortCheck> {
+  return withClient(socket, (client) => client.ask(portsApi.check, { body: { ports } })).catch(
+    (error: unknown) => {
+      if (!(error instanceof OverlaydError)) throw error;
+      const reason = error.code === 'OVL_NO_SUCH_ROUTE' ? 'older-version' : 'no-answer';
+      return { closed: [], unknown: [{ host: ALL_HOSTS, reason }] };
+    },
+  );
+}
+
+/** The JSON fields of a mesh port or range that name the hosts on which it is closed, or may be. */
+export function hostFields(
+  { closed, unknown }: MeshPortCheck,
+  { protocol, hostPort, count = 1 }: { protocol: string; hostPort: number; count?: number },
+): { closedOn?: MeshPortCheck['closed']; unknownOn?: MeshPortCheck['unknown'] } {
+  const closedOn = closed.filter(({ ports }) => {
+    const range = parsePortRange(ports);
+    if (range?.protocol !== protocol) return false;
+    return range.hostPort < hostPort + count && hostPort < range.hostPort + range.count;
+  });
+  return { ...(closedOn.length > 0 && { closedOn }), ...(unknown.length > 0 && { unknownOn: unknown }) };
+}
+
+/** One line for each reason and set of ports, with the hosts that it applies to. */
+export function checkWarnings({ closed, unknown }: MeshPortCheck): string[] {
+  const byHost = new Map<string, { host: string; reason: string; ranges: string[] }>();
+  for (const { host, reason, ports } of closed)
+    getOrInsert(byHost, `${host} ${reason}`, () => ({ host, reason, ranges: [] })).ranges.push(ports);
+  // The key is the line, with a NUL in place of the hosts.
+  const lines = new Map<string, string[]>();
+  for (const { host, reason, ranges } of byHost.values()) {
+    const fix =
+      reason === 'in-use' || reason === 'failed' ? '. Run "overlayd doctor" there for the fix.' : '';
+    const line = `mesh port ${listed(ranges)} is not open on \0: ${reasonText(reason)}${fix}`;
+    getOrInsert(lines, line, () => []).push(host);
+  }
+  for (const { host, reason } of unknown) {
+    const line = `it is unknown whether the mesh ports are open on \0: ${reasonText(reason)}`;
+    getOrInsert(lines, line, () => []).push(host === ALL_HOSTS ? 'the hosts' : host);
+  }
+  return Array.from(lines, ([line, hosts]) => line.replace('\0', () => hosts.join(', ')));
+}
