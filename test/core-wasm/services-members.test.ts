@@ -23,6 +23,7 @@ import {
   fragments,
   putMember,
   putService,
+  remoteMac,
   sent,
   served,
 } from '../model/balanced.ts';
@@ -102,6 +103,7 @@ void t.test('draining members keep their connections and get no new ones', async
   const index = REMOTES[4].findIndex((address) => address === first);
   putMember(h, index, first, { port: PORT, isDraining: true });
   sub.equal(askedOf(h, { flags: ACK }), first);
+  askedOf(h, { flags: RST });
   const next = askedOf(h);
   sub.ok(next !== first && REMOTES[4].some((address) => address === next), 'the same ports again');
   for (const [place, address] of REMOTES[4].entries())
@@ -217,6 +219,36 @@ void t.test('a member that says nothing is passed over when the client repeats i
     alone.pass(1000);
   }
 });
+
+void t.test(
+  'a SYN with the ports of a closed, idle or stranded connection gets a backend again',
+  async (sub) => {
+    const ends: Record<string, (h: Harness, backend: string) => unknown> = {
+      closed: (h, backend) => [askedOf(h, { flags: FIN | ACK }), answered(h, backend, { flags: FIN | ACK })],
+      idle: (h) => h.pass(62_000, 10_000),
+      stranded(h, backend) {
+        h.command('FDB_DEL', {
+          a: NET,
+          mac: mac(remoteMac(REMOTES[4].findIndex((each) => each === backend))),
+        });
+        sub.equal(askedOf(h), 'nobody', 'the first SYN is dropped, and not refused');
+      },
+    };
+    for (const [name, end] of Object.entries(ends)) {
+      const h = served(4);
+      h.pass(61_000, 10_000);
+      const first = askedOf(h);
+      answered(h, first);
+      dropMember(
+        h,
+        REMOTES[4].findIndex((each) => each === first),
+      );
+      sub.equal(askedOf(h), first, 'a running connection keeps its backend');
+      end(h, first);
+      sub.ok(REMOTES[4].filter((each) => each !== first).includes(askedOf(h) as never), name);
+    }
+  },
+);
 
 void t.test('after a member that says nothing, a refusal is the first', async (sub) => {
   const h = served(4);

@@ -58,7 +58,7 @@ for (const version of [4, 6] as const) {
         h.reset();
       }
     }
-    sub.equal(h.counter('balanced'), 3, 'each SYN begins anew');
+    sub.equal(h.counter('balanced'), 2, 'the second SYN belongs to the first connection');
   });
 
   void t.test(

@@ -48,13 +48,14 @@ import {
   connectionForget,
   connectionHostHigh,
   connectionHostLow,
+  connectionIsBusy,
   connectionIsExpired,
   connectionIsIdle,
   connectionKey,
   connectionMayBegin,
   connectionTouch,
 } from '../../tables/connection';
-import { CONNECTION_CLIENT_DONE } from '../../tables/connection-state';
+import { CONNECTION_ANSWERED, CONNECTION_CLIENT_DONE } from '../../tables/connection-state';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { NO_NETWORK, findVni, networkVni } from '../../tables/network';
 import { serviceCount, serviceFind } from '../../tables/service';
@@ -143,8 +144,17 @@ export function loadBalance(packet: Packet, action: Action): u32 {
  */
 function needsBackend(packet: Packet, row: usize, isOpening: bool): bool {
   if (packet.tuple.protocol != PROTOCOL_TCP) return balancedHas(row, BALANCED_REFUSED);
-  if (!isUnanswered(row)) return isOpening || connectionIsExpired(row);
-  return balancedHas(row, BALANCED_REFUSED) || (isOpening && connectionIsIdle(row));
+  if (isUnanswered(row)) return balancedHas(row, BALANCED_REFUSED) || (isOpening && connectionIsIdle(row));
+  return isOpening ? !mayBeRunning(row) : connectionIsExpired(row);
+}
+
+/**
+ * A SYN may be a retransmission that has crossed the answer, or a late copy. Another backend would reset the
+ * client, so the SYN stays with a connection that may still run. If it opens a new one after all, that
+ * connection only keeps its predecessor's backend.
+ */
+function mayBeRunning(row: usize): bool {
+  return balancedHas(row, CONNECTION_ANSWERED) && connectionIsBusy(row);
 }
 
 /**
@@ -191,7 +201,8 @@ function dropForMissingBackend(packet: Packet, action: Action, row: usize, hop: 
     return REASON_MEMBER_GONE;
   }
   connectionForget(row);
-  return isTcp ? reject(action, REASON_MEMBER_GONE) : REASON_MEMBER_GONE;
+  // The repetition of a SYN gets another backend.
+  return isTcp && !opensConnection(packet) ? reject(action, REASON_MEMBER_GONE) : REASON_MEMBER_GONE;
 }
 
 function reject(action: Action, reason: u32): u32 {
