@@ -1,6 +1,5 @@
 /** A container on Docker's bridge keeps its published port during an update, beside a mesh port. */
 import { DriverHosts, dockerTest } from '../docker/driver-hosts.ts';
-import { IMAGE } from '../docker/engine.ts';
 import { until } from '../../agent/demo/process.ts';
 import { allKnown } from '../netns/cluster.ts';
 import { WAIT_MS, startBackend, tracesOf } from '../netns/mesh-owners.ts';
@@ -13,25 +12,13 @@ for (const proxy of [true, false])
     await allKnown(server, 2);
     await startBackend(server);
     await engine.docker('network', 'create', 'own');
-    const run = [
-      'run',
-      '-d',
-      '--name',
-      'nas',
-      '--network',
-      'own',
-      '-p',
-      '443:443',
-      '-p',
-      '443:443/udp',
-      IMAGE,
-    ];
-    await engine.docker(...run);
+    const run = () => engine.run('nas', 'own', { args: ['-p', '443:443', '-p', '443:443/udp'] });
+    await run();
     const { stderr } = await server.client('services', 'publish', 'git', '443:81', '443:81/udp');
     t.match(stderr, /443\/tcp, 443\/udp is not open on h1/);
     await engine.docker('rm', '-f', 'nas');
     await server.client('services', 'publish', 'git', '444:81');
     await until('a later port is open', WAIT_MS, async () => (await tracesOf(engine.host, 444)).length > 1);
     t.same(await tracesOf(engine.host, 443), []);
-    t.match(await engine.tryDocker(...run), { status: 0 });
+    await t.resolves(run(), 'the new container gets the port');
   });

@@ -43,7 +43,7 @@ export interface ExchangeOptions extends RpcTransport {
   /** The matching rows of all networks. */
   readonly rows: (request: ListingRequest) => readonly Row[];
   /** The mesh ports among these ranges that this host does not open. */
-  readonly closedPorts: (ports: readonly string[]) => Promise<ClosedPorts>;
+  readonly closedPorts: (ports: readonly string[]) => ClosedPorts;
 }
 
 export class ListingExchange extends PeerRpc {
@@ -73,7 +73,7 @@ export class ListingExchange extends PeerRpc {
 function respond(
   { attached, rows, closedPorts }: ExchangeOptions,
   json: unknown,
-): ListingResponse | Promise<ClosedPorts> {
+): ListingResponse | ClosedPorts {
   const check = checkRequestSchema.safeParse(json).data;
   if (check !== undefined) return closedPorts(check.ports);
   const request = requestSchema.parse(json);

@@ -99,8 +99,8 @@ export class ListingsFeature implements Feature {
     this.#exchange.close();
   }
 
-  async #closedPorts(ports: readonly string[]): Promise<ClosedPorts> {
-    return { closed: await this.#options.ports.closedAmong(portsOfTexts(ports)) };
+  #closedPorts(ports: readonly string[]): ClosedPorts {
+    return { closed: this.#options.ports.closedAmong(portsOfTexts(ports)) };
   }
 
   #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
@@ -108,7 +108,7 @@ export class ListingsFeature implements Feature {
     const { name: self } = gossip.swim.self;
     return checkMeshPorts([...new Set([self, ...hosts()])], {
       stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, CAPABILITY.meshPortCheck)),
-      ask: (host, timeoutMs) =>
+      ask: async (host, timeoutMs) =>
         host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs),
     });
   }

@@ -157,10 +157,10 @@ export class PortsFeature implements Feature {
   }
 
   /** The ports that this host does not open as mesh ports, or would not open if they were published. */
-  async closedAmong(ports: readonly HostPort[]): Promise<ClosedRange[]> {
+  closedAmong(ports: readonly HostPort[]): ClosedRange[] {
     // The survey may have to wait for a sync of many ports, and the requester does not wait that long.
     void this.publisher.survey();
-    const closureOf = this.publisher.closures(await this.publisher.foreignPorts());
+    const closureOf = this.publisher.closures(this.publisher.foreignPorts());
     return groupClosed(ports, closureOf).flatMap(({ closure: { reason }, ranges }) =>
       ranges.map((range) => ({ ports: range, reason })),
     );

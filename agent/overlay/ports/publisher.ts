@@ -78,8 +78,8 @@ export class Publisher {
   readonly #queue = new SerialQueue();
   readonly #task = new CoalescedTask(() => this.sync(), { delayMs: DELAY_MS });
   readonly #survey = new CoalescedTask(
-    async () => {
-      if (await this.#observe()) this.schedule();
+    () => {
+      if (this.#observe()) this.schedule();
     },
     { queue: this.#queue },
   );
@@ -208,24 +208,26 @@ export class Publisher {
   }
 
   /** The ports on which other programs listen now. Undefined if that cannot be determined. */
-  async foreignPorts(): Promise<ForeignListener[] | undefined> {
+  foreignPorts(): ForeignListener[] | undefined {
     const { foreignListeners, log } = this.#options;
-    const found = await foreignListeners
-      .list()
-      .catch((err: unknown) => log.debug({ err }, 'cannot list the listening sockets of this host'));
     // The socket on such a port belongs to a container runtime, or shares the port with a container.
     const reserved = this.reserved().flatMap(({ published }) => published);
     const own = new Set(
       [...reserved, ...this.#containerPorts().filter(({ isHeld }) => isHeld)].map(keyOfPort),
     );
-    return found?.filter((port) => !own.has(keyOfPort(port)));
+    try {
+      return foreignListeners.list().filter((port) => !own.has(keyOfPort(port)));
+    } catch (err) {
+      log.debug({ err }, 'cannot list the listening sockets of this host');
+      return undefined;
+    }
   }
 
   /** Hands ports of other programs over to the mesh, all or none. Throws OverlaydError. */
   claim(ports: readonly HostPort[]): Promise<void> {
     const { occupied, log } = this.#options;
     return this.#change(async () => {
-      await this.#observe();
+      this.#observe();
       const used = ports.find((port) => occupied.isInUse(port));
       if (used !== undefined)
         throw new OverlaydError(PORT_TAKEN, `port ${keyOfPort(used)} is still in use on this host`, {
@@ -275,7 +277,7 @@ export class Publisher {
     const { mesh, occupied } = this.#options;
     return this.#change(async () => {
       await this.#syncReservations();
-      await this.#observe();
+      this.#observe();
       for (const port of ports)
         await mesh.choose(network, { ...port, hostPortEnd: port.hostPort }, async (target, candidate) => {
           // A test with `bind` could make a restarting program fail.
@@ -296,7 +298,7 @@ export class Publisher {
     await this.#task.close();
     await this.#survey.close();
     await this.#queue.run(async () => {
-      await this.#observe();
+      this.#observe();
       await this.#proxy.close();
     });
   }
@@ -356,7 +358,7 @@ export class Publisher {
     mesh.update();
     this.#syncedCount = this.endpoints().length;
     await this.#reservations.sync(this.targets());
-    if (this.unopened.length === 0 || !(await this.#observe())) return;
+    if (this.unopened.length === 0 || !this.#observe()) return;
     mesh.update();
     await this.#reservations.sync(this.targets());
   }
@@ -375,8 +377,8 @@ export class Publisher {
    * Records the ports of other programs, and returns whether that concerns a mesh port. It runs in the queue,
    * because a listener that overlayd closes meanwhile would pass for another program's.
    */
-  async #observe(): Promise<boolean> {
-    const found = await this.foreignPorts();
+  #observe(): boolean {
+    const found = this.foreignPorts();
     return found !== undefined && this.#options.occupied.observe(found);
   }
 
@@ -485,7 +487,7 @@ export class Publisher {
         return this.#bindMeshPort(withHeldPorts(target, isHeld ? [port] : []), candidate);
       // A contested port stays closed on this host, so it is chosen only if the user has named it.
       if (port.hostPort === 0 || port.hostPort !== port.hostPortEnd) return false;
-      await this.#observe();
+      this.#observe();
       return !occupied.isInUse(candidate);
     });
     return { ...chosen, ...(isHeld && { isHeld }) };

@@ -22,7 +22,7 @@ const use = (host: string, more: Partial<NetworkUse> = {}): NetworkUse => ({
   ...more,
 });
 
-const closedPorts = async (ports: readonly string[]) => ({
+const closedPorts = (ports: readonly string[]) => ({
   closed: ports.map((each) => ({ ports: each, reason: 'in-use' })),
 });
 

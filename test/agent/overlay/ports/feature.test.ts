@@ -55,7 +55,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
       close: () => undefined,
     },
     occupied: memoryOccupied().occupied,
-    foreignListeners: { list: async () => [] },
+    foreignListeners: { list: () => [] },
     isIngress: false,
     meshChanges: [],
     policy: { list: () => [], members: () => [], changed: new Signal() },
