@@ -19,7 +19,8 @@ import type { Survey } from './admission.ts';
 import { TIMES_LABEL, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
-import { nextProtection, supersedes } from './last-protection.ts';
+import { CONFIRMED, expectedProtections, withFixedLabels } from './fixed-protections.ts';
+import { protectionAtRemoval, supersedes } from './last-protection.ts';
 import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
 import { NetworkRegistry } from './registry.ts';
@@ -201,7 +202,7 @@ export class NetworkKeeper {
     const atMs = this.#options.wall();
     const before = new Map(ids.map((id) => [id, this.#registry.made.get(id)]));
     const [first] = before.values();
-    const protection = first && nextProtection(this.#registry.gone.values(), name, first.made);
+    const protection = first && protectionAtRemoval([...this.#registry.gone.values()], first);
     const removed = ids.filter(
       (id) =>
         !this.#registry.gone.has(id) &&
@@ -213,6 +214,27 @@ export class NetworkKeeper {
       for (const id of removed) this.#registry.undoRemoval(id, before.get(id));
       throw error;
     }
+    this.step(now);
+  }
+
+  /**
+   * Records for all hosts that the network of this name may lack the fixed protections of the removed ones.
+   * If `keep` throws, nothing has changed.
+   */
+  confirmLosses(now: number, name: string): void {
+    const registry = this.#registry;
+    const open = [...registry.gone].filter(
+      ([, gone]) => gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0,
+    );
+    for (const [id, gone] of open)
+      registry.reviseRemoval(id, { ...gone, protection: withFixedLabels(gone.protection!, CONFIRMED) });
+    try {
+      this.#keep();
+    } catch (error) {
+      for (const [id, gone] of open) registry.reviseRemoval(id, gone);
+      throw error;
+    }
+    for (const [id] of open) this.#removals.announce(now, id, registry.gone.get(id)!);
     this.step(now);
   }
 

@@ -5,12 +5,18 @@
 import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
 import { labelsFit } from '../state/values/network.ts';
-import type { NetworkOrigin } from '../state/values/network.ts';
+import type { MadeNetwork } from '../state/values/network.ts';
 import { TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
+import {
+  expectedProtections,
+  fixedLabels,
+  fixedProtectionsOf,
+  withFixedLabels,
+} from './fixed-protections.ts';
 import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
 
-/** The other options only open a network, so losing them exposes nothing. */
+/** The options that a successor inherits. fixed-protections.ts has the settings whose loss is only reported. */
 export const PROTECTIVE_OPTIONS = ['policy', 'guard'] as const;
 
 /**
@@ -23,15 +29,26 @@ export function lastProtections(removals: Iterable<GoneNetwork>, name: string): 
   return all.filter(({ generation }) => generation === latest);
 }
 
-/** The protection of a network that is removed after all of `removals`. */
+/** The inherited options of a network that is removed after all of `removals`. */
 export function nextProtection(
   removals: Iterable<GoneNetwork>,
   name: string,
-  { revision, labels }: Pick<NetworkOrigin, 'revision' | 'labels'>,
+  { revision, labels }: Pick<MadeNetwork['made'], 'revision' | 'labels'>,
 ): LastProtection {
   const [last] = lastProtections(removals, name);
   const generation = Math.min((last?.generation ?? 0) + 1, GENERATION_MAX);
   return { generation, revision, labels: protectiveLabels(labels) };
+}
+
+/**
+ * The whole protection for a removal by this host. A fixed protection that the network itself has lost is
+ * expected of its successor too, so that another `compose down` and `up` does not end the warning.
+ */
+export function protectionAtRemoval(removals: readonly GoneNetwork[], network: MadeNetwork): LastProtection {
+  const { name, made } = network;
+  const expected = expectedProtections(lastProtections(removals, name).map(({ labels }) => labels));
+  const fixed = fixedLabels([...fixedProtectionsOf(network, made), ...expected]);
+  return withFixedLabels(nextProtection(removals, name, made), fixed);
 }
 
 /** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
@@ -49,6 +66,10 @@ export function mergeProtections(
 ): LastProtection | undefined {
   if (known === undefined || other === undefined) return known ?? other;
   const [winner, loser] = supersedes(other, known) ? [other, known] : [known, other];
+  return withFixedLabels(withLaterOptions(winner, loser), loser.labels);
+}
+
+function withLaterOptions(winner: LastProtection, loser: LastProtection): LastProtection {
   if (winner.revision >= UNTIMED_REVISION) return winner;
   const later = laterOptions(winner.labels, loser.labels, winner.revision === loser.revision);
   const labels = withRulesMark(later, rulesMarkOf(loser.labels));

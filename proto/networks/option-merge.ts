@@ -35,6 +35,8 @@ export const UNTIMED_REVISION = 2 ** 31;
 export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
 export const BOTH_FAMILIES = 'true';
 
+export const HOST_GATEWAY_LABEL = 'overlayd.host-gateway';
+
 export const OPTION_LABELS = {
   guard: ['overlayd.guard'],
   mesh: ['overlayd.mesh'],

@@ -11,7 +11,8 @@ import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
-import { mergeProtections, nextProtection } from './last-protection.ts';
+import { fixedLabels, fixedProtectionsOf, withFixedLabels } from './fixed-protections.ts';
+import { lastProtections, mergeProtections, nextProtection } from './last-protection.ts';
 import { UNTIMED_REVISION, mergeVersions } from './option-merge.ts';
 
 export const NETWORKS_MAX = 4_096;
@@ -116,6 +117,12 @@ export class NetworkRegistry {
     return true;
   }
 
+  /** Replaces a removal by another version of it. */
+  reviseRemoval(id: string, gone: GoneNetwork): void {
+    this.#gone.set(id, gone);
+    this.#version++;
+  }
+
   /** Undoes a removal that was neither stored nor announced. `network` is the previous definition. */
   undoRemoval(id: string, network: MadeNetwork | undefined): void {
     this.#gone.delete(id);
@@ -132,9 +139,19 @@ export class NetworkRegistry {
   }
 
   /** The host that removed the network may have missed an update, or run a version that records nothing. */
-  #protectionOf(id: string, { name, protection }: GoneNetwork): GoneNetwork['protection'] {
-    const known = this.#made.get(id)?.made;
-    if (known === undefined) return protection;
+  #protectionOf(id: string, gone: GoneNetwork): GoneNetwork['protection'] {
+    const known = this.#made.get(id);
+    if (known === undefined) return gone.protection;
+    const options = this.#optionsOf(known.made, gone);
+    const labels = fixedLabels(fixedProtectionsOf(known, known.made));
+    if (options !== undefined || Object.keys(labels).length === 0)
+      return options && withFixedLabels(options, labels);
+    // The network may be an alias, so a new generation could displace the options of another removal.
+    const [last] = lastProtections(this.#gone.values(), gone.name);
+    return { generation: last?.generation ?? 0, revision: 0, labels };
+  }
+
+  #optionsOf(known: MadeNetwork['made'], { name, protection }: GoneNetwork): GoneNetwork['protection'] {
     const own = nextProtection(this.#gone.values(), name, known);
     // A definition without options or times may be an alias, whose options are those of another definition.
     const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;

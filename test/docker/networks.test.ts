@@ -4,6 +4,7 @@
 import { until } from '../../agent/demo/process.ts';
 import { ANSWER_SECONDS } from '../netns/answers.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
+import { IMAGE } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
 
 const LIMIT_MS = 30_000;
@@ -101,12 +102,39 @@ dockerTest('networks are created once and updated in place', async (t) => {
   });
 
   await t.test('removal', async (sub) => {
-    await overlayd(0, 'networks', 'rm', 'green', '--force');
+    await update('green', 'mesh');
+    await overlayd(1, 'services', 'publish', 'db', '5432:80', '53:53/udp');
+    await b.run('job', 'green');
+    await b.docker('kill', 'job');
+    await a.docker('create', '--name', 'unused', '--network', 'green', IMAGE);
+    await a.docker('create', '--name', 'composed', '--network', 'compose', IMAGE);
+    const stranded = [
+      /ports of db end with network "green": 53:53\/udp, 5432:80\/tcp\./,
+      /on h1 cannot start without network "green".*: unused\./,
+      /on h2 cannot start without network "green".*: job\./,
+    ];
+    await until('the refusal names the ports and the stopped containers', LIMIT_MS, async () => {
+      const { stderr } = await hosts.daemon(0).client('networks', 'rm', 'green');
+      return [...stranded, /only stopped must be recreated/].every((each) => each.test(stderr));
+    });
+    const removed = await hosts.daemon(0).client('networks', 'rm', 'green', '--force');
+    sub.equal(removed.stdout, 'network green removed\n');
+    for (const warning of stranded) sub.match(removed.stderr, warning);
+    sub.notMatch(removed.stderr, 'unknown');
     sub.equal(await dockerNetworks(a), 'blue compose', 'the network is gone when the command returns');
     await hasNetworks(b, 'blue');
     await overlayd(0, 'networks', 'create', 'green', '--internal');
     await hasNetworks(b, 'blue green');
     sub.equal(await b.docker('network', 'inspect', '-f', '{{.Internal}}', 'green'), 'true');
+    await sub.rejects(b.docker('start', 'job'), /not found/, 'the stopped container cannot start');
+    for (const verb of ['disconnect', 'connect']) await b.docker('network', verb, 'green', 'job');
+    await sub.resolves(b.docker('start', 'job'), 'it starts after the commands of the warning');
+    await b.docker('rm', '-f', 'job');
+
+    sub.match(JSON.parse((await hosts.daemon(1).client('networks', 'rm', 'compose', '-o', 'json')).stdout), {
+      stranded: { stopped: [{ host: 'h1', keepsNetwork: true, names: ['composed'] }] },
+      warnings: [/create network "compose" again with its old settings/],
+    });
     sub.equal(
       await overlayd(0, 'docker-cleanup'),
       'Docker network green removed\nDocker network blue is kept, because containers use it\n',

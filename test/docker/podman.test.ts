@@ -223,7 +223,15 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
       'overlayd doctor -o json || true',
       /overlayd\.groups of container \\"posing\\" is ignored/,
     );
-    await podman.sh('podman rm -f -t 0 vault friend muted posing && podman network rm ruled');
+    await podman.sh('podman rm -f -t 0 friend muted posing && podman stop -t 0 vault');
+    await docker.untilPrints(
+      'overlayd networks rm ruled --force 2>&1 || true',
+      /stopped Podman containers on \S+ cannot start until a network "ruled" exists again: vault\./,
+    );
+    await podman.untilPrints('overlayd networks inspect ruled 2>&1 || true', /OVL_NETWORK_NOT_FOUND/);
+    await sub.rejects(podman.sh('podman start vault'), /ruled/);
+    await podman.sh('overlayd networks create ruled && podman start vault');
+    await podman.sh('podman rm -f -t 0 vault && podman network rm ruled');
   });
 
   await t.test("labels pass through Podman's Docker API, and reach Docker's driver", async (sub) => {

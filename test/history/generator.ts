@@ -29,7 +29,7 @@ export function generate(seed: number): string {
   let count = 0;
 
   const create = (on: string): string =>
-    `create ${on} ${pick(['', '', 'policy=labels', 'policy=labels', 'mesh=true'])}`.trim();
+    `create ${on} ${pick(['', '', 'policy=labels', 'policy=labels', 'mesh=true', 'host-gateway=false'])}`.trim();
   const run = (on: string): string => `run ${on} box${++count}${pick(['', '', '', '', '', ' 10'])}`;
   /** `on` is a host and a network. */
   const decisions: ((on: string) => string[])[] = [
@@ -39,7 +39,7 @@ export function generate(seed: number): string {
     (on) => [`update ${on} ${pick(UPDATES)}`],
     (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
     (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`, `project ${on}`])],
-    (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on)])],
+    (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on), `confirm ${on}`])],
   ];
   const disturb = (host: string): string[] =>
     pick([

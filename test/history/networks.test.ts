@@ -81,6 +81,30 @@ await t.test('a network keeps its mode when a runtime creates it again after fil
   test.match(await outcomeOf(test, history), { options: { policy: 'deny' } });
 });
 
+await t.test('every host reports lost encryption, until any host confirms the loss', async (test) => {
+  const warning = 'warn: network "red" is not encrypted, but a removed network';
+  const history = 'cluster 1 a b c; create b red encrypted=true; wait 12; rm c red; wait 3; create b red';
+  test.match((await outcomeOf(test, `${history}; wait 3; restart a`)).doctor, warning);
+  const { doctor } = await outcomeOf(test, `${history}; wait 12; cut a; confirm c red; restart c`);
+  test.notMatch(doctor, warning);
+});
+
+await t.test('lost encryption is reported if the creator did not know the removed network', async (test) => {
+  const missed = 'cluster 1 a b; cut a; create b red encrypted=true; rm b red; create a red';
+  test.match((await outcomeOf(test, missed)).doctor, '"red" is not encrypted');
+  const damaged = 'cluster 1 a; create a red encrypted=true; damage a networks.json; restart a; create a red';
+  test.match((await outcomeOf(test, `${damaged}; restart a`)).doctor, '"red" is not encrypted');
+  test.notMatch((await outcomeOf(test, `${damaged}; confirm a red; restart a`)).doctor, 'not encrypted');
+});
+
+await t.test('a removal names the hosts that it cannot ask for stopped containers', async (test) => {
+  const { trace } = await outcomeOf(
+    test,
+    'cluster 1 a b c e; create a red; wait 12; stop c; wait 100; cut e; rm a red',
+  );
+  test.match(trace, 'unknown whether stopped containers on c, e need');
+});
+
 await t.test('lost rules keep containers closed until an operator decides', async (test) => {
   const history = 'cluster 1 a; create a red policy=labels; rules a red 80; run a red box1; damage a';
   const lost = {

@@ -61,17 +61,27 @@ const COMMANDS: Record<string, Step> = {
 
   /** `rm HOST NETWORK`, without --force. */
   async rm({ world, host }, name) {
-    const { id, aliases = [] } = host.daemon?.networks.open.definitions.resolve(name) ?? {};
-    const removed = await world.read(host, (daemon) => daemon.api(networksApi.remove, undefined, name));
-    if (removed === undefined) return 'refused';
-    for (const network of [id!, ...aliases].map((each) => world.networks.get(each)!)) {
+    // The command first asks the other hosts, and twins may merge meanwhile.
+    const isGone = ({ id }: Network): boolean => host.daemon?.networks.open.definitions.isGone(id) === true;
+    const before = [...world.networks.values()].filter((each) => each.name === name && !isGone(each));
+    const removed = await world.command(host, (daemon) => daemon.api(networksApi.remove, undefined, name));
+    if (removed instanceof Refusal) return 'refused';
+    for (const network of before.filter(isGone)) {
       world.knowledge.learn(host.name, (network.removal ??= {}));
       for (const container of world.containers.filter((each) => each.network.name === name)) {
         const isForgotten = container.host.isWorker && world.exceptions.has('removal');
         if (isForgotten || !world.knowledge.knows(host.name, container)) container.mayLoseNetwork = true;
       }
     }
-    return id;
+    return [removed.id, ...(removed.warnings ?? [])].join(' ');
+  },
+
+  /** `confirm HOST NETWORK` accepts that the network lacks a protection of a removed one. */
+  async confirm({ world, host }, name) {
+    const result = await world.command(host, (daemon) =>
+      daemon.api(networksApi.update, { confirm: true }, name),
+    );
+    return result instanceof Refusal ? result : undefined;
   },
 
   /** `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. */

@@ -135,10 +135,14 @@ export const MODULES: Record<string, Record<string, unknown>> = {
     namespaceIdentity: identityOf,
     fileIdentity: identityOf,
   },
-  'runtimes/docker/docker': { openDocker: () => ({}) },
+  'runtimes/docker/docker': { openDocker: () => ({ stopped: async () => [] }) },
   'runtimes/plugins/feature': { PluginsFeature: inert },
   'runtimes/podman/bridge-names': { BridgeNames: inert },
-  'runtimes/podman/health-watcher': { HealthWatcher: inert },
+  'runtimes/podman/health-watcher': {
+    HealthWatcher: function () {
+      return partly({ stopped: async () => [] });
+    },
+  },
   'overlay/endpoints/tap-recovery': { TapRecovery: inert },
   'run/clones/origin-file': { machineOf: () => ({}) },
 };

@@ -1,4 +1,5 @@
 /** Podman's calls never lose encryption or `--internal` unnoticed. */
+import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
@@ -66,11 +67,28 @@ netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
     ['inner', inner, 'internal'],
   ] as const) {
     await api.ask(networksApi.remove, { parameters: { name }, query: {} });
-    await api.ask(networksApi.create, { body: { name } });
+    t.match(await daemon.client('networks', 'create', name), {
+      stdout: /^network \w+: VNI \d+, subnet \S+, MTU \d+\n$/,
+      stderr: new RegExp(
+        `^warning: network "${name}" is not ${lost}, .*\\nThe network is not encrypted\\.\\n`,
+      ),
+    });
     const args = ['setup', `/run/netns/${testbed.addNamespace(name)}`];
     t.match(await callPlugin({ args, input: { ...RECORDED.podman5Setup.input, network } }, { socket }), {
       status: 1,
       output: { error: new RegExp(`is ${lost}, but the cluster's network "${name}" is not`) },
     });
   }
+
+  await api.ask(networksApi.remove, { parameters: { name: 'blue' }, query: {} });
+  await create('blue');
+  const losses = async (): Promise<string[]> =>
+    (await problemsOf(daemon)).flatMap(({ check, what }) => (check === 'lost-protection' ? what : []));
+  t.match(await losses(), [/"blue" is not encrypted/, /"inner" is not internal/]);
+  await until('the log reports the loss', 30_000, () =>
+    /"warn".*blue\\" is not encrypted/.test(daemon.log()),
+  );
+  t.match(await daemon.json('networks', 'create', 'blue'), { warnings: [/is not encrypted/] });
+  t.match(await daemon.client('networks', 'update', 'blue', '--confirm'), { status: 0, stderr: /^$/ });
+  t.notMatch((await losses()).join(), 'blue', 'a confirmation ends the finding');
 });

@@ -47,3 +47,26 @@ await t.test('the promises hold beside a host of 0.4.0', { skip }, async (test) 
   for (const [title, history] of Object.entries(MIXED))
     test.error(await runHistory(history, { programOf }), title);
 });
+
+await t.test('lost encryption is reported beside a host of 0.4.0', { skip }, async (test) => {
+  const [released, current] = [await loadRelease(), await loadProgram()];
+  const isReported = async (steps: string): Promise<boolean> => {
+    let checks: string[] = [];
+    const failure = await runHistory(`cluster 1 a b; create a red encrypted=true; wait 12; ${steps}`, {
+      programOf: (host) => (host === 'a' ? released : current),
+      async inspect(world) {
+        const findings = await world.read(world.hosts.at(-1)!, ({ features }) => features.findings());
+        checks = findings!.map(({ check }) => check);
+      },
+    });
+    test.error(failure);
+    return checks.includes('lost-protection');
+  };
+  // The newcomer c learns of the removal only from the state that the release has stored.
+  const passedOn = 'wait 75; retire a b; restart a; wait 12; join a c';
+  test.ok(await isReported(`rm a red; create a red; ${passedOn}`), 'the release has recreated the network');
+  test.notOk(
+    await isReported(`rm b red; create b red; confirm b red; ${passedOn}`),
+    'it keeps a confirmation',
+  );
+});

@@ -17,7 +17,7 @@ export interface ListingHosts {
 }
 
 /** Sends over TCP, and ignores revoked hosts. */
-export function listingTransport({ gossip, identities, log }: ListingHosts): RpcTransport {
+export function listingTransport({ gossip, identities, log }: Omit<ListingHosts, 'notReady'>): RpcTransport {
   return {
     send: (to, bytes) => {
       const member = gossip.swim.member(to);

@@ -4,9 +4,12 @@
  * attaches this host to networks.
  */
 import { randomBytes } from 'node:crypto';
+import { getOrInsert } from '../../../proto/maps.ts';
 import type { Survey } from '../../../proto/networks/admission.ts';
 import { withoutTimes } from '../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../proto/networks/change-times.ts';
+import { expectedProtections } from '../../../proto/networks/fixed-protections.ts';
+import type { FixedProtection } from '../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../proto/networks/keeper.ts';
 import { lastProtections } from '../../../proto/networks/last-protection.ts';
@@ -22,6 +25,7 @@ import { subnetsOf } from '../../../proto/networks/resolve.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { hlcMs } from '../../../proto/state/records/hlc.ts';
+import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -38,8 +42,8 @@ import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { optionOf } from './options.ts';
-import type { NetworkUpdate } from './options.ts';
+import { UPDATABLE_KEYS, optionOf } from './options.ts';
+import type { Labels, NetworkUpdate } from './options.ts';
 import type { OwnSubnets } from './own-subnets.ts';
 import { RecordTimer } from './record-timer.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
@@ -314,13 +318,39 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
   update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
-    const network = this.#update(nameOrId, update);
+    const isConfirming = update.confirm === true;
+    this.#timer.step();
+    const network =
+      isConfirming && UPDATABLE_KEYS.every((key) => update[key] === undefined)
+        ? definitionOf(this.known(nameOrId))
+        : this.#update(nameOrId, update);
+    if (isConfirming) this.#confirmLosses(network.name);
     this.updated.emit({ network, update });
     return network;
   }
 
+  /** The fixed protections that removed networks expect of the existing ones, by name. */
+  expectedProtections(): Map<string, FixedProtection[]> {
+    const removals = new Map<string, GoneNetwork[]>();
+    for (const gone of this.#keeper.registry.gone.values())
+      getOrInsert(removals, gone.name, () => []).push(gone);
+    return new Map(
+      this.resolution.networks.flatMap(({ value: { name } }) => {
+        const last = lastProtections(removals.get(name) ?? [], name).map(({ labels }) => labels);
+        const expected = expectedProtections([...last, ...this.#lostLabels(name)]);
+        return expected.length === 0 ? [] : [[name, expected]];
+      }),
+    );
+  }
+
+  #confirmLosses(name: string): void {
+    this.#keeper.confirmLosses(monotonicMs(), name);
+    this.#options.protections?.forget(name);
+    this.#options.log.info({ network: name }, 'the protections of a network were confirmed');
+    this.#timer.afterCommand();
+  }
+
   #update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
-    this.#timer.step();
     const network = this.known(nameOrId);
     const definition = definitionOf(network);
     if (network.made === undefined || network.definers.length > 0) {
@@ -404,11 +434,17 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
     const removals = [...this.#keeper.registry.gone.values()].filter(({ name }) => name === spec.name);
-    const lost = this.#options.protections?.lost(spec.name) ?? [];
+    const lost = this.#lostLabels(spec.name);
     const last = lastProtections(removals, spec.name).map((former) => former.labels);
     const { labels, changes } = inherit(spec, [...last, ...lost]);
     const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
     return { labels: inheritTimes(spec, labels, all), changes };
+  }
+
+  #lostLabels(name: string): Labels[] {
+    return (this.#options.protections?.lost ?? []).flatMap((lost) =>
+      lost.name === name ? [lost.labels] : [],
+    );
   }
 
   #newNetwork(spec: NetworkSpec): MadeNetwork {

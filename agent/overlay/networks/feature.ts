@@ -3,6 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
 import { TIMES_LABEL } from '../../../proto/networks/change-times.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
+import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { macKeyHex, macText } from '../../../proto/state/values/mac.ts';
@@ -21,14 +22,16 @@ import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting, checkUnre
 import { FdbView } from './fdb-view.ts';
 import { InheritanceReport } from './inheritance-report.ts';
 import type { DockerState, NetworkDefinition } from './interface.ts';
+import { LostProtections } from './lost-protections.ts';
 import { networkMetrics } from './metrics.ts';
 import { checkMtu } from './mtu-checks.ts';
 import { NetworkView } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
-import { optionOf } from './options.ts';
+import { UPDATABLE_KEYS, optionOf } from './options.ts';
 import type { PassiveNetwork } from './passive.ts';
-import type { NetworkDetail } from './schemas.ts';
+import type { NetworkDetail, Stranded } from './schemas.ts';
+import { strandedWarnings, withStranded } from './stranded.ts';
 
 /** The doctor compares at most this many endpoints, so that it does not block the daemon. */
 const CLAIMS_MAX = 20_000;
@@ -71,6 +74,7 @@ export class NetworksFeature implements Feature {
   ];
   readonly #options: NetworksFeatureOptions;
   readonly #inheritance: InheritanceReport;
+  readonly #losses: LostProtections;
   readonly #unwatch: Unwatch;
 
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
@@ -78,6 +82,7 @@ export class NetworksFeature implements Feature {
     this.open = open;
     const { definitions, egress } = open;
     this.#inheritance = new InheritanceReport(options.config.stateDir, definitions, options.log);
+    this.#losses = new LostProtections(definitions, options.log);
     this.#unwatch = options.clusterRecords.watch(() => definitions.touch());
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
@@ -95,7 +100,11 @@ export class NetworksFeature implements Feature {
    * The API routes of networks. They include Docker's state, so they are added after the Docker adapter has
    * opened.
    */
-  routesWith(docker: DockerNetworks | undefined, modes: ModeChanges): Route[] {
+  routesWith(
+    docker: DockerNetworks | undefined,
+    modes: ModeChanges,
+    findStranded: (network: ResolvedNetwork) => Promise<Stranded>,
+  ): Route[] {
     const { definitions, local } = this.open;
     /** Waits for Docker, so that the next command of a script finds the network there. */
     const changed = async (nameOrId: string): Promise<NetworkDetail> => {
@@ -111,10 +120,12 @@ export class NetworksFeature implements Feature {
       find: (nameOrId) => this.#detail(nameOrId, docker),
       create: async (spec) => {
         const { id } = await local.create(spec);
-        const notes = this.#inheritance.findings(id).map(({ what, cure }) => `${what}. ${cure}`);
+        const notes = this.#inheritance.findings(id).map(warningOf);
         return withWarnings(await changed(id), notes);
       },
       async update(nameOrId, update) {
+        if (update.confirm === true && UPDATABLE_KEYS.every((key) => update[key] === undefined))
+          return changed(definitions.update(nameOrId, update).id);
         if (update.policy === undefined) return updated(definitions.update(nameOrId, update).id);
         definitions.refresh();
         await modes.check(nameOrId, update.policy);
@@ -123,9 +134,15 @@ export class NetworksFeature implements Feature {
         return withUnconfirmed(await updated(id), unconfirmed);
       },
       remove: async (nameOrId, force) => {
-        const removal = await local.removeNetwork(nameOrId, force);
+        definitions.refresh();
+        const network = definitions.known(nameOrId);
+        const stranded = await findStranded(network);
+        const warnings = strandedWarnings(network.value.name, stranded);
+        const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {
+          throw withStranded(error, warnings);
+        });
         await docker?.sync();
-        return removal;
+        return { ...removal, stranded, warnings };
       },
       attach: async (nameOrId, tap) => changed((await local.attach(nameOrId, tap)).id),
       async detach(nameOrId, force) {
@@ -163,6 +180,7 @@ export class NetworksFeature implements Feature {
     return [
       ...checkDefinitions(definitions.resolution.conflicts, (id) => definitions.isInUse(id)),
       ...this.#inheritance.findings(),
+      ...this.#losses.findings(),
       ...checkRouting(definitions.routing.refused),
       ...checkRoutes(this.view.list(), running.now.isKubernetes),
       ...checkMtu(await this.#mtuFacts(running.now)),
@@ -185,12 +203,14 @@ export class NetworksFeature implements Feature {
 
   async close(options?: CloseOptions): Promise<void> {
     this.#unwatch();
+    void this.#losses.close();
     this.open.close();
     await this.open.networkd.close(options?.removeTaps ?? false);
   }
 
   #detail(nameOrId: string, mirror: DockerNetworks | undefined): NetworkDetail | undefined {
-    const detail = this.view.find(nameOrId);
+    const found = this.view.find(nameOrId);
+    const detail = found && withWarnings(found, this.#losses.findings(found.id ?? '').map(warningOf));
     const definition = this.open.definitions.find(detail?.id ?? '');
     const docker = definition && mirror?.stateOf(definition);
     return detail && docker ? { ...detail, docker } : detail;
@@ -237,6 +257,8 @@ function withUnconfirmed(network: NetworkDetail, unconfirmed: string[]): Network
   const warning = `the policy mode is stored, but ${unconfirmed.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`;
   return withWarnings({ ...network, unconfirmed }, [warning]);
 }
+
+const warningOf = ({ what, cure }: Finding): string => `${what}. ${cure}`;
 
 function withWarnings(network: NetworkDetail, more: readonly string[]): NetworkDetail {
   return more.length === 0 ? network : { ...network, warnings: [...(network.warnings ?? []), ...more] };

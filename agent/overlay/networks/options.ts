@@ -7,7 +7,7 @@
  */
 import { z } from 'zod';
 import type { Labels } from '../../../proto/networks/change-times.ts';
-import { OPTION_LABELS } from '../../../proto/networks/option-merge.ts';
+import { HOST_GATEWAY_LABEL, OPTION_LABELS } from '../../../proto/networks/option-merge.ts';
 import { POLICY_MODES } from '../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -73,7 +73,7 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
   },
   hostGateway: {
     name: 'host-gateway',
-    label: 'overlayd.host-gateway',
+    label: HOST_GATEWAY_LABEL,
     default: true,
     values: [{ value: false, help: 'the hosts never act as the gateway' }],
     cliValues: ['', 'true', 'false'],
@@ -127,9 +127,13 @@ export const networkUpdateSchema = z.strictObject({
   routed: z.boolean().optional(),
   guard: z.enum(['default', 'strict', 'off']).optional(),
   policy: z.enum(POLICY_MODES).optional(),
+  confirm: z
+    .literal(true)
+    .optional()
+    .describe('Ends the warnings that the network lacks a protection of a removed network of its name'),
 });
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
-export const UPDATABLE_KEYS = networkUpdateSchema.keyof().options;
+export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['confirm']).options;
 
 interface Labelled {
   readonly labels?: Labels | undefined;

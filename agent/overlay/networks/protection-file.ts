@@ -1,10 +1,15 @@
 /**
  * Keeps a second copy of each network's protective options. If `networks.json` is lost and no other host
  * restores it, Docker and Podman create their networks again, with the options of their first day. Those
- * networks then inherit from this copy.
+ * networks then inherit from this copy, and are compared with its fixed protections.
  */
 import { z } from 'zod';
 import type { Labels } from '../../../proto/networks/change-times.ts';
+import {
+  expectedProtections,
+  fixedLabels,
+  fixedProtectionsOf,
+} from '../../../proto/networks/fixed-protections.ts';
 import { protectiveLabels } from '../../../proto/networks/last-protection.ts';
 import type { NetworkRegistry } from '../../../proto/networks/registry.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -24,7 +29,10 @@ const FILE: StateFormat<readonly Entry[]> = {
 
 export class ProtectionFile {
   readonly #file: StateFile<readonly Entry[]>;
-  /** The networks of the earlier run that are neither known, removed nor replaced. */
+  /**
+   * The networks of an earlier run that are neither known nor removed. One that was replaced keeps only its
+   * fixed protections, until an operator confirms their loss.
+   */
   #lost: readonly Entry[];
   #savedVersion = -1;
 
@@ -33,20 +41,31 @@ export class ProtectionFile {
     this.#lost = this.#file.read();
   }
 
-  /** The protective labels of the lost networks with this name. */
-  lost(name: string): Labels[] {
-    return this.#lost.flatMap((entry) => (entry.name === name ? [entry.labels] : []));
+  get lost(): readonly { readonly name: string; readonly labels: Labels }[] {
+    return this.#lost;
+  }
+
+  /** The next `follow` stores the change. */
+  forget(name: string): void {
+    this.#lost = this.#lost.filter((entry) => entry.name !== name);
+    this.#savedVersion = -1;
   }
 
   follow(registry: Pick<NetworkRegistry, 'made' | 'isGone' | 'version'>): void {
     if (registry.version === this.#savedVersion) return;
-    const known = Array.from(registry.made, ([id, { name, made }]) => ({
+    const known = Array.from(registry.made, ([id, { name, encrypted, made }]) => ({
       id,
       name,
-      labels: protectiveLabels(made.labels),
+      labels: { ...protectiveLabels(made.labels), ...fixedLabels(fixedProtectionsOf({ encrypted }, made)) },
     }));
     const names = new Set(known.map(({ name }) => name));
-    this.#lost = this.#lost.filter(({ id, name }) => !names.has(name) && !registry.isGone(id));
+    this.#lost = this.#lost
+      .filter(({ id }) => !registry.made.has(id) && !registry.isGone(id))
+      .map((entry) =>
+        names.has(entry.name)
+          ? { ...entry, labels: fixedLabels(expectedProtections([entry.labels])) }
+          : entry,
+      );
     const entries = [...known, ...this.#lost].filter(({ labels }) => Object.keys(labels).length > 0);
     if (this.#file.write(entries)) this.#savedVersion = registry.version;
   }

@@ -113,11 +113,36 @@ export const networkDetailSchema = networkSummarySchema.extend({
 
 export type NetworkDetail = z.infer<typeof networkDetailSchema>;
 
+export const stoppedContainersSchema = z.object({
+  host: z.string(),
+  runtime: z.string().describe('docker or podman'),
+  keepsNetwork: z
+    .boolean()
+    .describe('The runtime keeps its own network, so the containers need no reconnection'),
+  names: z.array(z.string()).describe('The first 100 names'),
+  total: count,
+});
+
+export type StoppedContainers = z.infer<typeof stoppedContainersSchema>;
+
+const strandedSchema = z.object({
+  ports: z
+    .array(z.object({ service: z.string(), hostPort: z.int(), port: z.int(), protocol: z.string() }))
+    .describe('The ports of `services publish` that end with the network'),
+  stopped: z.array(stoppedContainersSchema).describe('The stopped containers that need the network'),
+  unknownHosts: z.array(z.string()).describe('The hosts whose stopped containers may be missing'),
+});
+
+export type Stranded = z.infer<typeof strandedSchema>;
+
 export const networkRemovalSchema = z.object({
   name: z.string(),
   id: z.string(),
   /** The hosts whose endpoints or TAPs were disconnected by a forced removal. */
   cut: z.array(networkUseSchema),
+  /** Like `warnings`, absent from daemons up to 0.4.0. */
+  stranded: strandedSchema.optional(),
+  warnings: z.array(z.string()).optional(),
 });
 
 export type NetworkRemoval = z.infer<typeof networkRemovalSchema>;

@@ -171,6 +171,10 @@ export const CHECKS = {
     "Something exceeds a limit of overlayd, the kernel's neighbour table is nearly full or has overflowed, or the limit on open files is too low.",
     'See [limits](../reference/limits.md). For open files, raise `LimitNOFILE` or `ulimit -n`.',
   ],
+  'lost-protection': [
+    'A network is not encrypted, not internal or lacks `host-gateway=false`, unlike a removed network of its name.',
+    'Create the network again with that setting, or run `overlayd networks update NAME --confirm`.',
+  ],
   membership: [
     'A token has not admitted this host, a host has dropped out of a closed cluster, or two members apply different revocations.',
     'Follow the finding; see [hosts](../reference/membership.md#when-a-host-cannot-join).',

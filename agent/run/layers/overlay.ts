@@ -63,6 +63,7 @@ interface EndpointParts {
 interface TrafficParts {
   readonly gateway: GatewayFeature;
   readonly ports: PortsFeature;
+  readonly servicePorts: ReturnType<typeof openPorts>['servicePorts'];
   readonly services: ServicesFeature;
   readonly names: NamesFeature;
   readonly namesCache: NamesCache;
@@ -301,7 +302,7 @@ async function openTraffic(
     yieldRules: (isShared) => below.rules.yieldTo(isShared),
     log,
   });
-  return { gateway, ports, services, names, namesCache, admission };
+  return { gateway, ports, servicePorts, services, names, namesCache, admission };
 }
 
 // Decides what the daemon tells the cluster when it stops.

@@ -15,6 +15,7 @@ import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
 import { BridgeNames } from '../../runtimes/podman/bridge-names.ts';
 import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
+import { StrandedSearch } from '../../inspect/listings/stranded.ts';
 import type { Status } from '../../inspect/status/schemas.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
@@ -106,9 +107,18 @@ export async function openRuntimes(
       log,
     }),
   );
-  features.add({
-    routes: [...networks.routesWith(docker.mirror, below.policy.modeChanges), ...machineRoutes(machines)],
-  });
+  const stranded = features.add(
+    new StrandedSearch({
+      gossip: below.gossip,
+      identities: below.state.identities,
+      knownHosts: () => [...cluster.node.members().keys(), ...below.downHosts.list().map(({ name }) => name)],
+      ports: () => below.servicePorts.list(),
+      runtimes: [docker.stopped, ({ name }) => podman.stopped(name)],
+      log,
+    }),
+  );
+  const routes = networks.routesWith(docker.mirror, below.policy.modeChanges, (each) => stranded.find(each));
+  features.add({ routes: [...routes, ...machineRoutes(machines)] });
   recovered.tapRecovery.closeUnused(endpoints.list());
   cluster.setNetworks(below.admission);
   const opened: RuntimesLayer = {

@@ -17,6 +17,8 @@ import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
 import type { ServicesFeature } from '../../overlay/services/feature.ts';
 import { EventStream } from '../engine-api/events.ts';
 import type { DockerNetwork } from '../engine-api/schemas.ts';
+import { stoppedOn } from '../engine-api/stopped.ts';
+import type { StoppedSource } from '../engine-api/stopped.ts';
 import type { DriverDeps } from './driver/deps.ts';
 import { DockerEndpoints } from './driver/docker-endpoints.ts';
 import { DockerNetworks } from './driver/docker-networks.ts';
@@ -64,6 +66,7 @@ export interface DockerSide {
   /** Undefined if there is no driver, and in swarm mode, where a manager creates the networks. */
   readonly mirror: DockerMirror | undefined;
   readonly routes: readonly Route[];
+  readonly stopped: StoppedSource;
   /** Running containers that have lost their interface. */
   lostInterfaces(): LostInterface[];
   findings(): Finding[];
@@ -111,6 +114,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     },
     mirror: driver?.mirror,
     routes: [route(mirrorApi.cleanUp, () => driver?.mirror?.cleanUp() ?? { removed: [], inUse: [] })],
+    stopped: stoppedSource(runtime, driver?.mirror),
     lostInterfaces: () => driver?.lost.list() ?? [],
     findings: () => [watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
     limits: () => watcher?.limits() ?? [],
@@ -120,6 +124,20 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       watcher?.close();
       await events?.close();
     },
+  };
+}
+
+function stoppedSource({ api, store }: DockerRuntime, mirror: DockerMirror | undefined): StoppedSource {
+  return async ({ ids }) => {
+    const isWanted = (id: string): boolean => ids.includes(store.networks.get(id)?.overlay?.id ?? '');
+    if (![...store.networks.keys()].some(isWanted)) return [];
+    if (api === undefined) throw new Error("overlayd may not use Docker's API");
+    const found = (await api.networks()).filter(({ Id }) => isWanted(Id));
+    const lists = [false, true].map((keepsNetwork) => {
+      const networks = found.filter((each) => (mirror?.removes(each) !== true) === keepsNetwork);
+      return stoppedOn(api, networks, { runtime: 'docker', keepsNetwork });
+    });
+    return (await Promise.all(lists)).flat();
   };
 }
 

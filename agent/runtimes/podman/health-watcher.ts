@@ -25,6 +25,8 @@ import type { Attachment } from '../attachments/schemas.ts';
 import { DockerApi } from '../engine-api/api.ts';
 import { EventStream } from '../engine-api/events.ts';
 import type { DockerEvent } from '../engine-api/schemas.ts';
+import { stoppedOn } from '../engine-api/stopped.ts';
+import type { LocalStopped } from '../engine-api/stopped.ts';
 import { roleOf } from '../../overlay/endpoints/service-role.ts';
 
 /** The runtime of attachments that Podman has made, through netavark or through CNI. */
@@ -82,6 +84,15 @@ export class HealthWatcher implements Feature {
    */
   initialHealth(): Health {
     return this.#api !== undefined && existsSync(this.#api.socket) ? 'starting' : 'running';
+  }
+
+  /** The stopped containers on the overlayd network of this name. Only Podman's API shows them. */
+  async stopped(name: string): Promise<LocalStopped[]> {
+    if (this.#api === undefined || !existsSync(this.#api.socket)) return [];
+    const networks = (await this.#api.networks()).filter(
+      ({ Name, Driver, Options }) => Driver === 'overlayd' && (Options['name'] ?? Name) === name,
+    );
+    return stoppedOn(this.#api, networks, { runtime: PODMAN, keepsNetwork: true });
   }
 
   /** Call this after an attachment was added or removed. */

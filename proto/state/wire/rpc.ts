@@ -53,6 +53,15 @@ export const FLOWS: Procedure = {
   response: { kind: 29, maxBytes: 2 << 20 },
 };
 
+/**
+ * Asks for a host's stopped containers on a network (agent/inspect/listings/stranded.ts). The messages travel
+ * over TCP.
+ */
+export const STOPPED: Procedure = {
+  request: { kind: 30, maxBytes: 64 << 10 },
+  response: { kind: 31, maxBytes: 256 << 10 },
+};
+
 export function isRpcMessage({ request, response }: Procedure, bytes: Uint8Array): boolean {
   const isKind = bytes[2] === request.kind || bytes[2] === response.kind;
   return bytes[0] === STATE_MAGIC && bytes[1] === STATE_VERSION && isKind;

@@ -1,7 +1,8 @@
 import t from 'tap';
 import { array, assert, boolean, nat, property, record } from 'fast-check';
 import { GONE_KEEP_MS, GONE_MAX, NETWORKS_MAX, NetworkRegistry } from '../../../proto/networks/registry.ts';
-import { lastProtections } from '../../../proto/networks/last-protection.ts';
+import { CONFIRMED, expectedProtections } from '../../../proto/networks/fixed-protections.ts';
+import { lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
 import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
@@ -152,3 +153,34 @@ void t.test('a removal has the newest known options, also if an older version an
   test.strictSame(after([], [bare, at(2, 'deny'), bare, at(1, 'audit')]), [labels], 'copies in any order');
   test.strictSame(after([closed], [bare, at(3, 'audit')]), [{ 'overlayd.policy': 'audit' }]);
 });
+
+void t.test(
+  'a removal by an older version gets the fixed protections, and keeps its options',
+  async (test) => {
+    const encrypted = { ...network(1), encrypted: true };
+    const bare = { atMs: NOW, name: 'net1', by: 'a' };
+    const labels = { 'overlayd.policy': 'deny', 'overlayd.guard': 'strict' };
+    const old = { ...bare, protection: { generation: 3, revision: 0, labels } };
+    const registry = new NetworkRegistry({ made: [encrypted], gone: [] });
+    const last = () => lastProtections(registry.gone.values(), 'net1');
+    registry.remove(idOf(1), old, NOW);
+    test.strictSame(last(), [{ ...old.protection, labels: { ...labels, 'overlayd.was': 'encrypted' } }]);
+    test.ok(supersedes(last()[0], old.protection), 'a host of 0.4.0 accepts that version');
+    test.notOk(registry.remove(idOf(1), old, NOW), 'the older version changes nothing');
+
+    const confirmed = { ...last()[0]!, labels: { ...last()[0]!.labels, ...CONFIRMED } };
+    test.ok(supersedes(confirmed, last()[0]), 'a host of 0.4.0 accepts a confirmation too');
+    registry.remove(idOf(1), { ...bare, protection: confirmed }, NOW);
+    registry.remove(idOf(1), { ...bare, protection: { ...old.protection, revision: 1 } }, NOW);
+    test.strictSame(last(), [{ ...confirmed, revision: 1 }], 'a later revision keeps both labels');
+
+    registry.merge({ ...network(2), name: 'net1', encrypted: true });
+    registry.remove(idOf(2), bare, NOW);
+    test.strictSame(
+      expectedProtections(last().map((each) => each.labels)),
+      ['encrypted'],
+      '0.3.0 has removed it',
+    );
+    test.match(last()[0]?.labels, labels, 'that removal displaces no options');
+  },
+);

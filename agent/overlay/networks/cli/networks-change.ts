@@ -92,6 +92,9 @@ export function createCommand(context: CliContext): Command {
         context.out(
           printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
         );
+        // Scripts parse the line above, so it keeps its form.
+        const encryption = network.encrypted ? 'encrypted' : 'not encrypted';
+        context.err(`The network is ${encryption}${network.internal === true ? ', and is internal' : ''}.\n`);
         context.err(dockerAdvice(network));
       }
     });
@@ -118,7 +121,11 @@ export function removeCommand(context: CliContext): Command {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
       const query = { force: String(options.force ?? false) };
       await forEachName(context, options, names, {
-        ask: (client, name) => client.ask(networksApi.remove, { parameters: { name }, query }),
+        async ask(client, name) {
+          const removal = await client.ask(networksApi.remove, { parameters: { name }, query });
+          for (const warning of removal.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
+          return removal;
+        },
         show: ({ name, cut }) => {
           context.out(`network ${printable(name)} removed\n`);
           for (const use of cut) context.err(`disconnected: ${printable(describeUse(use))}\n`);

@@ -28,6 +28,7 @@ const BOOLEANS = new Map([
 interface UpdateFlags {
   readonly opt?: readonly string[];
   readonly policy?: string;
+  readonly confirm?: true;
 }
 
 export function updateCommand(context: CliContext): Command {
@@ -39,6 +40,7 @@ export function updateCommand(context: CliContext): Command {
     .argument('<NETWORK>', 'name or ID of the network')
     .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect))
     .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
+    .option('--confirm', 'accept that the network lacks a protection of a removed one, such as encryption')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & UpdateFlags = command.optsWithGlobals();
       const body = updateOf(options);
@@ -54,8 +56,9 @@ export function updateCommand(context: CliContext): Command {
     });
 }
 
-function updateOf({ opt = [], policy }: UpdateFlags): NetworkUpdate {
+function updateOf({ opt = [], policy, confirm }: UpdateFlags): NetworkUpdate {
   const updates = [...opt, ...(policy === undefined ? [] : [`policy=${policy}`])].map(readOption);
+  if (confirm === true) updates.push({ confirm });
   if (updates.length > 0) return Object.assign({}, ...updates);
   throw new OverlaydError('OVL_USAGE', 'no option to change was specified', {
     hint: 'Use --opt KEY=VALUE, or --policy MODE.',
@@ -67,7 +70,7 @@ function readOption(text: string): NetworkUpdate {
   const [key, value] = pairOf(text.toLowerCase());
   if (key === 'policy') return { policy: parsePolicyMode(value) };
   const result = networkUpdateSchema.safeParse({ [key]: BOOLEANS.get(value) ?? value });
-  if (result.success && Object.keys(result.data).length === 1) return result.data;
+  if (result.success && UPDATABLE_KEYS.some((each) => each === key)) return result.data;
   throw new OverlaydError('OVL_USAGE', `--opt ${printable(text)} cannot be set on an existing network`, {
     hint: `Use ${CHOICES}. To change anything else, remove the network and create it again.`,
     exitCode: 2,

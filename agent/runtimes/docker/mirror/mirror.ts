@@ -83,6 +83,11 @@ export class DockerMirror {
     return { exists, command, ...(problem !== undefined && { problem }) };
   }
 
+  /** Whether this Docker network is removed together with its overlayd network. */
+  removes(found: DockerNetwork): boolean {
+    return !this.#isStopped && this.#options.isEnabled() && this.#isManaged(found);
+  }
+
   /** Removes the mirrored networks that no container uses, and stops mirroring. Throws OverlaydError. */
   cleanUp(): Promise<{ removed: string[]; inUse: string[] }> {
     this.#isStopped = true;

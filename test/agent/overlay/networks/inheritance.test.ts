@@ -1,8 +1,10 @@
 /** A network that is removed and created again keeps its protection, whichever runtime creates it. */
 import t from 'tap';
 import type { Test } from 'tap';
+import { until } from '../../../../agent/demo/process.ts';
 import { InheritanceReport } from '../../../../agent/overlay/networks/inheritance-report.ts';
 import type { NetworkSpec } from '../../../../agent/overlay/networks/interface.ts';
+import { LostProtections } from '../../../../agent/overlay/networks/lost-protections.ts';
 import { specOf } from '../../../../agent/overlay/networks/network-spec.ts';
 import { optionsOf } from '../../../../agent/overlay/networks/options.ts';
 import type { GivenOptions, NetworkUpdate } from '../../../../agent/overlay/networks/options.ts';
@@ -19,6 +21,8 @@ async function start(test: Test, directory = directoryOf(test)) {
   const { definitions } = host;
   const { log, lines } = recordingLog();
   const report = new InheritanceReport(directory, definitions, log);
+  const losses = new LostProtections(definitions, log, 0);
+  const lost = (): string[] => losses.findings().map(({ what }) => what.replace(/,.*/, ''));
   /** Leaves a removed network "shop" that had these options. */
   const removeWith = (update: NetworkUpdate): void => {
     if (definitions.find('shop') === undefined) definitions.create({ name: 'shop' });
@@ -27,7 +31,7 @@ async function start(test: Test, directory = directoryOf(test)) {
   };
   const create = (spec: Partial<NetworkSpec> = {}): GivenOptions =>
     optionsOf(definitions.create({ name: 'shop', ...spec }), ['policy', 'guard']);
-  return { ...host, directory, report, lines, removeWith, create };
+  return { ...host, directory, report, lost, lines, removeWith, create };
 }
 
 void t.test('the mode and the strict guard outlive the network and a restart', async (test) => {
@@ -112,4 +116,39 @@ void t.test("Podman's network keeps the mode, unless its options or labels name 
     await createNetwork({ name: 'shop', ...given }, { ...deps, rng: new SeededRng(1) });
     test.equal(definitions.find('shop')!.labels[POLICY], label);
   }
+});
+
+void t.test('a lost fixed protection is reported until it is restored or confirmed', async (test) => {
+  const first = await start(test);
+  const fixed = { encrypted: true, internal: true, labels: { 'overlayd.host-gateway': 'false' } };
+  first.create(fixed);
+  first.definitions.remove('shop', false);
+  first.definitions.create({ name: 'other' });
+  test.strictSame(first.lost(), [], 'a network with another name has lost nothing');
+  const successor = first.definitions.create({ name: 'shop' });
+  test.match(successor, { encrypted: false, internal: false }, 'the settings are not inherited');
+  test.strictSame(successor.labels, {});
+  const all = ['is not encrypted', 'is not internal', 'lets the hosts be its gateway'].map(
+    (what) => `network "shop" ${what}`,
+  );
+  test.strictSame(first.lost(), all);
+  const logged = (): number => first.lines.filter((line) => /--confirm/.test(JSON.stringify(line))).length;
+  await until('the losses are logged', 30_000, () => logged() === all.length);
+  first.close();
+
+  const { definitions, lost, create } = await start(test, first.directory);
+  const recreate = (spec: Partial<NetworkSpec>): string[] => {
+    definitions.remove('shop', false);
+    create(spec);
+    return lost();
+  };
+  test.strictSame(lost(), all, 'a restart keeps the findings');
+  test.strictSame(recreate({}), all, 'another removal keeps the findings');
+  test.strictSame(recreate(fixed), []);
+  test.strictSame(recreate({ encrypted: true }), all.slice(1));
+  definitions.update('shop', { policy: 'audit' });
+  test.strictSame(lost(), all.slice(1), 'another update confirms nothing');
+  definitions.update('shop', { confirm: true });
+  test.strictSame(lost(), []);
+  test.strictSame(recreate({}), all.slice(0, 1), 'only the confirmed losses are forgotten');
 });

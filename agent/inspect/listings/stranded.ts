@@ -1,0 +1,113 @@
+/**
+ * Finds what the removal of a network strands: the ports of `services publish`, and the stopped containers of
+ * all hosts. A stopped container has no record, so every host is asked, and asks its container runtimes.
+ */
+import { z } from 'zod';
+import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
+import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
+import { STOPPED } from '../../../proto/state/wire/rpc.ts';
+import { CAPABILITY } from '../../../proto/swim/meta.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import { otherMembers } from '../../cluster/gossip/members.ts';
+import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
+import { stoppedContainersSchema } from '../../overlay/networks/schemas.ts';
+import type { Stranded } from '../../overlay/networks/schemas.ts';
+import type { StoppedSource } from '../../runtimes/engine-api/stopped.ts';
+import { REQUESTS_AT_ONCE, REQUEST_TIMEOUT_MS, TOTAL_TIMEOUT_MS } from './collect.ts';
+import { WorkBudget } from './exchange.ts';
+import { hostState, listingTransport } from './hosts.ts';
+import type { ListingHosts } from './hosts.ts';
+
+export interface StrandedOptions extends Omit<ListingHosts, 'notReady'> {
+  /** The hosts of the cluster that the membership protocol may have forgotten. */
+  readonly knownHosts: () => readonly string[];
+  readonly ports: () => readonly ServicePortRecord[];
+  readonly runtimes: readonly StoppedSource[];
+}
+
+const requestSchema = z.object({ name: z.string(), ids: z.array(z.string()) });
+const responseSchema = z.object({
+  stopped: z.array(stoppedContainersSchema.omit({ host: true })).max(8),
+  isComplete: z.boolean(),
+});
+type Request = z.infer<typeof requestSchema>;
+type Response = z.infer<typeof responseSchema>;
+
+const UNKNOWN: Response = { stopped: [], isComplete: false };
+/** The procedure is as new as this capability, so a host without it would never respond. */
+const RESPONDS = CAPABILITY.prefersLan;
+/** A runtime has less time than its host, so that the host can report the other runtime's containers. */
+const RUNTIME_MS = REQUEST_TIMEOUT_MS - 1_000;
+
+export class StrandedSearch {
+  readonly #options: StrandedOptions;
+  readonly #rpc: PeerRpc;
+
+  constructor(options: StrandedOptions) {
+    const budget = new WorkBudget();
+    this.#options = options;
+    this.#rpc = new PeerRpc(
+      STOPPED,
+      listingTransport(options),
+      (json) => budget.run(() => this.#local(requestSchema.parse(json))) ?? UNKNOWN,
+    );
+    options.gossip.onMessages(this.#rpc);
+  }
+
+  /** Call it before the removal, which also removes Docker's networks. Never rejects. */
+  async find({ id, aliases, value: { name } }: ResolvedNetwork): Promise<Stranded> {
+    const request = { name, ids: [id, ...aliases] };
+    const responses = [...(await this.#collect(request))].sort(([a], [b]) => (a < b ? -1 : 1));
+    return {
+      ports: this.#options
+        .ports()
+        .filter(({ network }) => request.ids.includes(network))
+        .sort((a, b) => a.hostPort - b.hostPort || a.protocol - b.protocol)
+        .map(({ name: service, hostPort, port, protocol }) => ({
+          service,
+          hostPort,
+          port,
+          protocol: protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp',
+        })),
+      stopped: responses.flatMap(([host, { stopped }]) => stopped.map((each) => ({ host, ...each }))),
+      unknownHosts: responses.flatMap(([host, { isComplete }]) => (isComplete ? [] : host)),
+    };
+  }
+
+  close(): void {
+    this.#rpc.close();
+  }
+
+  async #collect(request: Request): Promise<Map<string, Response>> {
+    const { gossip, identities, knownHosts } = this.#options;
+    const self = gossip.swim.self.name;
+    const others = [...otherMembers(gossip.swim).map(({ name }) => name), ...knownHosts()];
+    const queue = new Set([self, ...others.filter((host) => !identities.isVoidName(host))]).values();
+    const responses = new Map<string, Response>();
+    const endMs = monotonicMs() + TOTAL_TIMEOUT_MS;
+    const ask = async (host: string): Promise<Response> => {
+      if (host === self) return this.#local(request);
+      const leftMs = Math.min(REQUEST_TIMEOUT_MS, endMs - monotonicMs());
+      if (leftMs <= 0 || hostState(gossip, host, RESPONDS) !== 'answers') return UNKNOWN;
+      return responseSchema.safeParse(await this.#rpc.call(host, request, leftMs)).data ?? UNKNOWN;
+    };
+    const work = async (): Promise<void> => {
+      for (const host of queue) responses.set(host, await ask(host));
+    };
+    await Promise.all(Array.from({ length: REQUESTS_AT_ONCE }, work));
+    return responses;
+  }
+
+  async #local(request: Request): Promise<Response> {
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<undefined>(
+      (resolve) => (timer = setTimeout(() => resolve(undefined), RUNTIME_MS)),
+    );
+    const results = await Promise.all(
+      this.#options.runtimes.map((source) => Promise.race([source(request), late]).catch(() => undefined)),
+    );
+    clearTimeout(timer);
+    return { stopped: results.flatMap((each) => each ?? []), isComplete: !results.includes(undefined) };
+  }
+}
