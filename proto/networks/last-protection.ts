@@ -16,7 +16,7 @@ import {
 } from './fixed-protections.ts';
 import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
 
-/** The options that a successor inherits. fixed-protections.ts has the settings whose loss is only reported. */
+/** The options that a successor inherits. The loss of others is only reported (fixed-protections.ts). */
 export const PROTECTIVE_OPTIONS = ['policy', 'guard'] as const;
 
 /**

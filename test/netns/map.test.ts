@@ -3,11 +3,14 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import type { Daemon } from '../../agent/demo/hosts.ts';
-import { fakeFlows, fiftyServices, flowOf, policyOf } from '../agent/inspect/page/fake-flows.ts';
+import { rulesApi } from '../../agent/inspect/flows/api.ts';
+import type { StoredEntry } from '../../agent/inspect/flows/schemas.ts';
+import { endOf, fakeFlows, fiftyServices, flowOf, policyOf } from '../agent/inspect/page/fake-flows.ts';
 import type { FakeFlows } from '../agent/inspect/page/fake-flows.ts';
 import { fakeView, routesOf } from '../agent/platform/api/fake-view.ts';
 import { AttachClient } from './attached.ts';
 import type { Tab } from './browser.ts';
+import { apiOf } from './closed-hosts.ts';
 import { attach } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { HERE, browserFor, picture, serve } from './pages.ts';
@@ -183,6 +186,17 @@ netnsTest('the map says what it lacks, and shows names as text', ['chromium'], a
   t.equal(await tab.value('document.querySelectorAll("img, main script").length'), 0);
   await picture(t, tab, 'map-names');
 
+  flows.rows = ['blog', 'shop'].map((project) => {
+    const from = { ...endOf('worker'), name: `${project}-worker-1`, project };
+    return flowOf('worker', 'cache', '6379', { verdict: 'audited', from });
+  });
+  flows.policies = [{ ...policyOf('cache', ['shop/worker:6379']), state: 'audited' }];
+  await tab.shows('#map-legend', /allowed: 1\s+! would be denied: 1/);
+  await tab.click('.map-node[title="blog/worker"]');
+  await tab.shows('.map-fixes code', "overlayd.allow: 'shop/worker:6379, blog/worker:6379'");
+  await picture(t, tab, 'map-projects');
+  flows.policies = [];
+
   flows.rows = Array.from({ length: 24 }, (_, i) =>
     flowOf(`api${i % 8}`, `store${(i + 3 * Math.floor(i / 8)) % 8}`, '80'),
   );
@@ -246,6 +260,20 @@ netnsTest(
       allow,
     });
     await until('job connects to db', 60_000, () => client.log().includes('opened'));
+    await tab.shows('#map-legend', /allowed: 2\s+× denied: 0/);
+
+    // No packet is sent from here on, so only the rules can change the verdicts.
+    await client.stop();
+    const store = (entries: StoredEntry[]) =>
+      apiOf(first).ask(rulesApi.apply, { parameters: { name: 'shop' }, body: { entries } });
+    await store([{ name: 'api', allowOut: [] }]);
+    await tab.shows('#map-legend', /allowed: 1\s+× denied: 1/);
+    await tab.click('.map-chip.denied');
+    await tab.shows('#map-panel', /no egress rule of api matches[^]*The log has "allowed"/);
+    await picture(t, tab, 'map-present');
+    await first.json('networks', 'update', 'shop', '--policy', 'audit');
+    await tab.shows('#map-legend', /would be denied: 1\s+× denied: 0/);
+    await store([{ name: 'api', allowOut: ['db:5432'] }]);
     await tab.shows('#map-legend', /allowed: 2\s+× denied: 0/);
     t.strictSame(tab.complaints, []);
     t.ok(

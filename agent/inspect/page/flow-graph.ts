@@ -1,9 +1,14 @@
 /** Turns the flows between containers into the nodes and arrows of the map. It does no I/O. */
 import { getOrInsert } from '../../../proto/maps.ts';
+import type { Direction } from '../../../proto/policy/rows.ts';
+import { policyName } from '../../../proto/policy/rules.ts';
+import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
-import { reasonsOf, settingOf } from '../flows/advice.ts';
+import { allowances, reasonsOf, settingOf } from '../flows/advice.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 import { withoutOutdated } from './outdated-flows.ts';
+import { PresentRules } from './present-rules.ts';
+import type { StoredByNetwork } from './present-rules.ts';
 import { some } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { MapFilter } from './search.ts';
@@ -15,15 +20,23 @@ export const ARROWS_MAX = 400;
 /** An arrow with more ports is probably a scan, so the map offers no label for it. */
 const PORTS_MAX = 12;
 const ORDER: readonly Flow['verdict'][] = ['denied', 'audited', 'allowed'];
+/** The end whose rules judge a direction, and the other end. */
+const SIDES = [
+  ['from', 'to', 'out'],
+  ['to', 'from', 'in'],
+] as const;
 
-/** A flow with the nodes at its ends. */
+/** A flow as the present rules judge it, with the nodes at its ends. */
 interface Line {
   readonly flow: Flow;
+  readonly logged: Flow['verdict'];
   readonly from: MapNode;
   readonly to: MapNode;
   readonly port: string;
   readonly isUnanswered: boolean;
 }
+
+type Named = Pick<FlowEnd, 'network' | 'service' | 'project'>;
 
 export interface Selection extends Pick<FlowMap, 'arrows' | 'found' | 'idle'> {
   /** All arrows that match the filters, also those for which the map has no room. */
@@ -35,14 +48,26 @@ export class FlowGraph {
   readonly #services = new Map<string, { node: MapNode; containers: ContainerPolicy[] }>();
   /** The names of the networks that have a mode. */
   readonly #logging: ReadonlySet<string | undefined>;
+  /** The Compose projects that have each service, by its name and network. */
+  readonly #projects = new Map<string, Set<string>>();
+  readonly #stored: StoredByNetwork;
   readonly #nowMs: number;
 
-  constructor(flows: readonly Flow[], policies: PolicyListing, nowMs: number) {
-    this.#lines = new Searchable(withoutOutdated(flows, policies).map(lineOf), searchTextOf);
+  constructor(flows: readonly Flow[], policies: PolicyListing, stored: StoredByNetwork, nowMs: number) {
+    const rules = new PresentRules(policies, stored);
+    const judged = withoutOutdated(flows, policies).map((flow) => [rules.apply(flow), flow.verdict] as const);
+    for (const each of [...policies.rows, ...judged.flatMap(([{ from, to }]) => [from, to])])
+      if (each.project !== undefined)
+        getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
+    this.#lines = new Searchable(
+      judged.map(([flow, logged]) => this.#lineOf(flow, logged)),
+      searchTextOf,
+    );
+    this.#stored = stored;
     this.#logging = new Set(policies.networks.flatMap(({ name, mode }) => (mode === 'off' ? [] : name)));
     this.#nowMs = nowMs;
     for (const container of policies.rows) {
-      const node = nodeOf({ ...container, kind: 'container' });
+      const node = this.#nodeOf({ ...container, kind: 'container' });
       getOrInsert(this.#services, node.id, () => ({ node, containers: [] })).containers.push(container);
     }
   }
@@ -81,6 +106,30 @@ export class FlowGraph {
     };
   }
 
+  #isShared(end: Named): boolean {
+    return end.project !== undefined && (this.#projects.get(serviceKey(end))?.size ?? 0) > 1;
+  }
+
+  #nodeOf(end: Named & Pick<FlowEnd, 'kind'>): MapNode {
+    const { kind, service, network, project } = end;
+    if (network === undefined) return { id: service, kind, name: service };
+    const name = this.#isShared(end) ? `${project}/${service}` : service;
+    return { id: `${name}@${network}`, kind, name, network };
+  }
+
+  #lineOf(flow: Flow, logged: Flow['verdict']): Line {
+    const { protocol, port, answered } = flow;
+    const portless = /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
+    return {
+      flow,
+      logged,
+      from: this.#nodeOf(flow.from),
+      to: this.#nodeOf(flow.to),
+      port: port === undefined ? portless : protocol === 'tcp' ? `${port}` : `${port}/${protocol}`,
+      isUnanswered: protocol === 'tcp' && logged !== 'denied' && answered === 0,
+    };
+  }
+
   #arrowOf(id: string, lines: readonly [Line, ...Line[]]): Arrow {
     const [{ from, to, isUnanswered, flow: first }] = lines;
     const byPort = lines.toSorted(
@@ -93,12 +142,13 @@ export class FlowGraph {
       from,
       to,
       verdict: first.verdict,
+      logged: ORDER.filter((verdict) => lines.some(({ logged }) => logged === verdict)),
       isUnanswered,
       ports,
       count: flows.reduce((sum, { count }) => sum + count, 0),
       last: flows.reduce((latest, { last }) => (last > latest ? last : latest), first.last),
       reasons: distinct(
-        flows.flatMap((flow) => this.#reasonsOf(flow)),
+        lines.flatMap((line) => this.#reasonsOf(line)),
         PORTS_MAX,
       ),
       senders: distinct(flows.flatMap((flow) => membersOf(flow.from))),
@@ -111,74 +161,75 @@ export class FlowGraph {
    * The parts of a flow's `why`, with the names of the services, so that the replicas of a service have equal
    * reasons.
    */
-  #reasonsOf(flow: Flow): string[] {
+  #reasonsOf({ flow, ...nodes }: Line): string[] {
     const { to, ingress } = flow;
     const expectsIngress = ingress === undefined && to.kind === 'container' && this.#logging.has(to.network);
-    return reasonsOf(flow, expectsIngress, 'service');
+    const ends = { from: { ...flow.from, service: nodes.from.name }, to: { ...to, service: nodes.to.name } };
+    return reasonsOf({ ...flow, ...ends }, expectsIngress, 'service');
   }
 
   #fixesOf(lines: readonly Line[]): MissingRules[] {
     const fixes = new Map<string, MissingRules & { missing: string[] }>();
-    for (const line of lines)
-      for (const { end, setting, rule } of line.flow.allowWith) {
+    for (const line of lines.filter(({ flow }) => flow.verdict !== 'allowed'))
+      for (const [end, other, direction] of SIDES) {
         const own = line.flow[end];
-        const { name, lists } = this.#listsOf(line[end], own, end === 'to' ? 'allow' : 'allowOut');
+        const { name, isQualified } = this.#entryOf(own, direction);
+        // A rule without the project would also allow the services of that name in other projects.
+        const peer = line.flow[other];
+        const named = isQualified || this.#isShared(peer) ? withProject(peer) : peer;
+        const lists = (this.#services.get(line[end].id)?.containers ?? [])
+          .filter(({ workload }) => workload === (own.workload ?? own.name))
+          .map((container) => container[LIST_OF[direction]] ?? []);
         const all = lists.flat();
         const isStored = all.length === 0 || all.some(({ stored }) => stored !== undefined);
         const present = all.filter(({ stored }) => stored === (isStored ? name.toLowerCase() : undefined));
-        const { missing } = getOrInsert(fixes, `${setting} ${name}`, () => ({
-          workload: name,
-          network: own.network ?? '',
-          setting: isStored ? settingOf(undefined, end === 'to' ? 'in' : 'out') : setting,
-          isStored,
-          present: [...new Set(present.map(({ text }) => text))],
-          missing: [],
-        }));
-        const isEverywhere =
-          lists.length > 0 && lists.every((rules) => rules.some(({ text }) => text === rule));
-        if (!isEverywhere && !missing.includes(rule)) missing.push(rule);
+        for (const { setting, rule } of allowances({ ...line.flow, [other]: named }).filter(
+          (each) => each.end === end,
+        )) {
+          const { missing } = getOrInsert(fixes, `${setting} ${name}`, () => ({
+            workload: name,
+            network: own.network ?? '',
+            setting: isStored ? settingOf(undefined, direction) : setting,
+            isStored,
+            present: [...new Set(present.map(({ text }) => text))],
+            missing: [],
+          }));
+          const isEverywhere =
+            lists.length > 0 && lists.every((rules) => rules.some(({ text }) => text === rule));
+          if (!isEverywhere && !missing.includes(rule)) missing.push(rule);
+        }
       }
     return [...fixes.values()];
   }
 
-  /** The rules of the running containers of an end's workload, and the name for their stored entry. */
-  #listsOf(
-    node: MapNode,
-    end: FlowEnd,
-    list: 'allow' | 'allowOut',
-  ): { name: string; lists: NonNullable<ContainerPolicy['allow']>[] } {
-    const { name, workload = name, project } = end;
-    const namesakes = (this.#services.get(node.id)?.containers ?? []).filter(
-      (each) => each.workload === workload,
-    );
-    const own = namesakes.filter((each) => project === undefined || (each.project ?? project) === project);
-    return {
-      name: own.length < namesakes.length ? `${project}/${workload}` : workload,
-      lists: own.map((each) => each[list] ?? []),
-    };
+  /** The stored entry for the rules of an end. It names the project if it must, or if it exists that way. */
+  #entryOf(end: FlowEnd, direction: Direction): { name: string; isQualified: boolean } {
+    const { name, workload = name, network = '', project } = end;
+    const qualified = qualifiedName(end, workload);
+    const exists = this.#stored.get(network)?.rulesOf(qualified.toLowerCase(), direction) !== undefined;
+    const isQualified = project !== undefined && (exists || this.#isShared(end));
+    return { name: isQualified ? qualified : workload, isQualified };
   }
 }
 
-function nodeOf({ kind, service, network }: Pick<FlowEnd, 'kind' | 'service' | 'network'>): MapNode {
-  if (network === undefined) return { id: service, kind, name: service };
-  return { id: `${service}@${network}`, kind, name: service, network };
+const serviceKey = ({ service, network }: Named): string => `${service}@${network}`;
+
+/** No rule can name a project that begins like an address, so a rule names the container instead. */
+function qualifiedName({ name, project = '' }: FlowEnd, service: string): string {
+  return policyName(project) === undefined ? name : `${project}/${service}`;
 }
 
-function lineOf(flow: Flow): Line {
-  const { protocol, port, verdict, answered } = flow;
-  const portless = /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
-  return {
-    flow,
-    from: nodeOf(flow.from),
-    to: nodeOf(flow.to),
-    port: port === undefined ? portless : protocol === 'tcp' ? `${port}` : `${port}/${protocol}`,
-    isUnanswered: protocol === 'tcp' && verdict !== 'denied' && answered === 0,
-  };
+/** The end with its project in its policy name. */
+function withProject(end: FlowEnd): FlowEnd {
+  if (end.project === undefined || end.policyName === undefined) return end;
+  return { ...end, policyName: qualifiedName(end, end.policyName).toLowerCase(), project: undefined };
 }
 
 /** Counts and times are left out, so that a search for a port finds only that port. */
-const searchTextOf = ({ flow: { from, to }, port }: Line): unknown => [
+const searchTextOf = ({ flow: { from, to }, port, ...nodes }: Line): unknown => [
   port,
+  nodes.from.name,
+  nodes.to.name,
   [from, to].map(({ name, service, network, host, addresses }) => [name, service, network, host, addresses]),
 ];
 

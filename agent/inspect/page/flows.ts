@@ -3,12 +3,15 @@
  * for all viewers, and only while a map is open.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
-import { flowsApi } from '../flows/api.ts';
+import { flowsApi, rulesApi } from '../flows/api.ts';
+import { summedEntries } from '../flows/entries.ts';
 import type { FlowListing, PolicyListing } from '../flows/schemas.ts';
 import type { Ask } from './ask.ts';
 import { FlowGraph } from './flow-graph.ts';
 import { Kept, busyMs } from './kept.ts';
+import type { StoredByNetwork } from './present-rules.ts';
 import { OVERDUE_MS, gapTexts } from './remote.ts';
 import { some } from './rows.ts';
 import { Searchable } from './search.ts';
@@ -31,11 +34,11 @@ class Snapshot {
   readonly #graph: FlowGraph;
   readonly #views = new Map<string, MapView>();
 
-  constructor({ rows, ...flows }: FlowListing, policies: PolicyListing) {
+  constructor({ rows, ...flows }: FlowListing, policies: PolicyListing, stored: StoredByNetwork = new Map()) {
     const used = new Set(policies.rows.map(({ network }) => network));
     this.#flows = flows;
     this.#networks = flows.networks.map((network) => ({ ...network, hasContainers: used.has(network.name) }));
-    this.#graph = new FlowGraph(rows, policies, Date.now());
+    this.#graph = new FlowGraph(rows, policies, stored, Date.now());
   }
 
   view(search: Search, filter: MapFilter): MapView {
@@ -84,9 +87,20 @@ export class FlowLists {
 /** A failure is returned as a gap, so that it is cached and the next request does not repeat the listing. */
 async function read(ask: Ask): Promise<Snapshot> {
   try {
-    return new Snapshot(...(await Promise.all([ask(flowsApi.flows), ask(flowsApi.policies)])));
+    const [flows, policies] = await Promise.all([ask(flowsApi.flows), ask(flowsApi.policies)]);
+    return new Snapshot(flows, policies, await readStored(ask, flows));
   } catch (error) {
     const message = `cannot list the flows: ${reasonOf(error)}`;
     return new Snapshot({ ...NO_FLOWS, missing: [{ reason: 'failed', message }] }, NO_POLICIES);
   }
+}
+
+/** The stored rules of the networks that have flows. The request fails if this host lacks them. */
+async function readStored(ask: Ask, { rows }: FlowListing): Promise<StoredByNetwork> {
+  const stored = new Map<string, StoredRules>();
+  for (const name of new Set(rows.flatMap(({ from, to }) => [from.network, to.network]))) {
+    const set = name === undefined ? undefined : await ask(rulesApi.show, { name }).catch(() => undefined);
+    if (set !== undefined) stored.set(set.network, new StoredRules(summedEntries(set.entries)));
+  }
+  return stored;
 }

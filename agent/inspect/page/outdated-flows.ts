@@ -1,6 +1,6 @@
 /**
- * Drops a flow if the same ends have got another verdict on that port since, so that a denial leaves the map
- * once it is fixed.
+ * Drops a flow if the same ends have got another verdict on that port since. A denial therefore leaves the
+ * map once it is fixed, even if present-rules.ts cannot judge it.
  *
  * Replicas can have different rules, so a running container is the same end only as itself. A container that
  * has ended, such as one run of a job, is also succeeded by any container of its workload. A rule may allow
@@ -9,12 +9,16 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 
-export function withoutOutdated(flows: readonly Flow[], { rows, missing }: PolicyListing): Flow[] {
+/** Returns a test of whether a container is known to have ended. */
+export function endedTest({ rows, missing }: PolicyListing): (end: FlowEnd) => boolean {
   const running = new Set(rows.map(nameKey));
   const listed = new Set<string | undefined>(rows.map(({ host }) => host));
   // A container may still run on a host that has not answered.
-  const hasEnded = (end: FlowEnd): boolean =>
-    !running.has(nameKey(end)) && (missing.length === 0 || listed.has(end.host));
+  return (end) => !running.has(nameKey(end)) && (missing.length === 0 || listed.has(end.host));
+}
+
+export function withoutOutdated(flows: readonly Flow[], policies: PolicyListing): Flow[] {
+  const hasEnded = endedTest(policies);
   /** The keys of the ends that can succeed this end. */
   const successorKeys = (end: FlowEnd): string[] =>
     keysOf(end).slice(0, end.kind === 'container' && hasEnded(end) ? 2 : 1);

@@ -120,7 +120,7 @@ export interface BackendRow {
  * The containers of one network that rules call by the same name, or a class of addresses such as `internet`.
  */
 export interface MapNode {
-  /** `NAME@NETWORK`, or the class. */
+  /** `NAME@NETWORK`, or the class. A service that several Compose projects have is `PROJECT/SERVICE`. */
   readonly id: string;
   readonly kind: FlowEnd['kind'];
   readonly name: string;
@@ -145,13 +145,15 @@ export interface MissingRules {
   readonly missing: readonly string[];
 }
 
-/** The flows from one node to another that have the same verdict. */
+/** The flows from one node to another that get the same verdict from the present rules. */
 export interface Arrow extends Pick<Flow, 'verdict' | 'count' | 'last'> {
   readonly id: string;
   readonly from: MapNode;
   readonly to: MapNode;
   /** As rules write them: `5432`, `53/udp` or `icmp`. */
   readonly ports: Some<string>;
+  /** The verdicts with which the flows were logged. */
+  readonly logged: readonly Flow['verdict'][];
   /** The TCP connections passed and got no reply, as in a port scan. */
   readonly isUnanswered: boolean;
   /** The rules that matched, or the reasons for the denial. */

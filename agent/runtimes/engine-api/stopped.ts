@@ -5,7 +5,7 @@ import type { DockerNetwork } from './schemas.ts';
 
 export type LocalStopped = Omit<StoppedContainers, 'host'>;
 
-/** `ids` has the network's ID and its aliases. Rejects if the runtime may have such containers, and is down. */
+/** `ids` has the network's ID and its aliases. Rejects if the runtime cannot list its containers. */
 export type StoppedSource = (network: {
   readonly name: string;
   readonly ids: readonly string[];

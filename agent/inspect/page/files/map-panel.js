@@ -54,8 +54,9 @@ export function showPanel(part) {
     );
   shown.flows = flowsText;
   for (const [i, figures] of flows.querySelectorAll('.count').entries()) {
-    const { count = 0, last = '', verdict } = arrows[i] ?? {};
-    setText(figures, `${counted(count, verdict === 'denied' ? 'packet' : 'connection')}, last ${ago(last)}`);
+    const { count = 0, last = '', logged = [] } = arrows[i] ?? {};
+    const unit = logged.join() === 'denied' ? 'packet' : 'connection';
+    setText(figures, `${counted(count, unit)}, last ${ago(last)}`);
   }
 
   const merged = mergedFixes(arrows);
@@ -74,10 +75,14 @@ export function revealPanel() {
 }
 
 /** @param {Arrow} arrow */
-function flowItem({ from, to, verdict, ports, reasons, senders, receivers, isUnanswered }) {
+function flowItem({ from, to, verdict, logged, ports, reasons, senders, receivers, isUnanswered }) {
   const ends = [senders, receivers].map((members) => someText(members, String));
+  const earlier = logged.flatMap((each) => (each === verdict ? [] : `"${VERDICTS[each]}"`));
   const notes = [
     ...(ends.join() === [from.name, to.name].join() ? [] : [ends.join(' → ')]),
+    ...(earlier.length === 0
+      ? []
+      : [`This is the verdict of the present rules. The log has ${earlier.join(' and ')}.`]),
     ...(isUnanswered ? ['No connection got a reply. This may be a port scan.'] : []),
     ...(verdict !== 'allowed' && ports.total > ports.first.length
       ? ['There are too many ports for a rule. Search for a port to get its rule.']

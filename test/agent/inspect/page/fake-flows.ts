@@ -34,6 +34,7 @@ export function endOf(name: string, replica = 1): FlowEnd {
     kind: 'container',
     name: `${service}-${replica}`,
     service,
+    policyName: service,
     workload: service,
     network,
     host: 'h1',
@@ -75,7 +76,7 @@ export function flowOf(from: string, to: string, port: string, more: Partial<Flo
 
 export function policyOf(text: string, allow: readonly string[], replica = 1): ContainerPolicy {
   const { name, service, network = '' } = endOf(text, replica);
-  const rest = { host: 'h1', runtime: 'compose', addresses: [], names: [name], state: 'enforced' };
+  const rest = { host: 'h1', runtime: 'compose', addresses: [], names: [service, name], state: 'enforced' };
   return { ...rest, network, name, service, workload: service, allow: allow.map((rule) => ({ text: rule })) };
 }
 
@@ -136,5 +137,10 @@ export function fiftyServices(): FakeFlows {
     flowOf('reports', 'orders-db', '5432', { verdict: 'denied' }),
     flowOf('images', 'internet', '443', { verdict: 'audited' }),
   ];
-  return fakeFlows(rows, [policyOf('orders-db', ['orders:5432', 'prometheus:9100'])]);
+  const images = {
+    ...policyOf('images', ['catalogue:8080', 'prometheus:9100']),
+    state: 'audited',
+    allowOut: [{ text: 'minio:9000' }, { text: '192.0.2.7:53/udp' }],
+  };
+  return fakeFlows(rows, [policyOf('orders-db', ['orders:5432', 'prometheus:9100']), images]);
 }

@@ -26,8 +26,11 @@ function select(
 ): Selection {
   const policies = { rows, networks: [{ name: 'shop', mode: 'deny' }], missing };
   const query = new URLSearchParams(`map&${text}`);
-  return new FlowGraph(flows, policies, NOW_MS).select(searchOf(query).words, mapFilterOf(query)!);
+  return new FlowGraph(flows, policies, new Map(), NOW_MS).select(searchOf(query).words, mapFilterOf(query)!);
 }
+
+/** A running receiver whose present rules are unknown, so that only the log decides. */
+const pendingDb = (replica = 1): ContainerPolicy => ({ ...policyOf('db', [], replica), state: 'pending' });
 
 const summary = ({ arrows }: Selection): string[] =>
   arrows.map(({ from, to, ports, verdict }) => `${from.id} ${to.id} ${ports.first.join()} ${verdict}`);
@@ -65,7 +68,7 @@ void tap.test('each filter selects its flows', async (t) => {
 void tap.test('a verdict leaves the map when the same ends get another one', async (t) => {
   const denied = flowOf('api', 'db', '5432', { ...DENIED, ...minutesAgo(5) });
   const verdicts = (...flows: Flow[]): string[] =>
-    select(flows, '', [policyOf('db', [])]).arrows.map(({ verdict }) => verdict);
+    select(flows, '', [pendingDb()]).arrows.map(({ verdict }) => verdict);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432')), ['allowed']);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432', minutesAgo(9))), ['denied']);
   t.strictSame(verdicts(denied, flowOf('api', 'db', '5432', { to: endOf('db', 2) })), ['denied', 'allowed']);
@@ -94,7 +97,7 @@ void tap.test('a container that has ended is succeeded by the others of its work
     ...more,
   });
   const [first, second] = [run('shop-backup-run-1a'), run('shop-backup-run-2b')];
-  const db = policyOf('db', []);
+  const db = pendingDb();
   const stays = (
     denied: Partial<Flow>,
     from: FlowEnd,
@@ -109,7 +112,7 @@ void tap.test('a container that has ended is succeeded by the others of its work
   t.notOk(stays({ to: endOf('db', 2) }, second), 'the receiver may have been replaced too');
   t.notOk(stays({}, { ...first, service: 'jobs', workload: 'jobs' }), 'a container may get other labels');
   t.ok(stays({}, second, [db, { ...policyOf('backup', []), name: first.name }]), 'the sender still runs');
-  t.ok(stays({ to: endOf('db', 2) }, second, [db, policyOf('db', [], 2)]), 'the receiver still runs');
+  t.ok(stays({ to: endOf('db', 2) }, second, [db, pendingDb(2)]), 'the receiver still runs');
   const down = [{ reason: 'host-down', message: '' } as const];
   t.ok(stays({ from: { ...first, host: 'h2' } }, second, [db], down), 'the sender may still run');
   t.notOk(stays({}, second, [db], down), "the sender's host has answered");
@@ -167,7 +170,7 @@ void tap.test('a fix has the rules of the label, and those that any container la
   t.match(fixes(policyOf('db', ['api:5432'])), [
     { workload: 'db', setting: 'overlayd.allow', present: ['api:5432'], missing: ['job:5432'] },
   ]);
-  t.strictSame(fixes(policyOf('db', ['job:5432']))?.[0]?.missing, []);
+  t.strictSame(fixes({ ...policyOf('db', ['job:5432']), state: 'pending' })?.[0]?.missing, []);
   const allow = [
     { text: 'web:1' },
     { text: 'api:5432', stored: 'db' },
@@ -179,7 +182,7 @@ void tap.test('a fix has the rules of the label, and those that any container la
     [true, ['api:5432']],
     'a stored list keeps only its own rules',
   );
-  t.strictSame(fixes(policyOf('db', ['job:5432']), policyOf('db', [], 2))?.[0]?.missing, ['job:5432']);
+  t.strictSame(fixes(policyOf('db', []), policyOf('db', ['job:5432'], 2))?.[0]?.missing, ['job:5432']);
   const sibling = { ...policyOf('db', ['outside:80'], 2), workload: 'other' };
   t.strictSame(fixes(sibling)?.[0]?.present, [], 'another member of a group does not lend its rules');
 });
