@@ -103,13 +103,13 @@ dockerTest('networks are created once and updated in place', async (t) => {
 
   await t.test('removal', async (sub) => {
     await update('green', 'mesh');
-    await overlayd(1, 'services', 'publish', 'db', '5432:80', '53:53/udp');
+    await overlayd(1, 'services', 'publish', 'db', '5432-5434:80-82', '53:53/udp');
     await b.run('job', 'green');
     await b.docker('kill', 'job');
     await a.docker('create', '--name', 'unused', '--network', 'green', IMAGE);
     await a.docker('create', '--name', 'composed', '--network', 'compose', IMAGE);
     const stranded = [
-      /ports of db end with network "green": 53:53\/udp, 5432:80\/tcp\./,
+      /ports of db end with network "green": 53:53\/udp, 5432-5434:80-82\/tcp\./,
       /on h1 cannot start without network "green".*: unused\./,
       /on h2 cannot start without network "green".*: job\./,
     ];

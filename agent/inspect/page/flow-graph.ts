@@ -5,10 +5,9 @@ import { policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { allowances, reasonsOf, settingOf } from '../flows/advice.ts';
+import { sideOf } from '../flows/judge.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
-import { withoutOutdated } from './outdated-flows.ts';
-import { PresentRules } from './present-rules.ts';
-import type { StoredByNetwork } from './present-rules.ts';
+import type { JudgedFlow, StoredByNetwork } from './present-rules.ts';
 import { some } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { MapFilter } from './search.ts';
@@ -26,10 +25,8 @@ const SIDES = [
   ['to', 'from', 'in'],
 ] as const;
 
-/** A flow as the present rules judge it, with the nodes at its ends. */
-interface Line {
-  readonly flow: Flow;
-  readonly logged: Flow['verdict'];
+/** A flow with the nodes at its ends. */
+interface Line extends JudgedFlow {
   readonly from: MapNode;
   readonly to: MapNode;
   readonly port: string;
@@ -53,14 +50,17 @@ export class FlowGraph {
   readonly #stored: StoredByNetwork;
   readonly #nowMs: number;
 
-  constructor(flows: readonly Flow[], policies: PolicyListing, stored: StoredByNetwork, nowMs: number) {
-    const rules = new PresentRules(policies, stored);
-    const judged = withoutOutdated(flows, policies).map((flow) => [rules.apply(flow), flow.verdict] as const);
-    for (const each of [...policies.rows, ...judged.flatMap(([{ from, to }]) => [from, to])])
+  constructor(
+    judged: readonly JudgedFlow[],
+    policies: PolicyListing,
+    stored: StoredByNetwork,
+    nowMs: number,
+  ) {
+    for (const each of [...policies.rows, ...judged.flatMap(({ flow }) => [flow.from, flow.to])])
       if (each.project !== undefined)
         getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
     this.#lines = new Searchable(
-      judged.map(([flow, logged]) => this.#lineOf(flow, logged)),
+      judged.map((each) => this.#lineOf(each)),
       searchTextOf,
     );
     this.#stored = stored;
@@ -100,7 +100,10 @@ export class FlowGraph {
     for (const { verdict } of all) found[verdict]++;
     return {
       all,
-      arrows,
+      arrows: arrows.map((arrow) => ({
+        ...arrow,
+        fixes: arrow.ports.total > PORTS_MAX ? [] : this.#fixesOf(byPort(groups.get(arrow.id)!)),
+      })),
       found,
       idle: nodes.size + idle.length <= NODES_MAX ? sortBy(idle, ({ id }) => id) : [],
     };
@@ -117,7 +120,7 @@ export class FlowGraph {
     return { id: `${name}@${network}`, kind, name, network };
   }
 
-  #lineOf(flow: Flow, logged: Flow['verdict']): Line {
+  #lineOf({ flow, logged }: JudgedFlow): Line {
     const { protocol, port, answered } = flow;
     const portless = /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
     return {
@@ -132,10 +135,7 @@ export class FlowGraph {
 
   #arrowOf(id: string, lines: readonly [Line, ...Line[]]): Arrow {
     const [{ from, to, isUnanswered, flow: first }] = lines;
-    const byPort = lines.toSorted(
-      (a, b) => (a.flow.port ?? 0) - (b.flow.port ?? 0) || a.port.localeCompare(b.port),
-    );
-    const ports = some([...new Set(byPort.map(({ port }) => port))], PORTS_MAX);
+    const ports = some([...new Set(byPort(lines).map(({ port }) => port))], PORTS_MAX);
     const flows = lines.map(({ flow }) => flow);
     return {
       id,
@@ -153,7 +153,7 @@ export class FlowGraph {
       ),
       senders: distinct(flows.flatMap((flow) => membersOf(flow.from))),
       receivers: distinct(flows.flatMap((flow) => membersOf(flow.to))),
-      fixes: ports.total > PORTS_MAX ? [] : this.#fixesOf(byPort),
+      fixes: [],
     };
   }
 
@@ -170,12 +170,12 @@ export class FlowGraph {
 
   #fixesOf(lines: readonly Line[]): MissingRules[] {
     const fixes = new Map<string, MissingRules & { missing: string[] }>();
-    for (const line of lines.filter(({ flow }) => flow.verdict !== 'allowed'))
+    for (const line of lines)
       for (const [end, other, direction] of SIDES) {
-        const own = line.flow[end];
+        const [own, peer, decision] = sideOf(line.flow, direction);
+        if (decision?.cause !== 'no-rule') continue;
         const { name, isQualified } = this.#entryOf(own, direction);
         // A rule without the project would also allow the services of that name in other projects.
-        const peer = line.flow[other];
         const named = isQualified || this.#isShared(peer) ? withProject(peer) : peer;
         const lists = (this.#services.get(line[end].id)?.containers ?? [])
           .filter(({ workload }) => workload === (own.workload ?? own.name))
@@ -211,6 +211,9 @@ export class FlowGraph {
     return { name: isQualified ? qualified : workload, isQualified };
   }
 }
+
+const byPort = (lines: readonly Line[]): Line[] =>
+  lines.toSorted((a, b) => (a.flow.port ?? 0) - (b.flow.port ?? 0) || a.port.localeCompare(b.port));
 
 const serviceKey = ({ service, network }: Named): string => `${service}@${network}`;
 

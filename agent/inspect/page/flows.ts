@@ -7,11 +7,13 @@ import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { flowsApi, rulesApi } from '../flows/api.ts';
 import { summedEntries } from '../flows/entries.ts';
+import { paced } from '../flows/merge.ts';
 import type { FlowListing, PolicyListing } from '../flows/schemas.ts';
 import type { Ask } from './ask.ts';
 import { FlowGraph } from './flow-graph.ts';
 import { Kept, busyMs } from './kept.ts';
-import type { StoredByNetwork } from './present-rules.ts';
+import { judgeFlows } from './present-rules.ts';
+import type { JudgedFlow, StoredByNetwork } from './present-rules.ts';
 import { OVERDUE_MS, gapTexts } from './remote.ts';
 import { some } from './rows.ts';
 import { Searchable } from './search.ts';
@@ -29,16 +31,21 @@ const NO_POLICIES: PolicyListing = { rows: [], networks: [], missing: [] };
 
 /** The flows of the cluster at one moment. */
 class Snapshot {
-  readonly #flows: Omit<FlowListing, 'rows'>;
+  readonly #flows: Pick<FlowListing, 'lost' | 'losses' | 'missing'>;
   readonly #networks: FlowMap['networks'];
   readonly #graph: FlowGraph;
   readonly #views = new Map<string, MapView>();
 
-  constructor({ rows, ...flows }: FlowListing, policies: PolicyListing, stored: StoredByNetwork = new Map()) {
+  constructor(
+    { networks, lost, losses, missing }: FlowListing,
+    policies: PolicyListing,
+    judged: readonly JudgedFlow[] = [],
+    stored: StoredByNetwork = new Map(),
+  ) {
     const used = new Set(policies.rows.map(({ network }) => network));
-    this.#flows = flows;
-    this.#networks = flows.networks.map((network) => ({ ...network, hasContainers: used.has(network.name) }));
-    this.#graph = new FlowGraph(rows, policies, stored, Date.now());
+    this.#flows = { lost, losses, missing };
+    this.#networks = networks.map((network) => ({ ...network, hasContainers: used.has(network.name) }));
+    this.#graph = new FlowGraph(judged, policies, stored, Date.now());
   }
 
   view(search: Search, filter: MapFilter): MapView {
@@ -88,7 +95,10 @@ export class FlowLists {
 async function read(ask: Ask): Promise<Snapshot> {
   try {
     const [flows, policies] = await Promise.all([ask(flowsApi.flows), ask(flowsApi.policies)]);
-    return new Snapshot(flows, policies, await readStored(ask, flows));
+    const stored = await readStored(ask, flows);
+    const judged: JudgedFlow[] = [];
+    for await (const each of paced(judgeFlows(flows.rows, policies, stored))) judged.push(each);
+    return new Snapshot(flows, policies, judged, stored);
   } catch (error) {
     const message = `cannot list the flows: ${reasonOf(error)}`;
     return new Snapshot({ ...NO_FLOWS, missing: [{ reason: 'failed', message }] }, NO_POLICIES);

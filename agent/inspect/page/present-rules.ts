@@ -15,7 +15,7 @@ import type { SourcedRule, StoredRules } from '../../../proto/policy/stored-rule
 import { FlowJudge, containerKey, isBuiltIn, sideOf } from '../flows/judge.ts';
 import { NON_IP } from '../flows/schemas.ts';
 import type { ContainerPolicy, Decision, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
-import { endedTest } from './outdated-flows.ts';
+import { endedTest, withoutOutdated } from './outdated-flows.ts';
 
 /** By network. A network is absent if this host lacks its stored rules. */
 export type StoredByNetwork = ReadonlyMap<string, StoredRules>;
@@ -30,7 +30,34 @@ const NO_RULE: Cause = { cause: 'no-rule' };
 const workloadKey = ({ network, project, service, workload = service }: FlowEnd | ContainerPolicy): string =>
   JSON.stringify([network, project, workload]);
 
-export class PresentRules {
+export interface JudgedFlow {
+  /** The flow with the present names of its ends, and its present decisions and verdict. */
+  readonly flow: Flow;
+  readonly logged: Flow['verdict'];
+}
+
+/** Judges one flow at a time, so that the caller can yield to the event loop. */
+export function* judgeFlows(
+  flows: readonly Flow[],
+  policies: PolicyListing,
+  stored: StoredByNetwork,
+): Generator<JudgedFlow> {
+  const rules = new PresentRules(policies, stored);
+  for (const flow of withoutOutdated(flows, policies))
+    yield { flow: rules.apply(flow), logged: flow.verdict };
+}
+
+/** Finds the names of a peer once for all the rules of a list. */
+class CachingJudge extends FlowJudge {
+  #last: { readonly end: object; readonly names: ReadonlySet<string> } | undefined;
+
+  override namesOf(end: Parameters<FlowJudge['namesOf']>[0]): ReadonlySet<string> {
+    if (this.#last?.end !== end) this.#last = { end, names: super.namesOf(end) };
+    return this.#last.names;
+  }
+}
+
+class PresentRules {
   readonly #stored: StoredByNetwork;
   readonly #modes: ReadonlyMap<string | undefined, string>;
   readonly #running: ReadonlyMap<string, ContainerPolicy>;
@@ -50,10 +77,9 @@ export class PresentRules {
     const named = rows.map((row) =>
       row.ownNames === undefined ? row : { ...row, ownNames: [...row.ownNames, ...row.names] },
     );
-    this.#judge = new FlowJudge(named, (network) => stored.get(network) ?? NO_STORED_RULES);
+    this.#judge = new CachingJudge(named, (network) => stored.get(network) ?? NO_STORED_RULES);
   }
 
-  /** The flow with the present names of its ends, and its present decisions and verdict. */
   apply(logged: Flow): Flow {
     const flow = { ...logged, from: this.#renamed(logged.from), to: this.#renamed(logged.to) };
     const [egress, ingress] = [this.#decide(flow, 'out'), this.#decide(flow, 'in')];

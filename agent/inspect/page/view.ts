@@ -161,7 +161,7 @@ export interface Arrow extends Pick<Flow, 'verdict' | 'count' | 'last'> {
   /** The container names or addresses at each end. */
   readonly senders: Some<string>;
   readonly receivers: Some<string>;
-  /** Empty if the arrow has more ports than it lists. */
+  /** Empty if the arrow has more ports than it lists, and in the list below the map. */
   readonly fixes: readonly MissingRules[];
 }
 

@@ -3,6 +3,7 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { printable } from '../../platform/cli/output.ts';
+import { formatSpan } from '../../platform/config/port-ranges.ts';
 import type { Stranded, StoppedContainers } from './schemas.ts';
 
 export function strandedWarnings(name: string, { ports, stopped, unknownHosts }: Stranded): string[] {
@@ -27,14 +28,21 @@ export function withStranded(error: unknown, warnings: readonly string[]): unkno
 }
 
 function portWarnings(name: string, ports: Stranded['ports']): string[] {
-  const byService = new Map<string, string[]>();
-  for (const { service, hostPort, port, protocol } of ports)
-    getOrInsert(byService, service, () => []).push(`${hostPort}:${port}/${protocol}`);
-  return Array.from(
-    byService,
-    ([service, texts]) =>
-      `the published ports of ${service} end with network "${name}": ${listed(texts, 20)}. To open them on a new network, run "overlayd services publish" again.`,
-  );
+  const byService = new Map<string, (Stranded['ports'][number] & { count: number })[]>();
+  for (const each of ports) {
+    const ranges = getOrInsert(byService, each.service, () => []);
+    const last = ranges.findLast(({ protocol }) => protocol === each.protocol);
+    if (last && each.hostPort === last.hostPort + last.count && each.port === last.port + last.count)
+      last.count++;
+    else ranges.push({ ...each, count: 1 });
+  }
+  return Array.from(byService, ([service, ranges]) => {
+    const texts = ranges.map(
+      ({ hostPort, port, protocol, count }) =>
+        `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`,
+    );
+    return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish" again.`;
+  });
 }
 
 function stoppedWarning(

@@ -9,6 +9,7 @@ import type {
 import { ARROWS_MAX, FlowGraph, NODES_MAX } from '../../../../agent/inspect/page/flow-graph.ts';
 import type { Selection } from '../../../../agent/inspect/page/flow-graph.ts';
 import { lostOf } from '../../../../agent/inspect/page/flows.ts';
+import { judgeFlows } from '../../../../agent/inspect/page/present-rules.ts';
 import { mapFilterOf, searchOf } from '../../../../agent/inspect/page/search.ts';
 import { endOf, flowOf, policyOf } from './fake-flows.ts';
 
@@ -26,7 +27,10 @@ function select(
 ): Selection {
   const policies = { rows, networks: [{ name: 'shop', mode: 'deny' }], missing };
   const query = new URLSearchParams(`map&${text}`);
-  return new FlowGraph(flows, policies, new Map(), NOW_MS).select(searchOf(query).words, mapFilterOf(query)!);
+  return new FlowGraph([...judgeFlows(flows, policies, new Map())], policies, new Map(), NOW_MS).select(
+    searchOf(query).words,
+    mapFilterOf(query)!,
+  );
 }
 
 /** A running receiver whose present rules are unknown, so that only the log decides. */

@@ -2,6 +2,7 @@
 import tap from 'tap';
 import type { ContainerPolicy, Flow, FlowEnd } from '../../../../agent/inspect/flows/schemas.ts';
 import { FlowGraph } from '../../../../agent/inspect/page/flow-graph.ts';
+import { judgeFlows } from '../../../../agent/inspect/page/present-rules.ts';
 import { mapFilterOf, searchOf } from '../../../../agent/inspect/page/search.ts';
 import type { Arrow } from '../../../../agent/inspect/page/view.ts';
 import { StoredRules } from '../../../../proto/policy/stored-rules.ts';
@@ -23,7 +24,7 @@ function draw(flows: readonly Flow[], present: Present): readonly Arrow[] {
   const policies = { rows: [...rows], networks: [{ name: 'shop', mode }], missing };
   const stored = new Map(entries === null ? [] : [['shop', new StoredRules(entries)]]);
   const query = new URLSearchParams(`map&${present.query ?? ''}`);
-  const graph = new FlowGraph(flows, policies, stored, Date.now());
+  const graph = new FlowGraph([...judgeFlows(flows, policies, stored)], policies, stored, Date.now());
   return graph.select(searchOf(query).words, mapFilterOf(query)!).arrows;
 }
 
