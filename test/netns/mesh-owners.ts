@@ -42,5 +42,5 @@ export async function serverAt(
 /** overlayd's listeners and firewall rules for a port of a host. */
 export async function tracesOf(host: Host, port: number): Promise<string[]> {
   const { stdout } = await host.exec(['sh', '-c', 'iptables-save; ip6tables-save; ss -Hlntu']);
-  return stdout.split('\n').filter((line) => new RegExp(`(port |:)${port} `).test(line));
+  return stdout.split('\n').filter((line) => new RegExp(`^[^#]*(port |:)${port} `).test(line));
 }

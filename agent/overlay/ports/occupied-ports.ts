@@ -83,6 +83,7 @@ export class OccupiedPorts {
   #published = new Set<string>();
   /** The mesh ports that this host would open. */
   #wanted = new Set<string>();
+  #hasNewPorts = false;
   #logged = new Set<string>();
   /** Set while the record may lack entries. Only the listed ports are known to have no other owner. */
   #incomplete: { readonly untilMs: number; readonly free: Set<string> } | undefined;
@@ -104,6 +105,11 @@ export class OccupiedPorts {
   /** The reason why the latest changes are not saved. */
   get failure(): Error | undefined {
     return this.#failure;
+  }
+
+  /** Whether `admit` has taken a new port since the last `observe`. */
+  get hasNewPorts(): boolean {
+    return this.#hasNewPorts;
   }
 
   occupantOf(port: HostPort): Occupant | undefined {
@@ -139,6 +145,7 @@ export class OccupiedPorts {
     const now = this.#options.now();
     const blocked = (): string => [...this.#wanted].filter((key) => this.#entries.has(key)).join();
     const before = blocked();
+    this.#hasNewPorts = false;
     this.#seen = new Map(ports.map((port) => [keyOfPort(port), this.#seen.get(keyOfPort(port)) ?? now]));
     for (const { isEphemeral, ...port } of ports) {
       const key = keyOfPort(port);
@@ -155,6 +162,7 @@ export class OccupiedPorts {
 
   /** Takes all mesh ports that this host would open, and returns those that it may open. */
   admit<Port extends HostPort>(wanted: readonly Port[]): Port[] {
+    this.#hasNewPorts ||= wanted.some((port) => !this.#wanted.has(keyOfPort(port)));
     this.#wanted = new Set(wanted.map(keyOfPort));
     const blocked = wanted.filter(({ protocol, hostPort }) => {
       const key = keyOfPort({ protocol, hostPort });

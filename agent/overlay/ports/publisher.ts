@@ -356,6 +356,8 @@ export class Publisher {
     mesh.readNetworks();
     occupied.noteContainers(this.#containerPorts());
     mesh.update();
+    // Binding takes time, in which a program that has only just started could pause.
+    if (occupied.hasNewPorts && this.#observe()) mesh.update();
     this.#syncedCount = this.endpoints().length;
     await this.#reservations.sync(this.targets());
     if (this.unopened.length === 0 || !this.#observe()) return;

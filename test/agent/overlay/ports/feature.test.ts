@@ -22,7 +22,12 @@ const http = { protocol: 'tcp', port: 80, hostPort: 8080, hostPortEnd: 8080 } as
 const endpoint = (id: string, network: string, hasOtherNetworks = false) =>
   containerEndpoint(id, network, `/run/docker/netns/${id}`, hasOtherNetworks);
 
-function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<PortsOptions['mesh']> = {}) {
+function setUp(
+  exits: readonly (4 | 6)[],
+  hasHostLink: boolean,
+  mesh: Partial<PortsOptions['mesh']> = {},
+  more: Partial<PortsOptions> = {},
+) {
   const endpoints = new MemoryEndpoints();
   const { log, lines } = recordingLog();
   const feature = new PortsFeature({
@@ -66,6 +71,7 @@ function setUp(exits: readonly (4 | 6)[], hasHostLink: boolean, mesh: Partial<Po
     hasHairpin: false,
     upgrade: { copiesMeshRules: false, path: '' },
     log,
+    ...more,
   });
   const start = async (id: string, network: string, hasOtherNetworks = false) => {
     const { workload, ...attached } = endpoint(id, network, hasOtherNetworks);
@@ -144,6 +150,16 @@ void t.test('ports are worked out again only when there is a reason', async (sub
   sub.notOk(publisher.isPending);
   endpoints.byId.delete('a1');
   sub.ok(publisher.isPending, 'it went without a word');
+});
+
+void t.test('a new mesh port is not bound if a program has started since the last survey', async (sub) => {
+  const { occupied } = memoryOccupied();
+  const ssh = { protocol: 'tcp', hostPort: 22 } as const;
+  let admitted: readonly object[] = [];
+  const update = (): void => void (admitted = occupied.admit([ssh]));
+  const foreignListeners = { list: () => [{ ...ssh, isEphemeral: false }] };
+  await setUp([4], true, { update }, { occupied, foreignListeners }).feature.publisher.sync();
+  sub.same(admitted, []);
 });
 
 void t.test('what else the doctor finds', async (sub) => {
