@@ -153,7 +153,11 @@ netnsTest('mesh ports on a host that has its own programs', ['iptables', 'ss'], 
     sub.equal((await services('unpublish', 'git', '9002-9100/udp')).status, 5);
     sub.equal((await services('unpublish', 'git', '9010-9258/udp')).status, 0);
     const [git] = await server.json<Service[]>('services', 'inspect', 'git');
-    sub.match(git?.ports?.at(-1), { protocol: 'udp', hostPort: 9_003, port: 80, count: 7 });
+    sub.match(
+      git?.ports?.find(({ hostPort }) => hostPort === 9_009),
+      { protocol: 'udp', port: 86, count: 1 },
+    );
+    sub.match((await services('ls')).stdout, '*:9003-9009->80-86/udp');
   });
 
   await t.test('a reload applies ingress-ports', async (sub) => {

@@ -5,6 +5,7 @@ import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import type { FdbEntry, NetworkSummary } from '../../overlay/networks/schemas.ts';
+import { joinedPorts } from '../../overlay/services/joined-ports.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../overlay/services/schemas.ts';
 import { relayOf } from '../status/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';
@@ -246,7 +247,7 @@ function portRows(opened: readonly ServicePorts[], backends: readonly ServiceBac
     const place = 'host' in row ? `1 ${row.host} ${row.hostAddress}` : '0';
     rows.set(`${place} ${row.hostPort} ${row.protocol} ${row.port} ${row.count}`, row);
   };
-  for (const each of opened) add(each);
+  for (const each of joinedPorts(opened)) add(each);
   for (const { host, ports } of backends) for (const each of ports) add(each, host);
   return inOrder([...rows], ([key]) => key).map(([, row]) => row);
 }

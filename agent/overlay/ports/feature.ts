@@ -8,13 +8,11 @@ import { everySeconds } from '../../platform/base/beat.ts';
 import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
-import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
 import type { Endpoint, EndpointChange } from '../endpoints/endpoint.ts';
-import { publishedRanges } from '../endpoints/published-ranges.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
@@ -198,10 +196,12 @@ export class PortsFeature implements Feature {
       return { everywhere: true, ...(holder !== network && { conflict: holder }) };
     };
     const opened: SharedPorts['opened'] = (name) =>
-      publishedRanges(services.filter((service) => service.name === name)).map((numbered) => {
-        const range = { ...numbered, protocol: numbered.protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp' };
-        return { ...range, ...sharing(range) };
-      });
+      services
+        .filter((service) => service.name === name)
+        .map(({ protocol, hostPort, port }) => {
+          const range = { protocol, hostPort, port, count: 1 };
+          return { ...range, ...sharing(range) };
+        });
     return { opened, sharing };
   }
 

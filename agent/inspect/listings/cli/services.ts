@@ -11,6 +11,7 @@ import { didYouMean } from '../../../platform/config/nearest.ts';
 import { formatPorts, formatSpan, portsOfRange } from '../../../platform/config/port-ranges.ts';
 import { askHosts, checkWarnings, hostFields } from '../../../overlay/ports/host-check.ts';
 import { servicesApi } from '../../../overlay/services/api.ts';
+import { joinedPorts } from '../../../overlay/services/joined-ports.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../../overlay/services/schemas.ts';
 import { listingsApi } from '../api.ts';
 import type { Listing } from '../schemas.ts';
@@ -28,7 +29,7 @@ const COLUMNS: readonly Column<Service>[] = [
     title: 'PORTS',
     value: ({ members, ports: opened = [] }) =>
       list([
-        ...opened.map((each) => portText('', each)),
+        ...joinedPorts(opened).map((each) => portText('', each)),
         ...members.flatMap(({ host, ports }) => ports.map((each) => portText(host, each))),
       ]),
   },
