@@ -152,7 +152,7 @@ export { NEIGHBOUR_LOCAL, NEIGHBOUR_STALE } from './tables/neighbour';
 export { NETWORK_ENCRYPTED, NETWORK_SUPPRESS } from './tables/network';
 export { DECRYPT_OK, DECRYPT_STATUS } from './rings/encrypted';
 export { SESSION_HIGHEST, SESSION_SENT } from './tables/session';
-export { PORT_OFFLOAD, PORT_REFLECT, PORT_USO } from './tables/port';
+export { PORT_OFFLOAD, PORT_REFLECT, PORT_STRICT_MTU, PORT_USO } from './tables/port';
 export { FDB_LEARNED, FDB_LIMIT, FDB_LOCAL, FDB_STATIC } from './tables/fdb';
 export {
   CONFIG_AGEING_SECONDS,

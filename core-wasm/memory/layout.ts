@@ -341,7 +341,7 @@ export const SUBNET_SIZE: u32 = 40;
 export const CACHE_DRAFT: u32 = (SUBNET_BASE + SUBNET_MAX * SUBNET_SIZE + 255) & ~255;
 /** The interface of each port, and the numbers of entries of each port and each pair of addresses. */
 export const CACHE_PORT_BASE: u32 = CACHE_DRAFT + 512;
-export const CACHE_OWNED_BASE: u32 = CACHE_PORT_BASE + PORT_MAX * 8;
+export const CACHE_OWNED_BASE: u32 = CACHE_PORT_BASE + PORT_MAX * 16;
 export const CACHE_PAIR_BASE: u32 = CACHE_OWNED_BASE + PORT_MAX * 4;
 export const CACHE_PAIRS: u32 = 4096;
 export const CACHE_SLOTS: u32 = 32768;

@@ -50,8 +50,9 @@ export const REASON_NO_DESTINATION: u32 = 14;
 /** The destination host has just left the cluster. */
 export const REASON_NO_PEER: u32 = 15;
 /**
- * The packet exceeds the path MTU to the destination host (see `overlayd peers -o wide`) and cannot be
- * segmented or fragmented. The sender gets an ICMP error where the standards allow one.
+ * The packet exceeds the path MTU to the destination host (see `overlayd peers -o wide`), or the MTU of its
+ * receiver's network, and cannot be segmented or fragmented. The sender gets an ICMP error where the
+ * standards allow one.
  */
 export const REASON_TOO_BIG: u32 = 16;
 /** The queue of packets to other hosts was full. */

@@ -1,5 +1,5 @@
 /**
- * The execute stage: carries out an Action. It checks the path MTU, rewrites the frame, and queues it for a
+ * The execute stage: carries out an Action. It checks the MTU, rewrites the frame, and queues it for a
  * port or a peer. The MTU is checked first, so an ICMP error quotes the packet as its sender sent it.
  *
  * Every Ethernet frame that leaves the core is sent from this file: forwarded unicast, flooded copies, and
@@ -37,7 +37,7 @@ import {
   REASON_TOO_BIG,
   REASON_TX_FULL,
 } from '../memory/reason';
-import { outHasRoom, outPut } from '../rings/out';
+import { LOCAL_ARENA, outHasRoom, outPut } from '../rings/out';
 import { arenaCursor, arenaKeep, txHasRoom } from '../rings/transmit';
 import {
   Action,
@@ -51,9 +51,17 @@ import {
   OUTPUT_REPLY,
 } from '../stages/action';
 import { coalesce, flushGroup } from '../stages/output/coalesce';
-import { LOCAL_ARENA, deliver } from '../stages/output/deliver';
+import { deliver } from '../stages/output/deliver';
 import { clampMss, maxFrameTo, splitToFit } from '../stages/output/path-mtu';
-import { writeIcmpError, writeProbe, writeRejection, writeReply, writeTooBig } from '../stages/output/reply';
+import { exceedsPort, maxFrameAt } from '../stages/output/port-mtu';
+import {
+  writeIcmpError,
+  writeProbe,
+  writeRejection,
+  writeReply,
+  writeTooBig,
+  writeTooBigFromPort,
+} from '../stages/output/reply';
 import { rewrite } from '../stages/output/rewrite';
 import { floodToPeer, prepareFlood, toPeer } from '../stages/output/to-peer';
 import { isTcpSyn } from '../stages/parse/tuple';
@@ -71,6 +79,7 @@ import { isMapped } from '../tables/neighbour';
 import { networkIsEncrypted } from '../tables/network';
 import { peerExists, peerMarkUnicast } from '../tables/peer';
 import { firstPort, nextPort } from '../tables/port';
+import { decide } from './decide';
 
 /** Returns the reason for which the frame was dropped, or REASON_NONE. */
 export function execute(packet: Packet, action: Action): u32 {
@@ -78,6 +87,9 @@ export function execute(packet: Packet, action: Action): u32 {
   if (action.reason) return action.reason;
   const output = action.output;
   if (output == OUTPUT_PEER) return sendToPeer(packet, action);
+  const target = action.target;
+  if (output == OUTPUT_PORT && inline.always(exceedsPort(packet, action, target)))
+    return fitToPort(packet, action);
   if (action.rewrites) inline.always(rewrite(packet, action));
   if (output != OUTPUT_PORT)
     return output == OUTPUT_FLOOD ? flood(packet, action) : terminate(packet, action);
@@ -107,6 +119,40 @@ function sendToPeer(packet: Packet, action: Action): u32 {
   if (action.rewrites) inline.always(rewrite(packet, action));
   if (!networkIsEncrypted(action.network)) peerMarkUnicast(peer, 1);
   return toPeer(packet, action.network, peer, 1);
+}
+
+/**
+ * Splits or answers a frame that is too large for its port. If neither is allowed, the frame is delivered as
+ * it is, because its receiver may accept it.
+ */
+function fitToPort(packet: Packet, action: Action): u32 {
+  const port = action.target;
+  const maxFrame = maxFrameAt(packet, port);
+  flushGroup();
+  const isSplit = splitToFit(packet, maxFrame);
+  if (isSplit) count(COUNTER_SHRUNK, 1);
+  else if (!isFromPeer(packet) && sendBack(packet, writeTooBig(packet, action, maxFrame), 0))
+    return toldTooBig();
+  if (action.rewrites) rewrite(packet, action);
+  if (isSplit || !isFromPeer(packet) || !writeTooBigFromPort(packet, action, maxFrame))
+    return deliver(packet, port, 1);
+  return sendFromPort(packet, action) ? toldTooBig() : REASON_TOO_BIG;
+}
+
+function toldTooBig(): u32 {
+  count(COUNTER_TOO_BIG_TOLD, 1);
+  return REASON_TOO_BIG;
+}
+
+/**
+ * Forwards an error of the core like a frame from the error's port, so that it is routed and translated like
+ * any reply to another host. Overwrites the action. Returns true if the error was queued.
+ */
+function sendFromPort(error: Packet, action: Action): bool {
+  decide(error, action);
+  if (action.reason || action.output != OUTPUT_PEER || !peerExists(action.target)) return false;
+  if (action.rewrites) rewrite(error, action);
+  return !toPeer(error, action.network, action.target, 0);
 }
 
 /** Clamps the MSS of a peer's SYN, so that the local endpoint's segments fit the path back to that peer. */
@@ -245,6 +291,7 @@ function flood(packet: Packet, action: Action): u32 {
   if (isFromPeer(packet)) {
     if (!isGroup(packet.frame)) clampFromPeer(packet);
   } else if (floodPeers(network)) {
+    splitForFlood(packet, narrowestPath(network));
     if (!prepareFlood(packet)) return REASON_TX_FULL;
     for (let peer = floodNext(network, 0); peer != NO_MORE; peer = floodNext(network, peer + 1)) {
       const reason = floodToPeer(packet, peer, copies ? 0 : 1);
@@ -262,6 +309,7 @@ function flood(packet: Packet, action: Action): u32 {
       failure = refusal;
       continue;
     }
+    if (exceedsPort(packet, action, next - 1)) splitForFlood(packet, maxFrameAt(packet, next - 1));
     const reason = deliver(packet, next - 1, copies ? 0 : 1);
     attempts++;
     if (reason) failure = reason;
@@ -270,4 +318,17 @@ function flood(packet: Packet, action: Action): u32 {
   if (!copies) return failure;
   count(COUNTER_COPIES_LOST, attempts - copies);
   return REASON_NONE;
+}
+
+/** A flooded frame that must not be split gets no ICMP error, because it has no single path. */
+function splitForFlood(packet: Packet, maxFrame: u32): void {
+  if (largestSegment(packet) > maxFrame && splitToFit(packet, maxFrame)) count(COUNTER_SHRUNK, 1);
+}
+
+/** The largest frame that reaches all peers of the network's flood list. */
+function narrowestPath(network: u32): u32 {
+  let maxFrame = u32.MAX_VALUE;
+  for (let peer = floodNext(network, 0); peer != NO_MORE; peer = floodNext(network, peer + 1))
+    maxFrame = min(maxFrame, maxFrameTo(peer, network));
+  return maxFrame;
 }

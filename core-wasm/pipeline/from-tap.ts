@@ -27,12 +27,11 @@ import {
   REASON_TRUNCATED,
 } from '../memory/reason';
 import { capture, captureCommit, isCapturing } from '../rings/capture';
-import { outHasRoom } from '../rings/out';
+import { LOCAL_ARENA, outHasRoom } from '../rings/out';
 import { txHasRoom } from '../rings/transmit';
 import { ACTION, Action, EXTRA_PROBE } from '../stages/action';
 import { cacheDecision } from '../stages/cache/cache';
 import { guardContainer } from '../stages/guard/guard';
-import { LOCAL_ARENA } from '../stages/output/deliver';
 import { peersHaveRoom } from '../stages/output/to-peer';
 import { parseOffload } from '../stages/parse/offload';
 import { PACKET, Packet, parse } from '../stages/parse/packet';

@@ -60,6 +60,7 @@ import {
   messageTos,
   messageTruncated,
 } from '../rings/receive';
+import { txPending } from '../rings/transmit';
 import { ACTION, Action } from '../stages/action';
 import { markCongestion, mayMark } from '../stages/guard/ecn';
 import { guardMacs } from '../stages/guard/guard';
@@ -101,9 +102,6 @@ let pausedDatagram: u32 = 0;
 
 /** The index of the cipher's job for the next encrypted datagram of this batch. */
 let nextJob: u32 = 0;
-
-/** True if the transmit tables refer to relayed datagrams in the receive buffers. */
-let hasRelayed: bool = false;
 
 let isAlternatePort: bool = false;
 
@@ -164,8 +162,8 @@ function queueMessage(peer: u32, message: u32): void {
  *   0   done
  *   1   flooding has filled half of the out table. The caller must write it out and call again with the same
  *       messages
- *   2   done, and relayed datagrams are still in the receive buffers. The caller must send them before it
- *       receives again
+ *   2   done, and answers or relayed datagrams are queued. The caller must send them before it receives
+ *       again, because relayed datagrams are still in the receive buffers
  */
 export function fromTunnel(messages: u32): u32 {
   const present = messages < RX_VLEN ? messages : RX_VLEN;
@@ -185,9 +183,7 @@ export function fromTunnel(messages: u32): u32 {
   // A group stays open across messages, whose buffers are adjacent, so a super-frame that was sent in two
   // parts is merged again.
   flushGroup();
-  if (!hasRelayed) return 0;
-  hasRelayed = false;
-  return 2;
+  return txPending() ? 2 : 0;
 }
 
 function receive(message: u32, isResumed: bool): void {
@@ -280,11 +276,7 @@ function dispatchRelayed(peer: u32, message: u32, type: u32, at: usize, length: 
     return toControlPlane(type, at, length, messageName(message), messageNameLength(message), 0);
   if (peerRelayId(peer) == 0) return REASON_RELAY_UNKNOWN;
   const direction = type & RELAY_MASK;
-  if (direction == TO_RELAY) {
-    const reason = relayDatagram(peer, messageName(message), at, length);
-    if (!reason) hasRelayed = true;
-    return reason;
-  }
+  if (direction == TO_RELAY) return relayDatagram(peer, messageName(message), at, length);
   if (direction != FROM_RELAY) return REASON_BAD_VXLAN;
   const source = relayedSource(at, length);
   if (source == NO_PEER) return REASON_RELAY_UNKNOWN;

@@ -19,6 +19,7 @@ import {
 } from '../memory/layout';
 import { COUNTER_TO_TAP, COUNTER_TO_TAP_BYTES } from '../memory/counters';
 import { VNET_SIZE } from '../formats/vnet';
+import { arenaRelease } from './transmit';
 
 const RECORD_BYTES: usize = 8;
 const RECORD_IOV: usize = 16;
@@ -30,8 +31,14 @@ export function outCount(): u32 {
   return load<u32>(STATE_OUT_COUNT);
 }
 
+/**
+ * The transmit table whose arena stores segments and generated frames for local ports. Any table would do.
+ */
+export const LOCAL_ARENA: u32 = 0;
+
 export function outReset(): void {
   store<u32>(STATE_OUT_COUNT, 0);
+  arenaRelease(LOCAL_ARENA);
 }
 
 /**

@@ -116,6 +116,11 @@ export function txClear(): void {
   }
 }
 
+/** Call when the frames for local ports have been written. Without datagrams, no `txReset` would follow. */
+export function arenaRelease(table: u32): void {
+  if (txCount(table) == 0) store<u32>(stateOf(table), arenaOf(table), STATE_CURSOR);
+}
+
 /** The position in the table's arena at which the next datagram is written. */
 export function arenaCursor(table: u32): usize {
   return load<u32>(stateOf(table), STATE_CURSOR);

@@ -265,14 +265,15 @@ export const PORT_NEW: u32 = 16;
 
 function applyPort(op: u32, at: usize): bool {
   const port = load<u32>(at, A);
-  if (op == OP_PORT_PUT) return putPort(port, load<u32>(at, B), load<u32>(at, C), load<u16>(at, FLAGS));
+  if (op == OP_PORT_PUT)
+    return putPort(port, load<u32>(at, B), load<u32>(at, C), load<u16>(at, FLAGS), load<u32>(at, D));
   return op == OP_PORT_DEL && dropPort(port);
 }
 
-function putPort(port: u32, network: u32, quota: u32, flags: u32): bool {
+function putPort(port: u32, network: u32, quota: u32, flags: u32, mtu: u32): bool {
   if (portExists(port) && portNetwork(port) != network && network < NETWORK_MAX) dropPortRows(port);
   if (port < PORT_MAX && !portExists(port)) clientsInitPort(port, (flags & PORT_NEW) != 0);
-  return portPut(port, network, quota, flags);
+  return portPut(port, network, quota, flags, mtu);
 }
 
 function dropPort(port: u32): bool {
@@ -617,7 +618,8 @@ export const OP_CACHE_PEER: u32 = 32;
 export const OP_CACHE_FLUSH: u32 = 33;
 
 function applyCache(op: u32, at: usize): bool {
-  if (op == OP_CACHE_PORT) return putInterface(load<u32>(at, A), load<u32>(at, B), load<u32>(at, C));
+  if (op == OP_CACHE_PORT)
+    return putInterface(load<u32>(at, A), load<u32>(at, B), load<u32>(at, C), load<u32>(at, D));
   if (op == OP_CACHE_PEER)
     return putKernelPath(load<u32>(at, A), load<u32>(at, B) != 0, load<u32>(at, C) != 0, load<u32>(at, D));
   if (op == OP_CACHE_FLUSH) {
@@ -630,9 +632,9 @@ function applyCache(op: u32, at: usize): bool {
   return true;
 }
 
-function putInterface(port: u32, ifindex: u32, kind: u32): bool {
+function putInterface(port: u32, ifindex: u32, kind: u32, tapIfindex: u32): bool {
   if (port >= PORT_MAX || (ifindex != 0 && kind != TO_VETH && kind != TO_TAP)) return false;
-  portSetInterface(port, ifindex, ifindex ? kind : 0);
+  portSetInterface(port, ifindex, ifindex ? kind : 0, tapIfindex);
   return true;
 }
 

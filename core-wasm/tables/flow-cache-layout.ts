@@ -85,6 +85,12 @@ export const ACTION_MAX_FRAME: u32 = 90;
 export const ACTION_TARGET: u32 = 92;
 /** u8[16]: the IPv4-mapped underlay address for TO_PEER. */
 export const ACTION_PEER: u32 = 96;
+/**
+ * For TO_VETH, in place of ACTION_PEER: the u32 index of the container's TAP, and the u16 length of the
+ * largest single frame that a program may send through the veth pair. Larger frames go via the TAP.
+ */
+export const ACTION_TAP: u32 = 96;
+export const ACTION_MAX_VETH_FRAME: u32 = 100;
 /** The destination and source MAC for EDIT_MACS. */
 export const ACTION_MACS: u32 = 112;
 /**

@@ -1,9 +1,10 @@
 /**
  * The port table. A port is a switch port of the core: one TAP device, attached to one network.
  *
- *   u32 flags @0 · u32 network @4 · u32 next port of the network + 1 @8 · u32 MAC quota @12 · u32 MACs @16 ·
- *   u32 IPs @20 token buckets: learning @24, unknown unicast @32, broadcast and multicast @40, ICMP
- *   errors @48 u16[4] time of the last reported guard drop, in seconds, for each drop reason @56
+ *   u16 flags @0 · u16 MTU @2 · u32 network @4 · u32 next port of the network + 1 @8 · u32 MAC quota @12 ·
+ *   u32 MACs @16 · u32 IPs @20 · token buckets: learning @24, unknown unicast @32, broadcast and
+ *   multicast @40, ICMP errors @48 · u16[4] time of the last reported guard drop, in seconds, for each drop
+ *   reason @56
  */
 import { NETWORK_MAX, PORT_BASE, PORT_MAX, PORT_SIZE } from '../memory/layout';
 import { NETWORK_FIRST_PORT, networkAt } from './network';
@@ -33,7 +34,10 @@ export const PORT_USO: u32 = 4;
  * in vepa mode).
  */
 export const PORT_HAIRPIN: u32 = 8;
+/** The kernel drops a frame above the port's MTU when a program redirects it to the port's interface. */
+export const PORT_STRICT_MTU: u32 = 32;
 const PORT_USED: u32 = 0x8000;
+const LARGEST_MTU: u32 = 0xffff;
 
 export const PORT_QUOTA: usize = 12;
 export const PORT_MACS: usize = 16;
@@ -43,6 +47,7 @@ export const PORT_UNKNOWN_BUCKET: usize = 32;
 export const PORT_STORM_BUCKET: usize = 40;
 export const PORT_TOO_BIG_BUCKET: usize = 48;
 const PORT_REPORTED: usize = 56;
+const PORT_MTU: usize = 2;
 const PORT_NETWORK: usize = 4;
 const PORT_NEXT: usize = 8;
 
@@ -60,6 +65,10 @@ export function portHas(port: u32, flag: u32): bool {
 
 export function portSet(port: u32, flag: u32): void {
   store<u32>(portAt(port), load<u32>(portAt(port)) | flag);
+}
+
+export function portMtu(port: u32): u32 {
+  return load<u16>(portAt(port), PORT_MTU);
 }
 
 export function portNetwork(port: u32): u32 {
@@ -99,12 +108,14 @@ export function portCount(port: u32, field: usize, amount: i32): void {
 
 /**
  * Adds or updates a port. If its network changes, the caller must first remove its FDB and neighbour rows.
- * Returns false if an argument is out of range.
+ * An MTU of 0 means no limit. Returns false if an argument is out of range.
  */
-export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
-  if (port >= PORT_MAX || network >= NETWORK_MAX) return false;
+export function portPut(port: u32, network: u32, quota: u32, flags: u32, mtu: u32): bool {
+  if (port >= PORT_MAX || network >= NETWORK_MAX || mtu > LARGEST_MTU) return false;
   const at = portAt(port);
-  const kept = (flags & (PORT_REFLECT | PORT_OFFLOAD | PORT_USO)) | PORT_USED;
+  const given = flags & (PORT_REFLECT | PORT_OFFLOAD | PORT_USO | PORT_STRICT_MTU);
+  const learnt = flags & PORT_REFLECT && portNetwork(port) == network ? load<u32>(at) & PORT_HAIRPIN : 0;
+  const kept = given | learnt | PORT_USED | ((mtu ? mtu : LARGEST_MTU) << 16);
   if (load<u32>(at) != kept || portNetwork(port) != network) invalidate(portTag(port));
   if (portExists(port)) {
     if (portNetwork(port) != network) unlink(port);
@@ -122,7 +133,7 @@ export function portPut(port: u32, network: u32, quota: u32, flags: u32): bool {
 
 /** Removes a port. The caller must first remove its FDB and neighbour rows. */
 export function portForget(port: u32): void {
-  portSetInterface(port, 0, 0);
+  portSetInterface(port, 0, 0, 0);
   unlink(port);
   memory.fill(portAt(port), 0, PORT_SIZE);
 }

@@ -9,10 +9,12 @@ import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { setTunnel } from '../../agent/datapath/fast-path/programs/maps.ts';
 import { summed } from '../model/balanced.ts';
 import { concat, read16, u16, write16 } from '../model/bytes.ts';
+import { Dice } from '../model/dice.ts';
 import { Comparison } from '../model/fast-path/comparison.ts';
 import type { ComparisonOptions } from '../model/fast-path/comparison.ts';
+import { SizeSweep } from '../model/fast-path/size-sweep.ts';
 import { VERSIONS } from '../model/fast-path/topology.ts';
-import { ROUTE_NAMES, replyTo } from '../model/fast-path/traffic.ts';
+import { ROUTE_NAMES, newConnection, replyTo } from '../model/fast-path/traffic.ts';
 import { GSO, readVnet, vnet } from '../model/frame.ts';
 import { testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
@@ -29,11 +31,12 @@ const RUNS: readonly Omit<ComparisonOptions, 'seed'>[] = [
 const HOOK_PAIRS = ['veth', 'tap', 'host'].flatMap((hook) =>
   ['veth', 'tap', 'peer'].map((to) => `${hook} to ${to}`),
 );
+const CONNECTION_KINDS = ROUTE_NAMES.flatMap((name) =>
+  VERSIONS.flatMap((version) => [`${name} IPv${version}`, `${name} IPv${version} reply`]),
+);
 /** The programs must forward at least MIN_HITS frames of each of these kinds. */
 const KINDS = [
-  ...ROUTE_NAMES.flatMap((name) =>
-    VERSIONS.flatMap((version) => [`${name} IPv${version}`, `${name} IPv${version} reply`]),
-  ),
+  ...CONNECTION_KINDS,
   ...HOOK_PAIRS,
   'vxlan to veth',
   'vxlan to tap',
@@ -44,6 +47,7 @@ const KINDS = [
   'damaged',
 ];
 const MIN_HITS = 100;
+const SWEPT_PER_ROUTE = IS_SOAK ? 200 : 24;
 
 void t.test('the programs forward only what the core forwards', { skip }, async (test) => {
   test.setTimeout(0);
@@ -124,6 +128,31 @@ void t.test('port entries change nothing for ordinary connections', { skip }, as
     test.equal(comparison.run(4_000), undefined, 'while connections of other kinds appear');
   }
 });
+
+// The seed is fixed, so that the few connections cover every kind.
+void t.test(
+  'packets around each MTU are delivered, split or answered on every path',
+  { skip },
+  async (test) => {
+    test.setTimeout(0);
+    for (const hasStrictMtus of [false, true]) {
+      const sweep = new SizeSweep({ underlay: 4, tunnelKeySize: 44, hasStrictMtus });
+      test.teardown(() => sweep.kernel.close());
+      const dice = new Dice(1);
+      for (let i = 0; i < SWEPT_PER_ROUTE; i++)
+        for (const [index, route] of ROUTE_NAMES.entries()) {
+          const connection = newConnection(dice, [route]);
+          const sourcePort = 10_000 + i * ROUTE_NAMES.length + index;
+          sweep.run({ ...connection, ends: { ...connection.ends, sourcePort } });
+        }
+      const outcomes = ['port to a port', 'port to a peer', 'peer to a port'].flatMap((way) =>
+        ['whole', 'split', 'answered'].map((outcome) => `from a ${way}, ${outcome}`),
+      );
+      const missing = [...CONNECTION_KINDS, ...outcomes].filter((kind) => !sweep.seen.has(kind));
+      test.same(missing, [], hasStrictMtus ? 'before Linux 5.12' : 'from Linux 5.12');
+    }
+  },
+);
 
 /**
  * The headers of a frame above 64 KiB, by their names. A test run cannot take so large a frame, so the

@@ -160,6 +160,9 @@ for (const setting of withSoak([TWO], [PORTABLE])) {
       t.match(byMac, { name: 'eth0', existed: true }, 'whatever it is called there');
       t.match(await ping(a, b), THREE_ANSWERS);
       t.notOk(host.ip('link').includes('ov1'), 'nothing was made on the host');
+      await next.call({ call: 'mtu', port: 1, mtu: 1300 });
+      const large = await b.exec(['ping', '-n', '-c', '2', '-i', '0.2', '-M', 'do', '-s', '1350', a.ipv4]);
+      t.match(large.stdout, 'mtu = 1300', 'the packet core follows the MTU of a port without a binding');
       await next.call({ call: 'mtu', port: 2, mtu: 1399 });
       t.match(b.ip('link', 'show', 'eth0'), 'mtu 1399', 'its MTU is set in the container');
       t.match(host.ip('link', 'show', 'eth0'), 'mtu 1500', 'not that of the namesake on the host');

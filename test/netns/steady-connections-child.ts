@@ -9,11 +9,13 @@ import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer, isIPv6 } from 'node:net';
+import * as libc from '../../agent/platform/io/libc.ts';
 import type { ConnectionReport, ConnectionTarget } from './steady-connections.ts';
 
 const SEND_MS = 80;
 const REPORT_MS = 100;
 const MESSAGE_BYTES = 1_200;
+const [IPPROTO_IP, IP_MTU_DISCOVER] = [0, 10];
 
 const print = (line: string): unknown => process.stdout.write(`${line}\n`);
 
@@ -48,8 +50,17 @@ class Meter {
   }
 }
 
+/** The TCP header includes the timestamp option. */
+function messagesFor({ address, protocol, packetSizes }: ConnectionTarget): Buffer[] {
+  const headers = (isIPv6(address) ? 40 : 20) + (protocol === 'tcp' ? 32 : 8);
+  return (packetSizes ?? [MESSAGE_BYTES + headers]).map((size) => randomBytes(size - headers));
+}
+
 /** Opens a connection, and returns the function that sends its next message. */
-function openTcp({ address, port }: ConnectionTarget, meter: Meter): () => void {
+function openTcp(target: ConnectionTarget, meter: Meter): () => void {
+  const { address, port } = target;
+  const messages = messagesFor(target);
+  let sent = 0;
   const socket = connect({ port, host: address, noDelay: true });
   let unanswered = Buffer.alloc(0);
   socket.on('error', (error) => meter.noteProblem(error.message));
@@ -60,21 +71,36 @@ function openTcp({ address, port }: ConnectionTarget, meter: Meter): () => void 
     meter.noteEcho();
   });
   return () => {
-    const message = randomBytes(MESSAGE_BYTES);
+    // Waiting messages would join into a super-frame, which no MTU stops.
+    if (target.packetSizes !== undefined && unanswered.length > 0) return;
+    const message = randomBytes(messages[sent++ % messages.length]!.length);
     unanswered = Buffer.concat([unanswered, message]);
     socket.write(message);
   };
 }
 
-function openUdp({ address, port, sourcePort = 0 }: ConnectionTarget, meter: Meter): () => void {
-  const socket = createSocket({ type: isIPv6(address) ? 'udp6' : 'udp4', reuseAddr: true }).bind(sourcePort);
-  const message = randomBytes(MESSAGE_BYTES);
+function socketWithoutDf(): number {
+  const fd = libc.socket(libc.AF_INET, libc.SOCK_DGRAM | libc.SOCK_NONBLOCK, 0);
+  if (libc.setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, new Uint8Array(4), 4) !== 0)
+    throw new Error('cannot turn DF off');
+  return fd;
+}
+
+function openUdp(target: ConnectionTarget, meter: Meter): () => void {
+  const { address, port, sourcePort = 0, withoutDf = false } = target;
+  const socket = createSocket({ type: isIPv6(address) ? 'udp6' : 'udp4', reuseAddr: true });
+  socket.bind(withoutDf ? { fd: socketWithoutDf() } : { port: sourcePort });
+  const messages = messagesFor(target);
+  let turn = 0;
   socket.on('message', (data, from) => {
-    if (!data.equals(message)) meter.noteProblem('damaged data');
+    const index = messages.findIndex((message) => data.equals(message));
+    if (index < 0) meter.noteProblem('damaged data');
+    if (index !== turn) return;
+    turn = (turn + 1) % messages.length;
     if (from.address !== address || from.port !== port) meter.noteProblem(`echo from ${from.address}`);
     meter.noteEcho();
   });
-  return () => socket.send(message, port, address, () => undefined);
+  return () => socket.send(messages[turn]!, port, address, () => undefined);
 }
 
 function send(targets: readonly ConnectionTarget[]): void {

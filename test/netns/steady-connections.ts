@@ -22,6 +22,10 @@ export interface ConnectionTarget {
   readonly port: number;
   /** For UDP. The default is any port. */
   readonly sourcePort?: number;
+  /** The sizes of the IP packets, in turn. UDP repeats a size until its echo arrives. */
+  readonly packetSizes?: readonly number[];
+  /** For UDP over IPv4. By default, packets have DF unless the sender fragments them. */
+  readonly withoutDf?: boolean;
 }
 
 export interface ConnectionReport {

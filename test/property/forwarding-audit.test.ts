@@ -104,7 +104,7 @@ async function openHost(count: number) {
         reflect: false,
       };
       openPorts.add(pod);
-      workers.broadcast([encoder.port(spec, true, true)]);
+      workers.broadcast([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true })]);
       reconciler.announce(VNI, macOf(pod), { ips: ipsOf(pod), name: '' });
     },
     stop(pod: number): void {

@@ -9,10 +9,15 @@ import { constant } from './core.ts';
 import type { Core } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
 import type { Command } from './command.ts';
-import type { PortBinding, TableChange, TapSpec } from './dataplane.ts';
+import type { OpenedTap, PortBinding, TableChange, TapSpec } from './dataplane.ts';
 import { encodeRow } from './rows.ts';
 import { writeMac } from '../../platform/io/mac.ts';
 import { ipBytes } from '../../platform/io/sockaddr.ts';
+
+interface PortFacts extends Pick<OpenedTap, 'mtu' | 'offload' | 'udpOffload'> {
+  readonly isNew?: boolean;
+  readonly hasStrictMtu?: boolean;
+}
 
 /** Translates table changes into commands, using the op codes and flags of a loaded core. */
 export class CommandEncoder {
@@ -27,8 +32,9 @@ export class CommandEncoder {
     return encodeRow(change, this.#code);
   }
 
-  port(spec: TapSpec, offload: boolean, udpOffload: boolean, isNew = false): Command {
+  port(spec: TapSpec, { mtu, offload, udpOffload, isNew = false, hasStrictMtu = false }: PortFacts): Command {
     const flags =
+      (hasStrictMtu ? constant(this.#constants, 'PORT_STRICT_MTU') : 0) |
       (isNew ? constant(this.#constants, 'PORT_NEW') : 0) |
       (spec.reflect ? constant(this.#constants, 'PORT_REFLECT') : 0) |
       (offload ? constant(this.#constants, 'PORT_OFFLOAD') : 0) |
@@ -39,6 +45,7 @@ export class CommandEncoder {
       a: spec.port,
       b: spec.network,
       c: spec.macQuota,
+      d: mtu,
     };
   }
 

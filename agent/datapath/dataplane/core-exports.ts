@@ -38,7 +38,7 @@ export interface CoreExports {
    *
    *   0  all messages are done
    *   1  flush the out table, and then repeat the call with the same messages
-   *   2  all messages are done, and the transmit tables contain datagrams to relay
+   *   2  all messages are done, and the transmit tables contain answers or datagrams to relay
    *
    * Queued output points into the receive buffers, so flush it before the next recvmmsg.
    */
@@ -149,7 +149,8 @@ export interface CoreExports {
  *
  *   OP_NETWORK_PUT    a=network b=VNI. Flags: NETWORK_SUPPRESS, NETWORK_ENCRYPTED.
  *   OP_NETWORK_DEL    a=network. Also removes its FDB entries, neighbours, flood list, gateways and services.
- *   OP_PORT_PUT       a=port b=network c=MAC quota. Flags: PORT_REFLECT, PORT_OFFLOAD, PORT_USO, PORT_NEW.
+ *   OP_PORT_PUT       a=port b=network c=MAC quota d=MTU (0: no limit). Flags: PORT_REFLECT, PORT_OFFLOAD,
+ *                     PORT_USO, PORT_STRICT_MTU, PORT_NEW.
  *   OP_PORT_DEL       a=port. Also removes its binding and its policy.
  *   OP_PEER_PUT       a=peer ip=underlay address b=UDP port c=largest UDP payload (at most 65,507). Send it
  *                     again when the path MTU changes. Flag PEER_LEARN is for static peers, such as kernel
@@ -189,8 +190,8 @@ export interface CoreExports {
  *                     flush.
  *   OP_CACHE_START    Starts the flow cache, whose arrays must be mapped at CACHE_HEADER and
  *                     CACHE_ENTRY_BASE.
- *   OP_CACHE_PORT     a=port b=interface index (0: none) c=TO_VETH or TO_TAP. OP_PORT_DEL clears the
- *                     interface.
+ *   OP_CACHE_PORT     a=port b=interface index (0: none) c=TO_VETH or TO_TAP d=the index of the port's
+ *                     TAP. OP_PORT_DEL clears the interface.
  *   OP_CACHE_PEER     a=peer b=1 if cache entries may send to the peer c=1 if the peer may send to the fast
  *                     path's port. A change of the peer's address clears both. d=the largest frame for those
  *                     entries, or 0 for the path MTU.

@@ -36,6 +36,8 @@ export interface PortInterface {
   readonly kind: 'veth' | 'tap';
   readonly name: string;
   readonly index: number;
+  /** The index of the port's TAP, which is on this host too. */
+  readonly tapIndex: number;
 }
 
 /** `before` is undefined for a port that was opened, and `after` for one that is being closed. */

@@ -137,7 +137,13 @@ export class FlowCacheControl implements FlowCache {
 
   #portCommand(port: number, link: PortInterface | undefined): Command {
     const kind = this.#code(link?.kind === 'veth' ? 'TO_VETH' : 'TO_TAP');
-    return { op: this.#code('OP_CACHE_PORT'), a: port, b: link?.ifindex ?? 0, c: kind };
+    return {
+      op: this.#code('OP_CACHE_PORT'),
+      a: port,
+      b: link?.ifindex ?? 0,
+      c: kind,
+      d: link?.tapIfindex ?? 0,
+    };
   }
 
   #setPeerFlags(peer: number, change: Partial<PeerFlags>): void {

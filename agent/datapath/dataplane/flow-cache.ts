@@ -16,6 +16,8 @@ export interface PortInterface {
   readonly ifindex: number;
   /** `veth` is the host end of a veth pair. */
   readonly kind: 'veth' | 'tap';
+  /** The index of the port's TAP. It differs from `ifindex` only for a veth pair. */
+  readonly tapIfindex: number;
 }
 
 export interface FlowCacheCounters {

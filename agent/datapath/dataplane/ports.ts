@@ -136,7 +136,10 @@ export class Ports {
     if (spec.reflect) {
       const tap = openTap({ ...request, isHostLink: spec.port > this.limits.ports });
       const isPuntTap = spec.port === this.limits.ports;
-      return { tap, onHost: isPuntTap ? undefined : { kind: 'tap', name, index: tap.index } };
+      return {
+        tap,
+        onHost: isPuntTap ? undefined : { kind: 'tap', name, index: tap.index, tapIndex: tap.index },
+      };
     }
     if (veth === undefined) {
       const tap = openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
@@ -144,7 +147,7 @@ export class Ports {
     }
     const settings = { ...containerEnd(spec, mtu), mac: binding?.mac, isNew: veth.isNew };
     const { tap, hostEnd } = openVethTap({ ...request, ...settings }, this.#descriptors);
-    return { tap, onHost: { kind: 'veth', name: hostEnd.name, index: hostEnd.index } };
+    return { tap, onHost: { kind: 'veth', name: hostEnd.name, index: hostEnd.index, tapIndex: tap.index } };
   }
 
   /** Throws OverlaydError if the port is not open or cannot be bound. */

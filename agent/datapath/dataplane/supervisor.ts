@@ -355,7 +355,7 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   setTapMtu(port: number, mtu: number): void {
-    this.#ports.setMtu(port, mtu);
+    this.#workerPorts.setMtu(port, mtu);
   }
 
   restartAgeMs(): number {

@@ -2,6 +2,7 @@
  * Opens and closes ports while workers run: a TAP is closed only when no worker can use its descriptor any
  * more.
  */
+import { release } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { interfaceIndex, setInterfaceMac } from '../../platform/io/ifreq.ts';
@@ -10,6 +11,7 @@ import { indexesIn } from '../../platform/io/links.ts';
 import { monitorNetlink } from '../../platform/io/netlink-monitor.ts';
 import type { Notifications, Subscription } from '../../platform/io/netlink-monitor.ts';
 import { RTM_DELLINK } from '../../platform/io/netlink.ts';
+import { redirectChecksMtu } from '../../platform/io/veth-filters.ts';
 import type { Command } from './command.ts';
 import type { CommandEncoder } from './commands.ts';
 import type {
@@ -73,6 +75,13 @@ export class WorkerPorts {
     const { ports, workers, encoder } = this.#options;
     ports.bind(port, binding);
     workers.broadcast(encoder.binding(port, binding));
+  }
+
+  setMtu(index: number, mtu: number): void {
+    const { ports, workers } = this.#options;
+    ports.setMtu(index, mtu);
+    const port = ports.get(index);
+    if (port !== undefined) workers.broadcast(this.#rowsOf(port, false));
   }
 
   async releaseQueues(): Promise<void> {
@@ -182,10 +191,12 @@ export class WorkerPorts {
     this.#options.emit({ type: 'tap-gone', port: index, name: port.opened.name });
   }
 
-  #rowsOf({ spec, opened, binding }: OpenPort, isNew: boolean): Command[] {
-    const { encoder } = this.#options;
+  #rowsOf({ spec, opened, onHost, binding }: OpenPort, isNew: boolean): Command[] {
+    const { encoder, ports } = this.#options;
+    const current = ports.opened.get(spec.port) ?? opened;
+    const hasStrictMtu = onHost !== undefined && redirectChecksMtu(release());
     const bound = binding === undefined ? [] : encoder.binding(spec.port, binding);
-    return [...bound, encoder.port(spec, opened.offload, opened.udpOffload, isNew)];
+    return [...bound, encoder.port(spec, { ...current, isNew, hasStrictMtu })];
   }
 }
 

@@ -73,6 +73,12 @@ export const ACTION_MAX_FRAME = 90;
 export const ACTION_TARGET = 92;
 /** u8[16]: the IPv4-mapped underlay address for TO_PEER. */
 export const ACTION_PEER = 96;
+/**
+ * For TO_VETH, in place of ACTION_PEER: the u32 index of the container's TAP, and the u16 length of the
+ * largest single frame that a program may send through the veth pair. Larger frames go via the TAP.
+ */
+export const ACTION_TAP = 96;
+export const ACTION_MAX_VETH_FRAME = 100;
 /** The destination and source MAC for EDIT_MACS. */
 export const ACTION_MACS = 112;
 /**

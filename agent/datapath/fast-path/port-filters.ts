@@ -47,12 +47,16 @@ export class PortFilters {
    * Attaches the filter, or removes it if there are no programs. A port without a filter still works, through
    * the core.
    */
-  #update(port: number, { kind, name, index }: PortInterface, programs: PortPrograms | undefined): void {
+  #update(
+    port: number,
+    { kind, name, index, tapIndex }: PortInterface,
+    programs: PortPrograms | undefined,
+  ): void {
     const { dataplane, filters, log } = this.#options;
     try {
       if (programs === undefined) return filters.remove(index, DIRECTIONS[kind]);
       filters.set(index, DIRECTIONS[kind], programs[port === dataplane.hostLink.port ? 'host' : kind]);
-      dataplane.flowCache.setInterface(port, { ifindex: index, kind });
+      dataplane.flowCache.setInterface(port, { ifindex: index, kind, tapIfindex: tapIndex });
     } catch (err) {
       log.warn({ err, tap: name }, 'cannot change the fast path filter of an interface');
     }

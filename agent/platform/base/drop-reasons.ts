@@ -15,7 +15,7 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "unknown-rate": "One TAP sent more than 1,000 frames per second to MACs that no host has announced, or one container scanned unused addresses at that rate.",
   "no-destination": "A broadcast, multicast or unknown unicast frame has no recipient, because no other host or container is on the network. This is normal on the first host.",
   "no-peer": "The destination host has just left the cluster.",
-  "too-big": "The packet exceeds the path MTU to the destination host (see `overlayd peers -o wide`) and cannot be segmented or fragmented. The sender gets an ICMP error where the standards allow one.",
+  "too-big": "The packet exceeds the path MTU to the destination host (see `overlayd peers -o wide`), or the MTU of its receiver's network, and cannot be segmented or fragmented. The sender gets an ICMP error where the standards allow one.",
   "tx-full": "The queue of packets to other hosts was full.",
   "out-full": "The queue of frames to TAPs was full.",
   "not-a-member": "The packet came from an address that is neither a cluster member nor a static peer.",

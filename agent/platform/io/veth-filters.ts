@@ -19,7 +19,7 @@ export const HOST_END_MAC = 0xfeff_ffff_ffff;
  * The flow cache has the priority before this one, so these filters get the frames that it did not forward.
  */
 const PRIORITY = 4790;
-const PACKET_HOST = 0;
+const PACKET_OTHERHOST = 3;
 const SOURCE_MAC_OFFSET = 6;
 const MAC_SIZE = 6;
 
@@ -58,6 +58,15 @@ export function vethFilters({ hostEnd, tap }: VethIndexes): VethFilter[] {
   }));
 }
 
+/**
+ * True if a kernel with this release drops a frame that is redirected to the ingress of an interface with a
+ * smaller MTU. Linux 5.12 removed that check.
+ */
+export function redirectChecksMtu(release: string): boolean {
+  const [major = 0, minor = 0] = release.split('.').map((part) => Number.parseInt(part, 10));
+  return major < 5 || (major === 5 && minor < 12);
+}
+
 /** Queues the container's frame on the TAP, where the packet loop reads it. */
 function toTap(tap: number): Uint8Array {
   const code = new Assembler();
@@ -69,16 +78,16 @@ function toTap(tap: number): Uint8Array {
 /**
  * Passes a frame that the packet loop wrote to the container.
  *
- * The TAP has the container's MAC, so the kernel has already marked the frames for that MAC as PACKET_HOST.
- * These go straight to the container end. That saves a queue, and the container receives frames above its own
- * MTU as it would on a TAP, which matters while the MTU of a network changes; Linux 5.10 drops those. Other
- * frames are sent through the host end, so that the container end classifies them.
+ * The TAP has the container's MAC, so the kernel has already classified the frames for that MAC and for
+ * groups. These go straight to the container end. That saves a queue, and the container receives frames above
+ * its own MTU as it would on a TAP, unless `redirectChecksMtu`. Frames for other MACs are sent through the
+ * host end, so that the container end classifies them.
  */
 function toContainer(hostEnd: number): Uint8Array {
   const code = new Assembler();
   code.load(4, 'r2', ['r1', SKB.packetType]);
   code.when(
-    ['r2', '==', PACKET_HOST],
+    ['r2', '!=', PACKET_OTHERHOST],
     () => code.call('redirect_peer', hostEnd, 0),
     () => code.call('redirect', hostEnd, 0),
   );

@@ -10,7 +10,7 @@
  * A decision may depend only on the key, on the tables in dependencies.ts, and on properties that make the
  * programs refuse a frame.
  */
-import { ETHERNET_SOURCE } from '../../formats/ethernet';
+import { ETHERNET_SIZE, ETHERNET_SOURCE } from '../../formats/ethernet';
 import { PROTOCOL_TCP, TCP_FIN, TCP_RST, TCP_SYN } from '../../formats/tcp';
 import { hash, hashMore, loadMac, storeMac } from '../../memory/bytes';
 import { nowSeconds } from '../../memory/config';
@@ -54,6 +54,7 @@ import {
   peerKernelLimit,
   peerLearns,
 } from '../../tables/peer';
+import { PORT_STRICT_MTU, portHas, portMtu } from '../../tables/port';
 import { isServiceAddress } from '../../tables/service';
 import {
   Action,
@@ -67,6 +68,7 @@ import {
   hasNat,
 } from '../action';
 import { maxFrameTo, maxMss } from '../output/path-mtu';
+import { enforcesMtu } from '../output/port-mtu';
 import { parseForTracking, tcpFlagsOf } from '../parse/tuple';
 import { largestSegment } from '../parse/offload';
 import { Packet, READ_CONNECTIONS, READ_HAIRPIN, Tuple, isFromPeer } from '../parse/packet';
@@ -85,6 +87,8 @@ import {
 } from './draft';
 import { scopeOf, widenRows } from './scope';
 
+const ANY_FRAME: u32 = 0xffff;
+
 /** Call only while the cache is on, and only for a frame that a cache program has missed. */
 export function cacheDecision(packet: Packet, action: Action): void {
   if (action.reason || !kernelCanSend(action) || !kernelCanReceive(packet)) return;
@@ -94,7 +98,8 @@ export function cacheDecision(packet: Packet, action: Action): void {
   const pair = pairOf(packet.tuple);
   draftKey(packet, networkVni(packet.network), scope);
   const existing = findDraft();
-  if (action.output == OUTPUT_PEER && largestSegment(packet) > maxKernelFrame(action)) {
+  const maxFrame = maxKernelFrame(packet, action);
+  if (largestSegment(packet) > maxFrame) {
     // Only the core can send the connection's large frames. Its small frames would overtake them in the
     // kernel.
     holdPair(pair);
@@ -106,7 +111,7 @@ export function cacheDecision(packet: Packet, action: Action): void {
     if (existing) recordOf(existing).flags |= RECORD_ENDING as u16;
     return;
   }
-  draftAction(packet, action, scope != SCOPE_EXACT);
+  draftAction(packet, action, maxFrame, scope != SCOPE_EXACT);
   draftBookkeeping(packet, action, pair, scope);
   if (existing && matchesDraft(existing)) {
     if (flags & TCP_SYN) recordOf(existing).flags = draftRecord().flags;
@@ -114,7 +119,7 @@ export function cacheDecision(packet: Packet, action: Action): void {
     return;
   }
   if (existing) cacheRemove(existing);
-  if (action.output == OUTPUT_PEER && pairIsHeld(pair)) return;
+  if (maxFrame != ANY_FRAME && pairIsHeld(pair)) return;
   const isAllowed = quotaAllows(draftRecord().owner, pair);
   const entry = isAllowed ? publishDraft() : 0;
   if (entry) addDependencies(cacheSlot(entry), packet, action, scope);
@@ -133,9 +138,12 @@ function kernelCanSend(action: Action): bool {
   return peerHasKernelPath(target) && isPlainTunnel(target, action.network);
 }
 
-/** The largest frame that an entry may send to the action's peer. */
-function maxKernelFrame(action: Action): u32 {
-  return min(maxFrameTo(action.target, action.network), peerKernelLimit(action.target));
+/** The largest frame that an entry may send to the action's peer or port. */
+function maxKernelFrame(packet: Packet, action: Action): u32 {
+  const target = action.target;
+  if (action.output == OUTPUT_PEER) return min(maxFrameTo(target, action.network), peerKernelLimit(target));
+  const isLimited = portHas(target, PORT_STRICT_MTU) || enforcesMtu(packet, action, target);
+  return isLimited ? min(ETHERNET_SIZE + portMtu(target), ANY_FRAME) : ANY_FRAME;
 }
 
 function kernelCanReceive(packet: Packet): bool {
@@ -179,13 +187,13 @@ function pairOf(tuple: Tuple): u32 {
   return ((both >> 40) as u32) & (CACHE_PAIRS - 1);
 }
 
-function draftAction(packet: Packet, action: Action, matchesSyn: bool): void {
+function draftAction(packet: Packet, action: Action, maxFrame: u32, matchesSyn: bool): void {
   let mss = ANY_MSS;
   if (action.output == OUTPUT_PEER) {
-    draftToPeer(action.target, networkVni(action.network), maxKernelFrame(action));
+    draftToPeer(action.target, networkVni(action.network), maxFrame);
     if (matchesSyn) mss = maxMss(packet, maxFrameTo(action.target, action.network));
   } else {
-    draftToPort(action.target);
+    draftToPort(action.target, maxFrame);
     if (matchesSyn && isFromPeer(packet)) mss = maxMss(packet, maxFrameTo(packet.peer, packet.network));
   }
   store<u16>(DRAFT + ACTION_MAX_MSS, mss as u16);

@@ -3,7 +3,7 @@
  */
 import { ETHERNET_SIZE, TYPE_IPV4, TYPE_IPV6 } from '../../formats/ethernet';
 import { IPV4_SIZE, IPV4_SOURCE } from '../../formats/ipv4';
-import { IPV6_SIZE, IPV6_SOURCE } from '../../formats/ipv6';
+import { IPV6_SIZE, IPV6_SOURCE, MIN_MTU_IPV6 } from '../../formats/ipv6';
 import { PROTOCOL_TCP, TCP_SIZE } from '../../formats/tcp';
 import { PROTOCOL_UDP, UDP_SIZE } from '../../formats/udp';
 import { equal } from '../../memory/bytes';
@@ -26,9 +26,11 @@ import {
 import { indexAdd } from '../../tables/flow-cache-index';
 import {
   ACTION_MAX_FRAME,
+  ACTION_MAX_VETH_FRAME,
   ACTION_OUTPUT,
   ACTION_PEER,
   ACTION_SIZE,
+  ACTION_TAP,
   ACTION_TARGET,
   CACHE_ENTRY_SIZE,
   ENTRY_ACTION,
@@ -44,17 +46,18 @@ import {
   SCOPE_PAIR,
   SCOPE_REPLY,
   TO_PEER,
+  TO_VETH,
 } from '../../tables/flow-cache-layout';
-import { portIfindex, portInterfaceKind } from '../../tables/flow-cache-ports';
+import { portIfindex, portInterfaceKind, portTapIfindex } from '../../tables/flow-cache-ports';
 import { quotaUsed } from '../../tables/flow-cache-quota';
 import { markTag } from '../../tables/flow-cache-tags';
 import { PEER_IP, peerAt } from '../../tables/peer';
+import { portMtu } from '../../tables/port';
 import { Packet, ipHeader, isFromPeer } from '../parse/packet';
 
 export const DRAFT: usize = CACHE_DRAFT;
 /** An entry that no frame has used for this long may be removed to make room. */
 export const UNUSED_SECONDS: u32 = 3;
-const LARGEST_FRAME: u32 = 0xffff;
 
 export function draftRecord(): CacheRecord {
   return recordOf(DRAFT);
@@ -121,11 +124,15 @@ export function draftKey(packet: Packet, vni: u32, scope: u32): void {
   else memory.copy(DRAFT + KEY_ADDRESSES, ip + IPV6_SOURCE, 32);
 }
 
-export function draftToPort(port: u32): void {
+export function draftToPort(port: u32, maxFrame: u32): void {
   store<u8>(DRAFT + ACTION_OUTPUT, portInterfaceKind(port) as u8);
-  store<u16>(DRAFT + ACTION_MAX_FRAME, LARGEST_FRAME as u16);
+  store<u16>(DRAFT + ACTION_MAX_FRAME, maxFrame as u16);
   store<u32>(DRAFT + ACTION_TARGET, portIfindex(port));
   draftRecord().target = port as u16;
+  if (portInterfaceKind(port) != TO_VETH) return;
+  store<u32>(DRAFT + ACTION_TAP, portTapIfindex(port));
+  // A container may lower its MTU unnoticed, but it loses IPv6 below this value.
+  store<u16>(DRAFT + ACTION_MAX_VETH_FRAME, (ETHERNET_SIZE + min(portMtu(port), MIN_MTU_IPV6)) as u16);
 }
 
 export function draftToPeer(peer: u32, vni: u32, maxFrame: u32): void {

@@ -1,27 +1,23 @@
 /**
  * Queues a frame for a local port. A super-frame is delivered whole if the port supports that offload, and is
- * segmented otherwise.
+ * segmented otherwise. A packet that is marked for fragmentation is always split.
  *
  * The functions return the reason to drop the frame, or REASON_NONE. `verdict` is 1 if this copy counts the
  * frame as delivered, and 0 for the further copies of a flooded frame.
  */
-import { GSO_NONE, GSO_UDP_L4, setGso, setPartial } from '../../formats/vnet';
+import { GSO_FRAGMENTS, GSO_NONE, GSO_UDP_L4, setGso, setPartial } from '../../formats/vnet';
 import { VXLAN_SIZE } from '../../formats/vxlan';
 import { COUNTER_DELIVERED } from '../../memory/counters';
 import { REASON_NONE, REASON_OUT_FULL } from '../../memory/reason';
-import { outPut } from '../../rings/out';
+import { LOCAL_ARENA, outPut } from '../../rings/out';
 import { arenaCursor, arenaKeep, txHasRoom } from '../../rings/transmit';
 import { PORT_OFFLOAD, PORT_USO, portHas } from '../../tables/port';
 import { Packet, isFromPeer } from '../parse/packet';
 import { segment, segmentStride } from './segment';
 
-/**
- * The transmit table whose arena stores segments and generated frames for local ports. Any table would do.
- */
-export const LOCAL_ARENA: u32 = 0;
-
 export function deliver(packet: Packet, port: u32, verdict: u32): u32 {
   const type = packet.gsoType;
+  if (type == GSO_FRAGMENTS) return deliverSegments(packet, port, verdict);
   // A peer's super-frame is always delivered whole, because the kernel accepts it from any TAP.
   if (
     type != GSO_NONE &&

@@ -1,5 +1,5 @@
 /**
- * Makes frames fit the path MTU to a peer.
+ * Makes frames fit the path MTU to a peer, or the MTU of a port (port-mtu.ts).
  *
  * MSS clamping tells both ends of a TCP connection what fits (RFC 9293 §3.7.1, RFC 4459 §3.2), so that they
  * do not depend on ICMP. A TCP segment that is still too large is split, so that a running connection

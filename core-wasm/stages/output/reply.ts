@@ -60,9 +60,10 @@ import { takeToken } from '../../memory/bucket';
 import { load32, store16, store32 } from '../../memory/bytes';
 import { CONFIG_TOO_BIG_PPS, config } from '../../memory/config';
 import { STATE_OWN_PACKET } from '../../memory/layout';
-import { outHasRoom } from '../../rings/out';
-import { arenaCursor, arenaKeep } from '../../rings/transmit';
+import { LOCAL_ARENA, outHasRoom } from '../../rings/out';
+import { arenaCursor, arenaKeep, txHasRoom } from '../../rings/transmit';
 import { ROUTER_MAC } from '../../tables/gateway';
+import { NO_PEER } from '../../tables/peer';
 import { PORT_TOO_BIG_BUCKET, portAt } from '../../tables/port';
 import {
   Action,
@@ -77,7 +78,6 @@ import {
 import { probeSequence } from '../hairpin/time-wait';
 import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf } from '../parse/tuple';
 import { Packet, QUOTE_OFFSET, ipHeader, parse, pseudoSum } from '../parse/packet';
-import { LOCAL_ARENA } from './deliver';
 import { storeAddresses, tcpPayloadLength } from './rewrite';
 
 const ECHO_REPLY_IPV4: u32 = 0;
@@ -145,21 +145,22 @@ function writeEchoReply(packet: Packet): u32 {
  * its reverse path filter accepts the error, with or without a gateway. IPv6 packets of up to 1,280 bytes get
  * no error, because hosts ignore a smaller MTU.
  */
-export function writeTooBig(packet: Packet, action: Action, maxFrame: u32): u32 {
+export function writeTooBig(packet: Packet, action: Action, maxFrame: u32, isRewritten: bool = false): u32 {
   if (!parseAddresses(packet)) return 0;
   const high = packet.tuple.destinationHigh;
   const low = packet.tuple.destinationLow;
   // A virtual IP may be in a reserved range, but it is translated to the address of one host.
   if (!hasNat(action) && !isHostAddress(packet, high, low)) return 0;
+  if (!(isRewritten && hasNat(action)) && !isFromOneHost(packet)) return 0;
   const mtu: u32 = maxFrame < packet.l3 ? 0 : maxFrame - packet.l3;
   if (packet.isIpv6) {
     if (packet.length - packet.l3 <= MIN_MTU_IPV6) return 0;
-    return writeIcmpError(packet, TOO_BIG, high, low, max(mtu, MIN_MTU_IPV6));
+    return writeError(packet, TOO_BIG, high, low, max(mtu, MIN_MTU_IPV6));
   }
   // A single packet without DF gets here only if it is malformed, because it would otherwise have been
   // fragmented.
   if (mtu < MIN_MTU_IPV4 || (packet.gsoType == GSO_NONE && !ipv4IsAtomic(ipHeader(packet)))) return 0;
-  return writeIcmpError(packet, TOO_BIG, high, low, min(mtu, 0xffff));
+  return writeError(packet, TOO_BIG, high, low, min(mtu, 0xffff));
 }
 
 /**
@@ -167,8 +168,15 @@ export function writeTooBig(packet: Packet, action: Action, maxFrame: u32): u32 
  * code and checksum.
  */
 export function writeIcmpError(packet: Packet, error: u32, high: u64, low: u64, detail: u32): u32 {
+  return isFromOneHost(packet) ? writeError(packet, error, high, low, detail) : 0;
+}
+
+function isFromOneHost(packet: Packet): bool {
+  return isHostAddress(packet, packet.tuple.sourceHigh, packet.tuple.sourceLow);
+}
+
+function writeError(packet: Packet, error: u32, high: u64, low: u64, detail: u32): u32 {
   const isIpv6 = packet.isIpv6;
-  if (!isHostAddress(packet, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return 0;
   if ((isIpv6 ? mayBeErrorIpv6(packet) : mayBeErrorIpv4(packet)) || !maySendError(packet)) return 0;
   const ip = ipHeader(packet);
   const icmp = ip + (isIpv6 ? IPV6_SIZE : IPV4_SIZE);
@@ -269,6 +277,23 @@ function writeHeaders(packet: Packet, protocol: u32, size: u32, high: u64, low: 
   store<u8>(ip, protocol as u8, IPV4_PROTOCOL);
   ipv4Finish(ip, IPV4_SIZE);
   return packet.l3 + IPV4_SIZE + size;
+}
+
+/**
+ * Builds the "too big" error with which a station behind the action's port would answer the rewritten frame,
+ * in the local arena. Returns true if the packet now describes that error, and false if it is unchanged.
+ */
+export function writeTooBigFromPort(packet: Packet, action: Action, maxFrame: u32): bool {
+  if (!txHasRoom(LOCAL_ARENA)) return false;
+  const own = changetype<Packet>(STATE_OWN_PACKET);
+  const frame = arenaCursor(LOCAL_ARENA);
+  memory.copy(frame, packet.frame, packet.length);
+  parse(own, action.network, action.target, NO_PEER, frame, packet.length);
+  const length = writeTooBig(own, action, maxFrame, true);
+  if (!length) return false;
+  arenaKeep(LOCAL_ARENA, length);
+  parse(packet, action.network, action.target, NO_PEER, frame, length);
+  return true;
 }
 
 /**

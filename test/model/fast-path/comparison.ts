@@ -154,7 +154,11 @@ function transportOffsetOf({ ends }: Connection): number {
   return ends.version === 4 ? 34 : 54;
 }
 
-function differenceOf(sender: string, sent: readonly Sent[], expected: readonly Sent[]): string | undefined {
+export function differenceOf(
+  sender: string,
+  sent: readonly Sent[],
+  expected: readonly Sent[],
+): string | undefined {
   const [actual, wanted] = [textOf(sent), textOf(expected)];
   return actual === wanted ? undefined : `${sender} sent ${actual}\nthe core sent ${wanted}`;
 }

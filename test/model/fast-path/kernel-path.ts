@@ -13,7 +13,7 @@ import type { Version } from '../balanced.ts';
 import { concat, ip, must, read16 } from '../bytes.ts';
 import { readVnet } from '../frame.ts';
 import { OBSERVED, OBSERVED_MAP, REDIRECTS, observedProgram } from './observed-program.ts';
-import { interfaceOf, localAddressOf, peerAddressOf, vniOf } from './topology.ts';
+import { PORTS, interfaceOf, localAddressOf, mtuOf, peerAddressOf, vniOf } from './topology.ts';
 import type { Arrival } from './traffic.ts';
 
 export const HOOKS: readonly Hook[] = ['veth', 'tap', 'host', 'vxlan'];
@@ -25,11 +25,18 @@ const [DEVICE_IFINDEX, PUNT_IFINDEX] = [200, 201];
 const KEY = { vni: 0, remote: 4, ttl: 21, local: 28 } as const;
 const [IPV6_FLAG, DONT_FRAGMENT_FLAG, INGRESS_FLAG] = [1, 4, 1];
 
+/** The containers have lowered the MTU of their interfaces to this value, which the core does not know. */
+const CONTAINER_MTU = 1280;
+/** The kernel allows for an Ethernet header with a VLAN tag. */
+const LINK_HEADER_BYTES = 18;
+
 export interface Variant {
   readonly underlay: Version;
   readonly tunnelKeySize: TunnelKeySize;
   /** By default, the programs are those for this machine's processor. */
   readonly hasBarriers?: boolean;
+  /** If true, the kernel checks the MTU in every redirect, as before Linux 5.12. */
+  readonly hasStrictMtus?: boolean;
 }
 
 /** Everything that one test run depends on, apart from the cache. */
@@ -127,8 +134,24 @@ export class KernelPath {
     const helper = REDIRECTS[view.getUint32(OBSERVED.redirect, true)];
     const ifindex = view.getUint32(OBSERVED.redirectIfindex, true);
     const isIngress = view.getUint32(OBSERVED.redirectFlags, true) === INGRESS_FLAG;
-    if (helper === 'redirect' && isIngress)
-      return { kind: 'forwarded', frame, destination: `tap ${ifindex}` };
+    const port = PORTS.find((each) =>
+      [interfaceOf(each)?.ifindex, interfaceOf(each)?.tapIfindex].includes(ifindex),
+    );
+    if (port !== undefined && readVnet(arrival.vnet).gsoSize === 0) {
+      const isThroughVeth = helper === 'redirect' && !isIngress;
+      const mtu = isThroughVeth
+        ? CONTAINER_MTU
+        : this.#variant.hasStrictMtus === true
+          ? mtuOf(port)
+          : Infinity;
+      if (frame.length > mtu + LINK_HEADER_BYTES) return { kind: 'dropped', frame };
+    }
+    if (helper === 'redirect' && isIngress) {
+      // The filter on a container's TAP passes the frame to the container.
+      const link = port === undefined ? undefined : interfaceOf(port);
+      must(link?.tapIfindex === ifindex, `interface ${ifindex} is no TAP`);
+      return { kind: 'forwarded', frame, destination: `${link?.kind} ${link?.ifindex}` };
+    }
     const isToTunnel = ifindex === PUNT_IFINDEX || ifindex === DEVICE_IFINDEX;
     const expected =
       isToTunnel || input.hook === 'tap' || input.hook === 'host' ? 'redirect' : 'redirect_peer';

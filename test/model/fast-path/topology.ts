@@ -15,6 +15,13 @@ export type Addresses = Readonly<Record<Version, string>>;
 /** The networks MAIN and ROUTED are routed to each other. */
 export const [MAIN, ROUTED, ENCRYPTED] = [1, 2, 3];
 const NETWORKS = [MAIN, ROUTED, ENCRYPTED];
+const MTUS = new Map([
+  [MAIN, 1450],
+  [ROUTED, 1340],
+  [ENCRYPTED, 1418],
+]);
+/** The MTU of the host link, and of the path to each peer. */
+export const WIDEST_MTU = 1450;
 export const vniOf = (network: number): number => 0xab_0000 + network;
 
 /** Peer 2 is a static peer. */
@@ -54,7 +61,8 @@ function station(network: number, host: number, place: Place): Station {
  * Ports 0 to 5 are containers with a veth pair. Port 6 is a container with a TAP of its own, and port 7 a TAP
  * with several machines.
  */
-const [TAP_CONTAINER_PORT, SHARED_TAP_PORT] = [6, 7];
+export const TAP_CONTAINER_PORT = 6;
+const SHARED_TAP_PORT = 7;
 export const CONTAINERS = [MAIN, MAIN, MAIN, ROUTED, ENCRYPTED, ENCRYPTED, MAIN].map((network, port) =>
   station(network, 10 + port, { port }),
 );
@@ -79,14 +87,35 @@ export const BACKENDS = [10, 11, 30, 31].map((host) => addressesOf(MAIN, host));
 export interface PortInterface {
   readonly ifindex: number;
   readonly kind: 'veth' | 'tap';
+  readonly tapIfindex: number;
 }
 
 /** The interface at which a cache program runs for a port. A TAP inside a container has none. */
 export function interfaceOf(port: number | 'host link'): PortInterface | undefined {
-  if (port === 'host link') return { ifindex: 99, kind: 'tap' };
+  if (port === 'host link') return { ifindex: 99, kind: 'tap', tapIfindex: 99 };
   if (port === TAP_CONTAINER_PORT) return undefined;
-  return { ifindex: 100 + port, kind: port === SHARED_TAP_PORT ? 'tap' : 'veth' };
+  const ifindex = 100 + port;
+  return port === SHARED_TAP_PORT
+    ? { ifindex, kind: 'tap', tapIfindex: ifindex }
+    : { ifindex, kind: 'veth', tapIfindex: 300 + port };
 }
+
+export const PORTS = ['host link', ...CONTAINERS.keys(), SHARED_TAP_PORT] as const;
+
+export function mtuOf(port: number | 'host link'): number {
+  return port === 'host link' ? WIDEST_MTU : (MTUS.get(LOCAL_STATIONS[port]?.network ?? MAIN) ?? 0);
+}
+
+/** True if a bridge may be behind the port. */
+export const isShared = (port: number | 'host link'): boolean => port === SHARED_TAP_PORT;
+
+/** Tells the core that the kernel checks the MTU in every redirect, as before Linux 5.12. */
+export const withStrictMtus: Change = (h) => {
+  for (const port of PORTS.filter(interfaceOf)) {
+    const network = port === 'host link' ? h.constant('HOST_NETWORK') : LOCAL_STATIONS[port]!.network;
+    putPort(h, port, network, mtuOf(port), ['PORT_STRICT_MTU']);
+  }
+};
 
 /** A change of a core's tables. It has the same effect on every core. */
 export type Change = (h: Harness) => void;
@@ -166,13 +195,19 @@ export function portNumberOf(h: Harness, port: number | 'host link'): number {
   return port === 'host link' ? h.constant('HOST_PORT') : port;
 }
 
-function putPort(h: Harness, port: number | 'host link', network: number): void {
+function putPort(
+  h: Harness,
+  port: number | 'host link',
+  network: number,
+  mtu = mtuOf(port),
+  more: readonly string[] = [],
+): void {
   const link = interfaceOf(port);
-  const flags = h.flags('PORT_OFFLOAD', 'PORT_USO', ...(port === SHARED_TAP_PORT ? ['PORT_REFLECT'] : []));
-  h.port(portNumberOf(h, port), network, flags, 1000);
+  const flags = h.flags('PORT_OFFLOAD', 'PORT_USO', ...more, ...(isShared(port) ? ['PORT_REFLECT'] : []));
+  h.command('PORT_PUT', { a: portNumberOf(h, port), b: network, c: 1000, d: mtu, flags });
   if (link === undefined) return;
   const output = h.constant(link.kind === 'veth' ? 'TO_VETH' : 'TO_TAP');
-  h.command('CACHE_PORT', { a: portNumberOf(h, port), b: link.ifindex, c: output });
+  h.command('CACHE_PORT', { a: portNumberOf(h, port), b: link.ifindex, c: output, d: link.tapIfindex });
 }
 
 function putStation(h: Harness, { network, place, mac: own, addresses }: Station): void {
@@ -227,7 +262,16 @@ function portChanges(dice: Dice): Change[] {
   return [
     (h) => h.command('PORT_DEL', { a: port }),
     (h) => h.command('PORT_DEL', { a: portNumberOf(h, 'host link') }),
-    (h) => h.port(port, other.network),
+    (h) =>
+      h.command('PORT_PUT', {
+        a: port,
+        b: other.network,
+        c: 100,
+        d: mtuOf(port),
+        flags: h.flags('PORT_OFFLOAD', 'PORT_USO'),
+      }),
+    (h) => putPort(h, port, own.network, 1000),
+    withStrictMtus,
     (h) => bind(h, port, own.mac, Object.values(other.addresses)),
     (h) => bind(h, port, other.mac, Object.values(own.addresses)),
     (h) => h.command('BINDING_DEL', { a: port }),

@@ -114,7 +114,7 @@ export class Traffic {
     const request = dice.pick(this.#pool);
     const genuine = dice.oneIn(2) ? request : (request.reply ?? request);
     const connection = dice.oneIn(25) ? spoofed(dice, genuine) : genuine;
-    if (dice.oneIn(40)) return { connection, arrival: superFrameOf(dice, connection) };
+    if (dice.oneIn(40)) return { connection, arrival: randomSuperFrame(dice, connection) };
     const frame = frameOf(dice, connection);
     if (!dice.oneIn(5)) return { connection, arrival: { place: connection.place, vnet: vnet(), frame } };
     return {
@@ -195,7 +195,7 @@ export function replyTo(connection: Connection, place: Place, frame: Uint8Array)
   return { kind: `${kind} reply`, place, isTcp, ends };
 }
 
-function newConnection(dice: Dice, routes: readonly RouteName[]): Connection {
+export function newConnection(dice: Dice, routes: readonly RouteName[]): Connection {
   const [name, version] = [dice.pick(routes), dice.pick(VERSIONS)];
   const [from, to]: Route = ROUTES[name](dice);
   const isForService = to.addresses === SERVICE || to.addresses === PUBLISHED;
@@ -258,9 +258,17 @@ function synOptions(dice: Dice): Uint8Array {
   return dice.pick([mss, mss, concat(Uint8Array.of(1, 1, 1, 1), mss), new Uint8Array()]);
 }
 
-function superFrameOf(dice: Dice, { place, isTcp, ends }: Connection): Arrival {
+function randomSuperFrame(dice: Dice, connection: Connection): Arrival {
   const gsoSize = dice.pick([500, 1390, 1391, 1402, 1403, 1410, 1411, 1422, 1423]);
-  const spec = { ...ends, payload: PAYLOAD.subarray(0, gsoSize + 1 + dice.roll(1500)) };
+  return superFrameOf(connection, gsoSize, gsoSize + 1 + dice.roll(1500));
+}
+
+export function superFrameOf(
+  { place, isTcp, ends }: Connection,
+  gsoSize: number,
+  payloadBytes: number,
+): Arrival {
+  const spec = { ...ends, payload: PAYLOAD.subarray(0, payloadBytes) };
   const { frame, l4, headers } = isTcp ? tcp(spec, 'partial') : udp(spec, 'partial');
   const tcpType = ends.version === 4 ? GSO.tcpv4 : GSO.tcpv6;
   const offload = {

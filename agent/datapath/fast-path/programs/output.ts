@@ -4,8 +4,10 @@
 import { Label } from '../../../platform/io/bpf-assembler.ts';
 import { SKB } from '../../../platform/io/bpf.ts';
 import {
+  ACTION_MAX_VETH_FRAME,
   ACTION_OUTPUT,
   ACTION_PEER,
+  ACTION_TAP,
   ACTION_TARGET,
   ENTRY_BYTES,
   ENTRY_FRAMES,
@@ -34,7 +36,7 @@ export function output(program: Program, direction: Direction): void {
   asm.load(1, 'r1', action(ACTION_OUTPUT));
   asm.when(['r1', '==', TO_PEER], () => sendToPeer(program, action(ACTION_PEER), action(ACTION_TARGET)));
   asm.when(['r1', '==', TO_VETH], () => sendToVeth(program, direction));
-  sendToTap(program);
+  sendToTap(program, ACTION_TARGET);
 }
 
 /** Counts for the flow log. This comes first, because the core looks for openings when it sees new frames. */
@@ -71,18 +73,36 @@ function clearMark({ asm }: Program): void {
 }
 
 /** redirect_peer saves a pass through the receive queue, but the kernel allows it only at ingress. */
-function sendToVeth({ asm }: Program, direction: Direction): void {
+function sendToVeth(program: Program, direction: Direction): void {
+  const { asm } = program;
   // At ingress the kernel has marked the frame as being for another host, and redirect_peer does not look at
   // its MAC again.
   if (direction === 'ingress') asm.call('skb_change_type', FRAME, PACKET_HOST);
+  else sendLargeFrameViaTap(program);
   asm.load(4, 'r1', action(ACTION_TARGET));
   asm.call(direction === 'ingress' ? 'redirect_peer' : 'redirect', 'r1', 0);
   asm.exit();
 }
 
-/** The frame arrives at the TAP as if the core had written it. */
-function sendToTap({ asm }: Program): void {
-  asm.load(4, 'r1', action(ACTION_TARGET));
+/**
+ * A veth pair silently drops a single frame above the MTU of its receiving end. A frame that may be so large
+ * therefore takes the core's way, via the container's TAP. Both ways pass the processor's receive queue once,
+ * so frames keep their order. The other frames stay on the pair, because only there does Linux before 6.7
+ * count them for the container.
+ */
+function sendLargeFrameViaTap(program: Program): void {
+  const { asm } = program;
+  asm.load(4, 'r1', [FRAME, SKB.gsoSize]);
+  asm.when(['r1', '==', 0], () => {
+    asm.load(4, 'r1', [FRAME, SKB.length]);
+    asm.load(2, 'r2', action(ACTION_MAX_VETH_FRAME));
+    asm.when(['r1', '>', 'r2'], () => sendToTap(program, ACTION_TAP));
+  });
+}
+
+/** The frame arrives at the TAP as if the core had written it. `field` has the TAP's index. */
+function sendToTap({ asm }: Program, field: number): void {
+  asm.load(4, 'r1', action(field));
   asm.call('redirect', 'r1', BPF_F_INGRESS);
   asm.exit();
 }

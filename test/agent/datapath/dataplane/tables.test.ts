@@ -49,7 +49,7 @@ void tap.test('local rows are told apart', async (t) => {
   const { core, ring, encoder, apply } = bench();
   apply({ op: 'network-put', network: 0, vni: 1, suppress: false, encrypted: false });
   const spec = { network: 0, port: 9, name: 'tap0', mtu: 1450, macQuota: 10, persist: true, reflect: true };
-  ring.push([encoder.port(spec, true, true), encoder.localMac(0, MAC, 9)]);
+  ring.push([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true }), encoder.localMac(0, MAC, 9)]);
   core.exports.runCommands(10);
   t.same(readFdb(core), [{ network: 0, mac: MAC, local: true, destination: 9, learned: false }]);
   ring.push([encoder.localMacGone(0, MAC)]);
