@@ -22,7 +22,7 @@ import {
 import { Action, resetAction } from '../stages/action';
 import { loadBalance } from '../stages/balance/load-balance';
 import { posesAsContainer } from '../stages/guard/source';
-import { trackHairpin } from '../stages/hairpin/track';
+import { lookUpRequest, trackHairpin } from '../stages/hairpin/track';
 import { noteDirectRequest } from '../stages/nat/reverse-nat';
 import { Packet, isArpOrIcmpv6, isFromPeer, sourceMac } from '../stages/parse/packet';
 import { police } from '../stages/policy/policy';
@@ -41,8 +41,10 @@ import { isServiceAddress, mayBeService } from '../tables/service';
 export function decide(packet: Packet, action: Action): void {
   resetAction(action);
   action.reason = inline.always(chooseOutput(packet, action));
+  const hasHairpins = hairpinKinds() != 0;
+  if (hasHairpins && !action.reason) action.reason = lookUpRequest(packet, action);
   if (policiesExist()) police(packet, action);
-  if (hairpinKinds() && !action.reason) action.reason = trackHairpin(packet, action);
+  if (hasHairpins && !action.reason) action.reason = trackHairpin(packet, action);
 }
 
 function chooseOutput(packet: Packet, action: Action): u32 {

@@ -12,7 +12,6 @@
  */
 import { writeArpRequest } from '../formats/arp';
 import { writeSolicitation } from '../formats/ndp';
-import { TCP_RST, TCP_SYN } from '../formats/tcp';
 import { UDP_SUM } from '../formats/udp';
 import { GSO_NONE, setPartial } from '../formats/vnet';
 import { VXLAN_SIZE } from '../formats/vxlan';
@@ -44,7 +43,6 @@ import {
   EXTRA_ICMP_ERROR,
   EXTRA_REJECT,
   EXTRA_SOLICIT,
-  EXTRA_TIME_WAIT,
   OUTPUT_FLOOD,
   OUTPUT_PEER,
   OUTPUT_PORT,
@@ -56,7 +54,6 @@ import { clampMss, maxFrameTo, splitToFit } from '../stages/output/path-mtu';
 import { exceedsPort, maxFrameAt } from '../stages/output/port-mtu';
 import {
   writeIcmpError,
-  writeProbe,
   writeRejection,
   writeReply,
   writeTooBig,
@@ -192,10 +189,6 @@ export function sendProbeResponse(packet: Packet): u32 {
 
 function sendExtras(packet: Packet, action: Action): void {
   if (action.extras & EXTRA_SOLICIT) solicit(action.network, action.soughtHigh, action.soughtLow);
-  if (action.extras & EXTRA_TIME_WAIT) {
-    sendTimeWaitProbe(packet, TCP_SYN);
-    sendTimeWaitProbe(packet, TCP_RST);
-  }
   if (config(CONFIG_STARTING)) return;
   if (action.extras & EXTRA_REJECT) {
     sendBack(packet, writeRejection(packet), 0);
@@ -207,13 +200,6 @@ function sendExtras(packet: Packet, action: Action): void {
       0,
     );
   }
-}
-
-function sendTimeWaitProbe(packet: Packet, flags: u32): void {
-  if (!txHasRoom(LOCAL_ARENA)) return;
-  const probe = writeProbe(packet, flags);
-  if (isFromPeer(packet)) toPeer(probe, packet.network, packet.peer, 0);
-  else deliver(probe, packet.port, 0);
 }
 
 /**

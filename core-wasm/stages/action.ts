@@ -45,8 +45,10 @@ export const REWRITE_NAT: u32 = 8;
 export const REWRITE_QUOTE: u32 = 16;
 /** Turn the TCP segment into a reset. */
 export const REWRITE_RESET: u32 = 32;
-/** Turn the SYN-ACK into a bare ACK. */
-export const REWRITE_BARE_ACK: u32 = 64;
+/** Move the TCP acknowledgement number out of any window (hairpin/collision.ts). */
+export const REWRITE_WRONG_ACK: u32 = 64;
+/** With REWRITE_NAT: the client's port is replaced by an alias, which policy judges in its place. */
+export const REWRITE_ALIAS: u32 = 128;
 
 /** Report the dropped packet to its sender with `icmpError`, from the address of `gateway`. */
 export const EXTRA_ICMP_ERROR: u32 = 1;
@@ -64,8 +66,6 @@ export const EXTRA_PROBE: u32 = 8;
  * binding.
  */
 export const EXTRA_PROVISIONAL: u32 = 16;
-/** Ask the segment's sender to give up its connection if that is closed (hairpin/time-wait.ts). */
-export const EXTRA_TIME_WAIT: u32 = 32;
 
 // The values of `icmpError`. The upper half is the ICMP type and code, and the lower half is the ICMPv6 type
 // and code.

@@ -90,8 +90,8 @@ const KEY_STATE: usize = CONNECTION_KEY_SIZE + STATE_CONNECTION_KEY;
 const USED: u32 = 1;
 const CLAIMED: u32 = 2;
 /**
- * The row is a link to a balanced connection: a copy of that connection's row, with the row's index in place
- * of the virtual IP.
+ * The row is a link to a balanced connection or to an alias of hairpin.ts: a copy of that connection's row,
+ * with the row's index in place of the remote address.
  */
 const LINK: u32 = 4096;
 const LINK_INDEX: usize = 16;
@@ -470,7 +470,7 @@ export function connectionWrite(row: usize, hostHigh: u64, hostLow: u64, state: 
   connectionInvalidate(row);
 }
 
-/** Turns the claimed row `link` into a link to the balanced connection in `row`. */
+/** Turns the claimed row `link` into a link to the connection in `row`. */
 export function connectionLink(link: usize, row: usize): void {
   memory.copy(link, row, SEEN);
   store<u32>(link, ((row - ROWS) / ROW_SIZE) as u32, LINK_INDEX);
@@ -487,8 +487,7 @@ export function connectionLinked(link: usize): usize {
   if (!(state & LINK)) return 0;
   const row = ROWS + ((load<u32>(link, LINK_INDEX) & (ROW_COUNT - 1)) as usize) * ROW_SIZE;
   const isSame =
-    (load<u32>(row, STATE) & (0xffff0000 | CONNECTION_BALANCED)) ==
-      ((state & 0xffff0000) | CONNECTION_BALANCED) &&
+    (load<u32>(row, STATE) & (0xffff0000 | USED)) == ((state & 0xffff0000) | USED) &&
     load<u64>(row, 32) == load<u64>(link, 32) &&
     connectionHostIs(row, link + HOST) &&
     isSameContainer(row, link);

@@ -5,23 +5,36 @@
  *
  * A port row makes diverting the default for a client and a backend's port. Without it, replies are delivered
  * by default. An exact row is the exception for one connection.
+ *
+ * The row of an alias (stages/hairpin/collision.ts) is an exact row with the ports that the backend sees. The
+ * upper 16 bits of its state contain the client's own port, and requests find it through a link among the
+ * rows for that port. Ports are in network byte order.
  */
-import { STATE_CONNECTION_KEY } from '../memory/layout';
+import { CONNECTION_HAIRPINS, CONNECTION_SET_SIZE, STATE_CONNECTION_KEY } from '../memory/layout';
 import {
+  CONNECTION_ROW_SIZE,
   connectionFill,
   connectionFind,
   connectionForget,
   connectionHostHigh,
   connectionHostLow,
+  connectionIsRetained,
   connectionKeyOfPort,
   connectionKeyOfRow,
   connectionKeySetPorts,
+  connectionLink,
+  connectionLinked,
+  connectionSetOfKey,
   connectionTouch,
+  isSameContainer,
+  pairOfSet,
 } from './connection';
 import { ANY_PORT, MARK_DIRECT, MARK_HAIRPIN, setMark } from './flow-cache-marks';
-import { connectionAdd } from './connection-eviction';
+import { connectionAdd, connectionClaim } from './connection-eviction';
 import {
   CONNECTION_ANSWERED,
+  CONNECTION_BALANCED,
+  CONNECTION_HANDSHAKE,
   CONNECTION_PORTS_AT,
   CONNECTION_REMOTE,
   CONNECTION_STATE,
@@ -32,10 +45,15 @@ import {
 export const WAY_HAIRPIN: u32 = 0;
 export const WAY_DIRECT: u32 = 1;
 
-/** The client has sent a SYN with the ports of the row's connection on the other way. */
-export const HAIRPIN_CONTESTED: u32 = 64;
-/** The backend has been probed since the client's last SYN (stages/hairpin/time-wait.ts). */
-export const HAIRPIN_PROBED: u32 = 128;
+/**
+ * UDP: the backend also sends requests with the ports of this hairpin flow, through its own host link. The
+ * client's direct datagrams are the replies, and no collision.
+ */
+export const HAIRPIN_SHARED: u32 = 64;
+
+/** In CONNECTION_HAIRPINS, beside the flags of clients.ts: the table has had an alias. */
+const HAS_ALIASES: u32 = 128;
+const PAIR_SIZE: usize = 2 * CONNECTION_SET_SIZE;
 
 /** False for the row of a return path. */
 export function isHairpinRow(row: usize): bool {
@@ -69,9 +87,72 @@ export function hairpinAdd(way: u32): usize {
   return row;
 }
 
-/** Gives the contested row of the lookup key to the new connection. */
-export function hairpinHandOver(row: usize): void {
-  connectionFill(row, 0, wayOf(row) == WAY_DIRECT ? WAY_HAIRPIN : WAY_DIRECT, 0);
+/** The client's port in a row, or in the lookup key. */
+export function hairpinRowPort(row: usize): u32 {
+  return load<u16>(row, CONNECTION_PORTS_AT);
+}
+
+export function hairpinKeySetPort(port: u32): void {
+  store<u16>(STATE_CONNECTION_KEY, port as u16, CONNECTION_PORTS_AT);
+}
+
+/** The client's own port if the row is that of an alias, and otherwise 0. */
+export function originalPort(row: usize): u32 {
+  return load<u32>(row, CONNECTION_STATE) >> 16;
+}
+
+/** Returns the row of the alias that the connection in the lookup key has on this way, or 0. */
+export function hairpinFindAlias(way: u32): usize {
+  if (!(load<u32>(CONNECTION_HAIRPINS) & HAS_ALIASES)) return 0;
+  const pair = pairOfSet(connectionSetOfKey());
+  const port = hairpinRowPort(STATE_CONNECTION_KEY);
+  for (let link = pair; link < pair + PAIR_SIZE; link += CONNECTION_ROW_SIZE) {
+    const row = originalPort(link) == port ? connectionLinked(link) : 0;
+    if (row && isAliasOfKey(row) && wayOf(row) == way && connectionIsRetained(row)) return row;
+  }
+  return 0;
+}
+
+function isAliasOfKey(row: usize): bool {
+  const key: usize = STATE_CONNECTION_KEY;
+  return (
+    !(load<u32>(row, CONNECTION_STATE) & CONNECTION_BALANCED) &&
+    load<u64>(row, CONNECTION_PORTS_AT) >> 16 == load<u64>(key, CONNECTION_PORTS_AT) >> 16 &&
+    load<u64>(row, CONNECTION_REMOTE) == load<u64>(key, CONNECTION_REMOTE) &&
+    load<u64>(row, CONNECTION_REMOTE + 8) == load<u64>(key, CONNECTION_REMOTE + 8) &&
+    isSameContainer(row, key)
+  );
+}
+
+/** Like `hairpinAdd`, for a lookup key that has the alias in place of the client's port. */
+export function hairpinAddAlias(original: u32, way: u32): usize {
+  const alias = hairpinRowPort(STATE_CONNECTION_KEY);
+  hairpinKeySetPort(original);
+  const pair = pairOfSet(connectionSetOfKey());
+  const link = connectionClaim(pair, pair + PAIR_SIZE, false);
+  hairpinKeySetPort(alias);
+  const row = link ? connectionAdd(0, way) : 0;
+  if (!row) return 0;
+  atomic.or<u32>(CONNECTION_HAIRPINS, HAS_ALIASES);
+  atomic.or<u32>(row + CONNECTION_STATE, original << 16);
+  connectionLink(link, row);
+  hairpinMark(row);
+  return row;
+}
+
+/** True if the row's TCP connection has had a SYN, and no response to it. */
+export function hairpinIsOpening(row: usize): bool {
+  const state = load<u32>(row, CONNECTION_STATE);
+  return (state & (CONNECTION_HANDSHAKE | CONNECTION_ANSWERED)) == CONNECTION_HANDSHAKE;
+}
+
+/**
+ * Gives the row of the lookup key to an older connection. That one may be in TIME_WAIT, so the row lasts only
+ * if the backend sends again.
+ */
+export function hairpinHandOver(row: usize, way: u32): void {
+  connectionFill(row, 0, way, 0);
+  atomic.and<u32>(row + CONNECTION_STATE, ~CONNECTION_HANDSHAKE);
   hairpinMark(row);
 }
 
@@ -91,10 +172,10 @@ export function hairpinWiden(row: usize): usize {
 export function hairpinMark(row: usize): void {
   const protocol = connectionProtocol(row);
   const port: u32 = load<u16>(row, CONNECTION_PORTS_AT + 2);
-  const isContested = (load<u32>(row, CONNECTION_STATE) & HAIRPIN_CONTESTED) != 0;
-  if (isContested || wayOf(row) == WAY_DIRECT)
-    setMark(MARK_DIRECT, protocol, row, row + CONNECTION_REMOTE, port);
-  if (!isContested && wayOf(row) == WAY_DIRECT) return;
+  // A port entry of either way would forward the requests of an alias untranslated.
+  const isAlias = originalPort(row) != 0;
+  if (isAlias || wayOf(row) == WAY_DIRECT) setMark(MARK_DIRECT, protocol, row, row + CONNECTION_REMOTE, port);
+  if (!isAlias && wayOf(row) == WAY_DIRECT) return;
   setMark(MARK_HAIRPIN, protocol, row, row + CONNECTION_REMOTE, port);
   setMark(MARK_HAIRPIN, protocol, row, row + CONNECTION_REMOTE, ANY_PORT);
 }

@@ -82,31 +82,21 @@ for (const { version, own, next, gateway, prefix, otherLocal, outside, unreachab
     sub.equal(core.outcome('peer', segment(reply, SYN)), 'kernel', 'the client keeps its pair entries');
   });
 
-  test("UDP replies go the way of the client's last request", (sub, core) => {
+  test("echo replies go the way of the client's last request", (sub, core) => {
+    const message = (ends: Fields, type: number): Uint8Array => icmp({ ...ends, type, payload: pattern(8) });
     for (let round = 0; round < 2; round++) {
-      sub.equal(core.outcome(HOST_PORT, udpFrame(request)), 'peer');
-      sub.equal(core.outcome('peer', udpFrame(reply)), 'host');
-      sub.equal(core.outcome(0, udpFrame(direct)), 'peer');
-      sub.equal(core.outcome('peer', udpFrame(reply)), 'port 0');
+      sub.equal(core.outcome(HOST_PORT, message(request, echo[0]), false), 'peer');
+      sub.equal(core.outcome('peer', message(reply, echo[1]), false), 'host');
+      sub.equal(core.outcome(0, message(direct, echo[0]), false), 'peer');
+      sub.equal(core.outcome('peer', message(reply, echo[1]), false), 'port 0');
     }
   });
 
-  test('of two TCP connections with the same ports, the older one continues', (sub, core) => {
-    sub.equal(core.outcome(HOST_PORT, segment(request, SYN)), 'peer');
-    sub.equal(
-      core.outcome('peer', segment(reply)),
-      'port 0,peer,peer',
-      'the direct connection is older, and is probed',
-    );
+  test('neither a direct nor a repeated SYN ends a connection', (sub, core) => {
     open(sub, core);
-    sub.equal(core.outcome('peer', segment(reply), false), 'host');
     core.outcome(0, segment(direct, SYN));
     core.outcome(HOST_PORT, segment(request, SYN));
-    sub.equal(
-      core.outcome('peer', segment(reply), false),
-      'host',
-      'neither a direct nor a repeated SYN ends the connection',
-    );
+    sub.equal(core.outcome('peer', segment(reply), false), 'host');
   });
 
   test('a direct connection can reuse the ports of a connection that was closed or abandoned', (sub, core) => {

@@ -10,7 +10,6 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { HOST_VIP, OTHER_HOST, PORT, REMOTES, SYN, VIP, VNI, remoteMac } from '../model/balanced.ts';
-import { read32 } from '../model/bytes.ts';
 import { CachedCore, reversed, tcpFrame, toNeighbour, toRemote } from '../model/flow-cache.ts';
 import { ACK, MAC_A, MAC_B, ethernet, pattern, tcp, udp, vnet } from '../model/frame.ts';
 import type { TcpSpec } from '../model/frame.ts';
@@ -233,15 +232,15 @@ for (const { version, own, outside } of FAMILIES) {
   });
 }
 
-/** Random traffic would never answer the probe for TIME_WAIT. */
+/** Random traffic rarely has a collision of ports. */
 function collideWithOlderConnection(h: Harness): void {
   const core = new PolicedCore(4).allowHairpin();
   editedHost(core.h);
   const reply = reversed(toRemote(4));
-  core.outcome(core.hostPort, tcpFrame({ ...toRemote(4), from: HOST, to: ROUTER, flags: SYN }));
-  core.outcome('peer', tcpFrame({ ...reply, flags: ACK }));
-  const acknowledgement = read32(core.h.datagrams()[1]!.bytes, 8 + 34 + 4);
-  core.outcome('peer', tcpFrame({ ...reply, flags: SYN | ACK, acknowledgement }));
+  const syn = tcpFrame({ ...toRemote(4), from: HOST, to: ROUTER, flags: SYN });
+  core.outcome(core.hostPort, syn);
+  core.outcome('peer', tcpFrame({ ...reply, flags: ACK, payload: new Uint8Array() }));
+  core.outcome(core.hostPort, syn);
   const observed = h.constant('COUNTER_BASE') + SLOTS.changed * 8;
   h.core.bytes.set(core.h.core.bytes.subarray(observed, observed + 4 * 8), observed);
 }

@@ -1,12 +1,17 @@
 /** Hairpin flows with real daemons. DNAT rules stand in for kube-proxy, and attached namespaces for pods. */
+import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
+import { buildRelease } from '../released/build.ts';
+import { withSoak } from '../soak.ts';
 import { ANSWER_MS } from './answers.ts';
 import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
+import type { Collision } from './collision-child.ts';
 import { FAST_PATH_PROGRAMS, attach, whileFrozen } from './fast-path-hosts.ts';
+import type { Attached } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS } from './outside.ts';
 import { WAIT_MS } from './tokens.ts';
@@ -21,6 +26,9 @@ tap.setTimeout(600_000);
 const NEAR = ['10.96.0.1', 'fd96::1'] as const;
 const FAR = ['10.96.0.2', 'fd96::2'] as const;
 const [WHO_PORT, ECHO_PORT, CLOSED_PORT] = [80, 7007, 9];
+/** The older connection is the direct one at the first port, and the other one at the second. */
+const POOL_PORTS = [7010, 7011];
+const COLLISION_CHILD = fileURLToPath(new URL('collision-child.js', import.meta.url));
 const WHO = `require('net').createServer((s) => s.end(s.remoteAddress.replace('::ffff:', '')))
   .listen(${WHO_PORT}, '::', () => console.log('ready'));`;
 /** Takes a time limit and the options of connections, and prints the address that each server sees. */
@@ -48,12 +56,46 @@ async function firewall(host: Host, program: string, rule: string): Promise<void
   if (status !== 0) throw new Error(stderr);
 }
 
-async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
+/**
+ * Opens a direct connection and one through DNAT from each of several source ports, in both orders. Returns a
+ * function that waits until all have had further responses.
+ */
+async function collide(
+  client: Attached,
+  backends: readonly (readonly [Attached, readonly string[]])[],
+): Promise<() => Promise<void>> {
+  const collisions: Collision[] = [];
+  for (const [{ place, ips }, addresses] of backends) {
+    const server = place.spawn([process.execPath, COLLISION_CHILD, 'serve', ...POOL_PORTS.map(String)]);
+    await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
+    for (const port of POOL_PORTS) {
+      for (const [i, source] of client.ips.entries()) {
+        const [older, newer] = port === POOL_PORTS[0] ? [ips[i]!, addresses[i]!] : [addresses[i]!, ips[i]!];
+        collisions.push({ older, newer, port, source, sourcePort: 20_000 + collisions.length });
+      }
+    }
+  }
+  const child = client.place.spawn([process.execPath, COLLISION_CHILD, JSON.stringify(collisions)]);
+  const rounds = (): number => child.log().split('answered').length;
+  return async () => {
+    const goal = rounds() + 2;
+    await until(
+      'connections that share ports get responses',
+      WAIT_MS,
+      () => rounds() >= goal || !child.running,
+    );
+    if (!child.running) throw new Error(child.log());
+  };
+}
+
+/** `release` is the commit that the second host runs. */
+async function check(t: Test, fastPath: 'on' | 'off', release?: 'a1cfed7'): Promise<void> {
   const { testbed, daemons } = testbedFor(t);
   const [h1, h2, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   // Only the client's host needs the option.
   const args = ['--fast-path', fastPath, '--hairpin', 'on'];
-  daemons.push(await startHost(h1, { args }), await startHost(h2, { args: args.slice(0, 2) }));
+  const program = release === undefined ? undefined : buildRelease(release);
+  daemons.push(await startHost(h1, { args }), await startHost(h2, { args: args.slice(0, 2), program }));
   await Promise.all(daemons.map((daemon) => daemon.ready(1)));
   const overlayd = async (line: string): Promise<string> =>
     (await daemons[0]!.client(...line.split(' '))).stdout;
@@ -63,16 +105,17 @@ async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
     ports: [{ protocol: 'tcp', hostPort: 8080, port: WHO_PORT }],
   });
   const far = await attach(daemons[1]!, 'far', 'pods', { allow: 'client' });
-  for (const [backend, addresses] of [
+  const backends = [
     [near, NEAR],
     [far, FAR],
-  ] as const) {
+  ] as const;
+  for (const [backend, addresses] of backends) {
     const server = backend.place.spawn([process.execPath, '-e', WHO]);
     await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
-    for (const [i, program] of ['iptables', 'ip6tables'].entries())
+    for (const [i, command] of ['iptables', 'ip6tables'].entries())
       await firewall(
         h1,
-        program,
+        command,
         `-t nat -A PREROUTING -d ${addresses[i]} -j DNAT --to-destination ${backend.ips[i]}`,
       );
   }
@@ -151,6 +194,8 @@ async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
     await NumberStream.open(client.place, far.place, far.ips[0]!, ECHO_PORT, FAR[0]),
     await NumberStream.open(client.place, near.place, near.ips[1]!, ECHO_PORT, NEAR[1]),
   ];
+  const advanceCollisions = await collide(client, backends);
+  await t.resolves(advanceCollisions(), 'a direct connection and one through DNAT can share their ports');
   const advance = (): Promise<unknown> => Promise.all(streams.map((stream) => stream.advance(5)));
   const probes = near.ips.map((host) => ({ host }));
   const ownSources = [h1.ipv4, h1.ipv6];
@@ -177,12 +222,13 @@ async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
   daemons[0] = await startHost(h1, { args, join: [h2] });
   await daemons[0].ready(1);
   await advance();
+  await advanceCollisions();
   t.pass('the connections survive kill -9');
 }
 
-for (const fastPath of ['on', 'off'] as const)
+for (const [fastPath, release] of withSoak([['on'], ['off']], [['on', 'a1cfed7']]))
   netnsTest(
-    `a container keeps its address through DNAT, with the fast path ${fastPath}`,
+    `a container keeps its address through DNAT, with the fast path ${fastPath}${release ? ' and a host of 0.4.0' : ''}`,
     FAST_PATH_PROGRAMS,
-    (t) => check(t, fastPath),
+    (t) => check(t, fastPath, release),
   );

@@ -256,6 +256,7 @@ for (const family of FAMILIES) {
     let [core, model] = [coreFor(family), new Model()];
     const paths = Object.entries(pathsOf(family));
     const seen = new Set<string>();
+    const requested = new Set<string>();
     for (let step = 0; step < STEPS; step++) {
       const round = Math.floor(step / ROUND_STEPS);
       if (step % ROUND_STEPS === 0 && step > 0) {
@@ -277,6 +278,10 @@ for (const family of FAMILIES) {
       const isReply = dice.oneIn(2);
       const { packet, frame } = randomPacket(dice, family, path, isReply);
       const { origin } = packet.from;
+      // A backend's first datagram opens a direct connection, and the hairpin flow would get another port.
+      const [client, server] = isReply ? [packet.to, packet.from] : [packet.from, packet.to];
+      const flow = `${round} ${name} ${packet.protocol} ${client.port} ${server.port}`;
+      if (path[0].isHairpin && packet.protocol === 'udp' && isReply && !requested.has(flow)) continue;
       const isFlooded = name === 'from another host' && !isReply && dice.oneIn(10);
       if (isFlooded) core.h.command('FDB_DEL', { a: NET, mac: mac(MAC_B), flags: core.h.flags('FDB_LOCAL') });
       const parts = packet.protocol === 'udp' && dice.oneIn(5) ? fragments(frame, step % 65536, 16) : [frame];
@@ -286,6 +291,7 @@ for (const family of FAMILIES) {
         entry === 'tunnel' || parts.length > 1 ? undefined : core.scopeOf(entry, frame)?.match(/^re.*/)?.[0];
       const used = portEntry();
       const isAdmitted = used ? model.passesByPort(packet, used === 'reply') : model.passes(packet);
+      if (isAdmitted && !isReply) requested.add(flow);
       if (used) seen.add(`${name}: ${used}`).add(`${packet.protocol}: ${used}`);
       for (const part of parts) {
         // The programs refuse fragments.

@@ -11,10 +11,9 @@
  * as if it were delivered. Diverting depends only on the connection file, so a restarted daemon never lets a
  * reply reach its client, which would reset the connection.
  *
- * A client may use one source port for a hairpin flow and for a direct connection to the same backend and
- * port. The replies then look the same. With TCP, the older connection continues and the newer one gets no
- * answer. With other protocols, the replies go the way of the client's last request. A closed TCP connection
- * gives way (time-wait.ts).
+ * `lookUpRequest` runs before the policy stage. It gives a TCP or UDP connection another source port if a
+ * connection on the other way has its ports (collision.ts). With other protocols, the replies go the way of
+ * the client's last request.
  *
  * Only connections that differ from the default of their backend's port have a row (tables/hairpin.ts). While
  * a client uses both ways, the marks of the rows keep port entries out of the cache, so this stage sees
@@ -22,20 +21,18 @@
  */
 import { PROTOCOL_ICMP } from '../../formats/ipv4';
 import { NEXT_ICMPV6 } from '../../formats/ipv6';
-import { PROTOCOL_TCP, TCP_ACK, TCP_RST, TCP_SYN } from '../../formats/tcp';
+import { PROTOCOL_TCP, TCP_RST, TCP_SYN } from '../../formats/tcp';
+import { PROTOCOL_UDP } from '../../formats/udp';
 import { isGroup, loadMac } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
 import { REASON_FLOW_RATE, REASON_NONE, REASON_NOT_ROUTED } from '../../memory/reason';
-import { balancedHas, balancedMark, balancedUnmark } from '../../tables/balanced';
+import { balancedHas, balancedMark } from '../../tables/balanced';
 import { CLIENT_HAIRPIN, CLIENT_HAIRPIN_TCP, portHasClients } from '../../tables/clients';
 import {
   connectionFind,
   connectionForget,
-  connectionInvalidate,
   connectionIsBusy,
-  connectionIsClosed,
   connectionIsExpired,
-  connectionIsInUse,
   connectionMayBegin,
   connectionTouch,
 } from '../../tables/connection';
@@ -48,27 +45,27 @@ import {
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { ROUTER_MAC } from '../../tables/gateway';
 import {
-  HAIRPIN_CONTESTED,
-  HAIRPIN_PROBED,
+  HAIRPIN_SHARED,
   WAY_DIRECT,
   WAY_HAIRPIN,
   hairpinAdd,
   hairpinFind,
+  hairpinFindAlias,
   hairpinFindDefault,
-  hairpinHandOver,
+  hairpinIsOpening,
   hairpinMark,
   isHairpinRow,
+  originalPort,
   wayOf,
 } from '../../tables/hairpin';
+import { portHasPolicy } from '../../tables/policy';
 import { portExists } from '../../tables/port';
 import {
   Action,
   EXTRA_PROVISIONAL,
-  EXTRA_TIME_WAIT,
   OUTPUT_FLOOD,
   OUTPUT_PEER,
   OUTPUT_PORT,
-  REWRITE_BARE_ACK,
   REWRITE_DESTINATION_MAC,
   addConnection,
   hasNat,
@@ -98,98 +95,172 @@ import {
 } from '../parse/packet';
 import { policeCopy } from '../policy/policy';
 import { portOfAddress } from '../route/hairpin-client';
-import { answersProbe } from './time-wait';
+import {
+  addAlias,
+  collides,
+  meetOlderConnection,
+  translateBackendError,
+  translateClientError,
+  translateReply,
+  translateRequest,
+} from './collision';
 
 /** Combined with the network in `fragmentHash`. */
 const HAIRPIN_SCOPE: u32 = 1 << 18;
 
+const NO_WAY: u32 = 2;
+/** What `lookUpRequest` has found: the way of a request that remains to be recorded, and its row or 0. */
+let requestWay: u32 = NO_WAY;
+let requestRow: usize = 0;
+
 /**
- * Call for a frame that is not dropped. Records a request or diverts a reply. Returns the reason to drop the
- * frame, or REASON_NONE.
+ * Call for a frame that is not dropped. Translates a request that has or needs an alias. Returns the reason
+ * to drop the frame, or REASON_NONE.
+ */
+export function lookUpRequest(packet: Packet, action: Action): u32 {
+  requestWay = NO_WAY;
+  if (isFromPeer(packet) || !isForwarded(action)) return REASON_NONE;
+  const way = packet.reads & READ_HAIRPIN ? WAY_HAIRPIN : WAY_DIRECT;
+  if (way == WAY_DIRECT) {
+    if (!isDirect(packet, action) || !portHasClients(packet.port, kindsOf(packet))) return REASON_NONE;
+    if (!parseForTracking(packet)) return REASON_NONE;
+    packet.reads |= READ_DIRECT_OUT;
+  }
+  if (!packet.transport) return REASON_NONE;
+  if (isIcmpError(packet)) {
+    translateClientError(packet, action, way);
+    return REASON_NONE;
+  }
+  keyBySource(action.network, packet.tuple);
+  let alias = hairpinFindAlias(way);
+  // The reset that a bare ACK has caused does not end an unanswered connection.
+  if (alias && opensConnection(packet) && !hairpinIsOpening(alias) && hasEnded(alias)) {
+    connectionForget(alias);
+    alias = 0;
+  }
+  if (!alias) {
+    const client = way == WAY_HAIRPIN ? action.client : packet.port;
+    requestRow = way == WAY_HAIRPIN ? connectionFind() : hairpinFind();
+    if (!collides(packet, requestRow, way, client)) {
+      requestWay = way;
+      return REASON_NONE;
+    }
+    alias = addAlias(way, client);
+    if (!alias) return REASON_FLOW_RATE;
+  }
+  if (connectionIsExpired(alias)) hairpinMark(alias);
+  touchRequest(packet, action, alias);
+  translateRequest(packet, action, alias);
+  return REASON_NONE;
+}
+
+/**
+ * Call for a frame that is not dropped, after `lookUpRequest`. Records a request or diverts a reply. Returns
+ * the reason to drop the frame, or REASON_NONE.
  */
 export function trackHairpin(packet: Packet, action: Action): u32 {
+  if (!isForwarded(action)) return REASON_NONE;
   const output = action.output;
-  if (output != OUTPUT_PORT && output != OUTPUT_PEER && output != OUTPUT_FLOOD) return REASON_NONE;
-  if (packet.port == HOST_PORT)
-    return packet.reads & READ_HAIRPIN ? recordRequest(packet, action, WAY_HAIRPIN) : REASON_NONE;
-  if (action.network != packet.network || hasNat(action) || isGroup(packet.frame)) return REASON_NONE;
-  const kinds = packet.protocol == PROTOCOL_TCP ? CLIENT_HAIRPIN_TCP : CLIENT_HAIRPIN;
-  const reason = isFromPeer(packet) ? REASON_NONE : noteDirect(packet, action, kinds);
-  // A frame from the router is another host's request, and never a reply.
-  if (reason || output == OUTPUT_PEER || sourceMac(packet) == ROUTER_MAC) return reason;
+  if (isTcpSyn(packet) && !isFromPeer(packet) && isDirect(packet, action)) forgetPredecessor(packet);
+  const reason = requestWay == NO_WAY ? REASON_NONE : recordRequest(packet, action, requestWay, requestRow);
+  if (reason || output == OUTPUT_PEER) return reason;
+  // A frame from a router is a request, and never a reply.
+  if (packet.reads & READ_HAIRPIN || sourceMac(packet) == ROUTER_MAC) {
+    if (packet.protocol == PROTOCOL_UDP && output == OUTPUT_PORT) noteSharedPorts(packet, action);
+    return REASON_NONE;
+  }
+  if (!isDirect(packet, action)) return REASON_NONE;
   if (output == OUTPUT_FLOOD) return divertUnknownUnicast(packet, action);
-  if (!portHasClients(action.target, kinds)) return REASON_NONE;
+  if (!portHasClients(action.target, kindsOf(packet))) return REASON_NONE;
   if (isReply(packet, action)) return divert(packet, action, action.target);
   packet.reads |= READ_DIRECT_IN;
   return REASON_NONE;
 }
 
-/** Handles a packet that a local container sends without the host link. */
-function noteDirect(packet: Packet, action: Action, kinds: u32): u32 {
-  const isClient = portHasClients(packet.port, kinds);
-  const isSyn = isTcpSyn(packet);
-  if (!(isClient || isSyn) || !parseForTracking(packet)) return REASON_NONE;
-  if (isSyn) {
-    keyBySource(packet.network, packet.tuple);
-    const portRow = hairpinFindDefault();
-    // If the port has had no hairpin flow, the row is that of an earlier container with this address.
-    if (portRow && (!isClient || connectionIsExpired(portRow))) connectionForget(portRow);
-  }
-  if (!isClient) return REASON_NONE;
-  packet.reads |= READ_DIRECT_OUT;
-  return recordRequest(packet, action, WAY_DIRECT);
+function isForwarded(action: Action): bool {
+  return action.output == OUTPUT_PORT || action.output == OUTPUT_PEER || action.output == OUTPUT_FLOOD;
 }
 
-function recordRequest(packet: Packet, action: Action, way: u32): u32 {
-  if (!packet.transport || isIcmpError(packet)) return REASON_NONE;
-  const isTcp = packet.tuple.protocol == PROTOCOL_TCP;
-  const isSyn = isTcp && opensConnection(packet);
+/** True for untranslated unicast that stays in its network. */
+function isDirect(packet: Packet, action: Action): bool {
+  if (packet.port == HOST_PORT || action.network != packet.network) return false;
+  return !hasNat(action) && !isGroup(packet.frame);
+}
+
+function kindsOf(packet: Packet): u32 {
+  return packet.protocol == PROTOCOL_TCP ? CLIENT_HAIRPIN_TCP : CLIENT_HAIRPIN;
+}
+
+/**
+ * Call for a local container's direct SYN. If its port has had no hairpin flow, the rows are those of an
+ * earlier container with this address.
+ */
+function forgetPredecessor(packet: Packet): void {
+  if (!parseForTracking(packet)) return;
+  const isClient = portHasClients(packet.port, CLIENT_HAIRPIN_TCP);
+  keyBySource(packet.network, packet.tuple);
+  const portRow = hairpinFindDefault();
+  if (portRow && (!isClient || connectionIsExpired(portRow))) connectionForget(portRow);
+  const alias: usize = isClient ? 0 : hairpinFindAlias(WAY_DIRECT);
+  if (alias) connectionForget(alias);
+}
+
+function noteSharedPorts(packet: Packet, action: Action): void {
+  if (!portHasClients(action.target, CLIENT_HAIRPIN) || !parseForTracking(packet)) return;
+  keyByDestination(action.network, packet.tuple);
+  const row = hairpinFind();
+  if (row) balancedMark(row, HAIRPIN_SHARED);
+}
+
+function recordRequest(packet: Packet, action: Action, way: u32, row: usize): u32 {
+  const protocol = packet.tuple.protocol;
+  const isSyn = protocol == PROTOCOL_TCP && opensConnection(packet);
   keyBySource(action.network, packet.tuple);
-  let row = way == WAY_HAIRPIN ? connectionFind() : hairpinFind();
+  // The backend may have the closed connection in TIME_WAIT, and only an exact row detects that.
+  const mayMeetOlder = isSyn && row != 0 && !isOnWay(row, way);
   if (row && (!isHairpinRow(row) || isSuperseded(packet, row, way))) {
     connectionForget(row);
     row = 0;
   }
-  if (row) {
-    if (isSyn) noteSyn(row, way);
-  } else {
+  if (!row) {
     row = hairpinFindDefault();
     if (row && connectionIsExpired(row)) hairpinMark(row);
-    if (wayOf(row) != way && !(tcpFlagsOf(packet) & TCP_RST)) {
+    if ((mayMeetOlder || wayOf(row) != way) && !(tcpFlagsOf(packet) & TCP_RST)) {
       row = connectionMayBegin() ? hairpinAdd(way) : 0;
       if (!row) return REASON_FLOW_RATE;
       // The connection has lost its row, for example to eviction.
-      if (isTcp && !isSyn) connectionTouch(row, CONNECTION_ANSWERED);
+      if (protocol == PROTOCOL_TCP && !isSyn) connectionTouch(row, CONNECTION_ANSWERED);
+    } else if (protocol == PROTOCOL_UDP && way == WAY_DIRECT && !portHasPolicy(packet.port)) {
+      // The row only keeps the port from a later hairpin flow, so the datagram also passes without it.
+      row = hairpinAdd(way);
     }
   }
-  if (wayOf(row) != way) {
-    action.extras |= EXTRA_PROVISIONAL;
-  } else if (row) {
-    connectionTouch(row, segmentState(packet, CONNECTION_CLIENT_DONE));
-    addConnection(action, row, false);
-  }
+  if (!isOnWay(row, way)) action.extras |= EXTRA_PROVISIONAL;
+  else if (row) touchRequest(packet, action, row);
   return REASON_NONE;
 }
 
-/** True if a client's packet shows that the connection of the exact row has ended. */
-function isSuperseded(packet: Packet, row: usize, way: u32): bool {
-  const isSameWay = wayOf(row) == way;
-  if (!connectionIsTcp(row)) return !isSameWay;
-  if (!opensConnection(packet))
-    return !isSameWay && !connectionIsBusy(row) && !(tcpFlagsOf(packet) & TCP_RST);
-  if (isSameWay)
-    return !connectionIsBusy(row) || balancedHas(row, CONNECTION_CLIENT_DONE | CONNECTION_CONTAINER_DONE);
-  // A closed connection is contested like an open one, because the backend may have it in TIME_WAIT.
-  return !balancedHas(row, CONNECTION_ANSWERED);
+/** True if the row, which may be 0, describes the client's untranslated requests on this way. */
+function isOnWay(row: usize, way: u32): bool {
+  return wayOf(row) == way && !(row && originalPort(row));
 }
 
-function noteSyn(row: usize, way: u32): void {
-  balancedUnmark(row, HAIRPIN_CONTESTED | HAIRPIN_PROBED);
-  if (wayOf(row) == way) return;
-  balancedMark(row, HAIRPIN_CONTESTED);
-  hairpinMark(row);
-  // The core must see the backend's response, even if that is a bare ACK.
-  connectionInvalidate(row);
+function touchRequest(packet: Packet, action: Action, row: usize): void {
+  connectionTouch(row, segmentState(packet, CONNECTION_CLIENT_DONE));
+  addConnection(action, row, false);
+}
+
+/** True if a request that does not collide shows that the connection of the exact row has ended. */
+function isSuperseded(packet: Packet, row: usize, way: u32): bool {
+  const isSameWay = isOnWay(row, way);
+  if (!connectionIsTcp(row)) return !isSameWay && packet.tuple.protocol != PROTOCOL_UDP;
+  if (opensConnection(packet)) return !isSameWay || hasEnded(row);
+  return !isSameWay && !originalPort(row) && !connectionIsBusy(row) && !(tcpFlagsOf(packet) & TCP_RST);
+}
+
+/** True if a SYN of the row's client opens a new connection, and is no retransmission. */
+function hasEnded(row: usize): bool {
+  return !connectionIsBusy(row) || balancedHas(row, CONNECTION_CLIENT_DONE | CONNECTION_CONTAINER_DONE);
 }
 
 /**
@@ -234,16 +305,23 @@ function matchesConnection(packet: Packet, action: Action): bool {
       return false;
     keyBySource(packet.network, quote);
     const quoted = hairpinFind();
+    if (quoted && originalPort(quoted)) translateBackendError(packet, action, quoted);
     return wayOf(quoted ? quoted : hairpinFindDefault()) == WAY_HAIRPIN;
   }
   const protocol = packet.tuple.protocol;
   if ((protocol == PROTOCOL_ICMP || protocol == NEXT_ICMPV6) && !isEchoReply(packet)) return false;
   keyByDestination(packet.network, packet.tuple);
   let row = hairpinFind();
-  if (row && protocol == PROTOCOL_TCP && !opensConnection(packet) && !takesSegment(packet, action, row)) {
-    // The segment belongs to another connection with these ports. The next one may be a reply.
-    action.extras |= EXTRA_PROVISIONAL;
-    row = 0;
+  if (row && protocol == PROTOCOL_TCP && !opensConnection(packet)) {
+    const flags = tcpFlagsOf(packet);
+    if (!(flags & (TCP_SYN | TCP_RST)) && hairpinIsOpening(row))
+      return meetOlderConnection(packet, action, row) == WAY_HAIRPIN;
+    if (flags & TCP_SYN && !connectionIsBusy(row)) {
+      // The kernel has forwarded the SYN of a connection that reuses the ports.
+      connectionForget(row);
+      action.extras |= EXTRA_PROVISIONAL;
+      row = 0;
+    }
   }
   if (!row) row = hairpinFindDefault();
   if (!row) return false;
@@ -254,36 +332,9 @@ function matchesConnection(packet: Packet, action: Action): bool {
   }
   if (connectionIsExpired(row)) hairpinMark(row);
   connectionTouch(row, CONNECTION_ANSWERED | segmentState(packet, CONNECTION_CONTAINER_DONE));
+  // A cache entry refreshes only one row. A local sender's row for direct UDP gets that from its replies.
+  if (protocol == PROTOCOL_UDP && requestWay == WAY_DIRECT && action.connections == 1) action.connections = 0;
   addConnection(action, row, true);
+  if (originalPort(row)) translateReply(packet, action, row);
   return wayOf(row) == WAY_HAIRPIN;
-}
-
-/**
- * True if a backend's segment follows the exact row. A new connection gets replies only from its SYN-ACK on.
- */
-function takesSegment(packet: Packet, action: Action, row: usize): bool {
-  const flags = tcpFlagsOf(packet);
-  const isContested = balancedHas(row, HAIRPIN_CONTESTED);
-  if (flags & TCP_RST) {
-    // The backend refuses the new connection.
-    if (isContested && connectionIsClosed(row)) hairpinHandOver(row);
-    return true;
-  }
-  if (flags & TCP_SYN) {
-    if (balancedHas(row, HAIRPIN_PROBED) && answersProbe(packet)) {
-      action.rewrites |= REWRITE_BARE_ACK;
-      action.extras |= EXTRA_PROVISIONAL;
-    }
-    if (isContested) hairpinHandOver(row);
-    // The kernel has forwarded the SYN of a connection that reuses the ports.
-    else if (!connectionIsBusy(row)) connectionForget(row);
-    return connectionIsInUse(row);
-  }
-  const isAnswered = balancedHas(row, CONNECTION_ANSWERED);
-  const isInTheWay = isContested || (!isAnswered && wayOf(row) != wayOf(hairpinFindDefault()));
-  if (isInTheWay && flags & TCP_ACK && !balancedHas(row, HAIRPIN_PROBED)) {
-    balancedMark(row, HAIRPIN_PROBED);
-    action.extras |= EXTRA_TIME_WAIT;
-  }
-  return isAnswered || !isInTheWay;
 }

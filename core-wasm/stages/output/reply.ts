@@ -9,7 +9,7 @@
  */
 import { writeArpReply, writeUnconfirmedArpReply } from '../../formats/arp';
 import { adjustChecksum, fold, subtractWord, sum } from '../../formats/checksum';
-import { ETHERNET_SIZE, TYPE_ARP, swapMacs } from '../../formats/ethernet';
+import { TYPE_ARP, swapMacs } from '../../formats/ethernet';
 import {
   IPV4_DO_NOT_FRAGMENT,
   IPV4_FRAGMENT,
@@ -75,10 +75,9 @@ import {
   TOO_BIG,
   hasNat,
 } from '../action';
-import { probeSequence } from '../hairpin/time-wait';
-import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf } from '../parse/tuple';
-import { Packet, QUOTE_OFFSET, ipHeader, parse, pseudoSum } from '../parse/packet';
-import { storeAddresses, tcpPayloadLength } from './rewrite';
+import { hasTcpHeader, isHostAddress, parseAddresses, tcpFlagsOf, tcpPayloadLength } from '../parse/tuple';
+import { Packet, ipHeader, parse, pseudoSum } from '../parse/packet';
+import { storeAddresses } from './rewrite';
 
 const ECHO_REPLY_IPV4: u32 = 0;
 const ECHO_REPLY_IPV6: u32 = 129;
@@ -294,20 +293,4 @@ export function writeTooBigFromPort(packet: Packet, action: Action, maxFrame: u3
   arenaKeep(LOCAL_ARENA, length);
   parse(packet, action.network, action.target, NO_PEER, frame, length);
   return true;
-}
-
-/**
- * Builds the SYN or reset of hairpin/time-wait.ts in the local arena, which must have room. The packet is
- * the backend's ACK, before it is rewritten.
- */
-export function writeProbe(packet: Packet, flags: u32): Packet {
-  const initial = probeSequence(packet);
-  const sequence = flags == TCP_SYN ? initial : initial + 1;
-  const own = changetype<Packet>(STATE_OWN_PACKET);
-  memory.copy(STATE_OWN_PACKET, changetype<usize>(packet), QUOTE_OFFSET);
-  own.frame = arenaCursor(LOCAL_ARENA);
-  memory.copy(own.frame, packet.frame, ETHERNET_SIZE);
-  parse(own, packet.network, packet.port, packet.peer, own.frame, writeSegment(own, flags, sequence, 0));
-  arenaKeep(LOCAL_ARENA, own.length);
-  return own;
 }

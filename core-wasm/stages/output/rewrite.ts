@@ -2,50 +2,36 @@
  * Applies the REWRITE_ flags of an Action to the frame. Checksums are updated incrementally (RFC 1624), so a
  * wrong one stays wrong.
  */
-import { adjustChecksum, fold, headerSum, subtractWord, sum, word } from '../../formats/checksum';
+import { adjustChecksum, fold, headerSum, subtractWord, sum } from '../../formats/checksum';
 import { ETHERNET_SOURCE } from '../../formats/ethernet';
-import {
-  IPV4_DESTINATION,
-  IPV4_SOURCE,
-  IPV4_SUM,
-  IPV4_TOTAL,
-  IPV4_TTL,
-  ipv4AddressSum,
-} from '../../formats/ipv4';
-import {
-  IPV6_DESTINATION,
-  IPV6_HOP_LIMIT,
-  IPV6_SIZE,
-  IPV6_SOURCE,
-  ipv6AddressSum,
-  ipv6PayloadLength,
-} from '../../formats/ipv6';
+import { IPV4_DESTINATION, IPV4_SOURCE, IPV4_SUM, IPV4_TTL, ipv4AddressSum } from '../../formats/ipv4';
+import { IPV6_DESTINATION, IPV6_HOP_LIMIT, IPV6_SOURCE, ipv6AddressSum } from '../../formats/ipv6';
 import {
   PROTOCOL_TCP,
   TCP_ACK,
+  TCP_ACKNOWLEDGEMENT,
   TCP_FIN,
   TCP_FLAGS,
   TCP_RST,
   TCP_SEQUENCE,
   TCP_SIZE,
   TCP_SUM,
-  TCP_SYN,
   tcpFlags,
-  tcpHeaderLength,
 } from '../../formats/tcp';
 import { UDP_SUM, udpSum } from '../../formats/udp';
-import { load16, load32, store32, storeMac } from '../../memory/bytes';
+import { load32, store32, storeMac } from '../../memory/bytes';
 import {
   Action,
-  REWRITE_BARE_ACK,
   REWRITE_DESTINATION_MAC,
   REWRITE_NAT,
   REWRITE_QUOTE,
   REWRITE_RESET,
   REWRITE_SOURCE_MAC,
   REWRITE_TTL,
+  REWRITE_WRONG_ACK,
 } from '../action';
 import { Packet, Tuple, ipHeader } from '../parse/packet';
+import { tcpPayloadLength } from '../parse/tuple';
 
 const ICMP_SUM: usize = 2;
 
@@ -55,13 +41,16 @@ export function rewrite(packet: Packet, action: Action): void {
   if (rewrites & REWRITE_SOURCE_MAC) storeMac(packet.frame + ETHERNET_SOURCE, action.sourceMac);
   if (rewrites & REWRITE_TTL) decrementTtl(packet);
   if (rewrites & REWRITE_NAT) applyNat(packet, action);
-  else if (rewrites & REWRITE_BARE_ACK) clearSyn(packet);
+  if (rewrites & REWRITE_WRONG_ACK) moveAcknowledgement(packet);
 }
 
-function clearSyn(packet: Packet): void {
+/** No window exceeds 2^30 (RFC 7323 §2.3). */
+function moveAcknowledgement(packet: Packet): void {
   const tcp = packet.frame + packet.transport;
-  store<u8>(tcp, (tcpFlags(tcp) & ~TCP_SYN) as u8, TCP_FLAGS);
-  if (!packet.csumStart) adjustChecksum(tcp + TCP_SUM, subtractWord(0, word(TCP_SYN)));
+  const at = tcp + TCP_ACKNOWLEDGEMENT;
+  const before = headerSum(at, 4);
+  store32(at, load32(at) + 0x6000_0000);
+  if (!packet.csumStart) adjustChecksum(tcp + TCP_SUM, subtractWord(headerSum(at, 4), before));
 }
 
 function decrementTtl(packet: Packet): void {
@@ -166,11 +155,4 @@ function turnIntoReset(packet: Packet): void {
   if (isProbe) store32(tcp + TCP_SEQUENCE, load32(tcp + TCP_SEQUENCE) + 1);
   store<u8>(tcp, (TCP_RST | TCP_ACK) as u8, TCP_FLAGS);
   if (!packet.csumStart) adjustChecksum(tcp + TCP_SUM, subtractWord(fold(sum(tcp, TCP_SIZE)), before));
-}
-
-export function tcpPayloadLength(packet: Packet): u32 {
-  const ip = ipHeader(packet);
-  const headers = packet.transport - packet.l3 + tcpHeaderLength(packet.frame + packet.transport);
-  const total = packet.isIpv6 ? IPV6_SIZE + ipv6PayloadLength(ip) : load16(ip + IPV4_TOTAL);
-  return total > headers ? total - headers : 0;
 }

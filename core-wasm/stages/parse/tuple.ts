@@ -10,6 +10,7 @@ import {
   IPV4_PROTOCOL,
   IPV4_SIZE,
   IPV4_SOURCE,
+  IPV4_TOTAL,
   PROTOCOL_ICMP,
   ipv4HeaderLength,
   ipv4Offset,
@@ -23,10 +24,20 @@ import {
   NEXT_FRAGMENT,
   NEXT_ICMPV6,
   ipv6IsLaterFragment,
+  ipv6PayloadLength,
 } from '../../formats/ipv6';
-import { PROTOCOL_TCP, TCP_ACK, TCP_FIN, TCP_RST, TCP_SIZE, TCP_SYN, tcpFlags } from '../../formats/tcp';
+import {
+  PROTOCOL_TCP,
+  TCP_ACK,
+  TCP_FIN,
+  TCP_RST,
+  TCP_SIZE,
+  TCP_SYN,
+  tcpFlags,
+  tcpHeaderLength,
+} from '../../formats/tcp';
 import { PROTOCOL_UDP } from '../../formats/udp';
-import { hash, hashMore } from '../../memory/bytes';
+import { hash, hashMore, load16 } from '../../memory/bytes';
 import { connectionKey } from '../../tables/connection';
 import { CONNECTION_HANDSHAKE, CONNECTION_RESET } from '../../tables/connection-state';
 import { LANE_PATH, inLane } from '../../tables/fragment';
@@ -158,6 +169,13 @@ export function hasTcpHeader(packet: Packet): bool {
 /** The packet's TCP flags, or 0 if it has no complete TCP header. */
 export function tcpFlagsOf(packet: Packet): u32 {
   return hasTcpHeader(packet) ? tcpFlags(packet.frame + packet.transport) : 0;
+}
+
+export function tcpPayloadLength(packet: Packet): u32 {
+  const ip = ipHeader(packet);
+  const headers = packet.transport - packet.l3 + tcpHeaderLength(packet.frame + packet.transport);
+  const total = packet.isIpv6 ? IPV6_SIZE + ipv6PayloadLength(ip) : load16(ip + IPV4_TOTAL);
+  return total > headers ? total - headers : 0;
 }
 
 /** True for a TCP SYN without ACK, or an echo request. */

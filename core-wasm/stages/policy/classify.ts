@@ -1,7 +1,7 @@
 /**
  * Describes a frame for the policy stage: its kind, and the real ends of its connection. These are the
- * addresses and ports after a virtual IP was replaced by a backend, and before reverse NAT, so the hosts of
- * client and server see the same connection.
+ * addresses and ports after a virtual IP was replaced by a backend or a client's port by its alias, and
+ * before reverse NAT, so the hosts of client and server see the same connection.
  *
  * A frame whose transport header the receiver might read differently is opaque, and matches no rule.
  */
@@ -25,7 +25,7 @@ import { balancedBackendPort } from '../../tables/balanced';
 import { connectionHostHigh, connectionHostLow } from '../../tables/connection';
 import { ROUTER_MAC } from '../../tables/gateway';
 import { isMapped } from '../../tables/neighbour';
-import { Action, hasNat } from '../action';
+import { Action, REWRITE_ALIAS, hasNat } from '../action';
 import {
   fragmentHash,
   hasTcpHeader,
@@ -131,10 +131,12 @@ function describe(packet: Packet, action: Action, subject: Subject): u32 {
   }
   if (isGroup(packet.frame)) return KIND_STATELESS;
   if (tuple.protocol == PROTOCOL_ICMP || tuple.protocol == NEXT_ICMPV6) {
-    if (isIcmpError(packet)) return readQuote(packet, subject, balanced) ? KIND_ERROR : KIND_STATELESS;
+    if (isIcmpError(packet))
+      return readQuote(packet, action, subject, balanced) ? KIND_ERROR : KIND_STATELESS;
     return subject.isOpening || isEchoReply(packet) ? KIND_CONNECTION : KIND_STATELESS;
   }
   if (balanced) tuple.ports = (tuple.ports & 0xffff) | (balancedBackendPort(balanced) << 16);
+  else if (action.rewrites & REWRITE_ALIAS) tuple.ports = action.tuple.ports;
   return KIND_CONNECTION;
 }
 
@@ -171,10 +173,10 @@ function hasWholeHeader(packet: Packet): bool {
  * Fills `quote`. Returns false if the quote is too short, or if the error is not addressed to the quoted
  * packet's sender.
  */
-function readQuote(packet: Packet, subject: Subject, balanced: usize): bool {
+function readQuote(packet: Packet, action: Action, subject: Subject, balanced: usize): bool {
   if (!parseQuote(packet)) return false;
   const quote = subject.quote;
-  copyTuple(quote, packet.quote);
+  copyTuple(quote, action.rewrites & REWRITE_ALIAS ? action.quote : packet.quote);
   if (packet.isIpv6 && quote.protocol == NEXT_FRAGMENT) {
     const header = packet.frame + packet.quotedTransport;
     if (packet.quotedTransport + IPV6_FRAGMENT_SIZE + 8 > packet.length || ipv6IsLaterFragment(header))

@@ -147,5 +147,5 @@ export function clearReturnPath(packet: Packet, action: Action): void {
   if (!parseForTracking(packet) || !packet.transport || isIcmpError(packet)) return;
   keyByDestination(action.network, outgoingTuple(packet, action));
   const row = connectionFind();
-  if (row) connectionForget(row);
+  if (row && !isHairpinRow(row)) connectionForget(row);
 }

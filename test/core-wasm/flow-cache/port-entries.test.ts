@@ -215,29 +215,6 @@ for (const { version, own, host, outside, tooBig } of FAMILIES) {
     }
   });
 
-  for (const isTracked of [false, true]) {
-    test(`a SYN that meets an older connection ${isTracked ? 'with' : 'without'} a row causes one probe`, (sub, core) => {
-      const [ends, tcp] = [direct(2), version === 4 ? 34 : 54];
-      if (isTracked) viaService(core, direct(1));
-      connect(core, ends);
-      core.outcome(HOST_PORT, segment(fromHost(ends), SYN));
-      sub.equal(replyGoesTo(core, ends), 'port 0,peer,peer');
-      const probes = core.h.datagrams().map(({ bytes }) => bytes.subarray(8 + tcp));
-      sub.same(
-        probes.map((each) => each[13]),
-        [SYN, RST],
-      );
-      const acknowledgement = read32(probes[1]!, 4);
-      sub.equal(read32(probes[0]!, 4) + 1, acknowledgement);
-      sub.equal(replyGoesTo(core, ends), 'port 0', 'an open connection continues');
-      const response = { ...reversed(ends), acknowledgement };
-      sub.equal(core.outcome('peer', segment(response, SYN | ACK)), 'host');
-      sub.same(core.h.outs()[0]?.frame.subarray(tcp), segment(response).subarray(tcp), 'as a bare ACK');
-      core.outcome(HOST_PORT, segment(fromHost(ends), RST));
-      sub.same(viaService(core, ends), ['peer', 'host']);
-    });
-  }
-
   test("the verdicts count the kernel's connections at both ports, under the rules of their time", (sub, core) => {
     const open = (first: number): void => {
       for (let port = first; port < first + 300; port++) connect(core, local(port), 1);

@@ -1,0 +1,143 @@
+/** A direct connection and a hairpin flow with the same ports, in the packet core and its flow cache. */
+import t from 'tap';
+import { endsOf, fragments } from '../model/balanced.ts';
+import { CollisionBed, receiverOf } from '../model/collisions.ts';
+import type { Connection, Layout } from '../model/collisions.ts';
+import { Dice } from '../model/dice.ts';
+import { udpFrame } from '../model/flow-cache.ts';
+import type { Fields } from '../model/flow-cache.ts';
+import { icmp, pattern } from '../model/frame.ts';
+import { FAMILIES, HOST, ROUTER } from '../model/router.ts';
+import { testSeed } from '../seed.ts';
+import { IS_SOAK } from '../soak.ts';
+
+const STEPS = IS_SOAK ? 6_000 : 1_000;
+const BOTH = [false, true];
+const PROTOCOLS = ['tcp', 'udp'] as const;
+const ORDERS = [
+  ['direct', 'hairpin'],
+  ['hairpin', 'direct'],
+] as const;
+
+const ALL_LAYOUTS: Layout[] = FAMILIES.flatMap(({ version }) =>
+  BOTH.flatMap((isLocal) =>
+    BOTH.flatMap((hasPolicy) => BOTH.map((usesCache) => ({ version, isLocal, hasPolicy, usesCache }))),
+  ),
+);
+
+/** The gating layouts have each pair of values for the last three options, and both families. */
+const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i));
+
+function use(bed: CollisionBed, connections: Iterable<Connection>): void {
+  for (const connection of connections) {
+    bed.reply(connection);
+    bed.request(connection);
+  }
+}
+
+/** Few ports make most connections collide. The client also takes ports that have been aliases. */
+function runAtRandom(bed: CollisionBed, dice: Dice): void {
+  const ports = Array.from({ length: 12 }, (_, i) => 40_000 + 2 * i);
+  for (let step = 1; step <= STEPS; step++) {
+    if (step % Math.ceil(STEPS / 2.5) === 0) bed.restart();
+    if (dice.oneIn(100)) bed.core.h.command('CACHE_FLUSH');
+    if (dice.oneIn(40)) {
+      use(bed, bed.open);
+      bed.pass(dice.pick([1_000, 40_000, 100_000]));
+    }
+    const [protocol, way, port] = [dice.pick(PROTOCOLS), dice.pick(ORDERS)[0], dice.pick(ports)];
+    const connection = bed.find(protocol, way, port);
+    if (connection === undefined) {
+      const { seenPort } = bed.connect(protocol, way, port);
+      if (seenPort !== port && ports.length < 30) ports.push(seenPort);
+    } else if (dice.oneIn(2)) use(bed, [connection]);
+    else bed.close(connection, dice.pick(['client', 'backend', 'reset'] as const));
+  }
+}
+
+for (const layout of LAYOUTS) {
+  for (const [first, second] of ORDERS) {
+    const title = `${second} connections meet a pool of ${first} ones: ${JSON.stringify(layout)}`;
+    void t.test(title, async (sub) => {
+      const bed = new CollisionBed(layout);
+      const ports = [40_000, 40_002, 40_004];
+      const pool = PROTOCOLS.flatMap((protocol) => ports.map((port) => bed.connect(protocol, first, port)));
+      bed.pass(100_000);
+      for (const { protocol, port } of pool) bed.close(bed.connect(protocol, second, port), 'backend');
+      const later = pool.map(({ protocol, port }) => bed.connect(protocol, second, port));
+      sub.ok(
+        pool.every(({ port, seenPort }) => port === seenPort),
+        'the older connections keep their ports',
+      );
+      sub.equal(bed.connect('tcp', second, 40_006).seenPort, 40_006, 'and so does one that does not collide');
+      use(bed, bed.open);
+      if (layout.usesCache) {
+        bed.translatedInKernel = 0;
+        use(bed, later);
+        sub.equal(bed.translatedInKernel, 2 * later.length, 'the kernel translates both directions');
+      }
+      const seed = testSeed(20261230);
+      sub.comment(`seed ${seed}`);
+      if (first === 'direct') runAtRandom(bed, new Dice(seed));
+      else bed.restart();
+      use(bed, bed.open);
+      sub.equal(bed.core.h.imbalance(), 0);
+    });
+  }
+}
+
+for (const { version, unreachable } of FAMILIES) {
+  const l4 = version === 4 ? 34 : 54;
+
+  void t.test(`IPv${version}: ICMP errors and fragments follow an alias`, async (sub) => {
+    const bed = new CollisionBed({ version, isLocal: true, hasPolicy: true, usesCache: false });
+    for (const [i, [first, way]] of ORDERS.entries()) {
+      const { port } = bed.connect('udp', first, 40_000 + i);
+      const { seenPort } = bed.connect('udp', way, port);
+      for (const [[origin, ends], receiver, [, before], [, after]] of [
+        [bed.replyOf(seenPort), receiverOf(way), bed.requestOf(way, seenPort), bed.requestOf(way, port)],
+        [bed.requestOf(way, port), bed.backend, bed.replyOf(port), bed.replyOf(seenPort)],
+      ] as const) {
+        // The core leaves the quoted UDP checksum as it is.
+        const error = (quoted: Fields): Uint8Array =>
+          icmp({
+            ...ends,
+            type: unreachable[0],
+            payload: udpFrame(quoted)
+              .slice(14, l4 + 8)
+              .fill(0, -2),
+          });
+        sub.equal(bed.core.outcome(origin, error(before), false), receiver);
+        sub.same(bed.forwarded().subarray(l4), error(after).subarray(l4));
+      }
+
+      for (const [[origin, ends], receiver, change] of [
+        [bed.requestOf(way, port), bed.backend, { sourcePort: seenPort }],
+        [bed.replyOf(seenPort), receiverOf(way), { destinationPort: port }],
+      ] as const) {
+        const parts = (fields: Fields): Uint8Array[] =>
+          fragments(udpFrame({ ...fields, payload: pattern(40) }), 9 + i, 24);
+        for (const [n, part] of parts(ends).entries()) {
+          sub.equal(bed.core.outcome(origin, part, false), receiver);
+          sub.same(bed.forwarded().subarray(14), parts({ ...ends, ...change })[n]!.subarray(14));
+        }
+      }
+    }
+  });
+
+  void t.test(`IPv${version}: two UDP servers use each other's Services with the same ports`, async (sub) => {
+    for (const isLocal of BOTH) {
+      const bed = new CollisionBed({ version, isLocal, hasPolicy: false, usesCache: true });
+      const flow = bed.connect('udp', 'hairpin', 40_000);
+      const [origin, ends] = bed.replyOf(flow.port);
+      const routed = isLocal ? { ...ends, from: HOST, to: ROUTER } : { ...ends, from: ROUTER };
+      // A local backend has replied already, so its own request gets an alias.
+      sub.equal(bed.core.outcome(isLocal ? bed.core.hostPort : origin, udpFrame(routed)), 'port 0');
+      const { sourcePort } = endsOf(bed.forwarded());
+      const reply = udpFrame({ ...bed.requestOf('direct', flow.port)[1], destinationPort: sourcePort });
+      sub.equal(bed.core.outcome(0, reply), isLocal ? 'host' : 'peer');
+      sub.match(endsOf(bed.forwarded()), { sourcePort: flow.port, destinationPort: ends.sourcePort });
+      use(bed, [flow]);
+    }
+  });
+}

@@ -1,0 +1,201 @@
+/**
+ * The sockets of a client that reaches one port of a backend both directly and through hairpin flows, and the
+ * backend's sockets. The model knows nothing of aliases. It throws unless each connection has a port of its
+ * own at the backend, and its replies return on its way and to its port.
+ */
+import { ACTION_EDITS, ACTION_PORTS, EDIT_NAT } from '../../agent/datapath/fast-path/layout.ts';
+import { RST, SYN, endsOf } from './balanced.ts';
+import type { Version } from './balanced.ts';
+import { must, mustEqual, read32 } from './bytes.ts';
+import { reversed, tcpFrame, toNeighbour, toRemote, udpFrame } from './flow-cache.ts';
+import type { Fields, Origin } from './flow-cache.ts';
+import { ACK, FIN } from './frame.ts';
+import { PolicedCore } from './policy.ts';
+import { HOST, ROUTER } from './router.ts';
+
+export type Way = 'direct' | 'hairpin';
+export type Protocol = 'tcp' | 'udp';
+
+export interface Layout {
+  readonly version: Version;
+  readonly isLocal: boolean;
+  readonly hasPolicy: boolean;
+  readonly usesCache: boolean;
+}
+
+export interface Connection {
+  readonly protocol: Protocol;
+  readonly way: Way;
+  readonly port: number;
+  /** The client's port at the backend. */
+  readonly seenPort: number;
+}
+
+interface Arrival {
+  readonly receiver: string;
+  /** The client's port. */
+  readonly port: number;
+  /** The transport header and payload, unless the kernel has forwarded the frame. */
+  readonly transport?: Uint8Array;
+}
+
+const TIME_WAIT_MS = 60_000;
+const ACKNOWLEDGEMENT = 77;
+const EMPTY = new Uint8Array();
+
+export class CollisionBed {
+  core: PolicedCore;
+  readonly open = new Set<Connection>();
+  /** The number of frames that the kernel has translated. */
+  translatedInKernel = 0;
+  readonly #layout: Layout;
+  readonly #timeWaitUntil = new Map<number, number>();
+  #nowMs = 0;
+  #runs = 0;
+
+  constructor(layout: Layout) {
+    this.#layout = layout;
+    this.core = this.#start();
+    // The client has used another Service, and so has a local backend.
+    const other = { ...toRemote(layout.version), from: HOST, to: ROUTER, destinationPort: 53 };
+    for (const source of [other.source!, toNeighbour(layout.version).destination!])
+      this.core.outcome(this.core.hostPort, udpFrame({ ...other, source }));
+  }
+
+  restart(): void {
+    this.core = this.#start(this.core);
+  }
+
+  pass(ms: number): void {
+    this.core.h.pass(ms, Math.min(ms, 10_000));
+    this.#nowMs += ms;
+  }
+
+  find(protocol: Protocol, way: Way, port: number): Connection | undefined {
+    return [...this.open].find(
+      (each) => each.protocol === protocol && each.way === way && each.port === port,
+    );
+  }
+
+  /** Opens a connection, for which the client never waits for a timer. */
+  connect(protocol: Protocol, way: Way, port: number): Connection {
+    const seenPort = protocol === 'tcp' ? this.#handshake(way, port) : this.#request(way, port);
+    must(!this.#holder(protocol, seenPort), `two connections have the port ${seenPort} at the backend`);
+    const connection = { protocol, way, port, seenPort };
+    this.open.add(connection);
+    if (protocol === 'tcp') this.reply(connection, SYN | ACK);
+    this.request(connection);
+    this.reply(connection);
+    return connection;
+  }
+
+  request({ protocol, way, port, seenPort }: Connection, flags = ACK): void {
+    const now = this.#request(way, port, protocol === 'tcp' ? flags : undefined);
+    must(now === seenPort, `the ${way} connection from ${port} has moved from ${seenPort} to ${now}`);
+  }
+
+  reply({ protocol, way, port, seenPort }: Connection, flags = ACK): void {
+    const arrival = this.#reply(seenPort, protocol === 'tcp' ? flags : undefined);
+    const [actual, expected] = [`${arrival.receiver}:${arrival.port}`, `${receiverOf(way)}:${port}`];
+    must(actual === expected, `a ${protocol} reply for ${expected} has reached ${actual}`);
+  }
+
+  close(connection: Connection, first: 'client' | 'backend' | 'reset'): void {
+    this.open.delete(connection);
+    if (connection.protocol === 'udp') return;
+    if (first === 'backend') this.reply(connection, FIN | ACK);
+    this.request(connection, first === 'reset' ? RST : FIN | ACK);
+    if (first === 'client') this.reply(connection, FIN | ACK);
+    if (first === 'backend') this.#timeWaitUntil.set(connection.seenPort, this.#nowMs + TIME_WAIT_MS);
+  }
+
+  /** The client's packets as they enter the core. */
+  requestOf(way: Way, sourcePort: number): [Origin, Fields] {
+    const { version, isLocal } = this.#layout;
+    const ends = { ...(isLocal ? toNeighbour(version) : toRemote(version)), sourcePort };
+    return way === 'direct' ? [0, ends] : [this.core.hostPort, { ...ends, from: HOST, to: ROUTER }];
+  }
+
+  replyOf(seenPort: number): [Origin, Fields] {
+    return [this.#layout.isLocal ? 1 : 'peer', reversed(this.requestOf('direct', seenPort)[1])];
+  }
+
+  /** The frame that the core has just forwarded. */
+  forwarded(): Uint8Array {
+    const { h } = this.core;
+    return h.outs().at(-1)?.frame ?? h.datagrams()[0]?.bytes.subarray(8) ?? EMPTY;
+  }
+
+  get backend(): string {
+    return this.#layout.isLocal ? 'port 1' : 'peer';
+  }
+
+  #start(earlier?: PolicedCore): PolicedCore {
+    const { version, hasPolicy, usesCache } = this.#layout;
+    const core = new PolicedCore(version, 1 + 100 * this.#runs++, earlier).allowHairpin();
+    if (earlier !== undefined) core.h.pass(this.#nowMs, 10_000);
+    core.h.pass(1_000);
+    this.#nowMs += 1_000;
+    if (hasPolicy) {
+      core.setPort(0, { ingress: [], egress: 'open' });
+      core.setPort(1, { ingress: 'open', egress: [] });
+    }
+    if (!usesCache) for (const port of [0, 1, core.hostPort]) core.setInterface(port, 0, 0);
+    return core;
+  }
+
+  #holder(protocol: Protocol, seenPort: number): Connection | undefined {
+    return [...this.open].find((each) => each.protocol === protocol && each.seenPort === seenPort);
+  }
+
+  /** Like Linux, the backend answers a SYN with a bare ACK if it has a socket, and the client resets it. */
+  #handshake(way: Way, port: number): number {
+    for (let attempt = 0; attempt < 8; attempt++) {
+      const seenPort = this.#request(way, port, SYN);
+      const holder = this.#holder('tcp', seenPort);
+      if (!holder && (this.#timeWaitUntil.get(seenPort) ?? 0) <= this.#nowMs) return seenPort;
+      if (holder) this.reply(holder);
+      const { receiver, port: to, transport } = this.#reply(seenPort, ACK, EMPTY);
+      must(receiver === receiverOf(way) && to === port, `the SYN from ${port} gets no response`);
+      // TIME_WAIT gives way to the reset of a connection that takes the same way.
+      if (!holder && (transport === undefined || read32(transport, 8) === ACKNOWLEDGEMENT)) return seenPort;
+      must(transport !== undefined && read32(transport, 8) !== ACKNOWLEDGEMENT, 'the reset would be valid');
+      must(this.#request(way, port, RST) !== seenPort, 'the reset has the ports of the older connection');
+    }
+    throw new Error(`the connection from ${port} does not open`);
+  }
+
+  #request(way: Way, port: number, flags?: number): number {
+    const arrival = this.#send(...this.requestOf(way, port), 'sourcePort', flags);
+    must(arrival.receiver === this.backend, `a request from ${port} has reached ${arrival.receiver}`);
+    return arrival.port;
+  }
+
+  #reply(seenPort: number, flags?: number, payload?: Uint8Array): Arrival {
+    const [origin, ends] = this.replyOf(seenPort);
+    return this.#send(origin, { ...ends, ...(payload && { payload }) }, 'destinationPort', flags);
+  }
+
+  #send(origin: Origin, ends: Fields, field: 'sourcePort' | 'destinationPort', flags?: number): Arrival {
+    const build = (fields: Fields): Uint8Array =>
+      flags === undefined ? udpFrame(fields) : tcpFrame({ ...fields, flags });
+    const frame = build(ends);
+    const entry = this.core.find(origin, frame);
+    const receiver = this.core.receiverOf(origin, frame);
+    if (this.forwarded().length === 0) {
+      if (!entry || !(entry.getUint8(ACTION_EDITS) & EDIT_NAT)) return { receiver, port: ends[field]! };
+      this.translatedInKernel++;
+      return { receiver, port: entry.getUint16(ACTION_PORTS + (field === 'sourcePort' ? 0 : 2)) };
+    }
+    const l4 = ends.version === 4 ? 34 : 54;
+    const [port, transport] = [endsOf(this.forwarded())[field], this.forwarded().slice(l4)];
+    const acknowledgement = read32(transport, 8);
+    mustEqual([transport], [build({ ...ends, [field]: port, acknowledgement }).subarray(l4)]);
+    must(endsOf(this.forwarded()).source === endsOf(frame).source, 'the source address has changed');
+    return { receiver, port, transport };
+  }
+}
+
+export function receiverOf(way: Way): string {
+  return way === 'direct' ? 'port 0' : 'host';
+}

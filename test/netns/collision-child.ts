@@ -1,0 +1,100 @@
+/**
+ * Connections that share a source port and reach one server at two addresses. `serve PORT...` returns each
+ * TCP or UDP message with the client's address and port. Any other argument is a list of Collision. The
+ * program then opens the connections, and prints a line whenever all of them have had another response. It
+ * exits if one breaks, gets another's response, or changes its port at the server.
+ */
+import { ok, strictEqual } from 'node:assert';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+export interface Collision {
+  readonly older: string;
+  readonly newer: string;
+  readonly port: number;
+  readonly source: string;
+  readonly sourcePort: number;
+}
+
+/** Sends a message, and returns the response. */
+type Ask = () => Promise<string>;
+
+const RESEND_MS = 500;
+
+async function serve(port: number): Promise<void> {
+  const response = (message: Buffer, address = '', from = 0): string =>
+    `${String(message)} ${address.replace('::ffff:', '')} ${from}`;
+  const udp = createSocket('udp6', (message, { address, port: from }) =>
+    udp.send(response(message, address, from), from, address),
+  ).bind(port);
+  const tcp = createServer((socket) => {
+    socket.on('error', () => undefined);
+    socket.on('data', (message: Buffer) =>
+      socket.write(response(message, socket.remoteAddress, socket.remotePort)),
+    );
+  }).listen(port);
+  await Promise.all([udp, tcp].map((each) => once(each, 'listening')));
+}
+
+function openTcp(host: string, { port, sourcePort }: Collision): { ask: Ask; reset: () => Promise<unknown> } {
+  const socket = connect({ host, port, localPort: sourcePort });
+  return {
+    ask: async () => {
+      socket.write(host);
+      return String((await once(socket, 'data'))[0]);
+    },
+    reset: () => once(socket.resetAndDestroy(), 'close'),
+  };
+}
+
+async function openUdp(host: string, { port, sourcePort }: Collision): Promise<Ask> {
+  const socket = createSocket({ type: host.includes(':') ? 'udp6' : 'udp4', reuseAddr: true });
+  await once(socket.bind(sourcePort), 'listening');
+  socket.connect(port, host);
+  await once(socket, 'connect');
+  return async () => {
+    // Datagrams are lost while the daemon restarts.
+    const timer = setInterval(() => socket.send(host), RESEND_MS);
+    socket.send(host);
+    return String((await once(socket, 'message').finally(() => clearInterval(timer)))[0]);
+  };
+}
+
+/** Returns a function that checks that the connection still gets its first response. */
+async function watch(ask: Ask, start: string): Promise<() => Promise<void>> {
+  const first = await ask();
+  ok(first.startsWith(start), `the response "${first}" should start with "${start}"`);
+  return async () => strictEqual(await ask(), first);
+}
+
+async function open(collision: Collision): Promise<(() => Promise<void>)[]> {
+  const { older, newer, source, sourcePort } = collision;
+  const [unchanged, translated] = [`${older} ${source} ${sourcePort}`, `${newer} ${source} `];
+  const checks = [
+    await watch(openTcp(older, collision).ask, unchanged),
+    await watch(await openUdp(older, collision), unchanged),
+  ];
+  for (let i = 0; i < 3; i++) {
+    const { ask, reset } = openTcp(newer, collision);
+    await watch(ask, translated);
+    await reset();
+  }
+  checks.push(await watch(openTcp(newer, collision).ask, translated));
+  checks.push(await watch(await openUdp(newer, collision), translated));
+  return checks;
+}
+
+const [, , argument = '', ...serverPorts] = process.argv;
+if (argument === 'serve') {
+  await Promise.all(serverPorts.map(Number).map(serve));
+  console.log('ready');
+} else {
+  const checks = (await Promise.all((JSON.parse(argument) as Collision[]).map(open))).flat();
+  for (;;) {
+    await Promise.all(checks.map((check) => check()));
+    console.log('answered');
+    await sleep(500);
+  }
+}
