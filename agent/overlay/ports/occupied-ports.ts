@@ -81,6 +81,8 @@ export class OccupiedPorts {
   /** The ports that programs had at the last `observe`, with the time at which each was first seen. */
   #seen = new Map<string, number>();
   #published = new Set<string>();
+  /** The endpoints and ports of the last `noteContainers`. */
+  #containerPorts: ReadonlySet<string> | undefined;
   /** The mesh ports that this host would open. */
   #wanted = new Set<string>();
   #hasNewPorts = false;
@@ -125,8 +127,15 @@ export class OccupiedPorts {
     return this.#seen.has(keyOfPort(port)) || this.#published.has(keyOfPort(port));
   }
 
-  /** Takes all ports that local containers publish now. */
+  /**
+   * Takes all ports that local containers publish now. A container that starts with a mesh port succeeds a
+   * stopped one, as on a bridge. One that was running already does not.
+   */
   noteContainers(ports: readonly ContainerPort[]): void {
+    const idOf = (port: Omit<ContainerPort, 'isMesh' | 'isHeld'>): string =>
+      `${port.endpoint} ${keyOfPort(port)}`;
+    const before = this.#containerPorts;
+    this.#containerPorts = new Set(ports.map(idOf));
     this.#published = new Set();
     for (const { isMesh, isHeld, ...port } of ports) {
       const key = keyOfPort(port);
@@ -137,6 +146,11 @@ export class OccupiedPorts {
         this.#published.add(key);
         if (isHeld || entry?.isContested !== true) this.#put(port);
       } else if (isHeld || entry?.endpoint === port.endpoint) this.#entries.delete(key);
+    }
+    for (const port of ports) {
+      const key = keyOfPort(port);
+      const isStopped = this.#entries.get(key)?.entry.endpoint !== undefined && !this.#published.has(key);
+      if (isStopped && before?.has(idOf(port)) === false) this.#entries.delete(key);
     }
   }
 

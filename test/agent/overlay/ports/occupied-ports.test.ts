@@ -87,6 +87,23 @@ void t.test("a local container's port is kept for its restart, and not for ever"
   sub.same(occupied.admit([web]), [web], "the container's network has become a mesh network");
 });
 
+void t.test(
+  'a container that starts with a mesh port takes it from a stopped one, and only then',
+  async (sub) => {
+    const { occupied, restart } = memoryOccupied();
+    const replica = { ...container, endpoint: 'e2', isMesh: true };
+    for (const ports of [[container], [container, replica], [replica]]) {
+      occupied.noteContainers(ports);
+      sub.same(occupied.admit([web]), []);
+    }
+    const next = restart();
+    next.noteContainers([replica]);
+    sub.same(next.admit([web]), [], 'a restart of the daemon starts no container');
+    next.noteContainers([replica, { ...replica, endpoint: 'e3' }]);
+    sub.same(next.admit([web]), [web]);
+  },
+);
+
 void t.test("Podman's socket stops counting as a program when its container is attached", async (sub) => {
   const { occupied } = memoryOccupied();
   occupied.observe([sshd, { ...sshd, ...web }]);
