@@ -104,6 +104,9 @@ netnsTest(
   async (t) => {
     const group = await EphemeralGroup.open(t, { timeout: '10m' });
     const worker = await group.addWorker();
+    await until('the worker knows the first name', WAIT_MS, async () =>
+      /^h1 .* pinned/m.test((await worker.client('identities')).stdout),
+    );
     await group.permanent.stop('SIGKILL');
     await group.start(['--node-name', 'server'], { host: group.permanent.host });
     await until('the worker knows the new name', WAIT_MS, async () =>

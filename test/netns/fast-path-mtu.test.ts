@@ -42,7 +42,7 @@ function sweepsTo(...to: Parameters<typeof connectionsTo>): ConnectionTarget[] {
   });
 }
 
-netnsTest('packets above the MTU of a network', FAST_PATH_PROGRAMS, async (t) => {
+netnsTest('packets above the MTU of a network', [...FAST_PATH_PROGRAMS, 'ping'], async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const [host, otherHost, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   const keyring = join(host.scratch, 'keyring');
@@ -116,6 +116,11 @@ netnsTest('packets above the MTU of a network', FAST_PATH_PROGRAMS, async (t) =>
     await startEcho(machine);
     const connections = new SteadyConnections();
     const senders = [host, neighbour.place, remote.place];
+    for (const ip of NESTED_IPS)
+      await until(`the other host has learnt of ${ip}`, PATIENCE_MS, async () => {
+        await host.exec(['ping', '-n', '-c1', '-W1', ip]);
+        return (await remote.place.exec(['ping', '-n', '-c1', '-W1', ip])).status === 0;
+      });
     for (const place of senders) connections.start(place, sweepsTo(`from ${place.name}`, NESTED_IPS));
     sub.same(await connections.stalled(), []);
     await connections.stop();
