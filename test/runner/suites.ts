@@ -33,8 +33,8 @@ const QUICK = [
 const NOT_QUICK = [
   /^test\/agent\/platform\/cli\/(completion|verbs)\./,
   /^test\/agent\/runtimes\/(kubernetes\/(controller|staleness)|plugins\/script)\./,
-  /^test\/core-wasm\/(return-path|services-members|services-udp|short-connections)\./,
-  /^test\/property\/(network-policy|policy-model|route-fuzz|services)\./,
+  /^test\/core-wasm\/(hairpin-collisions|return-path|services-members|services-udp|short-connections)\./,
+  /^test\/property\/(handshakes|network-policy|policy-model|route-fuzz|services)\./,
   /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/flood)\./,
   /^test\/proto\/state\/(bounds|log\/tree|revocation-costs|transfer)\./,
 ];
