@@ -220,3 +220,8 @@ function isU16(value: number): boolean {
 export function otherEnd({ direction, source, destination }: VerdictRecord): string {
   return direction === 'in' ? source : destination;
 }
+
+/** True if the record is about a connection that was already open. */
+export function isRunning({ event }: VerdictRecord): boolean {
+  return event === 'changed' || event === 'active';
+}

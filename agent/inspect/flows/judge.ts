@@ -10,7 +10,7 @@ import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { parseRules } from '../../../proto/policy/rules.ts';
 import type { Peer, Rule } from '../../../proto/policy/rules.ts';
-import type { OwnLists, StoredRules, SummedLists } from '../../../proto/policy/stored-rules.ts';
+import type { OwnLists, SourcedRule, StoredRules, SummedLists } from '../../../proto/policy/stored-rules.ts';
 import type { Path } from './advice.ts';
 import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, Flow, FlowEnd } from './schemas.ts';
@@ -41,6 +41,8 @@ export class FlowJudge {
   readonly #storedOf: (network: string) => StoredRules;
   readonly #running = new Map<string, ContainerPolicy>();
   readonly #lists = new Map<string, SummedLists>();
+  /** A list of rules asks for the names of the same peer once per rule. */
+  #lastNames: { readonly end: Named; readonly names: ReadonlySet<string> } | undefined;
 
   constructor(containers: readonly ContainerPolicy[], storedOf: (network: string) => StoredRules) {
     this.#storedOf = storedOf;
@@ -49,7 +51,9 @@ export class FlowJudge {
 
   /** All policy names of a container, with the groups that stored entries give it. */
   namesOf(end: Named): ReadonlySet<string> {
-    return this.#storedOf(end.network ?? '').withGroups(this.#ownNames(end));
+    if (this.#lastNames?.end !== end)
+      this.#lastNames = { end, names: this.#storedOf(end.network ?? '').withGroups(this.#ownNames(end)) };
+    return this.#lastNames.names;
   }
 
   /** A container that is gone is taken to have the own rules of a running one of its workload. */
@@ -71,8 +75,7 @@ export class FlowJudge {
     if (rules === undefined && (direction === 'out' || mode === 'labels')) return false;
     // The rules of a container that is gone are known only from its verdicts.
     if (isOwnRule(decision) && !this.knowsRulesOf(own)) return false;
-    const inForce = rules?.filter(({ isSurplus }) => isSurplus !== true) ?? [];
-    return !this.covers(inForce, flow, direction);
+    return !this.covers(rules?.filter(isInForce) ?? [], flow, direction);
   }
 
   /** Whether these rules together allow the flow for all its logged addresses. */
@@ -115,6 +118,10 @@ export class FlowJudge {
       (each) => each?.toLowerCase() ?? [],
     );
   }
+}
+
+export function isInForce({ isSurplus }: SourcedRule): boolean {
+  return isSurplus !== true;
 }
 
 /** A built-in rule has no number, and needs no written one. */

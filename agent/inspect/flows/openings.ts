@@ -6,8 +6,8 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import { formatPeer, formatRule } from '../../../proto/policy/rules.ts';
 import type { Peer } from '../../../proto/policy/rules.ts';
-import type { SourcedRule } from '../../../proto/policy/stored-rules.ts';
 import { DIRECTIONS } from './drafts.ts';
+import { isInForce } from './judge.ts';
 import type { FlowJudge, Wanted } from './judge.ts';
 import { paced } from './merge.ts';
 import type { ContainerPolicy, Opening } from './schemas.ts';
@@ -72,10 +72,6 @@ export async function openingsOf(
     }
   }
   return openings;
-}
-
-function isInForce({ isSurplus }: SourcedRule): boolean {
-  return isSurplus !== true;
 }
 
 /** Whether the old rules have allowed everything that `rule` allows. */

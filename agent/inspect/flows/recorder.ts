@@ -9,6 +9,7 @@ import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Sample } from '../../platform/metrics/metric.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
+import { isRunning } from '../../datapath/dataplane/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from '../../overlay/policy/interface.ts';
 import type { PodServices } from '../../runtimes/kubernetes/pod-services.ts';
@@ -107,8 +108,7 @@ export class Recorder {
     for (const record of records) {
       const local = policy.onPort(record.port);
       if (local === undefined || isStray(this.#options, local, record)) continue;
-      const isNew = record.event !== 'changed' && record.event !== 'active';
-      if (isNew && record.count > 0) this.#count(local, record, record.count);
+      if (!isRunning(record) && record.count > 0) this.#count(local, record, record.count);
       if (containerName(local) === undefined && this.#waiting.length < WAITING_MAX)
         this.#waiting.push({ local, record, atMs, untilSecond: this.#second + WAIT_SECONDS });
       else this.#add(local, record, atMs);

@@ -47,16 +47,6 @@ export function* judgeFlows(
     yield { flow: rules.apply(flow), logged: flow.verdict };
 }
 
-/** Finds the names of a peer once for all the rules of a list. */
-class CachingJudge extends FlowJudge {
-  #last: { readonly end: object; readonly names: ReadonlySet<string> } | undefined;
-
-  override namesOf(end: Parameters<FlowJudge['namesOf']>[0]): ReadonlySet<string> {
-    if (this.#last?.end !== end) this.#last = { end, names: super.namesOf(end) };
-    return this.#last.names;
-  }
-}
-
 class PresentRules {
   readonly #stored: StoredByNetwork;
   readonly #modes: ReadonlyMap<string | undefined, string>;
@@ -77,7 +67,7 @@ class PresentRules {
     const named = rows.map((row) =>
       row.ownNames === undefined ? row : { ...row, ownNames: [...row.ownNames, ...row.names] },
     );
-    this.#judge = new CachingJudge(named, (network) => stored.get(network) ?? NO_STORED_RULES);
+    this.#judge = new FlowJudge(named, (network) => stored.get(network) ?? NO_STORED_RULES);
   }
 
   apply(logged: Flow): Flow {

@@ -5,7 +5,7 @@ import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import type { FdbEntry, NetworkSummary } from '../../overlay/networks/schemas.ts';
-import { joinedPorts } from '../../overlay/services/joined-ports.ts';
+import { joinedPorts } from '../../platform/config/port-ranges.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../overlay/services/schemas.ts';
 import { relayOf } from '../status/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';

@@ -42,7 +42,7 @@ import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { UPDATABLE_KEYS, optionOf } from './options.ts';
+import { onlyConfirms, optionOf } from './options.ts';
 import type { Labels, NetworkUpdate } from './options.ts';
 import type { OwnSubnets } from './own-subnets.ts';
 import { RecordTimer } from './record-timer.ts';
@@ -318,13 +318,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
   update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
-    const isConfirming = update.confirm === true;
     this.#timer.step();
-    const network =
-      isConfirming && UPDATABLE_KEYS.every((key) => update[key] === undefined)
-        ? definitionOf(this.known(nameOrId))
-        : this.#update(nameOrId, update);
-    if (isConfirming) this.#confirmLosses(network.name);
+    const network = onlyConfirms(update)
+      ? definitionOf(this.known(nameOrId))
+      : this.#update(nameOrId, update);
+    if (update.confirm === true) this.#confirmLosses(network.name);
     this.updated.emit({ network, update });
     return network;
   }

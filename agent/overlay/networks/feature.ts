@@ -28,7 +28,7 @@ import { checkMtu } from './mtu-checks.ts';
 import { NetworkView } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
-import { UPDATABLE_KEYS, optionOf } from './options.ts';
+import { onlyConfirms, optionOf } from './options.ts';
 import type { PassiveNetwork } from './passive.ts';
 import type { NetworkDetail, Stranded } from './schemas.ts';
 import { strandedWarnings, withStranded } from './stranded.ts';
@@ -124,8 +124,7 @@ export class NetworksFeature implements Feature {
         return withWarnings(await changed(id), notes);
       },
       async update(nameOrId, update) {
-        if (update.confirm === true && UPDATABLE_KEYS.every((key) => update[key] === undefined))
-          return changed(definitions.update(nameOrId, update).id);
+        if (onlyConfirms(update)) return changed(definitions.update(nameOrId, update).id);
         if (update.policy === undefined) return updated(definitions.update(nameOrId, update).id);
         definitions.refresh();
         await modes.check(nameOrId, update.policy);

@@ -135,6 +135,10 @@ export const networkUpdateSchema = z.strictObject({
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
 export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['confirm']).options;
 
+export function onlyConfirms(update: NetworkUpdate): boolean {
+  return update.confirm === true && UPDATABLE_KEYS.every((key) => update[key] === undefined);
+}
+
 interface Labelled {
   readonly labels?: Labels | undefined;
 }

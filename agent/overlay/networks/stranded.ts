@@ -3,7 +3,7 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { printable } from '../../platform/cli/output.ts';
-import { formatSpan } from '../../platform/config/port-ranges.ts';
+import { formatSpan, joinedPorts } from '../../platform/config/port-ranges.ts';
 import type { Stranded, StoppedContainers } from './schemas.ts';
 
 export function strandedWarnings(name: string, { ports, stopped, unknownHosts }: Stranded): string[] {
@@ -28,19 +28,13 @@ export function withStranded(error: unknown, warnings: readonly string[]): unkno
 }
 
 function portWarnings(name: string, ports: Stranded['ports']): string[] {
-  const byService = new Map<string, (Stranded['ports'][number] & { count: number })[]>();
-  for (const each of ports) {
-    const ranges = getOrInsert(byService, each.service, () => []);
-    const last = ranges.findLast(({ protocol }) => protocol === each.protocol);
-    if (last && each.hostPort === last.hostPort + last.count && each.port === last.port + last.count)
-      last.count++;
-    else ranges.push({ ...each, count: 1 });
+  const byService = new Map<string, string[]>();
+  const ranges = joinedPorts(ports.map((each) => ({ ...each, count: 1 })));
+  for (const { service, hostPort, port, protocol, count } of ranges) {
+    const text = `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`;
+    getOrInsert(byService, service, () => []).push(text);
   }
-  return Array.from(byService, ([service, ranges]) => {
-    const texts = ranges.map(
-      ({ hostPort, port, protocol, count }) =>
-        `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`,
-    );
+  return Array.from(byService, ([service, texts]) => {
     return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish" again.`;
   });
 }

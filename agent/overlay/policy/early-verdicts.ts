@@ -12,7 +12,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { isOpaque, otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import { isOpaque, isRunning, otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
 
@@ -196,10 +196,6 @@ export class EarlyVerdicts {
   #isAfterEnd({ network }: PolicedEndpoint, record: VerdictRecord): boolean {
     return isRunning(record) && this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet';
   }
-}
-
-function isRunning({ event }: VerdictRecord): boolean {
-  return event === 'changed' || event === 'active';
 }
 
 function keyOf({ port, protocol, source, sourcePort, destination, destinationPort }: VerdictRecord): string {

@@ -49,3 +49,20 @@ export function formatPorts(ports: readonly HostPort[]): string[] {
   }
   return ranges.map(formatPortRange);
 }
+
+/** Joins the mappings whose host ports and target ports are consecutive, and whose other fields are equal. */
+export function joinedPorts<T extends { hostPort: number; port: number; count: number }>(
+  all: readonly T[],
+): T[] {
+  const ranges: T[] = [];
+  /** The range that each kind of port would continue. */
+  const latest = new Map<string, T>();
+  for (const each of all.toSorted((a, b) => a.hostPort - b.hostPort)) {
+    const { hostPort, port, count, ...others } = each;
+    const kind = JSON.stringify([hostPort - port, others]);
+    const range = latest.get(kind);
+    if (range !== undefined && range.hostPort + range.count === hostPort) range.count += count;
+    else latest.set(kind, ranges[ranges.push({ ...each }) - 1]!);
+  }
+  return ranges;
+}
