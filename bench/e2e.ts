@@ -1,6 +1,6 @@
 /**
  * `npm run bench`: overlayd and its peers, end to end, in one run with the reference. Needs root. With
- * `--targets` it runs targets/run.ts instead.
+ * `--targets` or `--compare` it runs targets/run.ts instead.
  *
  * Progress goes to stderr; the table to stdout; latest.json and latest.svg to the output folder. Whatever
  * ends the bench, namespaces, daemons and scratch folders are gone afterwards. Exit: 0 good, 1 failed, 2

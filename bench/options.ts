@@ -1,6 +1,7 @@
 /** Flags of the end-to-end bench. */
 
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { RELEASES } from '../test/released/samples.ts';
 import type { EndpointKind } from './harness/host-pair.ts';
 
 export interface BenchOptions {
@@ -11,9 +12,14 @@ export interface BenchOptions {
   readonly endpoint: EndpointKind;
   readonly quick: boolean;
   readonly targets: boolean;
+  /** The commits to compare with `against`. An empty list stands for the working tree. */
+  readonly compare?: readonly string[] | undefined;
+  readonly against: string;
   /** Versions of Node.js. */
   readonly node: readonly string[];
 }
+
+type Parsed = Omit<BenchOptions, 'compare'> & { readonly compare?: true | string[] };
 
 const DEFAULT_RUNS = 3;
 const DEFAULT_SECONDS = 3;
@@ -52,16 +58,25 @@ export function parseOptions(
     .addOption(
       new Option(
         '--targets',
-        `overlayd against its performance targets, in at most 8 minutes (default: --runs ${TARGETS.runs} --seconds ${TARGETS.seconds})`,
+        `overlayd against its performance targets, for at most 7 minutes (default: --runs ${TARGETS.runs} --seconds ${TARGETS.seconds})`,
       )
         .default(false)
         .conflicts(['quick', 'endpoint', 'node']),
     )
+    .addOption(
+      new Option(
+        '--compare [commit...]',
+        'commits, or else the working tree, against another commit; runs like --targets',
+      )
+        .implies({ targets: true })
+        .conflicts(['quick', 'endpoint', 'node']),
+    )
+    .option('--against <commit>', 'the reference of --compare, by default the last release', RELEASES.at(-1))
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
     .option('--seconds <n>', 'length of a throughput run', atLeastOne, DEFAULT_SECONDS)
     .option(
       '--out <dir>',
-      'directory for latest.json and latest.svg (quick.* with --quick, targets.json with --targets, which keeps the rows of earlier runs)',
+      'directory for latest.json and latest.svg (quick.* with --quick, compare.json with --compare, targets.json with --targets, which keeps the rows of earlier runs)',
       'bench/results',
     )
     .addOption(
@@ -80,7 +95,8 @@ export function parseOptions(
     )
     .allowExcessArguments(false)
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : EXIT_USAGE));
-  const options = program.parse([...argv], { from: 'user' }).opts<BenchOptions>();
+  const { compare, ...rest } = program.parse([...argv], { from: 'user' }).opts<Parsed>();
+  const options = { ...rest, compare: compare === true ? [] : compare };
   if (!options.quick && !options.targets) return options;
   const isGiven = (name: string): boolean => program.getOptionValueSource(name) === 'cli';
   const preset = Object.entries(options.quick ? QUICK : TARGETS).filter(([name]) => !isGiven(name));

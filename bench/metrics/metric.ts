@@ -50,6 +50,8 @@ export const SERIES: readonly Series[] = [
 /** From the first endpoint to the second, which is reached at its address. */
 export interface Route {
   readonly endpoints: readonly [Endpoint, Endpoint];
+  /** Two other endpoints on the same hosts, for a bulk transfer beside the measured traffic. */
+  readonly bulk?: readonly [Endpoint, Endpoint] | undefined;
 }
 
 /** The peer as a metric sees it. */

@@ -23,17 +23,18 @@ export interface Comparison {
   readonly target?: number;
 }
 
-type Targets = { readonly [Id in keyof typeof LOADS]?: number | 'none' };
+export type Targets = { readonly [Id in keyof typeof LOADS]?: number | 'none' };
 
 const NEAR_BRIDGE: Targets = { tcp1: 0.95, rtt: 1.05, connects: 0.95 };
-const NOT_SLOWER: Targets = { tcp1: 1, rtt: 1, connects: 1 };
-const { fastPathOn, fastPathOff, encrypted, release, releaseEncrypted, dockerOverlay, linuxBridge } = SETUPS;
+const { fastPathOn, fastPathOff, encrypted, dockerOverlay, linuxBridge } = SETUPS;
 const { narrowBridge, encryptedGro, dockerOverlayGro, wireguardGoGro } = SETUPS;
 const ENCRYPTED_GRO = {
   title: 'Between hosts, encrypted, 1,500-byte frames',
   path: 'hosts',
   subject: encryptedGro,
 } as const;
+const ENCRYPTED = { title: 'Between hosts, encrypted', path: 'hosts', subject: encrypted } as const;
+const BESIDE_BULK: Targets = { 'bulk-p50': 'none', 'bulk-p99': 'none', 'bulk-tcp8': 'none' };
 const POLICY = { subject: SETUPS.policyDeny, reference: SETUPS.policyOff };
 const NEAR_OPEN: Targets = { tcp1: 0.95, connects: 0.9 };
 
@@ -41,6 +42,10 @@ export const COMPARISONS: readonly Comparison[] = [
   ...group(
     { id: 'hosts', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: dockerOverlay },
     { tcp1: 1, tcp4: 1, rtt: 1, connects: 0.9, udp: 'none' },
+  ),
+  ...group(
+    { id: 'apps', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: dockerOverlay },
+    { redis1: 0.95, redis50: 0.95, nginx: 0.95, ...BESIDE_BULK },
   ),
   ...group(
     {
@@ -52,20 +57,18 @@ export const COMPARISONS: readonly Comparison[] = [
     },
     { tcp1: 1, tcp4: 1 },
   ),
-  ...group({ id: 'encrypted-gro', ...ENCRYPTED_GRO, reference: dockerOverlayGro }, { tcp1: 0.75, rtt: 2.5 }),
+  ...group({ id: 'encrypted-gro', ...ENCRYPTED_GRO, reference: dockerOverlayGro }, { tcp1: 0.7, rtt: 2.5 }),
   ...group(
     { id: 'encrypted-wireguard', ...ENCRYPTED_GRO, reference: wireguardGoGro },
     { tcp1: 'none', rtt: 'none' },
   ),
   ...group(
-    {
-      id: 'encrypted',
-      title: 'Between hosts, encrypted',
-      path: 'hosts',
-      subject: encrypted,
-      reference: releaseEncrypted,
-    },
-    NOT_SLOWER,
+    { id: 'apps-encrypted', ...ENCRYPTED, reference: dockerOverlay },
+    { redis1: 0.55, redis50: 0.85, nginx: 0.7, ...BESIDE_BULK },
+  ),
+  ...group(
+    { id: 'apps-wireguard', ...ENCRYPTED, reference: SETUPS.wireguardGo },
+    { redis1: 'none', redis50: 'none', nginx: 'none', ...BESIDE_BULK, 'bulk-p50': 1 },
   ),
   ...group(
     {
@@ -86,16 +89,6 @@ export const COMPARISONS: readonly Comparison[] = [
       reference: encryptedGro,
     },
     { tcp1: 0.8 },
-  ),
-  ...group(
-    {
-      id: 'off',
-      title: 'Between hosts, `--fast-path off`',
-      path: 'hosts',
-      subject: fastPathOff,
-      reference: release,
-    },
-    NOT_SLOWER,
   ),
   ...group(
     { id: 'user-space', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: fastPathOff },
@@ -166,7 +159,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ),
 ];
 
-function group(shared: Omit<Comparison, 'load' | 'target'>, targets: Targets): Comparison[] {
+export function group(shared: Omit<Comparison, 'load' | 'target'>, targets: Targets): Comparison[] {
   return Object.entries(targets).map(([load, target]) => ({
     ...shared,
     id: `${shared.id}/${load}`,

@@ -68,23 +68,25 @@ export async function addBridgeNetwork(bed: HostPair, mtu: number): Promise<[End
 }
 
 /**
- * Adds a container on each host. As with Docker's overlay driver, each bridge and its vxlan device have their
+ * Adds two pairs of containers, each with one on either host. As with Docker's overlay driver, each bridge and its vxlan device have their
  * own namespace.
  */
-export async function addOverlayNetwork(bed: HostPair): Promise<[Endpoint, Endpoint]> {
+export async function addOverlayNetwork(
+  bed: HostPair,
+): Promise<Record<'hosts' | 'bulk', [Endpoint, Endpoint]>> {
   const { devices } = await kernelVxlanPeer.up(bed);
-  const add = async (side: Side): Promise<Endpoint> => {
-    const [overlay, netns] = [bed.addNamespace(`o${side}`), await addSandbox(bed, `c${side}`)];
-    await bed.ip(side, ['link', 'set', devices[side], 'netns', overlay]);
-    const commands = [
-      ...bridgeCommands(OVERLAY_BRIDGE),
-      `link set ${devices[side]} master ${OVERLAY_BRIDGE} up`,
-      ...portCommands('veth0', OVERLAY_BRIDGE, netns, VXLAN_MTU),
-    ];
-    ipBatch(commands, overlay);
-    return configureContainer(netns, `${bed.inner[side]}/24`);
+  const overlays = SIDES.map((side) => bed.addNamespace(`o${side}`));
+  for (const side of SIDES) {
+    await bed.ip(side, ['link', 'set', devices[side], 'netns', overlays[side]!]);
+    const enslave = `link set ${devices[side]} master ${OVERLAY_BRIDGE} up`;
+    ipBatch([...bridgeCommands(OVERLAY_BRIDGE), enslave], overlays[side]);
+  }
+  const add = async (side: Side, last: number): Promise<Endpoint> => {
+    const netns = await addSandbox(bed, `c${last}`);
+    ipBatch(portCommands(`veth${last}`, OVERLAY_BRIDGE, netns, VXLAN_MTU), overlays[side]);
+    return configureContainer(netns, `10.98.0.${last}/24`);
   };
-  return [await add(0), await add(1)];
+  return { hosts: [await add(0, 1), await add(1, 2)], bulk: [await add(0, 3), await add(1, 4)] };
 }
 
 export function bridgeCommands(name: string): string[] {

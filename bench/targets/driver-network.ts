@@ -23,8 +23,9 @@ export interface DriverContainers {
   /** On the first host, like `neighbour`. */
   readonly client: Endpoint;
   readonly neighbour: Endpoint;
-  /** On the second host. */
+  /** On the second host, like `remoteNeighbour`. */
   readonly remote: Endpoint;
+  readonly remoteNeighbour: Endpoint;
 }
 
 const NETWORK = { name: 'bench', subnet: '10.98.0.0/16' };
@@ -45,7 +46,8 @@ export async function addDriverNetwork(bed: HostPair, setting: DriverSetting): P
   try {
     const options = setting.isEncrypted === true ? { encrypted: 'true' } : {};
     for (const speaker of speakers) await speaker.createNetwork(NETWORK.name, NETWORK.subnet, options);
-    return { client: await add(0, 'c0'), neighbour: await add(0, 'c1'), remote: await add(1, 'c2') };
+    const [client, neighbour] = [await add(0, 'c0'), await add(0, 'c1')];
+    return { client, neighbour, remote: await add(1, 'c2'), remoteNeighbour: await add(1, 'c3') };
   } finally {
     await Promise.all(speakers.map((speaker) => speaker.close()));
   }

@@ -7,6 +7,15 @@ import type { MetricSettings, Route } from '../metrics/metric.ts';
 import { sendAt } from '../metrics/packets.ts';
 import { runPingPong } from '../metrics/round-trip.ts';
 import { runIperf } from '../metrics/tcp.ts';
+import {
+  BULK_STREAMS,
+  HTTP_CONNECTIONS,
+  PAGE_BYTES,
+  runBesideBulk,
+  runNginx,
+  runRedis,
+} from './applications.ts';
+import type { BesideBulk } from './applications.ts';
 import { whileBusy } from './busy-host.ts';
 import {
   DIRECT_PORTS,
@@ -37,6 +46,9 @@ export interface Load {
 const UNPACED = 0;
 /** Linux advances the source port by nine on average, so this many connections span its whole range. */
 const CLOSED_BEFORE = { count: 3_000, seconds: 60 };
+
+/** The figures of the last measurement beside a bulk transfer that no row has taken, by client. */
+const unreported = new Map<string, Partial<BesideBulk>>();
 
 export const LOADS = {
   tcp1: tcp('TCP, 1 stream', 1),
@@ -81,7 +93,43 @@ export const LOADS = {
       value: (await sendAt(UNPACED, route, halved(settings).seconds)).receivedPps / 1e3,
     }),
   },
+  redis1: requests('Redis, 1 client', (route, settings) => runRedis(route, halved(settings), 1)),
+  redis50: requests('Redis, 50 clients', (route, settings) => runRedis(route, halved(settings), 50)),
+  nginx: requests(`nginx, ${PAGE_BYTES / 1000} kB, ${HTTP_CONNECTIONS} connections`, runNginx),
+  'bulk-p50': besideBulk(`round trip beside ${BULK_STREAMS} streams`, 'p50'),
+  'bulk-p99': besideBulk('its 99th percentile', 'p99'),
+  'bulk-tcp8': besideBulk(`those ${BULK_STREAMS} streams`, 'bitsPerSecond'),
 } as const satisfies Record<string, Load>;
+
+function requests(
+  title: string,
+  perSecond: (route: Route, settings: MetricSettings) => Promise<number>,
+): Load {
+  return {
+    title,
+    unit: 'k/s',
+    isHigherBetter: true,
+    measure: async (route, settings) => ({ value: (await perSecond(route, settings)) / 1e3 }),
+  };
+}
+
+/** One measurement gives all three figures. It is repeated when a figure is needed a second time. */
+function besideBulk(title: string, figure: keyof BesideBulk): Load {
+  const isThroughput = figure === 'bitsPerSecond';
+  return {
+    title,
+    unit: isThroughput ? 'Gb/s' : 'ms',
+    isHigherBetter: isThroughput,
+    async measure(route, settings) {
+      const { netns } = route.endpoints[0];
+      let figures = unreported.get(netns);
+      if (figures?.[figure] === undefined) figures = await runBesideBulk(route, settings);
+      const { [figure]: value, ...others } = figures;
+      unreported.set(netns, others);
+      return { value: value! / (isThroughput ? 1e9 : 1e3) };
+    },
+  };
+}
 
 function tcp(title: string, streams: number, servicePort?: string): Load {
   return {

@@ -23,7 +23,10 @@ const rulesFor = (peer: string): string =>
  * With `deny`, the client has egress rules and the servers have ingress rules, so both ends judge each
  * connection by name.
  */
-export async function addPolicyNetwork(bed: HostPair, mode: 'deny' | 'off'): Promise<DriverContainers> {
+export async function addPolicyNetwork(
+  bed: HostPair,
+  mode: 'deny' | 'off',
+): Promise<Omit<DriverContainers, 'remoteNeighbour'>> {
   const { command } = await upOverlayd(bed, { io: 'batch', fastPath: 'on' });
   await command(0, ['networks', 'create', NETWORK, '--subnet', '10.98.0.0/16', '--opt', `policy=${mode}`]);
   await until('the second host knows the network', KNOWN_WITHIN_MS, async () =>

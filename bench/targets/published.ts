@@ -13,7 +13,8 @@ export interface TargetsFile {
 
 const HEAD = ['Path', 'Load', 'overlayd', 'Compared with', 'Its figure', 'Ratio (least–most)'];
 /** These groups serve only the development of overlayd. */
-const UNPUBLISHED = /^(.*-1450|encrypted|off|user-space)\//;
+const UNPUBLISHED = /^(.*-1450|user-space)\//;
+const UNENCRYPTED_REFERENCE = /^(encrypted-gro|apps-encrypted)\//;
 const TABLE = /^\| Path .*\n(\|.*\n)+/m;
 const CONDITIONS = /^The figures are medians of .*?\.(?= [A-Z]|$)/m;
 
@@ -38,7 +39,8 @@ export function withFigures(page: string, runs: readonly TargetsResult[]): strin
   const rows = COMPARISONS.flatMap(({ id, title, load, reference }) => {
     const figure = figures.find((each) => each.id === id);
     if (figure === undefined) return [];
-    const other = reference.title.replace(', GRO', id.startsWith('encrypted-gro/') ? ', unencrypted' : '');
+    const other =
+      reference.title.replace(', GRO', '') + (UNENCRYPTED_REFERENCE.test(id) ? ', unencrypted' : '');
     const [own, its] = [valueText(figure, 'subject'), valueText(figure, 'reference')];
     return [[title, load.title, own, other, its, ratioText(figure)]];
   });

@@ -17,8 +17,8 @@ import type { Paths, Setup } from './setups.ts';
 
 export interface RoundsOptions extends MetricSettings {
   readonly runs: number;
-  /** No further round starts if it would end after this time of `performance.now`. */
-  readonly deadlineMs: number;
+  /** No further round starts if it would end later than this after the start of the first. */
+  readonly limitMs: number;
   readonly testbed: Testbed;
   readonly cpu: Pick<CpuGroup, 'usageSeconds'>;
   readonly progress: (line: string) => void;
@@ -47,7 +47,7 @@ const ROLES = ['subject', 'reference'] as const;
 const WARM_UP = { seconds: 2 };
 
 export async function runRounds(comparisons: readonly Comparison[], options: RoundsOptions): Promise<Rounds> {
-  const { runs, deadlineMs, cpu, progress } = options;
+  const { runs, limitMs, cpu, progress } = options;
   const failures: string[] = [];
   const fail = (label: string, error: unknown): undefined => {
     failures.push(`${label}: ${messageOf(error)}`);
@@ -68,12 +68,12 @@ export async function runRounds(comparisons: readonly Comparison[], options: Rou
     round: number,
   ): Promise<Sample | undefined> => {
     const { id, path, load } = comparison;
-    const endpoints = paths.get(setup)?.[path];
+    const { [path]: endpoints, bulk } = paths.get(setup) ?? {};
     if (endpoints === undefined) return undefined;
     const label = `round ${round + 1}, ${id}, ${setup.title}`;
     const cpuBefore = cpu.usageSeconds();
     const measured = await load
-      .measure({ endpoints: pinEnds(endpoints) }, options, round)
+      .measure({ endpoints: pinEnds(endpoints), bulk: bulk && pinEnds(bulk) }, options, round)
       .catch((error: unknown) => fail(label, error));
     const cpuSeconds = cpu.usageSeconds() - cpuBefore;
     if (measured === undefined) return undefined;
@@ -84,6 +84,7 @@ export async function runRounds(comparisons: readonly Comparison[], options: Rou
   const values = new Map(
     comparisons.map((each): [Comparison, Values] => [each, { subject: [], reference: [] }]),
   );
+  const deadlineMs = performance.now() + limitMs;
   let count = 0;
   let roundMs = 0;
   do {
@@ -107,6 +108,7 @@ async function prepare(
   const used = new Set(comparisons.map(({ path }) => path));
   const routes = Array.from(used, (path): Route => ({ endpoints: paths[path]! }));
   for (const { endpoints } of routes) await waitReachable(...endpoints);
+  if (paths.bulk !== undefined) await waitReachable(...paths.bulk);
   await runIperf(routes[0]!, WARM_UP, 1);
   return paths;
 }

@@ -3,9 +3,7 @@
  * take turns.
  */
 import type { Testbed } from '../../agent/demo/testbed.ts';
-import { buildProblem, buildRelease } from '../../test/released/build.ts';
 import { run } from '../harness/command.ts';
-import { BenchError } from '../harness/errors.ts';
 import { HostPair, UNDERLAY_MTU } from '../harness/host-pair.ts';
 import type { Endpoint } from '../harness/host-pair.ts';
 import { VXLAN_MTU } from '../peers/kernel-vxlan.ts';
@@ -23,8 +21,8 @@ import { addOverlaydPods } from './pod-network.ts';
 import { addPolicyNetwork } from './policy-network.ts';
 
 export type PathId = 'hosts' | 'same-host' | 'outbound';
-/** The client and the server of each path that a setup has. */
-export type Paths = Partial<Record<PathId, readonly [Endpoint, Endpoint]>>;
+/** The client and the server of each path that a setup has. `bulk` is a second pair between the hosts. */
+export type Paths = Partial<Record<PathId | 'bulk', readonly [Endpoint, Endpoint]>>;
 
 export interface Setup {
   readonly title: string;
@@ -33,8 +31,6 @@ export interface Setup {
   readonly up: (bed: HostPair) => Promise<Paths>;
 }
 
-/** A released commit that has no fast path. */
-const RELEASE = '44cb0b2';
 /** With these offloads, a veth pair carries 64 KiB super-frames whole, which no real wire does. */
 const SEGMENTATION = [
   'tso',
@@ -45,7 +41,7 @@ const SEGMENTATION = [
 
 const dockerOverlay: Setup = {
   title: 'Docker-like overlay',
-  up: async (bed) => ({ hosts: await addOverlayNetwork(bed) }),
+  up: addOverlayNetwork,
 };
 
 /**
@@ -56,7 +52,8 @@ const wireguardGo: Setup = {
   title: 'wireguard-go',
   async up(bed) {
     const { devices } = await wireguardGoTrixiePeer.up(bed);
-    return { hosts: await bed.attachEndpoints(devices, 'device') };
+    const hosts = await bed.attachEndpoints(devices, 'device');
+    return { hosts, bulk: hosts };
   },
 };
 
@@ -72,8 +69,7 @@ export const SETUPS = {
   encrypted,
   policyDeny: policy('overlayd, policy deny', 'deny'),
   policyOff: policy('overlayd without a policy mode', 'off'),
-  release: overlayd(RELEASE, () => ({ main: releasedMain() })),
-  releaseEncrypted: overlayd(`${RELEASE}, encrypted`, () => ({ main: releasedMain(), isEncrypted: true })),
+  wireguardGo,
   dockerOverlayGro: withWireFrames(dockerOverlay),
   fastPathOnGro: withWireFrames(fastPathOn),
   encryptedGro: withWireFrames(encrypted),
@@ -103,13 +99,18 @@ function bridge(title: string, mtu: number): Setup {
   };
 }
 
-function overlayd(title: string, setting: () => DriverSetting): Setup {
+export function overlayd(title: string, setting: () => DriverSetting): Setup {
   return {
     title,
     async up(bed) {
-      const { client, neighbour, remote } = await addDriverNetwork(bed, setting());
+      const { client, neighbour, remote, remoteNeighbour } = await addDriverNetwork(bed, setting());
       const outside = addOutsideMachine(bed);
-      return { hosts: [client, remote], 'same-host': [client, neighbour], outbound: [client, outside] };
+      return {
+        hosts: [client, remote],
+        bulk: [neighbour, remoteNeighbour],
+        'same-host': [client, neighbour],
+        outbound: [client, outside],
+      };
     },
   };
 }
@@ -160,9 +161,4 @@ function withWireFrames({ title, up }: Setup): Setup {
 async function useWireFrames(devices: readonly Device[]): Promise<void> {
   const features = [...SEGMENTATION.flatMap((name) => [name, 'off']), 'gro', 'on'];
   for (const { netns, name } of devices) await run(['ethtool', '-K', name, ...features], { netns });
-}
-
-function releasedMain(): string {
-  if (buildProblem(RELEASE) === undefined) return buildRelease(RELEASE);
-  throw new BenchError(`git does not find commit ${RELEASE}`, { hint: 'Use a clone with its history.' });
 }

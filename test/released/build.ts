@@ -1,4 +1,4 @@
-/** Builds a released commit from the git history into the cache directory, once. */
+/** Builds a release, or any other commit, from the git history into the cache directory, once. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
   closeSync,
@@ -22,14 +22,27 @@ const COMPILERS = /^node_modules\/(assemblyscript|esbuild|typescript)$/;
 
 type Packages = Readonly<Record<string, { version: string; dev?: true; optional?: true }>>;
 
+/** Returns the short hash of a revision, such as a tag, or undefined if git does not find it. */
+export function commitOf(revision: string): string | undefined {
+  const verify = [
+    'rev-parse',
+    '--verify',
+    '--quiet',
+    '--short=7',
+    '--end-of-options',
+    `${revision}^{commit}`,
+  ];
+  return spawnSync('git', [...GIT, ...verify], { encoding: 'utf8' }).stdout?.trim() || undefined;
+}
+
 /** Why the release cannot be built here; undefined when it can. */
 export function buildProblem(release: Release): string | undefined {
-  if (spawnSync('git', [...GIT, 'cat-file', '-e', `${release}^{commit}`]).status === 0) return undefined;
+  if (commitOf(release) !== undefined) return undefined;
   return `git does not find commit ${release}; this test needs a clone with its history`;
 }
 
 /** Returns the path of the release's main.js. Test files that run at the same time wait for one build. */
-export function buildRelease(release: Release): string {
+export function buildRelease(release: string): string {
   mkdirSync(join(ROOT, '.cache'), { recursive: true });
   const lock = openSync(join(ROOT, '.cache', `${release}.lock`), 'w');
   try {
@@ -41,7 +54,7 @@ export function buildRelease(release: Release): string {
   }
 }
 
-function build(release: Release): string {
+function build(release: string): string {
   const directory = join(ROOT, '.cache', 'released', release);
   const [main, stamp] = [join(directory, 'build/agent/main.js'), join(directory, 'build/complete')];
   const run = (program: string, ...args: string[]): void =>

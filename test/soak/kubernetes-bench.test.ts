@@ -19,7 +19,7 @@ rootTest(
     const { values, failures } = await runRounds(rows, {
       runs: 1,
       seconds: 1,
-      deadlineMs: Infinity,
+      limitMs: Infinity,
       testbed: testbedFor(t).testbed,
       cpu: { usageSeconds: () => 0 },
       progress: (line) => t.comment(line),
