@@ -1,10 +1,10 @@
 /**
  * TCP ping-pong of a fixed size with blocking calls: the time of one request and its answer.
  *
- *   node ping-pong.js --role server --at IP --port N --bytes N --seconds 0
+ *   node ping-pong.js --role server --at IP --port N --bytes N --seconds 0 --pause 0
  *       echoes one connection, then ends
- *   node ping-pong.js --role client --at IP --port N --bytes N --seconds N
- *       prints p50 and p99 in µs as JSON
+ *   node ping-pong.js --role client --at IP --port N --bytes N --seconds N --pause MS
+ *       waits MS before each request, and prints p50 and p99 in µs as JSON
  *
  * TCP_NODELAY on both ends; the first 200 ms are warm-up and not counted.
  */
@@ -34,7 +34,7 @@ const WARM_UP_MS = 200;
 const STALL_MS = 5_000;
 const MAX_SAMPLES = 1_000_000;
 
-const given = programArguments(['role', 'at', 'port', 'bytes', 'seconds']);
+const given = programArguments(['role', 'at', 'port', 'bytes', 'seconds', 'pause']);
 const bytes = Number(given.bytes);
 const arena = new Arena(MESSAGE + bytes);
 const socket = checked('socket', sys.socket(AF_INET, SOCK_STREAM, 0));
@@ -58,12 +58,23 @@ function measure(durationMs: number): { p50: number; p99: number; samples: numbe
   setTimeoutOption(arena, SCRATCH + 32, socket, SO_RCVTIMEO, STALL_MS);
   const samples = new Float64Array(MAX_SAMPLES);
   let count = 0;
+  const pauseMs = Number(given.pause);
+  const never = new Int32Array(new SharedArrayBuffer(4));
   const began = performance.now();
   for (let now = began; now - began < WARM_UP_MS + durationMs && count < MAX_SAMPLES;) {
+    if (pauseMs > 0) {
+      Atomics.wait(never, 0, 0, pauseMs);
+      now = performance.now();
+    }
     checked('send', sys.send(socket, arena.base + MESSAGE, bytes, 0));
     if (!receiveWhole(socket)) throw new Error('the other end closed');
     const answered = performance.now();
-    if (now - began >= WARM_UP_MS) samples[count++] = answered - now;
+    if (now - began >= WARM_UP_MS) {
+      samples[count++] = answered - now;
+      // Requests that were due during a slow one would have waited for its rest, and count as that.
+      for (let due = now + pauseMs; pauseMs > 0 && due < answered; due += pauseMs)
+        samples[count++] = answered - due;
+    }
     now = answered;
   }
   const sorted = samples.subarray(0, count).sort();

@@ -1,11 +1,13 @@
-/** Loads of real programs: Redis, nginx, and a small request beside a bulk transfer of other containers. */
+/**
+ * Loads of real programs: Redis, nginx, and a small request beside a bulk transfer of other containers. Redis and
+ * nginx are not pinned to a CPU, as in production.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findProgram } from '../../agent/demo/process.ts';
 import { Service, run } from '../harness/command.ts';
 import { BenchError } from '../harness/errors.ts';
-import { pinned } from '../harness/pinning.ts';
 import type { MetricSettings, Route } from '../metrics/metric.ts';
 import { runPingPong } from '../metrics/round-trip.ts';
 import { runIperf } from '../metrics/tcp.ts';
@@ -34,15 +36,12 @@ export async function runRedis(route: Route, { seconds }: MetricSettings, client
   requirePrograms({ 'redis-server': 'redis-server', 'redis-benchmark': 'redis-tools' });
   const [from, to] = route.endpoints;
   const serve = ['redis-server', '--port', REDIS_PORT, '--protected-mode', 'no', '--save', ''];
-  const server = new Service(to.netns, pinned(to, serve));
+  const server = new Service(to.netns, serve);
   try {
     await server.waitUntil(() => server.log().includes('Ready to accept'), READY_WITHIN_MS);
     const requests = Math.ceil(seconds * REDIS_REQUESTS[clients === 1 ? 'oneClient' : 'manyClients']);
     const load = ['-t', 'get', '-c', String(clients), '-n', String(requests), '--csv'];
-    const text = await run(
-      pinned(from, ['redis-benchmark', '-h', to.address, '-p', REDIS_PORT, ...load]),
-      from,
-    );
+    const text = await run(['redis-benchmark', '-h', to.address, '-p', REDIS_PORT, ...load], from);
     return rateIn(text, /^"GET","([\d.]+)"/m);
   } finally {
     await server.stop();
@@ -56,15 +55,12 @@ export async function runNginx(route: Route, { seconds }: MetricSettings): Promi
   const directory = mkdtempSync(join(tmpdir(), 'ovlbench-nginx-'));
   writeFileSync(join(directory, 'page'), Buffer.alloc(PAGE_BYTES, 'x'));
   writeFileSync(join(directory, 'nginx.conf'), NGINX_CONFIG);
-  const server = new Service(
-    to.netns,
-    pinned(to, ['nginx', '-p', directory, '-c', 'nginx.conf', '-e', 'stderr']),
-  );
+  const server = new Service(to.netns, ['nginx', '-p', directory, '-c', 'nginx.conf', '-e', 'stderr']);
   try {
     const listeners = (): Promise<string> => run(['ss', '-Hltn', `sport = :${HTTP_PORT}`], to);
     await server.waitUntil(async () => (await listeners()) !== '', READY_WITHIN_MS);
     const load = ['-t', '1', '-c', String(HTTP_CONNECTIONS), '-d', `${seconds}s`];
-    const text = await run(pinned(from, ['wrk', ...load, `http://${to.address}:${HTTP_PORT}/page`]), from);
+    const text = await run(['wrk', ...load, `http://${to.address}:${HTTP_PORT}/page`], from);
     if (text.includes('Non-2xx')) throw new BenchError(`nginx has refused requests: ${server.log()}`);
     return rateIn(text, /^Requests\/sec: +([\d.]+)/m);
   } finally {
@@ -88,7 +84,7 @@ export async function runBesideBulk(route: Route, { seconds }: MetricSettings): 
   if (route.bulk === undefined) throw new BenchError('the setup has no containers for a bulk transfer');
   const requests = async (): Promise<{ p50: number; p99: number }> => {
     await new Promise((resolve) => setTimeout(resolve, RAMP_SECONDS * 1000));
-    return runPingPong(route, { seconds });
+    return runPingPong(route, { seconds }, true);
   };
   const [{ bitsPerSecond }, { p50, p99 }] = await Promise.all([
     runIperf({ endpoints: route.bulk }, { seconds: seconds + 2 * RAMP_SECONDS }, BULK_STREAMS),

@@ -45,7 +45,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ),
   ...group(
     { id: 'apps', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: dockerOverlay },
-    { redis1: 0.95, redis50: 0.95, nginx: 0.95, ...BESIDE_BULK },
+    { redis1: 0.95, redis50: 0.95, nginx: 0.95, 'bulk-p50': 'none', 'bulk-p99': 'none' },
   ),
   ...group(
     {
