@@ -4,7 +4,8 @@
  *   input    iifname overlayd0 ether saddr FROM_PEER_MAC jump peer_to_host
  *            iifname @overlay_interfaces goto own_ports
  *            meta iifkind bridge iifname != @other_bridges goto own_ports
- *   forward  iifname overlayd0 ether saddr FROM_PEER_MAC jump peer_replies
+ *   forward  meta l4proto tcp ct state established,related accept
+ *            iifname overlayd0 ether saddr FROM_PEER_MAC jump peer_replies
  *            iifname @overlay_interfaces jump cluster_ports
  *            meta iifkind bridge iifname != @other_bridges goto cluster_ports
  *            iifname overlayd0 meta oifkind bridge oifname != @other_bridges goto container_bridges
@@ -111,6 +112,13 @@ export function isolationChains(facts: RuleFacts): NewChain[] {
     isClusterPort(family, DESTINATION_PORT),
     ...fromVxlanPorts.map((from) => [...from, ...isClusterPort(family, SOURCE_PORT)]),
   ]);
+  // A connection's first packets have passed the other rules, which would cost a twentieth of its throughput.
+  // UDP gets no such shortcut, because a flow to a host that joins later could then carry forged frames.
+  const establishedTcp = [
+    ...isTcp(),
+    ...connectionHas(CT.state, ESTABLISHED_OR_RELATED),
+    verdict(NFT_VERDICT.accept),
+  ];
   const checkPeers = (chain: string): Uint8Array[][] =>
     hasHostLink ? [[...isFromPeer(), verdict(NFT_VERDICT.jump, chain)]] : [];
   return [
@@ -129,6 +137,7 @@ export function isolationChains(facts: RuleFacts): NewChain[] {
       name: 'forward',
       base: { type: 'filter', hook: NFT_HOOK.forward, priority: PRIORITY },
       rules: [
+        ...(hasHostLink ? [establishedTcp] : []),
         ...checkPeers('peer_replies'),
         [...fromOverlay, verdict(NFT_VERDICT.jump, 'cluster_ports')],
         [...fromBridge, verdict(NFT_VERDICT.goto, 'cluster_ports')],
@@ -137,6 +146,10 @@ export function isolationChains(facts: RuleFacts): NewChain[] {
     },
     ...(routing === undefined ? [] : [routingChain(routing)]),
   ];
+}
+
+function isTcp(): Uint8Array[] {
+  return [meta(META.l4proto), equals(Uint8Array.of(PROTOCOL_NUMBERS.tcp))];
 }
 
 function isFromPeer(): Uint8Array[] {
@@ -157,8 +170,7 @@ function isFromPeer(): Uint8Array[] {
 function peerChains(drop: readonly Uint8Array[]): NewChain[] {
   const pass = verdict(NFT_VERDICT.return);
   const tracked = [...connectionHas(CT.state, ESTABLISHED_OR_RELATED), pass];
-  const isTcp = [meta(META.l4proto), equals(Uint8Array.of(PROTOCOL_NUMBERS.tcp))];
-  const acknowledging = [...isTcp, payload(TRANSPORT_HEADER, TCP.flags, 1), ...hasAnyBit(TCP.ack), pass];
+  const acknowledging = [...isTcp(), payload(TRANSPORT_HEADER, TCP.flags, 1), ...hasAnyBit(TCP.ack), pass];
   return [
     { name: 'peer_replies', rules: [tracked, drop] },
     { name: 'peer_to_host', rules: [tracked, acknowledging, drop] },
