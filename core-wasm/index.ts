@@ -9,6 +9,8 @@ import { portExists as hasPort } from './tables/port';
 
 export { init } from './init';
 export { tick } from './pipeline/ageing';
+export { deferDatagrams, takeDatagramTurn } from './pipeline/fair-queue/datagrams';
+export { fromTapOrDefer, portIsShared, takeFrameTurn } from './pipeline/fair-queue/frames';
 export { fromTap } from './pipeline/from-tap';
 export { fromTunnel, queueEncrypted, setAlternatePort } from './pipeline/from-tunnel';
 export { countConnections } from './tables/connection-counts';

@@ -41,6 +41,7 @@ f.probe = ProtoField.uint16("overlayd.probe", "UDP payload of the probe")
 f.token = ProtoField.uint64("overlayd.token", "Token", base.HEX)
 f.wall = ProtoField.uint64("overlayd.wall", "Wall clock, ms since 1970")
 f.sender = ProtoField.uint32("overlayd.sender", "Sender index", base.HEX)
+f.sender_tag = ProtoField.uint16("overlayd.sender_tag", "Sender tag", base.HEX)
 f.receiver = ProtoField.uint32("overlayd.receiver", "Receiver index", base.HEX)
 f.psk = ProtoField.uint32("overlayd.psk", "Cluster key ID", base.HEX)
 f.ephemeral = ProtoField.bytes("overlayd.ephemeral", "Ephemeral key")
@@ -170,6 +171,9 @@ function overlayd.dissector(tvb, pinfo, root)
   if kind == 5 then
     tree:add(f.flags, tvb(1, 1)):add(f.wants_answer, tvb(1, 1))
     reserved = tvb(2, 2)
+  elseif kind == 4 then
+    tree:add(f.sender_tag, tvb(1, 2))
+    reserved = tvb(3, 1)
   elseif kind >= 16 then
     tree:add(f.flags, tvb(1, 1)):add(f.aside, tvb(1, 1))
     reserved = tvb(2, 2)

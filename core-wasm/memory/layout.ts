@@ -9,7 +9,7 @@
  *   ├────────┼─────────┼────────┼──────────┬───────────┬──────────┬───────┬───────┬────────┬──────────┐
  *   │ unused │ state   │ counts │ commands │ events    │ networks │ ports │ peers │ hashes │ flood    │
  *   ├────────┴─────────┴────────┴──┬───────┴───────────┴──┬───────┴───────┴───────┴─┬──────┴──────────┤
- *   │ FDB, 2^21 × 16 = 32 MiB      │ neighbours, 8 MiB    │ TAP slots, 64 × 66,048   │ rx buffers      │
+ *   │ FDB, 2^21 × 16 = 32 MiB      │ neighbours, 8 MiB    │ TAP slots, 64 × 66,048   │ rx, backlog     │
  *   ├──────────────────────────────┴──┬───────────────────┴─────────────┬──────────┬─┴─────────────────┤
  *   │ tx messages, 9 × 8,192 × 128    │ tx arenas, 9 × (2 MiB + slack)  │ out      │ FDB scratch      │
  *   ├─────────────────────────────────┼─────────────────────────────────┼──────────┴┬──────────────────┘
@@ -144,6 +144,8 @@ export const VERDICTS_LOST: u32 = STATE_POLICIES + 68;
 export const VERDICT_TAIL: u32 = STATE_POLICIES + 128;
 /** A Packet record for a frame that the core sends while it handles another, 256 bytes. */
 export const STATE_OWN_PACKET: u32 = STATE_POLICIES + 256;
+/** u32 first free block and u32 number of used blocks of the backlog (rings/backlog.ts). */
+export const STATE_BACKLOG: u32 = STATE_OWN_PACKET + 256;
 const STATE_END: u32 = STATE_BASE + 4096;
 
 // ── Counters ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -221,7 +223,19 @@ export const RX_CONTROL_BASE: u32 = RX_NAME_BASE + RX_VLEN * RX_NAME_SIZE;
 export const RX_IOV_BASE: u32 = RX_CONTROL_BASE + RX_VLEN * RX_CONTROL_SIZE;
 export const RX_DATA_SIZE: u32 = 65536;
 export const RX_DATA_BASE: u32 = RX_IOV_BASE + RX_VLEN * 16;
-const RX_END: u32 = RX_DATA_BASE + RX_VLEN * RX_DATA_SIZE;
+/** UDP_GRO merges at most this many datagrams into one message. */
+export const RX_MESSAGE_DATAGRAMS: u32 = 128;
+/** The two lanes of queues of the backlog, and the pool of their blocks (rings/backlog.ts). */
+export const BACKLOG_QUEUE_BITS: u32 = 12;
+export const BACKLOG_QUEUE_SIZE: u32 = 24;
+const LANE_SIZE: u32 = 16 + (BACKLOG_QUEUE_SIZE << BACKLOG_QUEUE_BITS);
+export const DATAGRAM_LANE: u32 = RX_DATA_BASE + RX_VLEN * RX_DATA_SIZE;
+export const FRAME_LANE: u32 = DATAGRAM_LANE + LANE_SIZE;
+export const BACKLOG_BASE: u32 = FRAME_LANE + LANE_SIZE;
+export const BACKLOG_BLOCKS: u32 = 128;
+/** Room for two whole messages or frames with their headers. */
+export const BACKLOG_BLOCK_SIZE: u32 = 2 * TAP_SLOT_SIZE + 256;
+const RX_END: u32 = BACKLOG_BASE + BACKLOG_BLOCKS * BACKLOG_BLOCK_SIZE;
 
 // ── Output queues ──────────────────────────────────────────────────────────────────────────────────────────
 /**
@@ -281,8 +295,7 @@ export const JOB_SIZE: u32 = 64;
 export const ENCRYPT_TABLE: u32 = WINDOW_BASE + SESSION_MAX * (WINDOW_BITS / 8);
 export const ENCRYPT_JOBS: u32 = 16384;
 export const DECRYPT_TABLE: u32 = ENCRYPT_TABLE + ENCRYPT_JOBS * JOB_SIZE;
-/** Enough jobs for RX_VLEN messages of at most 128 datagrams each. */
-export const DECRYPT_JOBS: u32 = RX_VLEN * 128;
+export const DECRYPT_JOBS: u32 = RX_VLEN * RX_MESSAGE_DATAGRAMS;
 /** The ring of handshake messages and probes for the control thread (rings/punt.ts). */
 export const PUNT_RING: u32 = DECRYPT_TABLE + DECRYPT_JOBS * JOB_SIZE;
 export const PUNT_SLOTS: u32 = 256;

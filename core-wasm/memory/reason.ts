@@ -239,5 +239,12 @@ export const REASON_POLICY_SPOOFED: u32 = 59;
  */
 export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
 
+// Fair queueing.
+/**
+ * A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP slows
+ * down in response. Other containers have their own queues.
+ */
+export const REASON_BACKLOG_FULL: u32 = 61;
+
 /** The number of reasons, which is the highest reason + 1. */
-export const REASONS: u32 = 61;
+export const REASONS: u32 = 62;

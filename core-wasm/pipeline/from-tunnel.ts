@@ -1,5 +1,5 @@
 /**
- * The entry point for datagrams from other hosts. The steps are, in the order of the functions below:
+ * The entry point for datagrams from other hosts, after fair-queue/ has chosen their order. The steps are, in the order of the functions below:
  *
  *   1. queue the encrypted datagrams of a whole batch for the cipher
  *   2. check that each message of recvmmsg comes from a peer or may reveal a new mapping, and split it into
@@ -52,8 +52,10 @@ import { outHasRoom } from '../rings/out';
 import { punt, puntProbe, puntStranger } from '../rings/punt';
 import {
   arm,
+  datagramCount,
   datagramSize,
   messageData,
+  messageIsRemoved,
   messageLength,
   messageName,
   messageNameLength,
@@ -113,7 +115,7 @@ export function setAlternatePort(isAlternate: u32): void {
   isAlternatePort = isAlternate != 0;
 }
 
-function senderOf(message: u32): u32 {
+export function senderOf(message: u32): u32 {
   const peer = findSender(messageName(message), messageNameLength(message));
   return isAlternatePort && peer != NO_PEER && !peerIsAcrossRouter(peer) ? NO_PEER : peer;
 }
@@ -187,6 +189,7 @@ export function fromTunnel(messages: u32): u32 {
 }
 
 function receive(message: u32, isResumed: bool): void {
+  if (messageIsRemoved(message)) return;
   if (messageTruncated(message)) {
     count(COUNTER_FROM_TUNNEL, 1);
     drop(REASON_TRUNCATED);
@@ -194,13 +197,9 @@ function receive(message: u32, isResumed: bool): void {
   }
   const length = messageLength(message);
   const size = datagramSize(message);
-  const datagrams: u32 = length == 0 ? 1 : (length + size - 1) / size;
+  const datagrams = datagramCount(message);
   const peer = senderOf(message);
-  if (!isResumed) {
-    count(COUNTER_FROM_TUNNEL, datagrams);
-    count(COUNTER_FROM_TUNNEL_BYTES, length);
-    if (peer != NO_PEER) peerCount(peer, PEER_RX_FRAMES, datagrams, length);
-  }
+  if (!isResumed) countReceived(peer, datagrams, length);
   const first: u32 = isResumed ? pausedDatagram : 0;
   if (peer == NO_PEER && !routerPeersExist()) {
     dropMany(REASON_NOT_A_MEMBER, datagrams - first);
@@ -223,6 +222,12 @@ function receive(message: u32, isResumed: bool): void {
     at += bytes;
     left -= bytes;
   }
+}
+
+export function countReceived(peer: u32, datagrams: u32, bytes: u32): void {
+  count(COUNTER_FROM_TUNNEL, datagrams);
+  count(COUNTER_FROM_TUNNEL_BYTES, bytes);
+  if (peer != NO_PEER) peerCount(peer, PEER_RX_FRAMES, datagrams, bytes);
 }
 
 /**

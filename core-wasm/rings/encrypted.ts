@@ -2,8 +2,11 @@
  * The format of encrypted datagrams, and the job tables that tell the worker which datagrams to encrypt or
  * decrypt in place.
  *
- *   type 4 @0 · zeros @1 · receiver index, big-endian @4 · counter, big-endian @8 · encrypted VXLAN header
+ *   type 4 @0 · sender tag, 2 bytes @1 · zero @3 · receiver index, big-endian @4 · counter, big-endian @8 · encrypted VXLAN header
  *   and frame @16 · tag 16
+ *
+ * The sender tag lets the receiver queue the datagrams of each container separately before it decrypts them
+ * (pipeline/fair-queue/). It is a keyed hash of the frame's source address, or 0 for none.
  *
  * The cipher is AES-256-GCM. The nonce is four zero bytes and the counter. The additional authenticated data
  * (AAD) is bytes 0 to 7, "ov1", and the plaintext length as a big-endian u16. No VXLAN header begins with 4,
@@ -34,6 +37,7 @@ import {
 } from '../memory/layout';
 import { peerRelayHeader } from '../tables/peer';
 import {
+  REASON_BACKLOG_FULL,
   REASON_BAD_SEAL,
   REASON_NONE,
   REASON_NO_SESSION,
@@ -43,6 +47,7 @@ import {
 import {
   NO_SESSION,
   findSession,
+  isBelowWindow,
   mayReceive,
   decryptHandle,
   acceptCounter,
@@ -51,6 +56,7 @@ import {
   nextCounter,
   sessionPeer,
 } from '../tables/session';
+import { isInBacklog } from './backlog';
 
 export const TYPE_ENCRYPTED: u32 = 4;
 /**
@@ -102,14 +108,23 @@ function writeAad(at: usize, header: u64, length: u32): void {
  * Writes the headers of a run of datagrams and queues the run for encryption. The caller must have just
  * reserved the counters, and must have left room for a header before and a tag after each datagram.
  */
-export function encryptRun(session: u32, start: usize, size: u32, datagrams: u32, bytes: u32): void {
+export function encryptRun(
+  session: u32,
+  tag: u32,
+  start: usize,
+  size: u32,
+  datagrams: u32,
+  bytes: u32,
+): void {
   const index = encryptJobs();
   assert(index < ENCRYPT_JOBS);
   store<u32>(STATE_ENCRYPT_COUNT, index + 1);
-  const header = (TYPE_ENCRYPTED as u64) | ((remoteIndex(session) as u64) << 32);
-  // The relay header is not authenticated, because relays change it. The receiver clears it before
-  // decrypting.
-  const marked = header | (peerRelayHeader(sessionPeer(session)) as u64);
+  // The relay header takes the place of the tag. It is not authenticated, because relays change it. The
+  // receiver clears it before decrypting.
+  const relayHeader = peerRelayHeader(sessionPeer(session));
+  const header =
+    ((TYPE_ENCRYPTED | (relayHeader ? 0 : tag << 8)) as u64) | ((remoteIndex(session) as u64) << 32);
+  const marked = header | (relayHeader as u64);
   // These are the counters that the caller reserved. OpenSSL writes the same values again.
   const first = nextCounter(session) - (datagrams as u64);
   let at = start;
@@ -162,7 +177,10 @@ export function queueDecrypt(peer: u32, at: usize, length: u32): bool {
   store<u64>(job, counter, 40);
   let refusal: u32 = REASON_NONE;
   if (session == NO_SESSION || sessionPeer(session) != peer) refusal = REASON_NO_SESSION;
-  else if (!mayReceive(session, counter)) refusal = REASON_REPLAY;
+  else if (!mayReceive(session, counter)) {
+    const hasWaitedTooLong = isInBacklog(at) && isBelowWindow(session, counter);
+    refusal = hasWaitedTooLong ? REASON_BACKLOG_FULL : REASON_REPLAY;
+  }
   store<u32>(job, refusal ? refusal << 8 : STATUS_PENDING, DECRYPT_STATUS);
   if (refusal) return true;
   store<f64>(job, decryptHandle(session));

@@ -3,7 +3,7 @@
  * sockaddr and room for control messages.
  *
  * The kernel overwrites msg_namelen and msg_controllen on every receive, so each message must be re-armed
- * after use.
+ * after use. A message can also describe datagrams in the backlog (backlog.ts), until it is re-armed.
  */
 import {
   RX_CONTROL_BASE,
@@ -25,7 +25,10 @@ const IPV6_TCLASS: u32 = 67;
 const SOL_UDP: u32 = 17;
 const UDP_GRO: u32 = 104;
 const CMSG_HEADER: u32 = 16;
+const CMSG_SPACE: u32 = 24;
 const MSG_TRUNC: u32 = 0x20;
+/** A flag in the padding at the end of struct mmsghdr. */
+const IS_REMOVED: usize = 60;
 
 /** sizeof struct sockaddr_in6. */
 const NAME_ROOM: u32 = 28;
@@ -34,8 +37,12 @@ function headerAt(message: u32): usize {
   return RX_TABLE + (message << 6);
 }
 
+function iovAt(message: u32): usize {
+  return RX_IOV_BASE + (message << 4);
+}
+
 export function messageData(message: u32): usize {
-  return RX_DATA_BASE + message * RX_DATA_SIZE;
+  return (load<u64>(iovAt(message)) - load<u64>(STATE_ADDRESS)) as usize;
 }
 
 export function messageName(message: u32): usize {
@@ -53,6 +60,46 @@ export function messageLength(message: u32): u32 {
 
 export function messageTruncated(message: u32): bool {
   return (load<u32>(headerAt(message), 48) & MSG_TRUNC) != 0 || messageLength(message) > RX_DATA_SIZE;
+}
+
+/** Call after datagrams were removed from a message. */
+export function shortenMessage(message: u32, length: u32): void {
+  store<u32>(headerAt(message), length, 56);
+  store<bool>(headerAt(message), length == 0, IS_REMOVED);
+}
+
+/** True if all datagrams were removed from the message. Its length alone would mean one empty datagram. */
+export function messageIsRemoved(message: u32): bool {
+  return load<bool>(headerAt(message), IS_REMOVED);
+}
+
+/** Fills in an armed message as if recvmmsg had received the datagrams at `data`. */
+export function presentMessage(
+  message: u32,
+  data: usize,
+  length: u32,
+  size: u32,
+  tos: u32,
+  name: usize,
+  nameLength: u32,
+): void {
+  const header = headerAt(message);
+  const control: usize = RX_CONTROL_BASE + message * RX_CONTROL_SIZE;
+  store<u64>(iovAt(message), load<u64>(STATE_ADDRESS) + (data as u64));
+  memory.copy(messageName(message), name, NAME_ROOM);
+  store<u32>(header, nameLength, 8);
+  store<u64>(header, 2 * CMSG_SPACE, 40);
+  store<u32>(header, length, 56);
+  writeControl(control, SOL_UDP, UDP_GRO, size);
+  if (nameLength == NAME_ROOM) writeControl(control + CMSG_SPACE, SOL_IPV6, IPV6_TCLASS, tos);
+  else writeControl(control + CMSG_SPACE, SOL_IP, IP_TOS, tos);
+}
+
+function writeControl(at: usize, level: u32, type: u32, value: u32): void {
+  store<u64>(at, CMSG_HEADER + 4);
+  store<u32>(at, level, 8);
+  store<u32>(at, type, 12);
+  store<u32>(at, value, CMSG_HEADER);
 }
 
 /** Returns the address of the data of a control message, or 0 if the kernel sent none of this kind. */
@@ -98,12 +145,18 @@ export function datagramSize(message: u32): u32 {
   return segment == 0 || segment > length ? length : segment;
 }
 
+/** An empty message is one empty datagram. */
+export function datagramCount(message: u32): u32 {
+  const size = datagramSize(message);
+  return size == 0 ? 1 : (messageLength(message) + size - 1) / size;
+}
+
 /** Prepares a message header for the next recvmmsg. */
 export function arm(message: u32): void {
   const base = load<u64>(STATE_ADDRESS);
   const header = headerAt(message);
-  const iov: usize = RX_IOV_BASE + (message << 4);
-  store<u64>(iov, base + (messageData(message) as u64));
+  const iov = iovAt(message);
+  store<u64>(iov, base + ((RX_DATA_BASE + message * RX_DATA_SIZE) as u64));
   store<u64>(iov, RX_DATA_SIZE, 8);
   store<u64>(header, base + (messageName(message) as u64));
   store<u64>(header, NAME_ROOM, 8);

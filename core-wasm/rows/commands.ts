@@ -108,6 +108,7 @@ import {
   peerSetKernelLimit,
 } from '../tables/peer';
 import { policyForget, policyPut, policyRenew, portHasPolicy, ruleStage, setOldHost } from '../tables/policy';
+import { orphanFramesOf } from '../pipeline/fair-queue/frames';
 import { PORT_IPS, PORT_MACS, portAt, portExists, portForget, portNetwork, portPut } from '../tables/port';
 import { serviceAt, serviceExists, serviceForget, serviceNetwork, servicePut } from '../tables/service';
 import { sessionForget, sessionPut, sessionUse, sessionsDropPeer } from '../tables/session';
@@ -295,6 +296,7 @@ function dropPolicy(port: u32): void {
 }
 
 function dropPortRows(port: u32): void {
+  orphanFramesOf(port);
   fdbDropDestination(FDB_LOCAL, port, load<u32>(portAt(port), PORT_MACS));
   neighbourDropPort(port, load<u32>(portAt(port), PORT_IPS));
 }

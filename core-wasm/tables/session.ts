@@ -86,6 +86,12 @@ export function mayReceive(session: u32, counter: u64): bool {
   return isFresh(session, load<u64>(sessionAt(session), SESSION_HIGHEST), counter);
 }
 
+/** True if so many later datagrams have been received that the window no longer covers the counter. */
+export function isBelowWindow(session: u32, counter: u64): bool {
+  const highest = load<u64>(sessionAt(session), SESSION_HIGHEST);
+  return counter < highest && highest - counter >= WINDOW;
+}
+
 /**
  * Records the counter of a decrypted datagram in the replay window. Returns false if the datagram is a
  * replay.

@@ -11,8 +11,8 @@ import { concat, label } from './crypto.ts';
  *   2 response (80)            type 1 · 0 ×3 · receiver index 4 · ephemeral 32
  *                              · encrypted [sender index 4 · version, versions 3 · 0] 24 · mac1 16
  *   3 cookie reply (56)        type 1 · 0 ×3 · receiver index 4 · nonce 16 · encrypted [cookie 16] 32
- *   4 data (32 + plaintext)    type 1 · 0 ×3 · receiver index 4 · counter 8 · encrypted [VXLAN header 8 ·
- *                              frame] · tag 16
+ *   4 data (32 + plaintext)    type 1 · sender tag 2 · 0 · receiver index 4 · counter 8 · encrypted [VXLAN
+ *                              header 8 · frame] · tag 16
  *   5 keepalive (32)           type 1 · flags 1 · 0 ×2 · receiver index 4 · counter 8 · tag 16
  *
  * Types 1 and 2 are the messages of Noise_IKpsk2_25519_AESGCM_SHA256 with a header before and MACs after

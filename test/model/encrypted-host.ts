@@ -46,9 +46,11 @@ export class EncryptedHost {
   }
 
   receive(from: string, data: Uint8Array, segment?: number): void {
-    this.h.tunnel(from, data, segment, (messages) =>
-      decryptReceived(this.h.core.exports, this.#cipher, messages),
-    );
+    this.h.tunnel(from, data, segment, (messages) => this.decrypt(messages));
+  }
+
+  decrypt(messages: number): void {
+    decryptReceived(this.h.core.exports, this.#cipher, messages);
   }
 
   close(): void {

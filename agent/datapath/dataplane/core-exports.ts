@@ -46,6 +46,28 @@ export interface CoreExports {
   /** While this is 1, `queueEncrypted` and `fromTunnel` know only the peers across a router. */
   setAlternatePort(isAlternate: 0 | 1): void;
 
+  // Fair queueing (core-wasm/pipeline/fair-queue/). A loop that defers input must also take the turns.
+
+  /** Like `fromTap`, but a busy sender's frame from a shared TAP goes to its queue. */
+  fromTapOrDefer(port: number, slot: number, length: number): number;
+  /** 1 if the port's TAP carries the frames of several containers. */
+  portIsShared(port: number): number;
+  /**
+   * Handles the frames whose turn it is, and returns their bytes. Flush the output before and after.
+   * `isDrained` says that all shared TAPs are empty. In that case, 0 means that no frame waits.
+   */
+  takeFrameTurn(isDrained: boolean): number;
+  /**
+   * Moves the datagrams of busy senders from the received messages to their queues. Call it before
+   * `queueEncrypted`. `isDrained` says that the socket has no further messages.
+   */
+  deferDatagrams(count: number, isDrained: boolean): void;
+  /**
+   * Fills the receive table from the queue whose turn it is, and returns the number of messages. `isDrained`
+   * says that all sockets are empty. In that case, 0 means that no datagram waits.
+   */
+  takeDatagramTurn(isDrained: boolean): number;
+
   /**
    * Queues the encrypted datagrams in the received messages for decryption, and returns their number. Call it
    * before `fromTunnel`. The caller decrypts them in place, and writes DECRYPT_OK as the status of each job

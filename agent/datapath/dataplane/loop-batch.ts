@@ -3,24 +3,25 @@
  * only makes the system calls. One iteration has these steps:
  *
  *   1 tick      update the core's clock and the heartbeat
- *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its batch is full →
- *               core.fromTap
+ *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its turn ends →
+ *               core.fromTap, also for the queued frames whose turn it is
  *   3 push      encrypt, sendmmsg every transmit table, and write every out record to its TAP (tap-writes.ts)
  *   4 receive   recvmmsg → run pending commands → decrypt → core.fromTunnel → write out records, send relayed
- *               datagrams
+ *               datagrams; then the same for the queued datagrams whose turn it is
  *   5 control   run commands, adopt and release TAPs (port-board.ts), and notify the main thread of pending
  *               events
  *   6 sleep     poll if steps 2 and 4 found little work. During a flood of small frames, sleep for a fixed
  *               time instead (moderation.ts).
  *
  * Measurements: under load, reading until empty and polling last is 8–14 % faster than reading only what poll
- * reports. More than 4 messages per recvmmsg gain nothing, and separate threads for sending and receiving are
+ * reports. Separate threads for sending and receiving are
  * slower. Light traffic of small packets is the exception: there, polling at once and reading only the ready
  * descriptors saves empty system calls on every hop of a round trip.
  *
- * Fairness: a TAP's turn ends after one batch of frames, or when its frames have caused many writes (one
- * broadcast to 2,000 ports is 2,000 writes). The tunnel socket is read after each batch, and the next
- * iteration continues with the next TAP.
+ * Fairness: a TAP's turn ends after one batch of frames or TURN_BYTES, or when its frames have caused many
+ * writes (one broadcast to 2,000 ports is 2,000 writes). The tunnel socket is read after each batch, and the
+ * next iteration continues with the next TAP. Where containers share a descriptor, the core queues the input of
+ * the busy ones (core-wasm/pipeline/fair-queue/).
  *
  * This is the hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The
  * thread's event loop never runs, so the main thread wakes and stops it through the control block and an
@@ -55,7 +56,7 @@ import { RingWrites, TapWrites } from './tap-writes.ts';
 import type { WorkerMessage, WorkerOptions } from './worker-options.ts';
 
 const MMSGHDR_SIZE = 64;
-const RECEIVE_MESSAGES = 4;
+const RECEIVE_MESSAGES = 8;
 const COMMANDS_PER_ITERATION = 256;
 const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
 const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
@@ -70,6 +71,13 @@ const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
 /** The limit of TAP frames per iteration, so that the clock, commands and the heartbeat are not starved. */
 const FRAMES_PER_ITERATION = 1024;
 const WRITES_PER_VISIT = 1024;
+/**
+ * A TAP's turn ends after this many bytes, which four super-frames exceed. Shorter turns cost a tenth of the
+ * throughput, and gain no latency.
+ */
+const TURN_BYTES = 224 * 1024;
+/** The turns that the core's queues get in a row. Together they do about as much work as a TAP's turn. */
+const QUEUE_TURNS = 2;
 /**
  * Output is flushed after this many bytes were read, so that the data is still in the CPU cache and few
  * buffers are touched.
@@ -132,6 +140,9 @@ export class BatchLoop {
   #turn = 0;
   /** True if this iteration has emptied every descriptor that it read. */
   #isDrained = false;
+  /** The same for the descriptors whose input the core queues by sender. */
+  #areSharedTapsDrained = true;
+  #areSocketsDrained = true;
   /** True if this iteration follows a poll during light traffic. */
   #isLight = false;
   /** True if the previous iteration read no frame from any TAP. */
@@ -275,8 +286,10 @@ export class BatchLoop {
     const whole = all || taps.isCrowded;
     this.#read = 0;
     this.#written = 0;
+    this.#areSharedTapsDrained = true;
     let bytes = 0;
     let batchEnd = this.#tapBatch;
+    let bytesEnd = TURN_BYTES;
     for (
       let visits = taps.count;
       visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION;
@@ -287,16 +300,24 @@ export class BatchLoop {
         this.#turn++;
         continue;
       }
-      if (this.#read >= batchEnd || this.#written >= WRITES_PER_VISIT) {
+      if (this.#read >= batchEnd || bytes >= bytesEnd || this.#written >= WRITES_PER_VISIT) {
         this.#push();
         bytes += this.#receive();
         batchEnd = this.#read + this.#tapBatch;
+        bytesEnd = bytes + TURN_BYTES;
         this.#written = 0;
         if (this.#turn >= taps.count) continue; // A command may have removed TAPs.
       }
       bytes += this.#visit(this.#turn);
     }
     if (this.#slot > 0) this.#push();
+    for (let turn = 0; turn < QUEUE_TURNS; turn++) {
+      const waited = this.#core.takeFrameTurn(this.#areSharedTapsDrained);
+      if (waited === 0) break;
+      this.#isDrained = false;
+      bytes += waited;
+      this.#push();
+    }
     return bytes;
   }
 
@@ -319,7 +340,7 @@ export class BatchLoop {
     let bytes = 0;
     let frames = 0;
     let isEmpty = false;
-    while (!isEmpty && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
+    while (!isEmpty && bytes < TURN_BYTES && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
       const asked = Math.min(wanted, this.#tapBatch - frames, this.#slots - this.#slot);
       const count = this.#tapReads.read(fd, this.#slot, asked);
       if (count === GONE) return GONE;
@@ -335,6 +356,7 @@ export class BatchLoop {
       }
     }
     if (!isEmpty) this.#isDrained = false;
+    if (!isEmpty && this.#core.portIsShared(port) !== 0) this.#areSharedTapsDrained = false;
     const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
     this.#wanted[port] =
       isSlow || frames <= 1 ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
@@ -348,7 +370,7 @@ export class BatchLoop {
     this.#read++;
     this.#slot = slot + 1;
     this.#held += length;
-    const isFull = this.#core.fromTap(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
+    const isFull = this.#core.fromTapOrDefer(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
     // Queued output may point into a slot, so slots can be reused only after a push.
     if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
     else if (isFull) this.#flush();
@@ -448,29 +470,49 @@ export class BatchLoop {
   }
 
   #receive(): number {
-    const bytes = this.#receiveFrom(this.#receiveFd);
-    if (!this.#hasAlternatePort) return bytes;
-    this.#core.setAlternatePort(1);
-    const more = this.#receiveFrom(this.#routerFd);
-    this.#core.setAlternatePort(0);
-    return bytes + more;
+    this.#areSocketsDrained = true;
+    let bytes = this.#receiveFrom(this.#receiveFd);
+    if (this.#hasAlternatePort) {
+      this.#core.setAlternatePort(1);
+      bytes += this.#receiveFrom(this.#routerFd);
+      this.#core.setAlternatePort(0);
+    }
+    if (!this.#areSocketsDrained) this.#isDrained = false;
+    for (let turn = 0; turn < QUEUE_TURNS; turn++) {
+      const count = this.#core.takeDatagramTurn(this.#areSocketsDrained);
+      if (count === 0) break;
+      this.#isDrained = false;
+      bytes += this.#bytesOf(count);
+      this.#handleMessages(count);
+    }
+    return bytes;
   }
 
   #receiveFrom(fd: number): number {
     const count = recvmmsgAt(fd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
     if (count <= 0) return 0;
-    if (count === RECEIVE_MESSAGES) this.#isDrained = false;
-    let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
-    for (let i = 0; i < count; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
+    if (count === RECEIVE_MESSAGES) this.#areSocketsDrained = false;
+    const bytes = this.#bytesOf(count);
     // The datagrams may depend on a command that was queued just before they were sent, such as a new
     // session.
     this.#runCommands();
+    this.#core.deferDatagrams(count, count < RECEIVE_MESSAGES);
+    this.#handleMessages(count);
+    return bytes;
+  }
+
+  #bytesOf(messages: number): number {
+    let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
+    for (let i = 0; i < messages; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
+    return bytes;
+  }
+
+  #handleMessages(count: number): void {
     decryptReceived(this.#core, this.#cipher, count);
     let left = this.#core.fromTunnel(count);
     for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
     if (left !== 0) this.#transmit();
     this.#deliver();
-    return bytes;
   }
 
   #runCommands(): void {

@@ -40,6 +40,7 @@ import {
 import { takeCounters } from '../../tables/session';
 import { largestSegment, segmentCount } from '../parse/offload';
 import { Packet } from '../parse/packet';
+import { senderHash } from '../parse/sender';
 import { maxFrameTo } from './path-mtu';
 import { segment, segmentStride } from './segment';
 
@@ -48,6 +49,8 @@ import { segment, segmentStride } from './segment';
  * UDP source port.
  */
 const TABLE_SHIFT: u64 = 61;
+/** The top 16 bits of the sender's hash are its tag (rings/encrypted.ts). */
+const TAG_SHIFT: u64 = 48;
 
 /** The transmit table of the frame that was encapsulated last. */
 let table: u32 = 0;
@@ -104,7 +107,10 @@ function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u
   const session = load<u32>(peerAt(peer), PEER_SESSION);
   if (!session) return REASON_NO_SESSION;
   if (largestSegment(packet) > maxFrameTo(peer, network)) return REASON_TOO_BIG;
-  table = pathCrossesRouter(peer) ? DATA_PORT_TABLE : tableOfTuple(packet);
+  const sender = senderHash(packet.frame, packet.length);
+  if (pathCrossesRouter(peer)) table = DATA_PORT_TABLE;
+  // A relayed datagram has no room for the sender tag, so its source port must tell the senders apart.
+  else table = peerIsRelayed(peer) ? ((sender >> TABLE_SHIFT) as u32) : tableOfTuple(packet);
   const bytes = encryptHasRoom()
     ? encapsulate(packet, network, 0, ENCRYPTED_HEADER_SIZE, ENCRYPTION_OVERHEAD - ENCRYPTED_HEADER_SIZE)
     : 0;
@@ -115,7 +121,7 @@ function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u
   const stride = segmentStride(packet, ENCRYPTION_OVERHEAD);
   // The cipher's job is queued first, so that the transmit table never contains datagrams that will not be
   // encrypted.
-  encryptRun(session - 1, start, stride, datagrams, bytes);
+  encryptRun(session - 1, max((sender >> TAG_SHIFT) as u32, 1), start, stride, datagrams, bytes);
   arenaKeep(table, bytes);
   return post(table, peer, start, stride, datagrams, bytes, verdict);
 }

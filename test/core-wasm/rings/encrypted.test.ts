@@ -4,7 +4,7 @@
  */
 import { createCipheriv } from 'node:crypto';
 import t from 'tap';
-import { concat, mac, mustEqual, u32 } from '../../model/bytes.ts';
+import { concat, mac, mustEqual, read16, u16, u32 } from '../../model/bytes.ts';
 import { BROADCAST, GSO, MAC_A, MAC_B, arp, ethernet, pattern, tcp, vnet } from '../../model/frame.ts';
 import { vxlan } from '../../model/harness.ts';
 import { ENCRYPTED_NET, ENCRYPTED_VNI, encryptedPair } from '../../model/encrypted-host.ts';
@@ -19,8 +19,8 @@ const RUN = 50;
 const plain = (to: string, from = MAC_A): Uint8Array => ethernet(to, from, 0x88b5, pattern(50));
 
 /** The format of core-wasm/rings/encrypted.ts, written a second time. */
-function reference(key: Uint8Array, index: number, counter: bigint, text: Uint8Array): Uint8Array {
-  const header = concat(Uint8Array.of(4, 0, 0, 0), u32(index));
+function reference(key: Uint8Array, index: number, counter: bigint, text: Uint8Array, tag = 0): Uint8Array {
+  const header = concat(Uint8Array.of(4), u16(tag), Uint8Array.of(0), u32(index));
   const wire = Buffer.alloc(8);
   wire.writeBigUInt64BE(counter);
   const cipher = createCipheriv('aes-256-gcm', key, concat(new Uint8Array(4), wire));
@@ -43,7 +43,9 @@ for (const build of ['release', 'debug'] as const) {
         const [datagram = new Uint8Array(), ...rest] = a.sent();
         sub.equal(rest.length, 0);
         const inside = vxlan(ENCRYPTED_VNI, plain(MAC_B));
-        mustEqual([datagram], [reference(KEY, 0x0b0b0b0b, BigInt(i), inside)]);
+        const tag = read16(datagram, 1);
+        sub.not(tag, 0, 'it has a sender tag');
+        mustEqual([datagram], [reference(KEY, 0x0b0b0b0b, BigInt(i), inside, tag)]);
         b.receive(A, datagram);
         mustEqual(
           b.h.outs().map((o) => o.frame),
