@@ -53,6 +53,7 @@ const ALL_PACKAGES: Packages = {
   tcpdump: 'tcpdump',
   tshark: 'tshark',
   ufw: 'ufw',
+  wrk: 'wrk',
   zsh: 'zsh',
   '/usr/include/stdio.h': 'libc6-dev',
   '/lib/systemd/systemd': 'systemd',

@@ -1,6 +1,6 @@
 /**
- * Runs one short round of the benchmark's rows for pods and for a busy host. No ratio is judged. The command
- * itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from halting.
+ * Runs one short round of the benchmark's rows for pods, applications and a busy host. No ratio is judged.
+ * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from halting.
  */
 import tap from 'tap';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
@@ -12,10 +12,10 @@ import { missing, rootTest } from '../netns/guard.ts';
 tap.setTimeout(600_000);
 
 rootTest(
-  'the benchmark measures pods and a busy host',
-  kubernetesProblem() ?? missing(['iperf3']),
+  'the benchmark measures pods, applications and a busy host',
+  kubernetesProblem() ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
   async (t) => {
-    const rows = COMPARISONS.filter(({ id }) => /^(pods|busy)\//.test(id));
+    const rows = COMPARISONS.filter(({ id }) => /^(pods|apps-encrypted|busy)\//.test(id));
     const { values, failures } = await runRounds(rows, {
       runs: 1,
       seconds: 1,
@@ -25,7 +25,7 @@ rootTest(
       progress: (line) => t.comment(line),
     });
     t.strictSame(failures, []);
-    t.equal(values.size, 7);
+    t.equal(values.size, 13);
     for (const [{ id }, { subject, reference }] of values) {
       t.ok(subject[0]?.value && reference[0]?.value, `both sides of ${id} carry traffic`);
     }
