@@ -105,13 +105,13 @@ async function rollout(t: Test): Promise<void> {
   await next.ready();
   t.same(nodes.conditionOf(host), before, 'no rollout has changed the condition');
 
-  const pods = [];
   while ((await next.status()).kubernetes?.problem?.includes('no address is free') !== true)
-    pods.push(await nodes.addPod(next));
-  t.match(await nodes.untilReason(host, 'NoPodAddress'), { status: 'True' });
+    await nodes.addPod(next);
   t.match(await finding(next, /no address is free/), { severity: 'error' });
-  await pods[0]!.remove();
-  await nodes.untilReason(host, UP);
+  // The daemon replaces this condition with its own view of the Node.
+  const conditions = [{ type: 'NetworkUnavailable', status: 'True', reason: 'CalicoIsDown' }];
+  server.put('nodes', { ...server.get('nodes', host.name)!, status: { conditions } });
+  t.match(await nodes.untilReason(host, UP), { status: 'False' }, 'a full podCIDR is no outage');
 }
 
 async function wrongManifest(t: Test): Promise<void> {
@@ -145,7 +145,7 @@ async function absentDaemon(t: Test): Promise<void> {
 const SCENARIOS = withSoak(
   [
     ['a Node reports a failed start and a missing route, and recovers by itself', brokenNode],
-    ['a rollout waits for the API objects and changes no condition, unlike a full podCIDR', rollout],
+    ['a rollout waits for the API objects, and neither it nor a full podCIDR sets the condition', rollout],
   ],
   [
     ['a Node reports wrong options and missing rights', wrongManifest],

@@ -1,11 +1,15 @@
 /**
  * Sets and clears the Node condition `NetworkUnavailable`. While it is true, Kubernetes taints the Node,
- * which then gets no new pods and keeps its running ones.
+ * which then gets no new pods and keeps its running ones. Load balancers and autoscalers read it too.
  *
  * Each daemon reports its own Node, and replaces what an earlier pod network has left. A daemon that stops
  * writes nothing, so a restart changes no condition. The keeper reports a daemon that stays away.
+ *
+ * A cloud's route controller writes the same condition, and insists on its own reason. A false condition
+ * is therefore accepted from any writer. An outage is written again whenever another writer has cleared it.
  */
 import { Backoff } from '../../../proto/backoff.ts';
+import { getOrInsert } from '../../../proto/maps.ts';
 import { CAUSE } from '../../platform/base/causes.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { findingOf } from '../../platform/base/finding.ts';
@@ -21,19 +25,27 @@ import type { Situation } from './situation.ts';
 const OUTAGE_MS = 10_000;
 /** The kubelet restarts a crashed daemon within this time, unless it keeps crashing. */
 const DOWN_MS = 60_000;
+/** The pause between writes while another program keeps overwriting them. */
+const REWRITE_MS = { min: 1_000, max: 30_000 };
+/** The doctor reports another writer for this long after its last write. */
+const RIVAL_MS = 120_000;
 const MESSAGE_MAX = 1_000;
 const UP = { status: 'False', reason: 'OverlaydIsUp', message: 'overlayd provides the pod network.' };
 
+const OUTAGE_REASONS = [
+  'OverlaydStartFailed',
+  'OverlaydIsDown',
+  'NotAdmitted',
+  'NoPodNetwork',
+  'NoRouteToPods',
+  'NoPodAddress',
+  'NoNetworkPolicies',
+] as const;
+const OWN_REASONS: ReadonlySet<string | undefined> = new Set([UP.reason, ...OUTAGE_REASONS]);
+
 /** Why new pods would have no network. */
 export interface Outage {
-  readonly reason:
-    | 'OverlaydStartFailed'
-    | 'OverlaydIsDown'
-    | 'NotAdmitted'
-    | 'NoPodNetwork'
-    | 'NoRouteToPods'
-    | 'NoPodAddress'
-    | 'NoNetworkPolicies';
+  readonly reason: (typeof OUTAGE_REASONS)[number];
   readonly what: string;
   readonly cure?: string | undefined;
 }
@@ -45,8 +57,8 @@ function changeOf({ condition }: KubernetesNode, outage: Outage | undefined): ob
   const message = [outage?.what, outage?.cure ?? []].flat().join('. ').slice(0, MESSAGE_MAX);
   const next = outage === undefined ? UP : { status: 'True', reason: outage.reason, message };
   const isSameStatus = condition?.status === next.status;
-  if (isSameStatus && condition.reason === next.reason && condition.message === next.message)
-    return undefined;
+  const isSameText = condition?.reason === next.reason && condition.message === next.message;
+  if (isSameStatus && (outage === undefined || isSameText)) return undefined;
   const time = new Date(wallMs()).toISOString().replace(/\.\d+Z$/, 'Z');
   return {
     type: NETWORK_UNAVAILABLE,
@@ -82,9 +94,12 @@ export interface OwnConditionParts {
 export class OwnCondition {
   readonly #failure: LastFailure;
   readonly #parts: OwnConditionParts;
-  /** Another program may keep writing the same condition. */
-  readonly #writes = new Backoff(1_000, 30_000);
+  readonly #writes = new Backoff(REWRITE_MS.min, REWRITE_MS.max);
   #outageSinceMs: number | undefined;
+  /** Whether this daemon has written the condition since the last start or end of an outage. */
+  #hasWritten = false;
+  /** The last condition with which another program has contradicted this daemon's. */
+  #rival: { readonly text: string; readonly atMs: number } | undefined;
 
   constructor(parts: OwnConditionParts) {
     this.#parts = parts;
@@ -97,7 +112,11 @@ export class OwnCondition {
   /** Call once a second. Never rejects. Steps must not overlap. */
   async step(now: number, outage: Outage | undefined): Promise<void> {
     const { self, api, nodes, log } = this.#parts;
-    if ((outage === undefined) !== (this.#outageSinceMs === undefined)) this.#writes.reset();
+    if ((outage === undefined) !== (this.#outageSinceMs === undefined)) {
+      this.#writes.reset();
+      this.#hasWritten = false;
+    }
+    if (this.#rival !== undefined && now - this.#rival.atMs > RIVAL_MS) this.#rival = undefined;
     this.#outageSinceMs = outage && (this.#outageSinceMs ?? now);
     const node = nodes.objects.get(self);
     if (node === undefined || nodes.problem !== undefined || changeOf(node, outage) === undefined)
@@ -107,8 +126,12 @@ export class OwnCondition {
     try {
       await setCondition(api, self, node, outage);
       this.#failure.clear();
-      if (outage !== undefined) log.warn({}, `this Node gets no new pods: ${outage.what}`);
-      else if (node.condition?.status === 'True') log.info({}, 'this Node gets new pods again');
+      const { status, reason } = node.condition ?? {};
+      const isOverwritten = this.#hasWritten && status !== undefined && !OWN_REASONS.has(reason);
+      this.#hasWritten = true;
+      if (isOverwritten) this.#rival = { text: `${status} (${reason ?? 'no reason'})`, atMs: now };
+      else if (outage !== undefined) log.warn({}, `this Node gets no new pods: ${outage.what}`);
+      else if (status === 'True') log.info({}, 'this Node gets new pods again');
     } catch (error) {
       this.#failure.record(error as Error);
     }
@@ -124,7 +147,7 @@ export class OwnCondition {
       const what = `this Node ${effect} its condition ${NETWORK_UNAVAILABLE}: ${error.message}`;
       return [{ ...findingOf('kubernetes', error), severity: isSet ? 'error' : 'warn', what }];
     }
-    if (node === undefined || !this.#isCutOff(node)) return [];
+    if (node === undefined || !this.#isCutOff(node)) return this.#checkRival();
     const what = 'this Node gets no new pods, because it reaches no other Node';
     return [
       {
@@ -133,6 +156,18 @@ export class OwnCondition {
         what,
         cure: 'Check that overlayd runs on the other Nodes, and that the gossip port is open between them.',
         possibleCauses: [CAUSE.alone],
+      },
+    ];
+  }
+
+  #checkRival(): Finding[] {
+    if (this.#rival === undefined) return [];
+    return [
+      {
+        check: 'kubernetes',
+        severity: 'warn',
+        what: `another program has overwritten this Node's condition ${NETWORK_UNAVAILABLE} with ${this.#rival.text}, so the scheduler is misinformed at times`,
+        cure: 'Run the cloud controller manager with --configure-cloud-routes=false, and remove any other pod network.',
       },
     ];
   }
@@ -148,13 +183,23 @@ export class OwnCondition {
   }
 }
 
+/** The keeper's reports during one absence of a daemon. */
+interface Absence {
+  readonly writes: Backoff;
+  /** The reason of the condition that the last report has replaced. */
+  replaced?: string;
+  /** The daemon has cleared a report, so it runs after all. */
+  isRefuted?: boolean;
+}
+
 /**
- * The keeper's part. It reports each absence once, so that a daemon that runs after all has the last word.
+ * The keeper's part. It repeats a report that another program has cleared, but not one that the daemon has
+ * cleared, so that a daemon that runs after all has the last word.
  */
 export class AbsentDaemons {
   readonly #api: StatusApi;
   readonly #self: string;
-  #reported = new Set<string>();
+  readonly #absences = new Map<string, Absence>();
 
   constructor(api: StatusApi, self: string) {
     this.#api = api;
@@ -162,23 +207,42 @@ export class AbsentDaemons {
   }
 
   /** Throws KubernetesError. */
-  async report({ nodes, members, hasLasted }: Omit<Situation, 'secret'>): Promise<void> {
+  async report({ now, nodes, members, hasLasted }: Omit<Situation, 'secret'>): Promise<void> {
     const isDown = (name: string): boolean => members.get(name)?.addr === undefined;
+    // A daemon of 0.3.0 never clears the condition. The version of a host that is down may be unknown.
+    const isOutdated = (name: string): boolean => members.get(name)?.isOutdated === true;
     const all = [...nodes.objects].filter(([name]) => members.has(name));
-    this.#reported = new Set(all.flatMap(([name]) => (isDown(name) && this.#reported.has(name) ? name : [])));
+    for (const name of this.#absences.keys())
+      if (!members.has(name) || !isDown(name)) this.#absences.delete(name);
     const working = all.filter(([, node]) => isWorking(node));
     // A keeper that misses most of the working Nodes is probably cut off itself.
     if (2 * working.filter(([name]) => isDown(name)).length > working.length) return;
-    // A daemon of 0.3.0 sets no condition, and would not clear this one.
-    const absent = all.filter(([name, { condition }]) => isDown(name) && condition?.reason === UP.reason);
-    for (const [name, node] of absent.filter(([each]) => hasLasted(`absent ${each}`, DOWN_MS))) {
-      if (this.#reported.has(name)) continue;
-      await setCondition(this.#api, name, node, {
-        reason: 'OverlaydIsDown',
-        what: `Node "${this.#self}" has not reached overlayd on this Node for a minute`,
-        cure: 'Check the overlayd pod of this Node, and that its gossip port is open.',
-      });
-      this.#reported.add(name);
+    const absent = all
+      .filter(([name]) => isDown(name) && !isOutdated(name))
+      .filter(([name]) => hasLasted(`absent ${name}`, DOWN_MS));
+    for (const [name, node] of absent) await this.#reportAbsence(now, name, node);
+    for (const [name, node] of all)
+      if (isOutdated(name) && !isDown(name) && node.condition?.reason === 'OverlaydIsDown')
+        await setCondition(this.#api, name, node, undefined);
+  }
+
+  async #reportAbsence(now: number, name: string, node: KubernetesNode): Promise<void> {
+    const { status, reason = '' } = node.condition ?? {};
+    if (status !== 'False') return;
+    const absence = getOrInsert(this.#absences, name, (): Absence => ({
+      writes: new Backoff(REWRITE_MS.min, REWRITE_MS.max),
+    }));
+    if (reason === UP.reason && absence.replaced !== undefined) {
+      // If the report has replaced this same reason, the copy of the Node may only be lagging.
+      absence.isRefuted ||= absence.replaced !== UP.reason;
+      return;
     }
+    if (absence.isRefuted === true || !absence.writes.take(now)) return;
+    await setCondition(this.#api, name, node, {
+      reason: 'OverlaydIsDown',
+      what: `Node "${this.#self}" has not reached overlayd on this Node for a minute`,
+      cure: 'Check the overlayd pod of this Node, and that its gossip port is open.',
+    });
+    absence.replaced = reason;
   }
 }

@@ -168,8 +168,8 @@ export class KubernetesFeature implements Feature {
   }
 
   /**
-   * A Node that has given addresses to pods stays ready when it runs out of them, or a rollout would stall
-   * there.
+   * A Node that has given addresses to pods stays ready when it runs out of them. Otherwise a rollout would
+   * stall there, and load balancers would avoid its working pods.
    */
   #whyUnaddressed(): string | undefined {
     const { podCidr, pools, whyNoAddress } = this.#parts;
@@ -222,7 +222,7 @@ export class KubernetesFeature implements Feature {
     if (!this.#parts.isMember()) return as('NotAdmitted', problems('not-admitted'));
     return (
       as('NoRouteToPods', this.#checkRoute()) ??
-      as('NoPodAddress', this.#checkAddresses()) ??
+      as('NoPodAddress', this.#whyUnaddressed() === undefined ? [] : this.#checkAddresses()) ??
       as('NoPodNetwork', this.isReady ? [] : problems('no-pod-network')) ??
       as('NoNetworkPolicies', this.#checkLists())
     );

@@ -7,6 +7,7 @@ import type { KubernetesNode } from '../../../../agent/runtimes/kubernetes/nodes
 import { recordingLog } from '../../recording-log.ts';
 
 const NO_ROUTE: Outage = { reason: 'NoRouteToPods', what: 'there is no route' };
+const ROUTE_CREATED = { status: 'False', reason: 'RouteCreated' };
 
 /** Nodes whose daemons report once a second. Node "a" is the keeper. */
 class Cluster {
@@ -14,7 +15,10 @@ class Cluster {
   readonly daemons = new Map<string, OwnCondition>();
   /** The Nodes that the keeper does not reach, and that reach no other. */
   readonly apart = new Set<string>();
+  readonly outdated = new Set<string>();
   readonly writes: string[] = [];
+  /** The condition on which a cloud's route controller insists every ten seconds. */
+  cloud: { status: string; reason: string } | undefined;
   isForbidden = false;
   readonly #keeper = new AbsentDaemons(this, 'a');
   readonly #conditions = new Conditions();
@@ -42,11 +46,14 @@ class Cluster {
   async run(seconds: number, outage?: Outage): Promise<string[]> {
     for (let second = 0; second < seconds; second++) {
       const now = (this.#now += 1000);
+      for (const [name, node] of this.objects)
+        if (this.cloud !== undefined && now % 10_000 === 0)
+          this.objects.set(name, { ...node, condition: { type: 'NetworkUnavailable', ...this.cloud } });
       for (const daemon of this.daemons.values()) await daemon.step(now, outage);
       const members = new Map(
         [...this.objects.keys()].map((name) => [
           name,
-          { addr: this.apart.has(name) ? undefined : {} } as Member,
+          { addr: this.apart.has(name) ? undefined : {}, isOutdated: this.outdated.has(name) } as Member,
         ]),
       );
       const nodes = { objects: this.objects, invalid: new Map<string, string>() };
@@ -99,4 +106,56 @@ void tap.test('a keeper that is cut off itself keeps no Node from getting pods',
   }
   t.same(await three.run(600), []);
   t.same(await two.run(600), ['b OverlaydIsDown', 'b OverlaydIsUp']);
+});
+
+void tap.test("another program's false condition is accepted, but does not hide an outage", async (t) => {
+  const cluster = new Cluster('a');
+  const daemon = cluster.daemons.get('a')!;
+  cluster.cloud = ROUTE_CREATED;
+  t.same(await cluster.run(600), ['a OverlaydIsUp']);
+  t.same(daemon.findings(), []);
+  await cluster.run(600, NO_ROUTE);
+  t.same(await cluster.run(60, NO_ROUTE), ['a NoRouteToPods', 'a NoRouteToPods']);
+  t.match(daemon.findings(), [{ severity: 'warn', what: /False \(RouteCreated\)/, cure: /cloud-routes/ }]);
+  await cluster.run(10);
+  t.same([await cluster.run(600), daemon.findings()], [[], []]);
+});
+
+void tap.test('the doctor names a program that keeps setting the condition', async (t) => {
+  const cluster = new Cluster('a');
+  cluster.cloud = { status: 'True', reason: 'NoRouteCreated' };
+  await cluster.run(600);
+  t.match(cluster.daemons.get('a')!.findings(), [{ what: /True \(NoRouteCreated\)/ }]);
+});
+
+void tap.test('the keeper repeats a report that another program clears', async (t) => {
+  const cluster = new Cluster('abcde');
+  cluster.cloud = ROUTE_CREATED;
+  await cluster.run(20);
+  for (const name of 'de') {
+    cluster.daemons.delete(name);
+    cluster.apart.add(name);
+  }
+  cluster.outdated.add('e');
+  await cluster.run(600);
+  t.same(await cluster.run(60), ['d OverlaydIsDown', 'd OverlaydIsDown']);
+});
+
+void tap.test('a daemon that runs has the last word beside a route controller too', async (t) => {
+  const cluster = new Cluster('ab');
+  cluster.cloud = ROUTE_CREATED;
+  await cluster.run(20);
+  cluster.apart.add('b');
+  t.same(await cluster.run(600), ['b OverlaydIsDown', 'b OverlaydIsUp']);
+});
+
+void tap.test('the keeper clears its report for a Node that returns with 0.3.0', async (t) => {
+  const cluster = new Cluster('abc');
+  await cluster.run(1);
+  cluster.daemons.delete('c');
+  cluster.apart.add('c');
+  t.same(await cluster.run(100), ['c OverlaydIsDown']);
+  cluster.apart.clear();
+  cluster.outdated.add('c');
+  t.same(await cluster.run(100), ['c OverlaydIsUp']);
 });
