@@ -1,6 +1,6 @@
 /**
  * Lets the daemon of a new Kubernetes pod take over from the daemon of the old pod, which runs on the same
- * node during a rollout.
+ * node during a rollout with `maxSurge`.
  *
  * A lock decides which process may run the daemon. A process that starts asks the holder to stop, by
  * connecting to its socket, and keeps that connection open. The old process then stands by. It takes the lock
@@ -31,6 +31,11 @@ const READY_POLL_MS = 250;
  * default period is 10 s.
  */
 const RECOVERY_MS = 15_000;
+/**
+ * The startup probe succeeds only when a daemon has run for this long. A rollout therefore stops at a daemon
+ * that crashes early, and restarts the next Node only when the fast path of this one has taken over.
+ */
+const SETTLE_MS = 10_000;
 /** The startup probe of packaging/kubernetes/overlayd.yaml looks for this file in the container's /tmp. */
 const MARKER = 'overlayd-has-taken-over';
 
@@ -94,10 +99,12 @@ export class Handover {
    * Otherwise the kubelet ends the container, and the old daemon returns. Any other daemon may wait for its
    * admission without a limit.
    */
-  started(isReady: () => boolean, log: Log): void {
+  started(isReady: () => boolean, log: Log, settleMs = SETTLE_MS): void {
     const path = join(tmpdir(), MARKER);
+    let sinceMs: number | undefined;
     const check = (): void => {
-      if (this.#hasWaited && !isReady()) return;
+      sinceMs = this.#hasWaited && !isReady() ? undefined : (sinceMs ?? monotonicMs());
+      if (sinceMs === undefined || monotonicMs() - sinceMs < settleMs) return;
       clearInterval(this.#readyTimer);
       try {
         writeFileSync(path, '', { flag: 'wx' });

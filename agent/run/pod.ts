@@ -2,8 +2,8 @@
  * What the process in a Kubernetes pod does before and between the runs of its daemon. `serve` imports this
  * file only with `--kubernetes`.
  *
- * In a rollout, the process loads its code and lists the API objects while the old pod's daemon still runs.
- * If its start then fails, it exits, and the old daemon resumes. Without an old daemon it stays and tries
+ * In a rollout with `maxSurge`, the process loads its code and lists the API objects while the old pod's daemon
+ * still runs. If its start then fails, it exits, and the old daemon resumes. Without an old daemon it stays and tries
  * again, because `kubectl exec` cannot run the doctor in a container that has ended.
  */
 import { hostname } from 'node:os';
@@ -86,7 +86,7 @@ export class Pod {
     if (failingMs > RETRY_FOR_MS || !(await this.handover.takeIfAlone())) throw error;
     this.#failure ??= new FailedStart({ account: this.#account, nodeName, socket, log });
     this.#failure.report(error);
-    this.handover.started(() => true, log);
+    this.handover.started(() => true, log, 0);
     const options = { metrics: (this.#metrics ??= new Metrics()), health: () => WAITING, log };
     // The address may be the cause of the failure.
     const probes = metricsAddr && (await startMetrics(metricsAddr, options).catch(() => undefined));

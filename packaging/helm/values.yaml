@@ -23,14 +23,31 @@ cni:
   confDir: /etc/cni/net.d
 
 # Without a CPU request, the daemon would have the lowest weight on a busy node. A CPU limit would delay
-# packets. During a rollout, a node needs room for the requests of two pods.
+# packets.
 resources:
   requests:
     cpu: 250m
     memory: 200Mi
 
-# The time in which the new pod of a rollout must list all API objects and become ready.
+# By default, a rollout stops a node's pod before it starts the new one, so it needs no spare room.
+# { maxSurge: 1, maxUnavailable: 0 } starts the new pod first, which shortens the pause. On a full node, the
+# scheduler then evicts other pods for it, despite their disruption budgets.
+updateStrategy:
+  type: RollingUpdate
+  rollingUpdate:
+    maxSurge: 0
+    maxUnavailable: 1
+
+# The time in which the new pod of a rollout must start its daemon.
 startupSeconds: 120
+
+# These values go to the pod as they are. A node without overlayd needs another pod network.
+nodeSelector:
+  kubernetes.io/os: linux
+tolerations:
+  - operator: Exists
+affinity: {}
+podAnnotations: {}
 
 metrics:
   # Moves the metrics from 127.0.0.1 to each Node's address, and creates the headless Service "overlayd".

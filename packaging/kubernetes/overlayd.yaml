@@ -46,17 +46,21 @@ kind: DaemonSet
 metadata: { name: overlayd, namespace: kube-system, labels: { app: overlayd } }
 spec:
   selector: { matchLabels: { app: overlayd } }
-  # The new pod starts beside the old one, and then takes over. Declare no "ports": they would keep the new pod off the node.
-  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
-  minReadySeconds: 10
+  # With maxSurge 1 and maxUnavailable 0, the new pod starts beside the old one and takes over. On a full node, it evicts
+  # other pods for that. Declare no "ports": they would keep such a pod off the node.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 0, maxUnavailable: 1 } }
+  # Set no "minReadySeconds", which can stall a rollout. The startup probe waits for ten seconds instead.
   template:
-    metadata: { labels: { app: overlayd } }
+    metadata:
+      labels: { app: overlayd }
     spec:
       hostNetwork: true
       serviceAccountName: overlayd
       priorityClassName: system-node-critical
-      tolerations: [{ operator: Exists }]
-      nodeSelector: { kubernetes.io/os: linux }
+      tolerations:
+        - operator: Exists
+      nodeSelector:
+        kubernetes.io/os: linux
       # Otherwise a Service named "overlayd" would set variables that the daemon reads as options.
       enableServiceLinks: false
       containers:
@@ -79,7 +83,7 @@ spec:
             requests:
               cpu: 250m
               memory: 200Mi
-          # During a rollout, both pods share the node's ports, and the running daemon answers the HTTP probes of both. This probe
+          # With maxSurge, both pods share the node's ports, and the running daemon answers the HTTP probes of both. This probe
           # looks inside the container instead. It gives up before the others, so that the old pod outlasts a new one that hangs.
           startupProbe:
             exec: { command: [node, -e, 'fs.accessSync("/tmp/overlayd-has-taken-over")'] }

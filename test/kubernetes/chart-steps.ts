@@ -23,7 +23,7 @@ export function prometheusProblem(): string | undefined {
 export async function keepingSecret(
   t: Test,
   cluster: KubernetesCluster,
-  action: () => Promise<void>,
+  action: () => Promise<unknown>,
 ): Promise<void> {
   const entry = { data: { witness: btoa('kept') } };
   await cluster.kubectl('-n', 'kube-system', 'patch', 'secret/overlayd', '-p', JSON.stringify(entry));

@@ -90,7 +90,7 @@ export class KubernetesCluster {
 
   async start(): Promise<this> {
     await Promise.all(this.nodes.map((node) => node.boot()));
-    await Promise.all([this.buildImages(), this.#startControlPlane()]);
+    await Promise.all([this.buildImages(), this.startControlPlane()]);
     await Promise.all(this.nodes.map((node) => this.provision(node)));
     return this;
   }
@@ -122,9 +122,9 @@ export class KubernetesCluster {
     return this.outsideHost.exec(this.#kubectl(args), STEP_MS, input);
   }
 
-  /** Installs or upgrades the chart with the command of the guide. */
-  async installChart(values: object, ...flags: readonly string[]): Promise<void> {
-    await this.helm(
+  /** Installs or upgrades the chart with the command of the guide, and returns Helm's output. */
+  async installChart(values: object, ...flags: readonly string[]): Promise<string> {
+    return this.helm(
       ['upgrade', '--install', 'overlayd', CHART, '--values=-', ...flags],
       JSON.stringify(values),
     );
@@ -152,6 +152,11 @@ export class KubernetesCluster {
     const { status, body } = await askSocket(this.#apiSocket, path);
     if (status !== 200) throw new Error(`GET ${path}: ${status} ${body}`);
     return (body.startsWith('{') ? JSON.parse(body) : body) as T;
+  }
+
+  /** Changes an object without the cost of kubectl. Returns false if the API server refuses. */
+  async send(method: 'PATCH' | 'DELETE', path: string, body: object): Promise<boolean> {
+    return (await askSocket(this.#apiSocket, path, body, method)).status === 200;
   }
 
   /** Like `get`, but any failure gives undefined. */
@@ -195,7 +200,8 @@ export class KubernetesCluster {
     await this.apiIsReady();
   }
 
-  async #startControlPlane(): Promise<void> {
+  /** The first Node must have booted. */
+  async startControlPlane(): Promise<void> {
     const [node] = this.nodes;
     const kubeconfig = await startApi(node);
     node.writeFile(KUBECONFIG, kubeconfig);

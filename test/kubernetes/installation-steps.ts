@@ -61,8 +61,16 @@ export async function checkInstallation(
     [],
     'a second apply changes nothing',
   );
-  const secret = await cluster.get<{ data: object }>('/api/v1/namespaces/kube-system/secrets/overlayd');
-  t.hasOwnProp(secret.data, 'token', 'the Secret keeps its token');
+  const entries = async (): Promise<Partial<Record<string, string>>> =>
+    (await cluster.get<{ data: Record<string, string> }>('/api/v1/namespaces/kube-system/secrets/overlayd'))
+      .data;
+  t.hasOwnProp(await entries(), 'token', 'the Secret keeps its token');
+  const network = await until(
+    'the Secret describes the network',
+    STEP_MS,
+    async () => (await entries())['network'],
+  );
+  t.hasStrict(JSON.parse(atob(network)), { encrypted: settings.isEncrypted === true, subnets: [POD_SUBNET] });
 }
 
 /** The first Node has no pods yet, and runs the API server. The second has neither curl nor Node.js. */

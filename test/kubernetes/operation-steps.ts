@@ -16,11 +16,14 @@ import { startPods } from './workloads.ts';
 import type { PodObject } from './workloads.ts';
 
 const DAEMON_SET = ['-n', 'kube-system', 'daemonset/overlayd'];
-/** Longer than the manifest's minReadySeconds, after which a rollout would move on. */
+/** Longer than the startup probe waits for a working daemon, after which a rollout would move on. */
 const STALL_MS = 15_000;
 const DOWN_MS = 20_000;
 /** A new daemon takes the fast path over within 11 s, and must then see one probe to carry the next ones. */
 const WARM_UP_MS = 15_000;
+
+/** The strategy in which the new pod starts beside the old one. */
+export const HANDOVER = { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } };
 
 export const namesOf = (pods: readonly PodObject[]): string[] =>
   pods.map(({ metadata }) => metadata.name).sort();
@@ -68,12 +71,16 @@ async function logOf(cluster: KubernetesCluster, pod: string): Promise<string> {
   return cluster.kubectl('-n', 'kube-system', 'logs', '--timestamps', pod);
 }
 
+export async function useHandover(cluster: KubernetesCluster): Promise<void> {
+  await cluster.kubectl('patch', ...DAEMON_SET, '-p', JSON.stringify({ spec: { updateStrategy: HANDOVER } }));
+}
+
 export async function checkRollout(
   t: Test,
   cluster: KubernetesCluster,
   { pods, services }: Workload,
 ): Promise<void> {
-  // Kubernetes replaces pods that have been ready for less than minReadySeconds on all Nodes at once.
+  // Kubernetes replaces pods that are not ready on all Nodes at once.
   await rolledOut(cluster);
   const old = namesOf(await daemonPods(cluster));
   await withoutFailedProbes(t, cluster, async () => {
@@ -86,13 +93,30 @@ export async function checkRollout(
     t.equal(status.containerStatuses?.[0]?.restartCount, 0, 'it took over at its first attempt');
     const lines = (await logOf(cluster, metadata.name)).split('\n');
     const timeOf = (text: string): number =>
-      Date.parse(lines.find((line) => line.includes(text))!.split(' ')[0]!);
+      Date.parse((lines.find((line) => line.includes(text)) ?? lines[0]!).split(' ')[0]!);
     restarts.push({ from: timeOf('taking over'), to: timeOf(' is up') });
   }
   const [first, second] = restarts.sort((a, b) => a.from - b.from);
   t.ok(first!.to < second!.from, 'one Node restarts at a time');
-  t.comment(`the daemons were down for ${restarts.map(({ from, to }) => to - from).join(' and ')} ms`);
   await pods.client.reach(at(services.far), 'far');
+}
+
+/** With the default strategy, the broken pod has replaced the old one. */
+export async function checkBrokenReplacement(
+  t: Test,
+  cluster: KubernetesCluster,
+  { pods, services }: Workload,
+): Promise<void> {
+  const good = namesOf(await daemonPods(cluster));
+  const remaining = async (): Promise<number> =>
+    namesOf(await daemonPods(cluster)).filter((name) => good.includes(name)).length;
+  await cluster.kubectl('set', 'env', ...DAEMON_SET, 'OVERLAYD_DATA_PATH_ADDR=10.77.0.99');
+  await until('an old pod is gone', STEP_MS, async () => (await remaining()) < good.length);
+  await sleep(2 * STALL_MS);
+  t.equal(await remaining(), good.length - 1, 'the rollout has stopped at the first Node');
+  await cluster.kubectl('rollout', 'undo', ...DAEMON_SET);
+  await rolledOut(cluster);
+  t.ok(await pods.client.reach(at(services.far), 'far'), '"rollout undo" restores the network');
 }
 
 export async function checkBrokenRollouts(

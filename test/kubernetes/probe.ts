@@ -27,10 +27,14 @@ export async function askSocket(
   socketPath: string,
   path: string,
   body?: object,
+  method = body === undefined ? 'GET' : 'POST',
 ): Promise<{ status: number; body: string }> {
-  const method = body === undefined ? 'GET' : 'POST';
+  const headers = {
+    'content-type': `application/${method === 'PATCH' ? 'merge-patch+' : ''}json`,
+    'content-length': Buffer.byteLength(JSON.stringify(body) ?? ''),
+  };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    httpRequest({ socketPath, path, method, agent: false }, resolve)
+    httpRequest({ socketPath, path, method, headers, agent: false }, resolve)
       .on('error', reject)
       .end(JSON.stringify(body));
   });

@@ -141,6 +141,48 @@ rootTest('the values reach the pod and the daemon', helmProblem(), async (t) => 
   });
 });
 
+rootTest('the usual values place the pod, and choose the strategy', helmProblem(), async (t) => {
+  const tolerations = [{ key: 'role', operator: 'Exists' }];
+  const affinity = {
+    nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [] } },
+  };
+  const annotations = { 'example.com/note': 'a: "b"\n{{ c }}' };
+  const rollingUpdate = { maxSurge: '10%', maxUnavailable: 0 };
+  const values = { nodeSelector: { pool: 'true' }, tolerations, affinity, podAnnotations: annotations };
+  t.hasStrict(render({ ...values, updateStrategy: { rollingUpdate } }).objects['DaemonSet'], {
+    spec: {
+      updateStrategy: { type: 'RollingUpdate', rollingUpdate },
+      template: {
+        metadata: { annotations },
+        spec: { nodeSelector: { 'kubernetes.io/os': 'linux', pool: 'true' }, tolerations, affinity },
+      },
+    },
+  });
+  const manual = render({ tolerations: [], updateStrategy: { type: 'OnDelete' } });
+  t.match(
+    JSON.stringify(manual.objects['DaemonSet']),
+    /"updateStrategy":\{"type":"OnDelete"\}.*"tolerations":\[\]/,
+  );
+  const absent = {
+    nodeSelector: null,
+    tolerations: null,
+    affinity: null,
+    podAnnotations: null,
+    updateStrategy: null,
+  };
+  t.strictSame(render(absent), defaults, 'the values of an earlier chart give the defaults');
+});
+
+rootTest('numbers and texts in env stay as they were typed', helmProblem(), async (t) => {
+  const env = { A: 1_000_000, B: 0.5, C: -123_456_789_012, D: '1e6', E: 'a"b\\c\u0001' };
+  t.hasStrict(environmentOf(render({ env }).container), {
+    ...env,
+    A: '1000000',
+    B: '0.5',
+    C: '-123456789012',
+  });
+});
+
 rootTest("the metrics move to the Node's address, and the probes follow", helmProblem(), async (t) => {
   const { container, objects } = render({ metrics: { enabled: true, port: 9500 } });
   const addressOn = (ip: string): unknown => readEnvironment(environmentOf(container, ip))['metrics-addr'];
@@ -177,6 +219,10 @@ rootTest('the chart refuses a bad value, and names it', helmProblem(), async (t)
     [{ metrics: { serviceMonitor: { enabled: true } } }, /Set metrics.enabled too/],
     [{ env: { OVERLAYD_FAST_PATH: false } }, /OVERLAYD_FAST_PATH.*got boolean/],
     [{ env: { OVERLAYD_METRICS_ADDR: 'none' } }, /Use metrics.enabled/],
+    [{ env: { LARGE: 2 ** 60 } }, /env.LARGE.*quotes/],
+    [{ updateStrategy: { rollingUpdate: { maxSurge: 1 } } }, /Exactly one of maxSurge and maxUnavailable/],
+    [{ updateStrategy: { rollingUpdate: { maxUnavailable: '0%' } } }, /Exactly one of maxSurge/],
+    [{ nodeSelector: { pool: true } }, /nodeSelector\/pool.*want string/],
     [{ env: { 'log-level': 'debug' } }, /like OVERLAYD_LOG_LEVEL/],
   ];
   for (const [values, stderr] of cases)

@@ -108,7 +108,8 @@ const RUNTIMES = [
   {
     name: 'helm',
     what: 'Helm',
-    files: /^test\/(packaging\/kubernetes|soak\/(release|kubernetes-(kubeadm|adoption)))\./,
+    files:
+      /^test\/(packaging\/kubernetes|kubernetes\/rollout|soak\/(release|kubernetes-(kubeadm|adoption|upgrade)))\./,
     script: 'conda-program.sh',
     args: ['kubernetes-helm=4', 'helm'],
   },

@@ -3,19 +3,22 @@
  * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from halting.
  */
 import tap from 'tap';
+import { commitComparisons } from '../../bench/targets/commits.ts';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
 import { runRounds } from '../../bench/targets/rounds.ts';
 import { kubernetesProblem } from '../kubernetes/cluster.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { buildProblem } from '../released/build.ts';
 
 tap.setTimeout(600_000);
 
 rootTest(
-  'the benchmark measures pods, applications and a busy host',
-  kubernetesProblem() ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
+  'the benchmark measures pods, applications, a busy host and the last release',
+  kubernetesProblem() ?? buildProblem('a1cfed7') ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
   async (t) => {
     const rows = COMPARISONS.filter(({ id }) => /^(pods|apps-encrypted|busy)\//.test(id));
+    rows.push(...commitComparisons([], 'a1cfed7f').filter(({ id }) => id === 'encrypted/tcp1'));
     const { values, failures } = await runRounds(rows, {
       runs: 1,
       seconds: 1,
@@ -25,7 +28,7 @@ rootTest(
       progress: (line) => t.comment(line),
     });
     t.strictSame(failures, []);
-    t.equal(values.size, 13);
+    t.equal(values.size, 14);
     for (const [{ id }, { subject, reference }] of values) {
       t.ok(subject[0]?.value && reference[0]?.value, `both sides of ${id} carry traffic`);
     }

@@ -4,12 +4,14 @@ import { MANIFEST, nodeIsReady } from '../kubernetes/daemon-set.ts';
 import { joinDockerHost } from '../kubernetes/docker-steps.ts';
 import {
   checkApiServerDown,
+  checkBrokenReplacement,
   checkBrokenRollouts,
   checkDeletedNode,
   checkProbesAfterKill,
   checkReimagedFounder,
   checkRollout,
   startProbedPods,
+  useHandover,
 } from '../kubernetes/operation-steps.ts';
 import { startWorkload } from '../kubernetes/traffic-steps.ts';
 
@@ -26,7 +28,14 @@ kubernetesTest('operating the pod network', { proxyMode: 'iptables' }, async (t,
   await startProbedPods(cluster);
 
   await t.test('a rollout fails no probe', (t) => checkRollout(t, cluster, workload));
-  await t.test('a broken rollout stops, and can be undone', (t) => checkBrokenRollouts(t, cluster, workload));
+  await t.test('a broken rollout stops, and can be undone', (t) =>
+    checkBrokenReplacement(t, cluster, workload),
+  );
+  await useHandover(cluster);
+  await t.test('a handover fails no probe', (t) => checkRollout(t, cluster, workload));
+  await t.test('after a broken handover, the old daemon resumes', (t) =>
+    checkBrokenRollouts(t, cluster, workload),
+  );
   await t.test('probes succeed for 20 s after kill -9', (t) => checkProbesAfterKill(t, cluster));
   await joinDockerHost(cluster);
   await t.test('daemons restart while the API server is down', (t) =>

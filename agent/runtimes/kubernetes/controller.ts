@@ -14,6 +14,7 @@ import { claimText } from './claims.ts';
 import type { ClusterHost } from './cluster-host.ts';
 import type { GossipPort } from './gossip-port.ts';
 import { NodeKeeper, hasMissedToken } from './keeper.ts';
+import type { KeeperParts } from './keeper.ts';
 import { enrol } from './newcomer.ts';
 import type { KubernetesNode } from './nodes.ts';
 import type { PodCidr } from './pod-cidr.ts';
@@ -36,7 +37,7 @@ export interface ControllerParts {
   readonly api: Pick<KubernetesApi, 'get' | 'patchStatus'>;
   readonly secret: ClusterSecret;
   readonly nodes: Collection<KubernetesNode>;
-  readonly podNetwork: { readonly exists: boolean; create(): Promise<void> };
+  readonly podNetwork: KeeperParts['podNetwork'] & { readonly exists: boolean; create(): Promise<void> };
   readonly podCidr: Pick<PodCidr, 'update' | 'isComplete'>;
   /** Whether the cluster of this host has any network. */
   readonly hasNetworks: () => boolean;

@@ -26,6 +26,7 @@ export interface KeeperParts {
   readonly host: ClusterHost;
   readonly api: Pick<KubernetesApi, 'get' | 'patchStatus'>;
   readonly secret: Pick<ClusterSecret, 'name' | 'writeIfUnchanged'>;
+  readonly podNetwork: { readonly settings?: string | undefined };
   readonly log: Log;
 }
 
@@ -61,8 +62,12 @@ export class NodeKeeper extends Keeper {
    * end.
    */
   async keep(situation: Situation): Promise<void> {
-    const { secret, log } = this.#parts;
-    const { listed, joining, founder, token } = situation.secret;
+    const {
+      secret,
+      podNetwork: { settings },
+      log,
+    } = this.#parts;
+    const { listed, joining, founder, token, network } = situation.secret;
     const entries: Entries = {};
     const errors: unknown[] = [];
     const note = (error: unknown): undefined => void errors.push(error);
@@ -72,6 +77,7 @@ export class NodeKeeper extends Keeper {
     const next = await this.#tokens.next(situation).catch(note);
     if (next !== undefined) entries['token'] = next.text;
     if (founder !== undefined && (next ?? token) !== undefined) entries['founder'] = null;
+    if (settings !== undefined && settings !== network) entries['network'] = settings;
     const isWritten =
       Object.keys(entries).length > 0 && (await secret.writeIfUnchanged(situation.secret, entries));
     if (isWritten && next !== undefined)

@@ -58,6 +58,12 @@ export class PodNetwork {
     return this.#parts.networks.find(POD_NETWORK) !== undefined;
   }
 
+  /** The settings that cannot change, as packaging/helm/templates/NOTES.txt reads them. */
+  get settings(): string | undefined {
+    const network = this.#parts.networks.find(POD_NETWORK);
+    return network && JSON.stringify({ encrypted: network.encrypted, subnets: this.#subnets() });
+  }
+
   /** Does nothing until the Service subnets are known. Throws OverlaydError. */
   async create(): Promise<void> {
     const { networks, isEncrypted, nodes } = this.#parts;

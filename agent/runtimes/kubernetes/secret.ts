@@ -8,6 +8,7 @@
  * - `node.NAME`: the public key with which that Node is a member. A host that is not listed with its key is
  *   never removed.
  * - `cidr.NAME`: the pod addresses that this Node claims (claims.ts).
+ * - `network`: the settings of the pod network, from which the chart learns that a value has no effect.
  */
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -29,6 +30,7 @@ export interface SecretContent {
   /** Why the entry `token` is not a token. */
   readonly tokenError: string | undefined;
   readonly founder: string | undefined;
+  readonly network?: string | undefined;
   /** The keys of the entries `node.NAME` and `join.NAME`, by the name of the Node. */
   readonly listed: ReadonlyMap<string, string>;
   readonly joining: ReadonlyMap<string, string>;
@@ -69,6 +71,7 @@ const contentSchema = z
       version: metadata.resourceVersion,
       ...parseToken(entries.get('token')),
       founder: entries.get('founder'),
+      network: entries.get('network'),
       listed: withPrefix(nodeEntry('')),
       joining: withPrefix(joinEntry('')),
       claims: withPrefix(claimEntry('')),

@@ -21,11 +21,13 @@
     "OVERLAYD_SOCKET" "The pod shares only the default directory with its node."
     "OVERLAYD_STATE_DIR" "The pod shares only the default directory with its node."
   -}}
-  {{- range $name, $_ := .env -}}
+  {{- range $name, $value := .env -}}
     {{- if hasKey $reserved $name -}}
       {{- fail (printf "env.%s cannot be set. %s" $name (get $reserved $name)) -}}
     {{- else if not (regexMatch `^[A-Z][A-Z0-9_]*$` $name) -}}
       {{- fail (printf "env.%s is not the name of a variable. Write it like OVERLAYD_LOG_LEVEL." $name) -}}
+    {{- else if and (kindIs "float64" $value) (ge (maxf $value (mulf $value -1)) 9007199254740992.0) -}}
+      {{- fail (printf "env.%s is too large for a number, and Helm would round it. Put it in quotes." $name) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

@@ -11,17 +11,32 @@ kind: DaemonSet
 metadata: { name: overlayd, namespace: kube-system, labels: { app: overlayd } }
 spec:
   selector: { matchLabels: { app: overlayd } }
-  # The new pod starts beside the old one, and then takes over. Declare no "ports": they would keep the new pod off the node.
-  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
-  minReadySeconds: 10
+  # With maxSurge 1 and maxUnavailable 0, the new pod starts beside the old one and takes over. On a full node, it evicts
+  # other pods for that. Declare no "ports": they would keep such a pod off the node.
+  updateStrategy: {{ include "overlayd.updateStrategy" .Values }}
+  # Set no "minReadySeconds", which can stall a rollout. The startup probe waits for ten seconds instead.
+  {{- /* A DaemonSet that Helm adopts from an earlier manifest would keep its value. */}}
+  {{- if dig "spec" "minReadySeconds" 0 (lookup "apps/v1" "DaemonSet" "kube-system" "overlayd") }}
+  minReadySeconds: 0
+  {{- end }}
   template:
-    metadata: { labels: { app: overlayd } }
+    metadata:
+      labels: { app: overlayd }
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       hostNetwork: true
       serviceAccountName: overlayd
       priorityClassName: system-node-critical
-      tolerations: [{ operator: Exists }]
-      nodeSelector: { kubernetes.io/os: linux }
+      {{- /* The fallbacks are for "helm upgrade --reuse-values" from a chart without these values. */}}
+      tolerations:
+        {{- toYaml (dig "tolerations" (list (dict "operator" "Exists")) .Values.AsMap) | nindent 8 }}
+      nodeSelector:
+        {{- toYaml (merge dict (.Values.nodeSelector | default dict) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       # Otherwise a Service named "overlayd" would set variables that the daemon reads as options.
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
@@ -55,14 +70,14 @@ spec:
             - { name: OVERLAYD_METRICS_ADDR, value: '127.0.0.1:{{ $metrics.port }}' }
             {{- end }}
             {{- range $name, $value := .Values.env }}
-            - { name: {{ $name }}, value: {{ quote $value }} }
+            - { name: {{ $name }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | toJson }} }
             {{- end }}
           # runc 1.2.0 to 1.2.3 deny /dev/net/tun to other containers.
           securityContext: { privileged: true }
           # Without a CPU request, the daemon would have the lowest weight on a busy node. A CPU limit would delay packets.
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
-          # During a rollout, both pods share the node's ports, and the running daemon answers the HTTP probes of both. This probe
+          # With maxSurge, both pods share the node's ports, and the running daemon answers the HTTP probes of both. This probe
           # looks inside the container instead. It gives up before the others, so that the old pod outlasts a new one that hangs.
           startupProbe:
             exec: { command: [node, -e, 'fs.accessSync("/tmp/overlayd-has-taken-over")'] }

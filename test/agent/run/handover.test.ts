@@ -100,7 +100,9 @@ void tap.test('the startup probe of a successor succeeds only when its daemon is
   const marker = join(tmpdir(), 'overlayd-has-taken-over');
   const [old, next] = [start(), start()];
   await old.take(never, log);
-  old.started(() => false, log);
+  old.started(() => true, log);
+  t.notOk(existsSync(marker), 'a daemon must first run for a while');
+  old.started(() => false, log, 0);
   t.ok(existsSync(marker), 'a daemon without a predecessor may wait for its admission');
   rmSync(marker);
 
@@ -109,7 +111,7 @@ void tap.test('the startup probe of a successor succeeds only when its daemon is
   old.release();
   await taken;
   let isReady = false;
-  next.started(() => isReady, log);
+  next.started(() => isReady, log, 100);
   const written = until('the file exists', 10_000, () => existsSync(marker));
   t.ok(await isPending(written));
   isReady = true;
