@@ -72,8 +72,8 @@ function measure(durationMs: number): { p50: number; p99: number; samples: numbe
     if (now - began >= WARM_UP_MS) {
       samples[count++] = answered - now;
       // Requests that were due during a slow one would have waited for its rest, and count as that.
-      for (let due = now + pauseMs; pauseMs > 0 && due < answered; due += pauseMs)
-        samples[count++] = answered - due;
+      if (pauseMs > 0)
+        for (let due = now + pauseMs; due < answered; due += pauseMs) samples[count++] = answered - due;
     }
     now = answered;
   }

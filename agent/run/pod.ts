@@ -2,9 +2,9 @@
  * What the process in a Kubernetes pod does before and between the runs of its daemon. `serve` imports this
  * file only with `--kubernetes`.
  *
- * In a rollout with `maxSurge`, the process loads its code and lists the API objects while the old pod's daemon
- * still runs. If its start then fails, it exits, and the old daemon resumes. Without an old daemon it stays and tries
- * again, because `kubectl exec` cannot run the doctor in a container that has ended.
+ * In a rollout with `maxSurge`, the process loads its code and lists the API objects while the old pod's
+ * daemon still runs. If its start then fails, it exits, and the old daemon resumes. Without an old daemon it
+ * stays and tries again, because `kubectl exec` cannot run the doctor in a container that has ended.
  */
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,6 +1,6 @@
 /**
- * Loads of real programs: Redis, nginx, and a small request beside a bulk transfer of other containers. Redis and
- * nginx are not pinned to a CPU, as in production.
+ * Loads of real programs: Redis, nginx, and a small request beside a bulk transfer of other containers. Redis
+ * and nginx are not pinned to a CPU, as in production.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,6 @@
-/** The comparisons of `npm run bench -- --compare`: builds of overlayd against the build of another commit. */
+/**
+ * The comparisons of `npm run bench -- --compare`: builds of overlayd against the build of another commit.
+ */
 import { buildRelease, commitOf } from '../../test/released/build.ts';
 import { BenchError } from '../harness/errors.ts';
 import { group } from './comparisons.ts';

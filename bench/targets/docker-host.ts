@@ -68,8 +68,8 @@ export async function addBridgeNetwork(bed: HostPair, mtu: number): Promise<[End
 }
 
 /**
- * Adds two pairs of containers, each with one on either host. As with Docker's overlay driver, each bridge and its vxlan device have their
- * own namespace.
+ * Adds two pairs of containers, each with one on either host. As with Docker's overlay driver, each bridge
+ * and its vxlan device have their own namespace.
  */
 export async function addOverlayNetwork(
   bed: HostPair,

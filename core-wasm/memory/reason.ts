@@ -241,8 +241,8 @@ export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
 
 // Fair queueing.
 /**
- * A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP slows
- * down in response. Other containers have their own queues.
+ * A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP
+ * slows down in response. Other containers have their own queues.
  */
 export const REASON_BACKLOG_FULL: u32 = 61;
 

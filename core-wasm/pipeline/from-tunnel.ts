@@ -1,5 +1,6 @@
 /**
- * The entry point for datagrams from other hosts, after fair-queue/ has chosen their order. The steps are, in the order of the functions below:
+ * The entry point for datagrams from other hosts, after fair-queue/ has chosen their order. The steps are, in
+ * the order of the functions below:
  *
  *   1. queue the encrypted datagrams of a whole batch for the cipher
  *   2. check that each message of recvmmsg comes from a peer or may reveal a new mapping, and split it into

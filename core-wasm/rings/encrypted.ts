@@ -2,8 +2,8 @@
  * The format of encrypted datagrams, and the job tables that tell the worker which datagrams to encrypt or
  * decrypt in place.
  *
- *   type 4 @0 · sender tag, 2 bytes @1 · zero @3 · receiver index, big-endian @4 · counter, big-endian @8 · encrypted VXLAN header
- *   and frame @16 · tag 16
+ *   type 4 @0 · sender tag, 2 bytes @1 · zero @3 · receiver index, big-endian @4 · counter, big-endian @8 ·
+ *   encrypted VXLAN header and frame @16 · tag 16
  *
  * The sender tag lets the receiver queue the datagrams of each container separately before it decrypts them
  * (pipeline/fair-queue/). It is a keyed hash of the frame's source address, or 0 for none.

@@ -1,4 +1,6 @@
-/** The order in which the core serves the senders behind a shared socket or TAP. No test here uses a clock. */
+/**
+ * The order in which the core serves the senders behind a shared socket or TAP. No test here uses a clock.
+ */
 import tap from 'tap';
 import { concat, mac, must, mustEqual, read32, u32 } from '../model/bytes.ts';
 import { Dice } from '../model/dice.ts';
@@ -18,7 +20,9 @@ interface Message {
   readonly tos?: number;
 }
 
-/** The payload ends with the sender and a serial number. The frames have distinct ports, so none is merged. */
+/**
+ * The payload ends with the sender and a serial number. The frames have distinct ports, so none is merged.
+ */
 function frameOf(sender: number, serial: number, size = 8, build = udp, from = MAC_A): Uint8Array {
   const payload = concat(new Uint8Array(size - 8), u32(sender), u32(serial));
   return build({ version: 4, from, source: `10.0.0.${sender}`, sourcePort: serial & 0xffff, payload }).frame;

@@ -1,6 +1,7 @@
 /**
- * The order of service of real packet loops, without a clock. A worker is stopped while a busy container sends
- * megabytes and another container then sends one packet. The receiver counts the packets ahead of that one.
+ * The order of service of real packet loops, without a clock. A worker is stopped while a busy container
+ * sends megabytes and another container then sends one packet. The receiver counts the packets ahead of that
+ * one.
  */
 import type { Test } from 'tap';
 import { bringUp } from '../../agent/demo/hosts.ts';

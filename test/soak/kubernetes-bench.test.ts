@@ -1,6 +1,7 @@
 /**
  * Runs one short round of the benchmark's rows for pods, applications and a busy host. No ratio is judged.
- * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from halting.
+ * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from
+ * halting.
  */
 import tap from 'tap';
 import { commitComparisons } from '../../bench/targets/commits.ts';

@@ -20,8 +20,8 @@
  *
  * Fairness: a TAP's turn ends after one batch of frames or TURN_BYTES, or when its frames have caused many
  * writes (one broadcast to 2,000 ports is 2,000 writes). The tunnel socket is read after each batch, and the
- * next iteration continues with the next TAP. Where containers share a descriptor, the core queues the input of
- * the busy ones (core-wasm/pipeline/fair-queue/).
+ * next iteration continues with the next TAP. Where containers share a descriptor, the core queues the input
+ * of the busy ones (core-wasm/pipeline/fair-queue/).
  *
  * This is the hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The
  * thread's event loop never runs, so the main thread wakes and stops it through the control block and an

@@ -1,8 +1,8 @@
 /**
  * Fair queueing (scheduler.ts) of the datagrams from other hosts, before they are decrypted.
  *
- * An encrypted datagram names its sender by a tag. It has none if it was relayed, or comes from a host of 0.4.0
- * or older, and its UDP source port then stands in for the tag. Control messages never wait.
+ * An encrypted datagram names its sender by a tag. It has none if it was relayed, or comes from a host of
+ * 0.4.0 or older, and its UDP source port then stands in for the tag. Control messages never wait.
  *
  * An item of the backlog is what one message of recvmmsg can describe: datagrams from one address, of which
  * only the last may be shorter. In its turn it becomes such a message again, so all checks apply then.
@@ -63,7 +63,9 @@ export function deferDatagrams(messages: u32, isDrained: bool): void {
   }
 }
 
-/** UDP_GRO also merges the datagrams of different senders. Those that stay in the message are moved together. */
+/**
+ * UDP_GRO also merges the datagrams of different senders. Those that stay in the message are moved together.
+ */
 function sortMessage(peer: u32, message: u32, isDrained: bool): void {
   const size = datagramSize(message);
   const start = messageData(message);
@@ -136,8 +138,8 @@ function continuesItem(item: usize, message: u32, size: u32, bytes: u32): bool {
 }
 
 /**
- * Call after each read of the socket, when its messages have been handled. If a queue has its turn, this fills
- * the receive table from that queue, and returns the number of messages.
+ * Call after each read of the socket, when its messages have been handled. If a queue has its turn, this
+ * fills the receive table from that queue, and returns the number of messages.
  */
 export function takeDatagramTurn(isDrained: bool): u32 {
   const queue = beginTurn(DATAGRAM_LANE, isDrained);

@@ -2,16 +2,17 @@
  * Fair queueing, so that a busy container cannot make the others wait.
  *
  * Some of the worker's input comes from a kernel queue that many containers share: the UDP socket
- * (datagrams.ts), and some TAPs (frames.ts). When the worker is the bottleneck, a bulk transfer keeps megabytes
- * there. But reading a packet costs far less than handling it. So the worker empties the kernel's queue first,
- * and the packets of busy senders wait in the backlog (rings/backlog.ts), where the senders take turns:
+ * (datagrams.ts), and some TAPs (frames.ts). When the worker is the bottleneck, a bulk transfer keeps
+ * megabytes there. But reading a packet costs far less than handling it. So the worker empties the kernel's
+ * queue first, and the packets of busy senders wait in the backlog (rings/backlog.ts), where the senders take
+ * turns:
  *
  *   read ─┬─ the other senders ────────────────┬→ handle
  *         └─ a busy sender → its queue → turn ─┘
  *
  * A sender is a source address. It is busy if its queue is not empty, or if it has used its allowance in this
- * round. A round ends when the kernel's queue is empty. No packet passes the queue of its own sender, so no flow
- * is reordered. Senders whose hashes collide share a queue.
+ * round. A round ends when the kernel's queue is empty. No packet passes the queue of its own sender, so no
+ * flow is reordered. Senders whose hashes collide share a queue.
  */
 import { BACKLOG_QUEUE_BITS, BACKLOG_QUEUE_SIZE } from '../../memory/layout';
 import { nextQueue, rotate } from '../../rings/backlog';
