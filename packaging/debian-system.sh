@@ -3,7 +3,7 @@
 # They are the libraries of Node.js, iptables and env. Nothing is installed or run, so no emulator is needed.
 #
 # /var/lib/dpkg/status.d lists the packages, as in other images without dpkg. Vulnerability scanners and
-# sbom.js read that directory.
+# sbom.js read that directory. Trivy ignores it unless /etc/debian_version exists.
 set -euo pipefail
 . "$(dirname "$0")/private-apt.sh"
 architecture=$1 root=$2
@@ -28,6 +28,6 @@ done
 
 cd all
 rm -r usr/lib/*/gconv usr/lib/*/libc_malloc_debug* 2>/dev/null || true
-cp -a --parents lib* usr/lib/*-linux-gnu usr/lib/os-release etc/os-release usr/bin/env \
-  usr/share/common-licenses usr/share/doc/*/copyright "$root"
+cp -a --parents lib* usr/lib/*-linux-gnu usr/lib/os-release etc/{os-release,debian_version} \
+  usr/bin/env usr/share/common-licenses usr/share/doc/*/copyright "$root"
 install -D -m 755 usr/sbin/xtables-nft-multi "$root/usr/bin/xtables"

@@ -1,6 +1,6 @@
 /**
  * image-archive.js FILE IMAGE LAYER...: writes an archive with one image for each LAYER, which is a tar file
- * named ARCHITECTURE.tar. IMAGE is the name, with its tag.
+ * named ARCHITECTURE.tar. IMAGE is the name, with its tag. image.sh sets the variables for the labels.
  *
  * The archive is an OCI image layout, which containerd, Podman and skopeo read. It also has the file
  * manifest.json for Docker's classic image store. That store cannot give two images one name, so with several
@@ -14,11 +14,27 @@ import { basename, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 
 const TYPE = 'application/vnd.oci.image';
+const { SOURCE_DATE_EPOCH, IMAGE_REVISION, IMAGE_SOURCE } = process.env;
+const project = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
+const created = new Date(SOURCE_DATE_EPOCH * 1000).toISOString().replace('.000', '');
+const LABELS = Object.fromEntries(
+  Object.entries({
+    title: project.name,
+    description: project.description,
+    version: project.version,
+    licenses: project.license,
+    created,
+    revision: IMAGE_REVISION,
+    source: IMAGE_SOURCE,
+    url: IMAGE_SOURCE,
+  }).flatMap(([key, value]) => (value ? [[`org.opencontainers.image.${key}`, value]] : [])),
+);
 const CONFIG = {
   Env: ['PATH=/usr/local/bin:/usr/sbin:/usr/bin'],
   Entrypoint: ['overlayd'],
   Cmd: ['run'],
   StopSignal: 'SIGTERM',
+  Labels: LABELS,
 };
 
 const [file, name, ...layers] = process.argv.slice(2);
@@ -47,7 +63,8 @@ function storeImage(path) {
   const layer = isMultiArch
     ? store(`${TYPE}.layer.v1.tar+gzip`, gzipSync(tar))
     : store(`${TYPE}.layer.v1.tar`, tar);
-  const description = { ...platform, config: CONFIG, rootfs: { type: 'layers', diff_ids: [digestOf(tar)] } };
+  const rootfs = { type: 'layers', diff_ids: [digestOf(tar)] };
+  const description = { created, ...platform, config: CONFIG, rootfs };
   const config = store(`${TYPE}.config.v1+json`, Buffer.from(JSON.stringify(description)));
   const dockerName = isMultiArch ? `${name}-${platform.architecture}` : name;
   return {
@@ -65,7 +82,9 @@ function fullName() {
 try {
   mkdirSync(join(work, 'blobs/sha256'), { recursive: true });
   const images = layers.map(storeImage);
-  const index = storeDocument('index', { manifests: images.map(({ manifest }) => manifest) });
+  const manifests = images.map(({ manifest }) => manifest);
+  // For an image with several architectures, registries show the annotations of the index.
+  const index = storeDocument('index', { manifests, annotations: LABELS });
   const annotations = {
     'io.containerd.image.name': fullName(),
     'org.opencontainers.image.ref.name': name.split(':').at(-1),
@@ -77,7 +96,8 @@ try {
     images.map(({ dockerEntry }) => dockerEntry),
   );
   const entries = ['oci-layout', 'index.json', 'manifest.json', 'blobs'];
-  execFileSync('tar', ['-cf', file, '--owner=0', '--group=0', '--sort=name', '-C', work, ...entries]);
+  const flags = ['--owner=0', '--group=0', '--sort=name', `--mtime=@${SOURCE_DATE_EPOCH}`];
+  execFileSync('tar', ['-cf', file, ...flags, '-C', work, ...entries]);
 } finally {
   rmSync(work, { recursive: true, force: true });
 }

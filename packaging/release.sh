@@ -66,5 +66,5 @@ mv -T "$work/out" "$directory"
 cd "$directory"
 echo "The release is in $directory:"
 du -h -- * | sed 's/^/  /'
-[ -z "$registry" ] || printf '%s\n' 'The chart and the manifest need the image in the registry:' \
-  "  skopeo copy --all oci-archive:$directory/overlayd-$version-image.tar docker://$repository:$version"
+[ -z "$registry" ] || printf '%s\n' 'The chart and the manifest need the image in the registry. Push it and the chart:' \
+  "  $here/release-push.sh $directory"

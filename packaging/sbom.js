@@ -6,6 +6,7 @@
  * compilers. The bundler's list of licences names exactly the packages whose code is shipped.
  */
 import { execFileSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 
 const [imageArchive] = process.argv.slice(2);
@@ -47,30 +48,61 @@ function nodePrograms() {
     );
 }
 
-/** The packages that debian-system.sh has listed in the image's layers. */
-function debianPackages() {
-  const shell = (script, ...args) => execFileSync('sh', ['-c', script, 'sh', ...args], { encoding: 'utf8' });
-  const images = JSON.parse(shell('tar -xOf "$1" manifest.json', imageArchive));
-  return images.flatMap(({ Layers: [layer] }) => {
-    const list = shell('tar -xOf "$1" "$2" | tar -xzO ./var/lib/dpkg/status.d', imageArchive, layer);
-    return list.split(/^(?=Package: )/m).map((control) => {
-      const field = (name) => new RegExp(`^${name}: (\\S+)`, 'm').exec(control)?.[1];
-      const [name, version, arch] = ['Package', 'Version', 'Architecture'].map(field);
-      const qualifiers = `arch=${arch}&distro=debian-12&upstream=${field('Source') ?? name}`;
-      const id = `${encodeURIComponent(name)}@${encodeURIComponent(version)}`;
-      const description = 'Only the image contains files of this package.';
-      return component(`pkg:deb/debian/${id}?${qualifiers}`, { name, version, description });
-    });
+const shell = (script, ...args) => execFileSync('sh', ['-c', script, 'sh', ...args], { encoding: 'utf8' });
+const archivedJson = (path) => JSON.parse(shell('tar -xOf "$1" "$2"', imageArchive, path));
+const inImage = ({ Layers: [layer] }, path) =>
+  shell('tar -xOf "$1" "$2" | tar -xzO "$3"', imageArchive, layer, `.${path}`);
+const images = archivedJson('manifest.json');
+const debianVersion = inImage(images[0], '/etc/debian_version').trim();
+
+/** Scanners choose the advisories for Debian's packages by this component. */
+function operatingSystem() {
+  return { type: 'operating-system', 'bom-ref': 'debian', name: 'debian', version: debianVersion };
+}
+
+/** `control` is an entry of the list that debian-system.sh has written. */
+function debianPackage(control) {
+  const field = (name) => new RegExp(`^${name}: (.+)`, 'm').exec(control)?.[1];
+  const [name, version, arch] = ['Package', 'Version', 'Architecture'].map(field);
+  const [source = name, sourceVersion = version] = field('Source')?.match(/[^ ()]+/g) ?? [];
+  const qualifiers = `arch=${arch}&distro=debian-${debianVersion.split('.')[0]}&upstream=${source}`;
+  const id = `${encodeURIComponent(name)}@${encodeURIComponent(version)}`;
+  return component(`pkg:deb/debian/${id}?${qualifiers}`, {
+    name,
+    version,
+    description: 'Only the image contains files of this package.',
+    // Debian's advisories name the source package, such as glibc for libc6. Trivy does not read "upstream".
+    properties: [
+      { name: 'aquasecurity:trivy:SrcName', value: source },
+      { name: 'aquasecurity:trivy:SrcVersion', value: sourceVersion },
+    ],
   });
+}
+
+function debianPackages() {
+  return images
+    .flatMap((image) => inImage(image, '/var/lib/dpkg/status.d').split(/^(?=Package: )/m))
+    .map(debianPackage);
+}
+
+/** A name-based UUID (RFC 9562, section 5.5), so that the same contents get the same serial number. */
+function uuidOf(text) {
+  const namespace = Buffer.from('220a5e91ccd04093ac61c48884914473', 'hex');
+  const bytes = createHash('sha1').update(namespace).update(text).digest();
+  bytes[6] = (bytes[6] & 0x0f) | 0x50;
+  bytes[8] = (bytes[8] & 0x3f) | 0x80;
+  return bytes.toString('hex', 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
 }
 
 const { name, version, description, license } = project;
 const fields = { type: 'application', name, version, description, licenses: [{ expression: license }] };
-const sbom = {
-  bomFormat: 'CycloneDX',
-  specVersion: '1.5',
-  version: 1,
-  metadata: { component: component(`pkg:generic/${name}@${version}`, fields) },
-  components: [...nodePrograms(), ...npmPackages(), ...debianPackages()],
+const contents = {
+  metadata: {
+    timestamp: archivedJson(images[0].Config).created,
+    component: component(`pkg:generic/${name}@${version}`, fields),
+  },
+  components: [...nodePrograms(), ...npmPackages(), operatingSystem(), ...debianPackages()],
 };
+const serialNumber = `urn:uuid:${uuidOf(JSON.stringify(contents))}`;
+const sbom = { bomFormat: 'CycloneDX', specVersion: '1.5', serialNumber, version: 1, ...contents };
 console.log(JSON.stringify(sbom, undefined, 2));

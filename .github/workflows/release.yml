@@ -1,4 +1,5 @@
-# Publishes the tag vVERSION: the image in the registry of the repository's owner, and all files as a release.
+# Publishes the tag vVERSION: the image and the chart in the registry of the repository's owner, and all files
+# as a release.
 name: Release
 on:
   push: { tags: ['v*'] }
@@ -22,13 +23,13 @@ jobs:
         env:
           DEB_HOMEPAGE: ${{ github.server_url }}/${{ github.repository }}
           DEB_MAINTAINER: ${{ vars.MAINTAINER }}
-      - name: Publish the image and the files
+          IMAGE_SOURCE: ${{ github.server_url }}/${{ github.repository }}
+      - name: Publish the image, the chart and the files
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          version=${GITHUB_REF_NAME#v}
           skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
-          skopeo copy --all "oci-archive:release/overlayd-$version-image.tar" \
-            "docker://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/overlayd:$version"
+          helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          packaging/release-push.sh
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" release/*

@@ -30,20 +30,44 @@ copy() { # FILE PLACE
   readlink -f "$1" >>"$fetched/copied"
 }
 
-# Adds the licences of the system's packages from which files were copied. dpkg may know a file with or
-# without /usr.
+# Prints the Debian packages from which files were copied. dpkg may know a file with or without /usr.
+copied_packages() {
+  { sed 'p; s|^/usr||' "$fetched/copied" | xargs -d '\n' dpkg-query -S 2>/dev/null || true; } |
+    sed -n 's|^\([a-z0-9.+:-]*\): .*|\1|p' | sort -u
+}
+
+# Adds the licences of the system's packages from which files were copied.
 add_licences() {
-  local files
-  mapfile -t files < <(sed 'p; s|^/usr||' "$fetched/copied")
   if command -v dpkg-query >/dev/null; then
-    { dpkg-query -S "${files[@]}" 2>/dev/null || true; } | sed -n 's|^\([a-z0-9.+-]*\):.*|/usr/share/doc/\1/copyright|p'
+    copied_packages | sed 's|:.*||; s|.*|/usr/share/doc/&/copyright|'
     find /usr/share/common-licenses ! -type d
   elif command -v rpm >/dev/null; then
-    rpm -qf --licensefiles "${files[@]}" 2>/dev/null || true
+    xargs -d '\n' rpm -qf --licensefiles <"$fetched/copied" 2>/dev/null || true
   else
     echo 'Neither dpkg nor rpm is installed, so the licences of the copied libraries are missing. Add them before you distribute this.' >&2
   fi | sort -u | while read -r licence; do
     [ ! -f "$licence" ] || install -D -m 644 "$licence" "$rootfs$licence"
+  done
+}
+
+# Names the distribution and its packages for vulnerability scanners, as debian-system.sh does.
+list_system_packages() {
+  command -v dpkg-query >/dev/null || return 0
+  for file in /etc/{os-release,debian_version,lsb-release}; do
+    [ ! -e "$file" ] || install -m 644 "$file" "$rootfs$file"
+  done
+  mkdir -p "$rootfs/var/lib/dpkg/status.d"
+  for package in $(copied_packages); do
+    dpkg-query -s "$package" >"$rootfs/var/lib/dpkg/status.d/${package%:*}"
+  done
+}
+
+# Vulnerability scanners recognise an npm package by its package.json, which the bundle does not contain.
+list_bundled_packages() {
+  sed -n 's/^==== \(.*\) (\(.*\)) ====$/\1 \2/p' "$root/build/bundle/LICENSES" | while read -r name version licence; do
+    directory=$rootfs/usr/share/overlayd/node_modules/$name@$version
+    mkdir -p "$directory"
+    printf '{ "name": "%s", "version": "%s", "license": "%s" }\n' "$name" "$version" "$licence" >"$directory/package.json"
   done
 }
 
@@ -57,6 +81,7 @@ add_this_system() {
     for extension in /usr/lib/*/xtables/*.so; do install -D -m 755 "$extension" "$rootfs$extension"; done
   fi
   add_licences
+  list_system_packages
 }
 
 fetched=$(mktemp -d)
@@ -78,6 +103,7 @@ printf 'root:x:0:0:root:/root:/none\n' >"$rootfs/etc/passwd"
 printf 'hosts: files dns\n' >"$rootfs/etc/nsswitch.conf"
 
 "$node" "$root/packaging/copy-program.js" "$rootfs/overlayd" ${node_arch:+"$node_arch"}
+list_bundled_packages
 cp "$here/config.json" "$out/config.json"
 # A plugin cannot ask for limits, so on Linux 5.10 the daemon raises its limit of locked memory with
 # CAP_SYS_RESOURCE (bit 24). Docker cannot start a plugin that asks for a capability which the machine lacks,

@@ -2,7 +2,7 @@
  * The quick checks of a release: its arguments, its notes and the workflows. test/soak/release.test.ts builds
  * one.
  */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -29,6 +29,23 @@ void tap.test('release.sh refuses bad arguments before it writes anything', asyn
   ] as const)
     t.match(script('release.sh', args, directory), { status: 2, stderr }, args.join(' '));
   t.strictSame(readdirSync(directory, { recursive: true }), ['full', 'full/file']);
+});
+
+void tap.test('release-push.sh refuses a release that is missing or names no registry', async (t) => {
+  const directory = t.testdir({ release: {} });
+  const push = (...args: string[]) => script('release-push.sh', args, directory);
+  t.match(push('--registry'), { status: 2, stderr: /^usage: / });
+  t.match(push(), { status: 2, stderr: /^release contains no release/ });
+  const chart = join(directory, `release/overlayd-${VERSION}.tgz`);
+  execFileSync('tar', [
+    '-czf',
+    chart,
+    '--transform=s/^helm/overlayd/',
+    '-C',
+    join(ROOT, 'packaging'),
+    'helm',
+  ]);
+  t.match(push(), { status: 2, stderr: /names no registry/ });
 });
 
 void tap.test("the notes are the changelog's section of this version, and need its tag", async (t) => {

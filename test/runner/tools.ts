@@ -135,6 +135,13 @@ const RUNTIMES = [
     args: ['docker-registry', 'skopeo'],
   },
   {
+    name: 'trivy',
+    what: 'Trivy',
+    files: /^test\/soak\/release\./,
+    script: 'conda-program.sh',
+    args: ['trivy', 'trivy'],
+  },
+  {
     name: 'actionlint',
     what: 'actionlint',
     files: /^test\/packaging\/release\./,
