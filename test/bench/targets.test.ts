@@ -51,7 +51,7 @@ void tap.test('a run replaces only the rows that it has measured', async (t) => 
     ),
   });
   const earlier = [runOf(1, { 'hosts/tcp1': 1 }), runOf(4, { 'hosts/tcp4': 2, 'hosts/rtt': 3 })];
-  const latest = runOf(9, { 'pods/dns': 4, 'hosts/tcp1': 5, 'hosts/rtt': undefined, 'off/tcp1': 6 });
+  const latest = runOf(9, { 'pods/dns': 4, 'hosts/tcp1': 5, 'hosts/rtt': undefined, 'user-space/udp': 6 });
   const { runs } = merged(earlier, latest);
   t.equal(runs.length, 2, 'a run without a remaining figure is dropped');
   const page = withFigures(PAGE, runs);

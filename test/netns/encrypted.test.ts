@@ -18,7 +18,7 @@ const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const VNI = 4096;
 const SPEC = `name=overlay,vni=${VNI},subnet=10.42.0.0/16,tap=tap0`;
 const KEY = randomBytes(32).toString('base64');
-const ENCRYPTED = '04000000';
+const ENCRYPTED = '04';
 /**
  * And keepalives; 06 and 07 ask what the path takes, 10, 11 and 20, 40 and 60 with a relay, whether it is
  * open: they carry nothing.

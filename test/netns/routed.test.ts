@@ -24,7 +24,7 @@ const RED = { name: 'red', number: 80 };
 const BLUE = { name: 'blue', number: 81 };
 const PLAIN = { name: 'plain', number: 82 };
 const KEY = randomBytes(32).toString('base64');
-const ENCRYPTED = '04000000';
+const ENCRYPTED = '04';
 
 interface Member {
   readonly name: string;
