@@ -74,6 +74,7 @@ export function openKubernetes(
       isMember: () => cluster.control.isMember,
       podNetwork,
       podCidr,
+      stateDir: config.stateDir,
       pools,
       whyNoAddress: () => attachments.whyNotReady(POD_NETWORK),
       networks,

@@ -43,6 +43,7 @@ export interface ControllerParts {
   readonly hasNetworks: () => boolean;
   /** Undefined if the port is configured. */
   readonly gossipPort?: Pick<GossipPort, 'follow'> | undefined;
+  readonly stateDir: string;
   readonly log: Log;
 }
 

@@ -60,6 +60,7 @@ export interface KubernetesParts {
   readonly gateway: Pick<GatewayFeature, 'refresh' | 'whyNoGateway' | 'whyUnrouted' | 'refusalsOf'>;
   /** Throws OverlaydError. */
   readonly installPlugin: () => Promise<void>;
+  readonly stateDir: string;
   readonly log: Log;
 }
 

@@ -5,9 +5,15 @@
  *
  * A host is removed only if the Secret has named its key for a Node, and gossip reports it as down. For a
  * deletion, the API server must also state in a separate request that the Node does not exist.
+ *
+ * The keys are saved, because uninstalling deletes the Secret. A host may have stopped being a Node since, so
+ * a saved key counts only while a Node with its name asks for admission.
  */
+import { z } from 'zod';
 import { Keeper } from '../../overlay/removal/keeper.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { StateFile } from '../../platform/store/state-file.ts';
+import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { KubernetesApi } from './api/interface.ts';
 import { ClaimUpkeep } from './claims.ts';
 import type { ClusterHost } from './cluster-host.ts';
@@ -22,11 +28,27 @@ import { TokenRenewal } from './token-renewal.ts';
 /** A kubelet may register its Node again, and a keeper that has just started sees all hosts as down. */
 const GONE_MS = 10_000;
 
+type Keys = ReadonlyMap<string, string>;
+
+const NODES_FILE: StateFormat<Keys> = {
+  name: 'nodes.json',
+  subject: 'the keys of the Kubernetes Nodes',
+  schema: z
+    .object({ keys: z.record(z.string(), z.string()) })
+    .transform(({ keys }) => new Map(Object.entries(keys))),
+  encode: (keys) => ({ keys: Object.fromEntries(keys) }),
+  empty: new Map(),
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+  consequence: 'they are read from the Secret again',
+};
+
 export interface KeeperParts {
   readonly host: ClusterHost;
   readonly api: Pick<KubernetesApi, 'get' | 'patchStatus'>;
   readonly secret: Pick<ClusterSecret, 'name' | 'writeIfUnchanged'>;
   readonly podNetwork: { readonly settings?: string | undefined };
+  readonly stateDir: string;
   readonly log: Log;
 }
 
@@ -36,21 +58,24 @@ export class NodeKeeper extends Keeper {
   readonly #absent: AbsentDaemons;
   readonly #claims = new ClaimUpkeep();
   /** The keys of the members that are Nodes, by name. They outlast an emptied Secret. */
-  #nodeKeys: ReadonlyMap<string, string> = new Map();
+  #nodeKeys: Keys = new Map();
+  readonly #file: StateFile<Keys>;
+  /** The keys of the members that are Nodes, or were Nodes in an earlier run. */
+  #savedKeys: Keys;
 
   constructor(parts: KeeperParts) {
     super(parts.host, parts.log);
     this.#parts = parts;
     this.#tokens = new TokenRenewal(parts.host);
     this.#absent = new AbsentDaemons(parts.api, parts.host.name);
+    this.#file = new StateFile(parts.stateDir, NODES_FILE, parts.log);
+    this.#savedKeys = this.#file.read();
   }
 
   /** Call in each step of a member. */
   electNode(situation: Situation): void {
     const { host } = this.#parts;
-    const { secret, members } = situation;
-    const named = [...this.#nodeKeys, ...secret.listed, ...secret.joining];
-    this.#nodeKeys = new Map(named.filter(([name, key]) => members.get(name)?.key === key));
+    this.#learnKeys(situation);
     const isCutOff = this.#isCutOff(situation);
     this.elect(situation, ({ name }) => !isCutOff && this.#nodeKeys.has(name) && nodeExists(situation, name));
     this.#tokens.observe(situation, this.name === host.name);
@@ -84,6 +109,15 @@ export class NodeKeeper extends Keeper {
       log.info({ invitation: next.id }, `wrote a token to Secret ${secret.name}`);
     await this.#absent.report(situation).catch(note);
     if (errors.length > 0) throw errors[0];
+  }
+
+  #learnKeys({ secret: { listed, joining }, members }: Situation): void {
+    const ofMembers = (...lists: Iterable<[string, string]>[]): Keys =>
+      new Map(lists.flatMap((list) => [...list]).filter(([name, key]) => members.get(name)?.key === key));
+    const returning = [...this.#savedKeys].filter(([name]) => joining.has(name));
+    this.#nodeKeys = ofMembers(returning, this.#nodeKeys, listed, joining);
+    this.#savedKeys = ofMembers(this.#savedKeys, this.#nodeKeys);
+    this.#file.write(this.#savedKeys);
   }
 
   /** Removes the host of a Node that is gone. Returns the changes of the Node's entries. */

@@ -226,6 +226,39 @@ void tap.test('a re-imaged founder replaces its earlier host once that is down',
   t.same(entriesOf(model), ['node.a', 'node.b', 'token']);
 });
 
+void tap.test('a Node that was wiped before a new installation replaces its earlier host', async (t) => {
+  const model = await Model.open(t);
+  const [old, b] = await model.form('a', 'b');
+  old.isUp = false;
+  putSecret(model.server, {});
+  model.restart(b);
+  await model.run(30);
+  model.restart(b);
+  const wiped = model.addNode('a');
+  await model.run(50);
+  t.equal(b.members().get('a')?.key, wiped.key);
+  t.same([model.removed, model.founders], [['a'], ['a']]);
+  t.same(entriesOf(model), ['node.a', 'node.b', 'token']);
+});
+
+void tap.test('a new installation removes no host that is not a Node', async (t) => {
+  const model = await Model.open(t);
+  const [a, former, replaced] = await model.form('a', 'former', 'replaced');
+  former.isUp = replaced.isUp = a.isUp = false;
+  model.deleteNode('former');
+  a.remove('replaced');
+  const docker = model.addHost('replaced');
+  a.ledger!.keys.set(docker.name, docker.key);
+  docker.isUp = false;
+  putSecret(model.server, {});
+  model.restart(a);
+  const namesake = model.addNode('replaced');
+  await model.run(100);
+  t.same(namesOf(a), ['a', 'former', 'replaced']);
+  t.equal(a.members().get('replaced')?.key, docker.key);
+  t.match(namesake.controller!.obstacle, { fix: /peers rm replaced/ });
+});
+
 void tap.test('a removed Node that returns leaves the token alone, and joins with a new key', async (t) => {
   const model = await Model.open(t);
   const [a, b] = await model.form('a', 'b');

@@ -265,6 +265,7 @@ export class Model {
       ...shared,
       host,
       podCidr,
+      stateDir,
       podNetwork,
       hasNetworks: () => podNetwork.exists,
     });
