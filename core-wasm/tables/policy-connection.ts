@@ -67,6 +67,10 @@ export const CONNECTION_AWAITS_ANSWER: u32 = 256;
 export const CONNECTION_GUESSED: u32 = 512;
 /** All of the client's packets have passed a router, so the connection is no direct one (hairpin.ts). */
 export const CONNECTION_ROUTED: u32 = 8192;
+/** A rule with RULE_HAIRPIN has allowed the connection (stages/policy/running.ts). */
+export const CONNECTION_VIA_HAIRPIN: u32 = 0x1_0000;
+/** The connection may have a backend whose packets do not return to the core. */
+export const CONNECTION_MAY_LEAVE: u32 = 0x2_0000;
 
 const PERMIT: usize = 48;
 const ROWS: usize = POLICY_CONNECTION_BASE + CONNECTION_HEADER_SIZE;
@@ -169,6 +173,7 @@ export function policyConnectionWiden(row: usize): usize {
     if (!portRow) return 0;
   }
   connectionAdvance(portRow, state & CONNECTION_ANSWERED);
+  atomic.or<u32>(portRow + CONNECTION_STATE, state & (CONNECTION_VIA_HAIRPIN | CONNECTION_MAY_LEAVE));
   if (!(state & CONNECTION_ROUTED)) policyConnectionSetDirect(portRow);
   return portRow;
 }

@@ -50,6 +50,10 @@ const RESTRICTIONS: u32 = POLICY_INGRESS | POLICY_EGRESS | POLICY_PENDING | POLI
 export const RULE_INGRESS: u32 = 1;
 /** The rule names a set. Without this flag, it has a prefix. */
 export const RULE_HAS_SET: u32 = 2;
+/** The rule is for virtual IPs whose packets return as hairpin flows. */
+export const RULE_HAIRPIN: u32 = 4;
+/** The rule only keeps running connections (stages/policy/running.ts). It must be the port's first rule. */
+export const RULE_RUNNING: u32 = 8;
 
 export const VERDICTS_PER_SECOND: u32 = 100;
 

@@ -106,8 +106,8 @@ export function closedPort(mode: PolicyMode): PortPolicy {
 }
 
 /** The keys of the sets that a policy names. */
-export function setsOf(policy: Pick<PortPolicy, 'ingress' | 'egress'> | undefined): string[] {
-  const lists = [policy?.ingress ?? [], policy?.egress ?? []];
+export function setsOf(policy: Pick<PortPolicy, 'ingress' | 'egress' | 'running'> | undefined): string[] {
+  const lists = [policy?.ingress ?? [], policy?.egress ?? [], policy?.running ? [policy.running] : []];
   return setsIn(lists.flatMap((rules) => (rules === 'open' ? [] : rules)));
 }
 
@@ -140,9 +140,15 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
     ...(mode !== 'labels' && { refusesOldHosts: true }),
   };
   if (declared.compiled !== undefined) {
-    const { ingress, egress, descriptions } = declared.compiled;
+    const { ingress, egress, running, descriptions } = declared.compiled;
     const rules = [...describe('in', ingress, descriptions), ...describe('out', egress, descriptions)];
-    return { ...known, state: 'active', rules, rows: { ingress, egress, ...flags } };
+    if (running) rules.push(...describe('out', [running], descriptions));
+    return {
+      ...known,
+      state: 'active',
+      rules,
+      rows: { ingress, egress, ...(running && { running }), ...flags },
+    };
   }
   const ingress = compileList('in', lists.in ?? (mode === 'labels' ? undefined : []), placement);
   const egress = compileList('out', lists.out, placement);

@@ -37,7 +37,7 @@ export interface PolicyNames {
 }
 
 /** Rows that another compiler has made, such as the one for Kubernetes. */
-export interface CompiledRules extends Pick<PortPolicy, 'ingress' | 'egress'> {
+export interface CompiledRules extends Pick<PortPolicy, 'ingress' | 'egress' | 'running'> {
   /** The text that `explain` and the flow log show for a rule. The index is the rule's `id`. */
   readonly descriptions: readonly string[];
   /** For each closed direction, the text that explains why a connection which no rule matches is denied. */

@@ -34,6 +34,11 @@ export interface PolicyRule {
   readonly protocol?: 'tcp' | 'udp' | 'sctp' | 'icmp';
   /** The first and last port of the receiving end, for TCP, UDP and SCTP. The default is all ports. */
   readonly ports?: readonly [first: number, last: number];
+  /**
+   * For egress: the peers are virtual IPs of the host's kernel. Their packets return as hairpin flows, and
+   * the rules then judge the real backend.
+   */
+  readonly isHairpin?: boolean;
 }
 
 /**
@@ -46,6 +51,11 @@ export interface PortPolicy {
   /** The first rule that matches is reported. An empty list allows nothing, and `open` allows everything. */
   readonly ingress: readonly PolicyRule[] | 'open';
   readonly egress: readonly PolicyRule[] | 'open';
+  /**
+   * Keeps a running connection that a rule with `isHairpin` has allowed, and opens none. `peer` must leave
+   * out the virtual IPs whose packets may not return. A connection that was ever outside `peer` is not kept.
+   */
+  readonly running?: Pick<PolicyRule, 'id' | 'peer'>;
   /** The rules are not known yet. No IP traffic passes, not even that of running connections. */
   readonly isPending?: boolean;
   /**

@@ -6,6 +6,7 @@ import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { policyObject } from '../model/network-policy.ts';
 import type { Labels, LabelSelector, PolicyObject, World } from '../model/network-policy.ts';
+import { IS_SOAK } from '../soak.ts';
 import type { KubernetesCluster } from './cluster.ts';
 import { POD_SUBNET, STEP_MS } from './node.ts';
 import { CONTAINER_PORTS, POD_PORTS, SERVICE_PORT_OFFSET, probeMatrix } from './policy-matrix.ts';
@@ -48,9 +49,38 @@ export async function checkNetworkPolicies(t: Test, cluster: KubernetesCluster):
   await replacePolicies(egressPolicies(za!.ip));
   await check('egress rules');
   await checkStartingPod(t, cluster, xa, za!);
+  if (IS_SOAK) await checkFailover(t, cluster, xa, pods[7]!);
   await replacePolicies([]);
   await check('without policies');
   await cluster.kubectl('delete', 'pods', '--wait=false', '--all-namespaces', '--selector', 'role');
+}
+
+/** `backend` is the pod `b` of namespace Z, which the policy `egress` allows by its label `role`. */
+async function checkFailover(
+  t: Test,
+  cluster: KubernetesCluster,
+  { probe }: MatrixPod,
+  backend: MatrixPod,
+): Promise<void> {
+  const request = { to: backend.clusterIp, port: 80 + SERVICE_PORT_OFFSET };
+  const talk = async (timeoutMs = STEP_MS): Promise<number | undefined> =>
+    (await probe.order('download', { ...request, mebibytes: 0, timeoutMs }).catch(() => undefined))
+      ?.sourcePort;
+  const label = (text: string): Promise<unknown> =>
+    cluster.kubectl('label', '--namespace', Z, 'pod', 'b', text);
+  const running = (await talk()) ?? 0;
+  await label('app-');
+  // The policy drops a new connection before kube-proxy can refuse it.
+  await until('the ClusterIP is closed', STEP_MS, async () => {
+    const verdict = await probe.order('verdictOf', { ...request, timeoutMs: 2_000 });
+    return verdict === 'silent';
+  });
+  t.equal(await talk(), running, 'a connection continues when its backend leaves the Service');
+  await label('role-');
+  await until('the connection has ended', STEP_MS, async () => !(await talk(2_000)));
+  t.pass('the connection ends when its backend is no longer allowed');
+  await label('app=b');
+  await label('role=b');
 }
 
 function ingressPolicies(excepted: string, exceptedOnce: string): PolicyObject[] {

@@ -28,6 +28,7 @@ tap.setTimeout(900_000);
 const SUBNET = '10.244.0.0/16';
 const GATEWAY = '10.244.0.1';
 const NODE_PORT = 30_080;
+const PRIMARY = '10.96.1.3';
 const app = (name: string): { matchLabels: { app: string } } => ({ matchLabels: { app: name } });
 
 const WORLD: World = {
@@ -194,6 +195,28 @@ async function checkNodeTraffic(t: Test, cluster: Cluster, db: Pod, web: Pod, ap
   t.pass('a pod with egress rules reaches a NodePort only while all its backends are allowed');
 }
 
+/** The DNAT rules stay, so only the policy can stop a new connection. Returns the source port of `talk`. */
+async function checkFailover(t: Test, cluster: Cluster, web: Pod, api: Pod): Promise<number> {
+  const { server } = cluster.nodes;
+  const ports = [{ port: 80 }];
+  server.put('services', serviceObject('shop', 'primary', { clusterIPs: [PRIMARY], ports }));
+  server.put('endpointslices', sliceObject('shop', 'primary', ports, [api.ip]));
+  await cluster.addNatRules([`-A PREROUTING -d ${PRIMARY} -j DNAT --to-destination ${api.ip}`]);
+  const request = { to: PRIMARY, port: 80 };
+  await web.probe.reach(request, 'api');
+  const running = (await talk(web.probe, PRIMARY)) ?? 0;
+  server.put('endpointslices', sliceObject('shop', 'primary', ports, []));
+  await until('the ClusterIP is closed', WAIT_MS, async () => !(await web.probe.ask(request)));
+  t.equal(
+    await talk(web.probe, PRIMARY),
+    running,
+    'a connection continues when its backend leaves the Service',
+  );
+  t.equal(await web.probe.ask(request), undefined, 'its packets open the ClusterIP for no other connection');
+  server.delete('services', 'shop/primary');
+  return running;
+}
+
 async function checkCommands(t: Test, daemon: Daemon): Promise<void> {
   const output = async (...args: string[]): Promise<string> => (await daemon.client(...args)).stdout;
   const [api, db] = ['api', 'db'].map((name) => `${name}.shop.pod.cluster.local`) as [string, string];
@@ -294,6 +317,7 @@ async function check(t: Test, fastPath: string): Promise<void> {
   await checkNodeTraffic(t, cluster, db, web, api);
   await checkContainer(t, cluster, web, api, tool);
 
+  const viaService = await checkFailover(t, cluster, web, api);
   const running = await talk(api.probe, db.ip);
   await server.stop();
   for (const [index, daemon] of cluster.daemons.entries()) {
@@ -306,6 +330,7 @@ async function check(t: Test, fastPath: string): Promise<void> {
     'a restart without the API server changes no verdict',
   );
   t.equal(await talk(api.probe, db.ip), running ?? 0, 'a running connection outlasts the restart');
+  t.equal(await talk(web.probe, PRIMARY), viaService, 'so does a connection via a deleted Service');
 
   await nodes.startApiServer();
   server.put('pods', podObject({ ...api, labels: {} }));
@@ -315,6 +340,12 @@ async function check(t: Test, fastPath: string): Promise<void> {
   });
   await until('the connection has ended', WAIT_MS, async () => !(await talk(api.probe, db.ip, 2_000)));
   t.pass('a change of labels ends a running connection');
+  await until(
+    'the other connection has ended',
+    WAIT_MS,
+    async () => !(await talk(web.probe, PRIMARY, 2_000)),
+  );
+  t.pass('a connection via a deleted Service ends when its backend is no longer allowed');
   t.ok(await tool.probe.reach({ to: db.ip, port: 80, protocol: 'UDP' }), 'other clients keep their rights');
 }
 

@@ -219,8 +219,8 @@ export interface CoreExports {
  *                     entries, or 0 for the path MTU.
  *   OP_CACHE_FLUSH    Invalidates all cache entries.
  *   OP_POLICY_RULE    a=id b=protocol (0: any) c=last port << 16 | first port. d=set with RULE_HAS_SET, and
- *                     otherwise ip=prefix d=its length in 128 bits. Flag: RULE_INGRESS. Stages the rule in
- *                     front of the others.
+ *                     otherwise ip=prefix d=its length in 128 bits. Flags: RULE_x. Stages the rule in front
+ *                     of the others.
  *   OP_POLICY_PUT     a=port b=generation c=endpoint number. Flags: POLICY_x. Gives the port the staged
  *                     rules.
  *   OP_POLICY_RENEW   a=port b=generation. The port judges its connections again.

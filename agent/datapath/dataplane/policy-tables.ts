@@ -127,7 +127,7 @@ export class PolicyTables {
 
   #problemOf(policy: PortPolicy): PortProblem | undefined {
     const rules = rulesOf(policy);
-    if (rules.length > PORT_RULES_MAX) return 'too-many-rules';
+    if (rules.filter(({ kind }) => kind !== 'RULE_RUNNING').length > PORT_RULES_MAX) return 'too-many-rules';
     if (this.#rules + rules.length > HOST_RULES_MAX) return 'host-full';
     return rules.every(({ rule }) => isValid(rule)) ? undefined : 'invalid';
   }
@@ -135,9 +135,9 @@ export class PolicyTables {
   #compile(policy: PortPolicy, endpoint: string, changes: SetChanges): PortState {
     const problem = this.#problemOf(policy);
     const indexes = new Map<string, number>();
-    const rules = (problem === undefined ? rulesOf(policy) : []).map(({ rule, isIngress }): Command => {
+    const rules = (problem === undefined ? rulesOf(policy) : []).map(({ rule, kind }): Command => {
       const { id, peer, protocol, ports: [first, last] = [0, LARGEST_U16] } = rule;
-      const flags = isIngress ? this.#code('RULE_INGRESS') : 0;
+      const flags = kind === undefined ? 0 : this.#code(kind);
       const b = protocol === undefined ? 0 : PROTOCOLS[protocol];
       const command = { op: this.#code('OP_POLICY_RULE'), flags, a: id, b, c: last * 0x1_0000 + first };
       if ('prefix' in peer) {
@@ -198,10 +198,15 @@ export function isOpaque({ event, source, destination }: VerdictRecord): boolean
   return event === 'active' && source === '::' && destination === '::';
 }
 
-function rulesOf({ ingress, egress }: PortPolicy): { rule: PolicyRule; isIngress: boolean }[] {
+/** The rules in the core's order. `kind` is the name of a flag. */
+function rulesOf({ ingress, egress, running }: PortPolicy): { rule: PolicyRule; kind: string | undefined }[] {
   return [
-    ...(ingress === 'open' ? [] : ingress).map((rule) => ({ rule, isIngress: true })),
-    ...(egress === 'open' ? [] : egress).map((rule) => ({ rule, isIngress: false })),
+    ...(running === undefined ? [] : [{ rule: running, kind: 'RULE_RUNNING' }]),
+    ...(ingress === 'open' ? [] : ingress).map((rule) => ({ rule, kind: 'RULE_INGRESS' })),
+    ...(egress === 'open' ? [] : egress).map((rule) => ({
+      rule,
+      kind: rule.isHairpin === true ? 'RULE_HAIRPIN' : undefined,
+    })),
   ];
 }
 

@@ -38,11 +38,14 @@ const workloadSchema = z.object({
 });
 
 /** The data path checks each rule, and closes the port if one is invalid. */
-const rulesSchema = z.union([
-  z.literal('open'),
-  z.array(z.looseObject({ id: z.number(), peer: z.looseObject({}) })),
-]);
-const compiledSchema = z.looseObject({ ingress: rulesSchema, egress: rulesSchema, descriptions: texts });
+const ruleSchema = z.looseObject({ id: z.number(), peer: z.looseObject({}) });
+const rulesSchema = z.union([z.literal('open'), z.array(ruleSchema)]);
+const compiledSchema = z.looseObject({
+  ingress: rulesSchema,
+  egress: rulesSchema,
+  running: ruleSchema.optional(),
+  descriptions: texts,
+});
 
 /** A policy that cannot be read closes the port. */
 const policySchema = z

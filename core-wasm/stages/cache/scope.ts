@@ -43,6 +43,7 @@ import {
   Tuple,
 } from '../parse/packet';
 import { mayHavePortRow, setKey } from '../policy/rows';
+import { isKept } from '../policy/running';
 import { draftAddMark, draftClearMarks } from './draft';
 
 /** Returns a SCOPE_ constant. Unless it is SCOPE_EXACT, the entry depends on the draft's marks. */
@@ -71,7 +72,8 @@ function scopeOfRow(row: usize, port: u32, packet: Packet, isIncoming: bool): u3
   if (!row || !policyConnectionHas(row, CONNECTION_OPENED)) return SCOPE_EXACT;
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
   setKey(port, packet.tuple, isIncoming);
-  if (!mayHavePortRow(port, isInbound)) return SCOPE_EXACT;
+  // A port entry for a kept connection would let new connections pass.
+  if (!mayHavePortRow(port, isInbound) || isKept(row, port)) return SCOPE_EXACT;
   if (isInbound == isIncoming) return SCOPE_REQUEST;
   // The core must see the first reply that is no reset, because that reply makes the row last.
   return policyConnectionHas(row, CONNECTION_ANSWERED) ? SCOPE_REPLY : SCOPE_EXACT;

@@ -18,7 +18,8 @@ import {
   policyConnectionOutcome,
 } from '../../tables/policy-connection';
 import { REPORT_ACTIVE, addToSums, draftVerdict, fieldsOf } from '../../tables/verdict-sums';
-import { ORIGIN_UNKNOWN, judge, refusal } from './rules';
+import { ORIGIN_UNKNOWN, refusal } from './rules';
+import { judgeRow } from './running';
 
 export const SENT_BY_CLIENT: u32 = 1;
 export const SENT_BY_SERVER: u32 = 2;
@@ -57,8 +58,7 @@ export function isReportDue(row: usize): bool {
 /** Reports the row of the lookup key. Its own outcome may be older than the rules that allow more. */
 export function reportPeriodically(row: usize, port: u32): void {
   let outcome = policyConnectionOutcome(row);
-  if (causeOf(outcome) != CAUSE_OLD_HOST)
-    outcome = judge(port, policyConnectionHas(row, CONNECTION_INBOUND), ORIGIN_UNKNOWN);
+  if (causeOf(outcome) != CAUSE_OLD_HOST) outcome = judgeRow(row, port, ORIGIN_UNKNOWN);
   reportRow(row, port, outcome);
 }
 

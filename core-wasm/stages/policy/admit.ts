@@ -80,6 +80,7 @@ import { reportFirstPacket } from './hold';
 import { goesToServerPort, seemsFromServer } from './mid-stream';
 import { checkRow, currentPermit, dropReason, findPortRow, reasonFor, setKey } from './rows';
 import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge } from './rules';
+import { hairpinState } from './running';
 
 export function admit(packet: Packet, action: Action, subject: Subject, port: u32, isIncoming: bool): u32 {
   const kind = subject.kind;
@@ -190,7 +191,7 @@ function admitUnknown(
     return admitFromServer(port, !isIncoming, flags);
   }
   let outcome = judge(port, isIncoming, origin);
-  let state = isIncoming ? CONNECTION_INBOUND : 0;
+  let state = isIncoming ? CONNECTION_INBOUND : hairpinState(port);
   if (!isMidStream(subject)) {
     state |= CONNECTION_OPENED | CONNECTION_AWAITS_ANSWER;
     if (reportFirstPacket(action, port, isIncoming, outcome) && !policyDrops(port))
@@ -203,7 +204,7 @@ function admitUnknown(
     }
   } else if (verdictOf(outcome) != VERDICT_DENIED && !(flags & TCP_RST)) {
     // A SYN-ACK must be allowed in both directions. If it is dropped, the client repeats its SYN.
-    state ^= CONNECTION_INBOUND;
+    state = isIncoming ? 0 : CONNECTION_INBOUND;
     outcome = judge(port, !isIncoming, ORIGIN_UNKNOWN);
   }
   const reason = reasonFor(outcome, port, (state & CONNECTION_INBOUND) != 0);

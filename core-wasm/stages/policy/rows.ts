@@ -42,14 +42,8 @@ import { REPORT_CHANGED, verdictOf } from '../../tables/verdict-sums';
 import { keyByDestination, keyBySource } from '../parse/tuple';
 import { Tuple } from '../parse/packet';
 import { reportRow } from './activity';
-import {
-  ORIGIN_UNKNOWN,
-  isRefusedHost,
-  judge,
-  originFits,
-  ownerOfLastJudgement,
-  serverPortOf,
-} from './rules';
+import { ORIGIN_UNKNOWN, isRefusedHost, originFits, ownerOfLastJudgement, serverPortOf } from './rules';
+import { judgeRow } from './running';
 
 const DNS_PORT: u32 = 53;
 
@@ -86,7 +80,7 @@ export function checkRow(row: usize, port: u32, origin: u32): u32 {
   )
     return REASON_NONE;
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
-  const outcome = judge(port, isInbound, origin);
+  const outcome = judgeRow(row, port, origin);
   const reason = reasonFor(outcome, port, isInbound);
   // A packet with the connection's addresses from a wrong origin says nothing about the connection.
   if (isCurrent) return reason;
@@ -136,6 +130,6 @@ function portRowOf(port: u32, isInbound: bool): usize {
 export function reviewAudited(row: usize, port: u32, origin: u32): void {
   if (!row || verdictOf(policyConnectionOutcome(row)) != VERDICT_AUDITED) return;
   connectionKeyOfRow(row);
-  const outcome = judge(port, policyConnectionHas(row, CONNECTION_INBOUND), origin);
+  const outcome = judgeRow(row, port, origin);
   policyConnectionUpdate(row, outcome, currentPermit(port));
 }

@@ -29,6 +29,7 @@ import {
   POLICY_REFUSES_OLD_HOSTS,
   RULE_HAS_SET,
   RULE_INGRESS,
+  RULE_RUNNING,
   RuleRow,
   firstRule,
   isOldHost,
@@ -49,6 +50,13 @@ export function ownerOfLastJudgement(): u32 {
   return requiredOwner;
 }
 
+/** The flags of the rule that matched in the last judgement, or 0. */
+let matchedFlags: u32 = 0;
+
+export function flagsOfLastJudgement(): u32 {
+  return matchedFlags;
+}
+
 export function originFits(origin: u32, owner: u32): bool {
   return owner == OWNER_ANY || origin == owner || origin == ORIGIN_UNKNOWN;
 }
@@ -60,6 +68,7 @@ export function isRefusedHost(port: u32, origin: u32): bool {
 /** Returns the outcome (rings/verdict.ts). `isInbound` is true if the other end is the client. */
 export function judge(port: u32, isInbound: bool, origin: u32): u32 {
   requiredOwner = OWNER_ANY;
+  matchedFlags = 0;
   if (policyHas(port, POLICY_PENDING)) return refusal(port, CAUSE_PENDING);
   if (isRefusedHost(port, origin)) return refusal(port, CAUSE_OLD_HOST);
   if (!policyHas(port, isInbound ? POLICY_INGRESS : POLICY_EGRESS))
@@ -69,12 +78,13 @@ export function judge(port: u32, isInbound: bool, origin: u32): u32 {
   const serverPort = serverPortOf(isInbound);
   for (let row = firstRule(port); row; row = changetype<RuleRow>(row).next) {
     const rule = changetype<RuleRow>(row);
-    if (((rule.flags & RULE_INGRESS) != 0) != isInbound) continue;
+    if (((rule.flags & RULE_INGRESS) != 0) != isInbound || rule.flags & RULE_RUNNING) continue;
     if (rule.protocol && rule.protocol != protocol) continue;
     if (serverPort < rule.firstPort || serverPort > rule.lastPort) continue;
     const owner = ownerOfOtherEnd(rule);
     if (owner == OWNER_NONE || !originFits(origin, owner)) continue;
     if (isInbound) requiredOwner = owner;
+    matchedFlags = rule.flags;
     return outcomeOf(VERDICT_ALLOWED, CAUSE_RULE, rule.id);
   }
   return refusal(port, CAUSE_NO_RULE);
@@ -96,7 +106,7 @@ export function namesServerPort(port: u32, isInbound: bool): bool {
   return false;
 }
 
-function ownerOfOtherEnd(rule: RuleRow): u32 {
+export function ownerOfOtherEnd(rule: RuleRow): u32 {
   const high = load<u64>(STATE_CONNECTION_KEY, 16);
   const low = load<u64>(STATE_CONNECTION_KEY, 24);
   if (rule.flags & RULE_HAS_SET) return setOwnerOf(rule.peer, high, low);

@@ -102,6 +102,7 @@ class Compiler {
           ? 'open'
           : [...ingress.map(ruleOf), { id: idOf(NODE_DESCRIPTION), peer: { set: THIS_HOST } }],
       egress: outNames.length === 0 ? 'open' : [...own, ...derived.slice(0, DERIVED_ROWS_MAX)].map(ruleOf),
+      ...(own.length + derived.length > 0 && { running: ruleOf(this.#services.running()) }),
       descriptions: [...ids.keys()],
       isolatedBy: {
         ...(inNames.length > 0 && {

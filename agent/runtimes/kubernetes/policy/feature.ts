@@ -8,6 +8,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrInsert } from '../../../../proto/maps.ts';
+import { setsOf } from '../../../../proto/policy/compile.ts';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { everySeconds } from '../../../platform/base/beat.ts';
 import { monotonicMs, wallMs } from '../../../platform/base/clock.ts';
@@ -221,11 +222,8 @@ export class PodPolicies implements Feature, Pods {
   #removeUnusedSets(): void {
     const { policy } = this.#options;
     const unused = new Set(policy.definedSets().filter((key) => key.startsWith(SET_KEY_PREFIX)));
-    for (const endpoint of this.#localPods()) {
-      const { ingress = 'open', egress = 'open' } = endpoint.policy!.compiled ?? {};
-      for (const rules of [ingress, egress])
-        for (const { peer } of rules === 'open' ? [] : rules) if ('set' in peer) unused.delete(peer.set);
-    }
+    for (const endpoint of this.#localPods())
+      for (const key of setsOf(endpoint.policy!.compiled)) unused.delete(key);
     for (const key of unused) {
       policy.defineSet(key, undefined);
       this.#sets.delete(key);

@@ -23,7 +23,7 @@ export interface AddressSet {
   readonly content: () => SetContent;
 }
 
-export interface Row extends Pick<PolicyRule, 'protocol' | 'ports'> {
+export interface Row extends Pick<PolicyRule, 'protocol' | 'ports' | 'isHairpin'> {
   readonly set: AddressSet;
   readonly description: string;
 }

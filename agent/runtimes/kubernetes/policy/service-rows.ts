@@ -6,11 +6,15 @@
  * rules then judge that backend. So one allowed backend is enough. No second judgement happens for a backend
  * outside the pod network, or on the paths on which kube-proxy replaces the source address: NodePorts,
  * external IPs and load balancers. All those backends must be allowed.
+ *
+ * A running connection that is judged twice needs no row for its ClusterIP, so it outlives its backend's
+ * place in the Service (`running` in proto/policy/rows.ts).
  */
 import { getOrInsert } from '../../../../proto/maps.ts';
 import { matcherOf } from './blocks.ts';
 import { grouped } from './cluster-index.ts';
 import type { Backend, ClusterIndex, Frontend } from './cluster-index.ts';
+import { EVERYWHERE } from './network-policy.ts';
 import type { NetworkPolicyRule } from './network-policy.ts';
 import type { Protocol } from './objects.ts';
 import { addressSet, allowsEverything, covers } from './rule-rows.ts';
@@ -63,12 +67,29 @@ export class ServiceRows {
     const nodes = addressSet('nodes', () => ({
       members: this.#index.state.nodeIps.map((prefix) => ({ prefix })),
     }));
+    const hairpins = exact.length > EXACT_ROWS_MAX ? rowsOf(inside, [scope, 'ranges'], false) : exact;
     return [
-      ...(exact.length > EXACT_ROWS_MAX ? rowsOf(inside, [scope, 'ranges'], false) : exact),
+      ...hairpins.map((row) => ({ ...row, isHairpin: true })),
       ...rowsOf(leaving, [scope, 'leaving'], true),
       ...rowsOf(external, [scope, 'external'], true),
       ...rowsOf(nodePorts, [], true).map((row) => ({ ...row, set: nodes })),
     ];
+  }
+
+  /**
+   * The row that keeps running connections. Its set has all addresses but the ClusterIPs with a backend
+   * outside the pod network, because a deleted Service must stay in it.
+   */
+  running(): Row {
+    const set = addressSet('running', () => ({
+      members: [
+        ...EVERYWHERE.map(({ cidr }) => ({ prefix: cidr })),
+        ...[...this.#index.backends.leaving].flatMap(({ clusterIps }) =>
+          clusterIps.map(({ ip }) => ({ prefix: ip, isException: true })),
+        ),
+      ],
+    }));
+    return { set, description: 'running connections to a ClusterIP, while their backend is allowed' };
   }
 
   /** The ports of Services that have an allowed backend. */

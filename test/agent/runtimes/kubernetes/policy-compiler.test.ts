@@ -8,7 +8,9 @@ import type { Compilation } from '../../../../agent/runtimes/kubernetes/policy/c
 import { bypassedPods } from '../../../../agent/runtimes/kubernetes/policy/findings.ts';
 import { networkPolicySchema } from '../../../../agent/runtimes/kubernetes/policy/network-policy.ts';
 import { podId, podSchema } from '../../../../agent/runtimes/kubernetes/policy/objects.ts';
+import type { CompiledRules } from '../../../../proto/policy/declared.ts';
 import { PORT_RULES_MAX } from '../../../../proto/policy/rows.ts';
+import type { PolicyRule } from '../../../../proto/policy/rows.ts';
 import { policyObject } from '../../../model/network-policy.ts';
 import type { PolicySpec } from '../../../model/network-policy.ts';
 import {
@@ -69,7 +71,8 @@ void t.test('equal selectors share a set, and a new pod changes only that set', 
   const second = { ...DB, name: 'db2' };
   const [before, after] = [compiled(spec), compiled(spec, { pods: [WEB, DB, second].map(podObject) })];
   t.strictSame(after.pods, before.pods);
-  t.strictSame([...after.sets.values()], [{ pods: [uidOf(DB), uidOf(second)], members: [] }]);
+  const ofPods = [...after.sets.values()].filter(({ pods }) => pods.length > 0);
+  t.strictSame(ofPods, [{ pods: [uidOf(DB), uidOf(second)], members: [] }]);
 });
 
 void t.test('a part of a policy that cannot be read allows nothing', async (t) => {
@@ -129,6 +132,40 @@ void t.test("a mirror pod stands for its static pod, and never for another names
   t.equal(idOf('shop', hash), podId('shop', hash));
   t.not(idOf('other', hash), podId('shop', hash));
   t.not(idOf('shop', uidOf(WEB)), podId('shop', uidOf(WEB)));
+});
+
+void t.test('running connections are kept only for ClusterIPs whose backends are judged again', async (t) => {
+  const ports = [{ port: 80 }];
+  const services = ['inside', 'leaving'].map((name, i) =>
+    serviceObject('shop', name, {
+      clusterIPs: [`10.96.0.${i + 1}`],
+      ports: [{ port: 80, nodePort: 30_000 + i }],
+    }),
+  );
+  const slices = [
+    sliceObject('shop', 'inside', ports, DB.ips),
+    sliceObject('shop', 'leaving', ports, [...DB.ips, '192.0.2.9']),
+  ];
+  const rulesOf = ({ pods }: Compilation): CompiledRules =>
+    (pods.get(uidOf(WEB)) as { rules: CompiledRules }).rules;
+  const result = compiled(
+    { egress: [{ to: [DB_PEER, { ipBlock: { cidr: '192.0.2.9/32' } }] }] },
+    { services, slices },
+  );
+  const membersOf = ({ peer }: PolicyRule): unknown => 'set' in peer && result.sets.get(peer.set)?.members;
+  const { egress, running } = rulesOf(result);
+  const hairpins = (egress as PolicyRule[]).filter(({ isHairpin }) => isHairpin === true);
+  t.strictSame(hairpins.map(membersOf), [[{ prefix: '10.96.0.1' }]]);
+  t.strictSame(membersOf(running!), [
+    { prefix: '0.0.0.0/0' },
+    { prefix: '10.96.0.2', isException: true },
+    { prefix: '::/0' },
+  ]);
+  t.equal(
+    rulesOf(compiled({ policyTypes: ['Egress'] }, { services, slices })).running,
+    undefined,
+    'a pod that may reach nothing keeps nothing',
+  );
 });
 
 void t.test('an address that two pods report opens no NodePort', async (t) => {
