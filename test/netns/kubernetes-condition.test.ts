@@ -7,6 +7,7 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Finding } from '../../agent/platform/base/finding.ts';
 import { conditionsOf, startsFullList } from '../agent/runtimes/kubernetes/fake-api-server.ts';
+import { podObject } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import { withSoak } from '../soak.ts';
 import { WAIT_MS, finding } from './closed-hosts.ts';
 import { netnsTest } from './guard.ts';
@@ -114,6 +115,29 @@ async function rollout(t: Test): Promise<void> {
   t.match(await nodes.untilReason(host, UP), { status: 'False' }, 'a full podCIDR is no outage');
 }
 
+async function bypassedNode(t: Test): Promise<void> {
+  const nodes = await KubernetesNodes.open(t);
+  const host = nodes.addNode();
+  const daemon = nodes.start(host);
+  const putPod = (name: string): void => {
+    const pod = podObject({ namespace: 'shop', name, labels: {}, ports: [], ips: ['10.9.0.2'] });
+    nodes.server.put('pods', { ...pod, spec: { nodeName: host.name } });
+  };
+  putPod('old');
+  await nodes.untilReason(host, UP);
+  t.match(await finding(daemon, /pod shop\/old runs without an endpoint/), { severity: 'error' });
+  t.ok((await daemon.status()).ready, 'an earlier pod leaves the Node ready');
+  // A pod counts as new from the second after the daemon's first list.
+  let count = 0;
+  await until('a new pod makes the daemon unready', WAIT_MS, async () => {
+    putPod(`new${count++}`);
+    return !(await daemon.status()).ready;
+  });
+  t.match(await nodes.untilReason(host, 'NoPodNetwork'), { status: 'True', message: /new pod shop\/new/ });
+  while (count > 0) nodes.server.delete('pods', `shop/new${--count}`);
+  await nodes.untilReason(host, UP);
+}
+
 async function wrongManifest(t: Test): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
   const host = nodes.addNode();
@@ -146,6 +170,7 @@ const SCENARIOS = withSoak(
   [
     ['a Node reports a failed start and a missing route, and recovers by itself', brokenNode],
     ['a rollout waits for the API objects, and neither it nor a full podCIDR sets the condition', rollout],
+    ['a Node whose runtime starts a pod without overlayd is not ready', bypassedNode],
   ],
   [
     ['a Node reports wrong options and missing rights', wrongManifest],

@@ -148,7 +148,7 @@ export const CHECKS = {
     'Use the kernel version or the setting that the finding names.',
   ],
   kubernetes: [
-    'A Node cannot use the API server, is waiting for admission, or has settings that do not fit the pod network.',
+    'A Node cannot use the API server, is waiting for admission, has settings that do not fit the pod network, or runs pods without overlayd.',
     'Follow the finding; see [Kubernetes](../reference/kubernetes.md#findings).',
   ],
   'kubernetes-policy': [

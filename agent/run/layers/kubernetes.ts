@@ -10,6 +10,7 @@ import type { ApiObjects } from '../../runtimes/kubernetes/api-objects.ts';
 import { clusterHost } from '../../runtimes/kubernetes/cluster-host.ts';
 import { KubernetesFeature } from '../../runtimes/kubernetes/feature.ts';
 import { GossipPort } from '../../runtimes/kubernetes/gossip-port.ts';
+import { LocalPods } from '../../runtimes/kubernetes/local-pods.ts';
 import { PodCidr } from '../../runtimes/kubernetes/pod-cidr.ts';
 import { PodNetwork } from '../../runtimes/kubernetes/pod-network.ts';
 import { PodServices } from '../../runtimes/kubernetes/pod-services.ts';
@@ -28,7 +29,7 @@ export function openKubernetes(
   const networks = below.networks.open.local;
   const { account, api, nodes, serviceCidrs, secret, objects } = watched;
   features.add(api);
-  const { services } = objects.collections;
+  const { services, pods } = objects.collections;
   const serviceSubnets = features.add(
     new ServiceSubnets({ serviceCidrs, services, state, gossip, networks }),
   );
@@ -62,6 +63,10 @@ export function openKubernetes(
           }),
         )
       : undefined;
+  const policies = features.add(
+    new PodPolicies({ network: POD_NETWORK, objects, endpoints, networks, policy, log }),
+  );
+  plugins.setPods(policies);
   const kubernetes = features.add(
     new KubernetesFeature({
       api,
@@ -79,15 +84,18 @@ export function openKubernetes(
       whyNoAddress: () => attachments.whyNotReady(POD_NETWORK),
       networks,
       gateway,
-      installPlugin: async () => {
-        if (config.installsCni)
-          await installOnNode({ network: POD_NETWORK, namespace: account.namespace, socket: config.socket });
-      },
+      localPods: new LocalPods({ self: host.name, pods, endpoints, naming: policies, now: monotonicMs }),
+      installPlugin: async (isRepair) =>
+        config.installsCni
+          ? installOnNode({
+              network: POD_NETWORK,
+              namespace: account.namespace,
+              socket: config.socket,
+              isRepair,
+            })
+          : { written: [], rival: undefined },
       log,
     }),
-  );
-  plugins.setPods(
-    features.add(new PodPolicies({ network: POD_NETWORK, objects, endpoints, networks, policy, log })),
   );
   features.add(
     new ServiceAliases({ slices: objects.collections.endpointslices, endpoints, attachments, log }),

@@ -22,10 +22,13 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import type { KubernetesClient } from './api/client.ts';
 import type { Collection } from './api/interface.ts';
 import type { ClusterHost } from './cluster-host.ts';
+import { CniPlugin } from './cni-plugin.ts';
+import type { CniPluginParts } from './cni-plugin.ts';
 import { OwnCondition } from './condition.ts';
 import type { Outage } from './condition.ts';
 import { Controller } from './controller.ts';
 import type { GossipPort } from './gossip-port.ts';
+import type { LocalPods } from './local-pods.ts';
 import { masqueradeFindings } from './masquerade.ts';
 import { kubernetesMetrics } from './metrics.ts';
 import type { KubernetesNode } from './nodes.ts';
@@ -35,7 +38,6 @@ import type { ClusterObjects } from './policy/cluster-objects.ts';
 import type { ClusterSecret } from './secret.ts';
 import { presumedToken } from './token-renewal.ts';
 
-const INSTALL_RETRY_MS = 5_000;
 /** The keeper renews the token when six days are left. */
 const TOKEN_LOW_SECONDS = 5 * 86_400;
 /** The gateway reports a refused route too. */
@@ -58,8 +60,8 @@ export interface KubernetesParts {
   readonly whyNoAddress: () => string | undefined;
   readonly networks: Pick<LocalNetworks, 'list' | 'joinedAs' | 'changed' | 'permanentFailure'>;
   readonly gateway: Pick<GatewayFeature, 'refresh' | 'whyNoGateway' | 'whyUnrouted' | 'refusalsOf'>;
-  /** Throws OverlaydError. */
-  readonly installPlugin: () => Promise<void>;
+  readonly localPods: LocalPods;
+  readonly installPlugin: CniPluginParts['installPlugin'];
   readonly stateDir: string;
   readonly log: Log;
 }
@@ -77,12 +79,10 @@ export class KubernetesFeature implements Feature {
   /** Separate from the controller, whose requests may hang while the API server is down. */
   readonly #installation = new CoalescedTask(() => this.#install());
   readonly #condition: OwnCondition;
-  readonly #reporting = new CoalescedTask(() => this.#condition.step(monotonicMs(), this.#outage()));
-  readonly #installFailure: LastFailure;
+  readonly #reporting = new CoalescedTask(() => this.#report());
+  readonly #plugin: CniPlugin;
   readonly #confirmFailure: LastFailure;
   readonly #unwatch: Unwatch;
-  #isInstalled = false;
-  #installAtMs = 0;
   #loggedObstacle: string | undefined;
 
   constructor(parts: KubernetesParts) {
@@ -90,13 +90,13 @@ export class KubernetesFeature implements Feature {
     this.#parts = parts;
     this.#controller = new Controller({ ...parts, hasNetworks: () => networks.list().length > 0 });
     this.#condition = new OwnCondition({ ...parts, self: parts.host.name });
-    this.#installFailure = new LastFailure(log, 'pods cannot start on this Node; retrying');
+    this.#plugin = new CniPlugin({ ...parts, self: parts.host.name });
     this.#confirmFailure = new LastFailure(log, 'cannot confirm the pod subnet; retrying');
     const wake = (): void => {
       this.#confirmSubnets();
       this.#step.schedule();
       this.#reporting.schedule();
-      if (!this.#isInstalled) this.#installation.schedule();
+      this.#installation.schedule();
     };
     const sources = [secret.changed, nodes.changed, networks.changed];
     this.#unwatch = unwatchAll(everySeconds(1, wake), ...sources.map((source) => source.watch(wake)));
@@ -109,7 +109,7 @@ export class KubernetesFeature implements Feature {
    * another pod subnet.
    */
   get isReady(): boolean {
-    return this.#isInstalled && this.#isAttached() && this.#whyUnaddressed() === undefined;
+    return this.#canServe() && this.#plugin.isInUse;
   }
 
   status(): { apiServer: 'connected' | 'failing'; keeper?: string; problem?: string } {
@@ -128,6 +128,7 @@ export class KubernetesFeature implements Feature {
       ...this.#checkRoute(),
       ...this.#problems(),
       ...this.#checkLists(),
+      ...this.#parts.localPods.findings(),
       ...this.#condition.findings(),
       ...this.#checkToken(),
       ...this.#parts.podNetwork.findings(),
@@ -138,6 +139,7 @@ export class KubernetesFeature implements Feature {
 
   async close(): Promise<void> {
     this.#unwatch();
+    this.#parts.localPods.close();
     this.#controller.close();
     // A step may be waiting for other hosts to store a token. It can change nothing once the client is
     // closed.
@@ -178,27 +180,29 @@ export class KubernetesFeature implements Feature {
     return podCidr.obstacle?.message ?? (hasPods ? undefined : whyNoAddress());
   }
 
+  #canServe(): boolean {
+    return this.#isAttached() && this.#whyUnaddressed() === undefined;
+  }
+
   async #install(): Promise<void> {
-    if (this.#isInstalled || monotonicMs() < this.#installAtMs) return;
-    if (!this.#isAttached() || this.#whyUnaddressed() !== undefined) return;
-    try {
-      await this.#parts.installPlugin();
-      this.#isInstalled = true;
-      this.#installFailure.clear();
-      this.#reporting.schedule();
-      this.#parts.log.info({ network: POD_NETWORK }, 'pods can start on this Node');
-    } catch (error) {
-      this.#installFailure.record(error as Error);
-      this.#installAtMs = monotonicMs() + INSTALL_RETRY_MS;
-    }
+    const wasInUse = this.#plugin.isInUse;
+    await this.#plugin.step(monotonicMs(), this.#canServe());
+    if (this.#plugin.isInUse !== wasInUse) this.#reporting.schedule();
+  }
+
+  /** While the kubelet has not noticed the plugin, it keeps new pods away itself. */
+  async #report(): Promise<void> {
+    if (this.#canServe() && this.#plugin.isAwaited) return;
+    await this.#condition.step(monotonicMs(), this.#outage());
   }
 
   /** On a Node that is not ready, each of these is an error, and explains that. */
   #problems(): Finding[] {
     const { api, networks, isMember } = this.#parts;
     const { obstacle, failure } = this.#controller;
-    const errors = [...api.problems(), failure.error, networks.permanentFailure, this.#installFailure.error];
+    const errors = [...api.problems(), failure.error, networks.permanentFailure];
     const findings = errors.flatMap((error) => (error === undefined ? [] : findingOf('kubernetes', error)));
+    findings.push(...this.#plugin.findings());
     if (obstacle !== undefined) {
       const state = isMember() ? 'cannot follow changes of the Nodes' : 'is waiting for admission';
       findings.push({
@@ -224,6 +228,7 @@ export class KubernetesFeature implements Feature {
     return (
       as('NoRouteToPods', this.#checkRoute()) ??
       as('NoPodAddress', this.#whyUnaddressed() === undefined ? [] : this.#checkAddresses()) ??
+      as('NoPodNetwork', this.#canServe() ? this.#plugin.findings() : []) ??
       as('NoPodNetwork', this.isReady ? [] : problems('no-pod-network')) ??
       as('NoNetworkPolicies', this.#checkLists())
     );

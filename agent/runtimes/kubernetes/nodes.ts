@@ -28,6 +28,7 @@ const nodeSchema = z
     podCidrs: spec.podCIDRs ?? (spec.podCIDR ? [spec.podCIDR] : []),
     isReady: conditions.some(({ type, status }) => type === 'Ready' && status === 'True'),
     ...networkCondition(conditions),
+    ...pluginState(conditions),
     /** The internal and external IP addresses. */
     addresses: addresses.flatMap(({ type, address }) => (type.endsWith('IP') ? address : [])),
   }));
@@ -36,6 +37,13 @@ export type KubernetesNode = z.infer<typeof nodeSchema>;
 function networkCondition<T extends { readonly type: string }>(conditions: readonly T[]): { condition?: T } {
   const condition = conditions.find(({ type }) => type === NETWORK_UNAVAILABLE);
   return condition === undefined ? {} : { condition };
+}
+
+/** The kubelet's message repeats the runtime's condition `NetworkReady`. */
+function pluginState(conditions: readonly z.infer<typeof conditionSchema>[]): { lacksNetworkPlugin?: true } {
+  const ready = conditions.find(({ type }) => type === 'Ready');
+  const isLacking = ready?.status === 'False' && ready.message?.includes('NetworkReady=false') === true;
+  return isLacking ? { lacksNetworkPlugin: true } : {};
 }
 
 export const NODES: Resource<KubernetesNode> = { apiVersion: 'v1', plural: 'nodes', schema: nodeSchema };

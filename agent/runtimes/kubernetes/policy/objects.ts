@@ -28,6 +28,12 @@ export interface Pod {
    * in IP blocks.
    */
   readonly addresses: readonly Address[];
+  /** Undefined until the pod is scheduled. */
+  readonly node: string | undefined;
+  /** Whether the kubelet reports a running sandbox with an address. */
+  readonly hasSandbox: boolean;
+  /** A RuntimeClass can have its own CNI directory, and Multus lets a pod replace the pod network. */
+  readonly mayChooseNetwork: boolean;
 }
 
 export interface Namespace {
@@ -55,6 +61,7 @@ export interface EndpointSlice {
 }
 
 const MIRROR_ANNOTATION = 'kubernetes.io/config.mirror';
+const MULTUS_ANNOTATION = 'v1.multus-cni.io/default-network';
 const SERVICE_LABEL = 'kubernetes.io/service-name';
 const STATIC_UID_CHARS = 32;
 
@@ -97,6 +104,7 @@ const labelsSchema = z
 const metadataSchema = z.object({ namespace: z.string(), name: z.string() });
 const portSchema = z.object({ name: z.string().nullish(), protocol: protocolSchema });
 const ipsSchema = listOf(z.object({ ip: z.string().nullish() }).transform(({ ip }) => ip));
+const conditionsSchema = listOf(z.object({ type: z.string(), status: z.string().nullish() }));
 const containersSchema = listOf(
   z.object({
     restartPolicy: z.string().nullish(),
@@ -113,19 +121,27 @@ export const podSchema = z
     metadata: metadataSchema.extend({
       uid: z.string(),
       labels: labelsSchema,
-      annotations: z.object({ [MIRROR_ANNOTATION]: z.string().optional() }).nullish(),
+      annotations: z
+        .object({ [MIRROR_ANNOTATION]: z.string().optional(), [MULTUS_ANNOTATION]: z.string().optional() })
+        .nullish(),
     }),
     spec: z.object({
       hostNetwork: z.boolean().nullish(),
+      nodeName: z.string().optional(),
+      runtimeClassName: z.string().nullish(),
       containers: containersSchema,
       initContainers: containersSchema,
     }),
-    status: z.object({ phase: z.string().nullish(), podIPs: ipsSchema }).nullish(),
+    status: z
+      .object({ phase: z.string().nullish(), podIPs: ipsSchema, conditions: conditionsSchema })
+      .nullish(),
   })
   .transform(({ metadata: { namespace, uid, labels, annotations }, spec, status }): Pod | null => {
     if (spec.hostNetwork === true || status?.phase === 'Succeeded' || status?.phase === 'Failed') return null;
     const hash = annotations?.[MIRROR_ANNOTATION];
     const sidecars = spec.initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always');
+    const addresses = addressesOf(status?.podIPs ?? []);
+    const sandbox = status?.conditions.find(({ type }) => type === 'PodReadyToStartContainers');
     return {
       id: hash === undefined ? podId(namespace, uid) : staticPodId(namespace, hash),
       namespace,
@@ -133,7 +149,10 @@ export const podSchema = z
       ports: [...spec.containers, ...sidecars]
         .flatMap(({ ports }) => ports)
         .flatMap(({ name, protocol, containerPort: port }) => (name ? { name, protocol, port } : [])),
-      addresses: addressesOf(status?.podIPs ?? []),
+      addresses,
+      node: spec.nodeName,
+      hasSandbox: addresses.length > 0 && sandbox?.status !== 'False',
+      mayChooseNetwork: Boolean(spec.runtimeClassName ?? annotations?.[MULTUS_ANNOTATION]),
     };
   });
 

@@ -1,6 +1,7 @@
 /** The installation of the CNI plugin on a Kubernetes node, in a directory that stands for the node. */
 import { execFileSync } from 'node:child_process';
 import {
+  chmodSync,
   existsSync,
   mkdirSync,
   readFileSync,
@@ -10,6 +11,7 @@ import {
   rmSync,
   statSync,
   symlinkSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:http';
@@ -58,6 +60,41 @@ void tap.test('a node gets the script, a Node.js that runs, and the configuratio
   await installOnNode({ ...SETTINGS, root });
   t.strictSame(inodes(), before, 'a second installation replaces no file');
   t.equal(readlinkSync(join(root, LOOPBACK)), '/only/on/the/node', 'the node keeps its own loopback plugin');
+
+  const repair = async (): Promise<readonly string[]> =>
+    (await installOnNode({ ...SETTINGS, root, isRepair: true })).written;
+  const { size } = statSync(join(dirname(node), 'node'));
+  truncateSync(join(dirname(node), 'node'), 100);
+  chmodSync(join(root, SCRIPT), 0o644);
+  truncateSync(join(root, CONFIGURATION), 30);
+  t.strictSame(await repair(), [`/${COPIES}`, `/${SCRIPT}`, `/${CONFIGURATION}`], 'damage is repaired');
+  t.equal(statSync(join(dirname(node), 'node')).size, size);
+  const chained = { name: 'pods', plugins: [{ type: 'overlayd' }, { type: 'istio-cni' }] };
+  writeFileSync(join(root, CONFIGURATION), JSON.stringify(chained));
+  t.strictSame(await repair(), [], "a service mesh's plugin stays in the configuration");
+
+  const flannel = { name: 'cbr0', plugins: [{ type: 'flannel' }] };
+  const multus = { name: 'multus', type: 'multus' };
+  for (const [name, content, isRival] of [
+    ['10-flannel.conflist', flannel, true],
+    ['05-bridge.conf', { name: 'bridge', type: 'bridge' }, true],
+    ['05-blue.json', { name: 'blue', type: 'overlayd' }, true],
+    ['00-multus.conf', { ...multus, delegates: [flannel] }, true],
+    ['00-multus.conf', { ...multus, clusterNetwork: '/host/10-flannel.conflist' }, true],
+    ['00-multus.conf', { ...multus, delegates: [chained] }, false],
+    ['00-multus.conf', { ...multus, clusterNetwork: '/host/10-overlayd.conflist' }, false],
+    ['00-multus.conf', { ...multus, clusterNetwork: 'default' }, false],
+    ['05-own.conflist', chained, false],
+    ['05-invalid.conf', [], false],
+    ['10-flannel.conflist.bak', flannel, false],
+    ['10-weave.conflist', flannel, false],
+  ] as const) {
+    const [file, text] = [join(root, dirname(CONFIGURATION), name), JSON.stringify(content)];
+    writeFileSync(file, text);
+    const { rival } = await installOnNode({ ...SETTINGS, root, isRepair: true });
+    t.equal(rival, isRival ? name : undefined, `${name} with ${text}`);
+    rmSync(file);
+  }
 });
 
 void tap.test(
