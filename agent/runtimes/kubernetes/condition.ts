@@ -27,6 +27,8 @@ const OUTAGE_MS = 10_000;
 const DOWN_MS = 60_000;
 /** The pause between writes while another program keeps overwriting them. */
 const REWRITE_MS = { min: 1_000, max: 30_000 };
+/** The watch delivers a daemon's own write within this time. */
+const WATCH_LAG_MS = 20_000;
 /** The doctor reports another writer for this long after its last write. */
 const RIVAL_MS = 120_000;
 const MESSAGE_MAX = 1_000;
@@ -96,8 +98,8 @@ export class OwnCondition {
   readonly #parts: OwnConditionParts;
   readonly #writes = new Backoff(REWRITE_MS.min, REWRITE_MS.max);
   #outageSinceMs: number | undefined;
-  /** Whether this daemon has written the condition since the last start or end of an outage. */
-  #hasWritten = false;
+  /** This daemon's last write since the start or end of an outage, with the Node as it was before. */
+  #written: { readonly before: KubernetesNode; readonly atMs: number } | undefined;
   /** The last condition with which another program has contradicted this daemon's. */
   #rival: { readonly text: string; readonly atMs: number } | undefined;
 
@@ -114,7 +116,7 @@ export class OwnCondition {
     const { self, api, nodes, log } = this.#parts;
     if ((outage === undefined) !== (this.#outageSinceMs === undefined)) {
       this.#writes.reset();
-      this.#hasWritten = false;
+      this.#written = undefined;
     }
     if (this.#rival !== undefined && now - this.#rival.atMs > RIVAL_MS) this.#rival = undefined;
     this.#outageSinceMs = outage && (this.#outageSinceMs ?? now);
@@ -122,13 +124,14 @@ export class OwnCondition {
     if (node === undefined || nodes.problem !== undefined || changeOf(node, outage) === undefined)
       return this.#failure.clear();
     const mustWait = outage === undefined ? this.#isCutOff(node) : now - this.#outageSinceMs! < OUTAGE_MS;
-    if (mustWait || !this.#writes.take(now)) return;
+    const isLagging = this.#written?.before === node && now - this.#written.atMs < WATCH_LAG_MS;
+    if (mustWait || isLagging || !this.#writes.take(now)) return;
     try {
       await setCondition(api, self, node, outage);
       this.#failure.clear();
       const { status, reason } = node.condition ?? {};
-      const isOverwritten = this.#hasWritten && status !== undefined && !OWN_REASONS.has(reason);
-      this.#hasWritten = true;
+      const isOverwritten = this.#written !== undefined && status !== undefined && !OWN_REASONS.has(reason);
+      this.#written = { before: node, atMs: now };
       if (isOverwritten) this.#rival = { text: `${status} (${reason ?? 'no reason'})`, atMs: now };
       else if (outage !== undefined) log.warn({}, `this Node gets no new pods: ${outage.what}`);
       else if (status === 'True') log.info({}, 'this Node gets new pods again');

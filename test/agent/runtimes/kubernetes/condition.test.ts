@@ -159,3 +159,15 @@ void tap.test('the keeper clears its report for a Node that returns with 0.3.0',
   cluster.outdated.add('c');
   t.same(await cluster.run(100), ['c OverlaydIsUp']);
 });
+
+void tap.test('a slow watch causes no second write, and is not taken for another program', async (t) => {
+  const cluster = new Cluster('a');
+  const condition = { type: 'NetworkUnavailable', status: 'True', reason: 'CalicoIsDown' };
+  const before = { ...cluster.objects.get('a')!, condition };
+  const writes = [];
+  for (let second = 0; second < 10; second++) {
+    cluster.objects.set('a', before);
+    writes.push(...(await cluster.run(1)));
+  }
+  t.same([writes, cluster.daemons.get('a')!.findings()], [['a OverlaydIsUp'], []]);
+});
