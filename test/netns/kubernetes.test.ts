@@ -92,7 +92,7 @@ async function formsAndOutlastsOutage(t: Test): Promise<void> {
   await until(
     'the Secret is complete',
     WAIT_MS,
-    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h2,cidr.h3,node.h2,node.h3,token',
+    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h2,cidr.h3,network,node.h2,node.h3,token',
   );
   await until('the doctor has no finding about Kubernetes', WAIT_MS, async () =>
     (await apiOf(b).ask(doctorApi.findings)).every(({ check }) => check !== 'kubernetes'),
@@ -235,7 +235,7 @@ async function joinsExistingCluster(t: Test): Promise<void> {
   await until(
     'the Secret is full again',
     WAIT_MS,
-    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h3,cidr.h4,node.h3,node.h4,token',
+    () => Object.keys(nodes.secret()).sort().join() === 'cidr.h3,cidr.h4,network,node.h3,node.h4,token',
   );
   await nodes.start(nodes.addNode()).ready(2);
   await until('h3 knows all members', WAIT_MS, async () => (await membersOf(first)).join() === 'h2,h3,h4,h5');
