@@ -32,7 +32,7 @@ const QUICK = [
  */
 const NOT_QUICK = [
   /^test\/agent\/platform\/cli\/(completion|verbs)\./,
-  /^test\/agent\/runtimes\/(kubernetes\/(controller|staleness)|plugins\/script)\./,
+  /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
   /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|return-path|services-members|services-udp|short-connections)\./,
   /^test\/property\/(handshakes|network-policy|policy-model|route-fuzz|services)\./,
   /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/flood)\./,
