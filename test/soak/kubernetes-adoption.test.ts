@@ -46,6 +46,10 @@ rootTest('the chart adopts and upgrades an installation of 0.3.0', problem, asyn
 
   await keepingSecret(t, cluster, () => cluster.installChart({}, '--take-ownership', '--server-side=false'));
   await rolledOut(cluster);
+  t.notMatch(
+    await cluster.kubectl('-n', 'kube-system', 'get', 'ds/overlayd', '-o', 'yaml'),
+    /^  minReadySeconds/m,
+  );
   await startSpeakers(cluster, cluster.nodes);
   await t.test('the Nodes have left their port to MetalLB', (t) => checkSpeakers(t, cluster));
   await t.test('a later upgrade changes fields that kubectl has set', (t) =>
