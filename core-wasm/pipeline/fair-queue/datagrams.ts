@@ -147,7 +147,7 @@ export function takeDatagramTurn(isDrained: bool): u32 {
   let messages: u32 = 0;
   let work: u32 = 0;
   // Coalescing needs the datagrams of one batch at rising addresses, so a turn ends with its block.
-  let isSameBlock = true;
+  let isSameBlock: bool = true;
   while (isSameBlock && messages < RX_VLEN && work < TURN) {
     const item = firstItem(queue);
     presentMessage(
