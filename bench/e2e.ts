@@ -9,10 +9,10 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { findProgram } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { keepCpusAwake } from './harness/awake-cpus.ts';
 import { runCampaign } from './harness/campaign.ts';
+import { requirePrograms } from './harness/command.ts';
 import { CpuGroup } from './harness/cpu-group.ts';
 import { BenchError, messageOf } from './harness/errors.ts';
 import { METRICS } from './metrics/index.ts';
@@ -70,10 +70,7 @@ function checkMachine(programs: Readonly<Record<string, string>>): void {
   if (process.getuid?.() !== 0) {
     throw new BenchError('the bench makes network namespaces and needs root', { hint: 'Run it with sudo.' });
   }
-  for (const [program, packageName] of Object.entries(programs)) {
-    if (!findProgram(program))
-      throw new BenchError(`${program} is missing`, { hint: `Install the package ${packageName}.` });
-  }
+  requirePrograms(programs);
 }
 
 async function measure(given: BenchOptions, testbed: Testbed): Promise<BenchResult> {

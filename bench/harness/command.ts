@@ -2,7 +2,7 @@
  * Wraps the test bed's child processes for benchmarks: a failure is a BenchError with the end of the
  * program's output.
  */
-import { Background, inNamespace, run as runToEnd, until } from '../../agent/demo/process.ts';
+import { Background, findProgram, inNamespace, run as runToEnd, until } from '../../agent/demo/process.ts';
 import { BenchError } from './errors.ts';
 
 export interface CommandOptions {
@@ -12,6 +12,13 @@ export interface CommandOptions {
 }
 
 const TAIL_CHARS = 600;
+
+/** `packages` maps each program to its Debian package. */
+export function requirePrograms(packages: Readonly<Record<string, string>>): void {
+  for (const [program, name] of Object.entries(packages))
+    if (!findProgram(program))
+      throw new BenchError(`${program} is missing`, { hint: `Install the package ${name}.` });
+}
 
 /** Runs a command to its end and returns its standard output. */
 export async function run(

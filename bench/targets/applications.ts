@@ -5,8 +5,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { findProgram } from '../../agent/demo/process.ts';
-import { Service, run } from '../harness/command.ts';
+import { sleep } from '../../agent/demo/process.ts';
+import { Service, requirePrograms, run } from '../harness/command.ts';
 import { BenchError } from '../harness/errors.ts';
 import type { MetricSettings, Route } from '../metrics/metric.ts';
 import { runPingPong } from '../metrics/round-trip.ts';
@@ -83,7 +83,7 @@ http {
 export async function runBesideBulk(route: Route, { seconds }: MetricSettings): Promise<BesideBulk> {
   if (route.bulk === undefined) throw new BenchError('the setup has no containers for a bulk transfer');
   const requests = async (): Promise<{ p50: number; p99: number }> => {
-    await new Promise((resolve) => setTimeout(resolve, RAMP_SECONDS * 1000));
+    await sleep(RAMP_SECONDS * 1000);
     return runPingPong(route, { seconds }, true);
   };
   const [{ bitsPerSecond }, { p50, p99 }] = await Promise.all([
@@ -91,13 +91,6 @@ export async function runBesideBulk(route: Route, { seconds }: MetricSettings): 
     requests(),
   ]);
   return { p50, p99, bitsPerSecond };
-}
-
-/** `packages` maps each program to its Debian package. */
-function requirePrograms(packages: Readonly<Record<string, string>>): void {
-  for (const [program, name] of Object.entries(packages))
-    if (!findProgram(program))
-      throw new BenchError(`${program} is missing`, { hint: `Install the package ${name}.` });
 }
 
 function rateIn(output: string, pattern: RegExp): number {

@@ -14,9 +14,9 @@
  *               time instead (moderation.ts).
  *
  * Measurements: under load, reading until empty and polling last is 8–14 % faster than reading only what poll
- * reports. Separate threads for sending and receiving are
- * slower. Light traffic of small packets is the exception: there, polling at once and reading only the ready
- * descriptors saves empty system calls on every hop of a round trip.
+ * reports. Separate threads for sending and receiving are slower. Light traffic of small packets is the
+ * exception: there, polling at once and reading only the ready descriptors saves empty system calls on every
+ * hop of a round trip.
  *
  * Fairness: a TAP's turn ends after one batch of frames or TURN_BYTES, or when its frames have caused many
  * writes (one broadcast to 2,000 ports is 2,000 writes). The tunnel socket is read after each batch, and the
