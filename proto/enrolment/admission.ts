@@ -2,7 +2,7 @@
  * A signed statement that a key belongs to a cluster under a name. Any host can forward it.
  *
  *   u8 version 1 · u8 flags · 16-byte cluster id · 32-byte key · name · stamp u64 · 4-byte invitation id ·
- *   32-byte inviter's key · 32-byte signer's key · 64-byte signature
+ *   32-byte inviter's key · 32-byte signer's key · a worker's grant · 64-byte signature
  *
  * The signature covers "overlayd admission 1" 0 and everything before it. The stamp is in milliseconds
  * since 1970. The inviter differs from the signer only if another issuer of a reusable token admitted the
@@ -11,6 +11,8 @@
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../bytes.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../signing.ts';
 import type { Signer, Verifier } from '../signing.ts';
+import { readGrant, writeGrant } from '../state/grant.ts';
+import type { Grant } from '../state/grant.ts';
 import { concat } from '../tunnel/crypto.ts';
 import type { Host } from './interface.ts';
 
@@ -19,12 +21,14 @@ export const ADMISSION_FLAG = {
   /** On the founder's admission: new networks are encrypted by default. */
   encrypted: 2,
   /**
-   * The host was a member already. It is admitted again because its inviter is being revoked, or under a new
-   * name.
+   * The host was a member already. It is admitted again because its inviter is being revoked or demoted, or
+   * with a new name or role.
    */
   repeated: 4,
   /** The host joined with an ephemeral token, and is removed automatically when it is gone. */
   ephemeral: 8,
+  /** The admission has a grant. Releases up to 0.4.0 refuse it. */
+  worker: 16,
 } as const;
 
 export interface AdmissionContent extends Host {
@@ -33,6 +37,8 @@ export interface AdmissionContent extends Host {
   readonly stamp: number;
   readonly invitationId?: string | undefined;
   readonly inviterKeyHex?: string | undefined;
+  /** Present for a worker. */
+  readonly grant?: Grant | undefined;
 }
 
 export interface Admission extends AdmissionContent {
@@ -52,11 +58,13 @@ const DOMAIN = encodeText('overlayd admission 1\0');
 
 /** Throws WireError if the content is invalid. */
 export function signAdmission(content: AdmissionContent, signer: Signer): Admission {
-  const { flags, clusterId, keyHex, name, stamp, invitationId, inviterKeyHex } = content;
+  const { clusterId, keyHex, name, stamp, invitationId, inviterKeyHex, grant } = content;
+  const flags = content.flags | (grant === undefined ? 0 : ADMISSION_FLAG.worker);
   const out = new ByteWriter().u8(VERSION).u8(flags).raw(fromHex(clusterId)).raw(fromHex(keyHex));
   out.text(name).u64(BigInt(Math.min(stamp, TIME_MAX_MS)));
   out.raw(fromHex(invitationId ?? NO_INVITATION));
   out.raw(inviterKeyHex === undefined ? signer.publicKey : fromHex(inviterKeyHex)).raw(signer.publicKey);
+  if (grant !== undefined) writeGrant(out, grant);
   return decodeAdmission(out.raw(signer.sign(concat(DOMAIN, out.finish()))).finish());
 }
 
@@ -84,9 +92,21 @@ export function decodeAdmission(bytes: Uint8Array): Admission {
   const id = toHex(r.take(4));
   const inviterKeyHex = readKey(r);
   const byKeyHex = readKey(r);
+  const role = (flags & ADMISSION_FLAG.worker) !== 0 && { grant: readGrant(r) };
   if (r.left !== SIGNATURE_BYTES) throw new WireError('admission length');
   const invitationId = id === NO_INVITATION ? undefined : id;
-  return { flags, clusterId, keyHex, name, stamp, invitationId, inviterKeyHex, byKeyHex, hex: toHex(bytes) };
+  return {
+    flags,
+    clusterId,
+    keyHex,
+    name,
+    stamp,
+    invitationId,
+    inviterKeyHex,
+    byKeyHex,
+    ...role,
+    hex: toHex(bytes),
+  };
 }
 
 /** Whether this is the admission with which a founder starts a cluster. */

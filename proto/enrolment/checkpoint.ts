@@ -3,7 +3,8 @@
  * file has its format, compaction.ts computes it, and checkpoints.ts makes the members agree on it.
  *
  *   content: number varint · stamp u64 · n × (name · stamp u64 · first admission) ·
- *            n × revoked key · n × invitation id 4
+ *            n × revoked key · n × invitation id 4 ·
+ *            only with roles: n × (index of a root varint · grant) · n × demoted key
  *   votes:   n × (32-byte key · 64-byte signature)
  *
  * Each n is a varint, and the content and each admission start with their length. A vote is a signature of
@@ -14,6 +15,8 @@ import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '.
 import { getOrInsert } from '../maps.ts';
 import { SIGNATURE_BYTES } from '../signing.ts';
 import type { Signer, Verifier } from '../signing.ts';
+import { readGrant, writeGrant } from '../state/grant.ts';
+import type { Grant } from '../state/grant.ts';
 import { concat } from '../tunnel/crypto.ts';
 import type { TunnelCrypto } from '../tunnel/crypto.ts';
 import { decodeAdmission, readKey, readName, readTime } from './admission.ts';
@@ -26,6 +29,8 @@ export interface Root extends Host {
   readonly stamp: number;
   /** The first admission of the key, with its flags, inviter and invitation. */
   readonly origin: Admission;
+  /** Present for a worker. */
+  readonly grant?: Grant | undefined;
 }
 
 export interface CheckpointContent {
@@ -36,6 +41,8 @@ export interface CheckpointContent {
   readonly roots: readonly Root[];
   /** The canonical keys whose revocation is dropped, although a later admission or revocation names them. */
   readonly revoked: readonly string[];
+  /** The canonical keys that are demoted, unless the checkpoint drops them. */
+  readonly demoted: readonly string[];
   /** The ids of the closed invitations that are dropped. */
   readonly closedInvitations: ReadonlySet<string>;
 }
@@ -80,11 +87,19 @@ export const signVote = (hash: string, signer: Signer): Uint8Array =>
 export const isVote = (hash: string, keyHex: string, signature: Uint8Array, verifier: Verifier): boolean =>
   verifier.verify(fromHex(keyHex), concat(DOMAIN, fromHex(hash)), signature);
 
-function encodeContent({ number, stamp, roots, revoked, closedInvitations }: CheckpointContent): Uint8Array {
+function encodeContent(content: CheckpointContent): Uint8Array {
+  const { number, stamp, roots, revoked, demoted, closedInvitations } = content;
   const out = new ByteWriter().varint(number).u64(BigInt(stamp)).varint(roots.length);
   for (const root of roots) out.text(root.name).u64(BigInt(root.stamp)).bytes(fromHex(root.origin.hex));
   for (const list of [revoked, [...closedInvitations]]) out.varint(list.length).raw(fromHex(list.join('')));
-  return out.finish();
+  const workers = roots.flatMap(({ grant }, index) => (grant === undefined ? [] : { index, grant }));
+  if (workers.length + demoted.length === 0) return out.finish();
+  out.varint(workers.length);
+  for (const { index, grant } of workers) writeGrant(out.varint(index), grant);
+  return out
+    .varint(demoted.length)
+    .raw(fromHex(demoted.join('')))
+    .finish();
 }
 
 function decodeContent(r: ByteReader): CheckpointContent {
@@ -98,7 +113,12 @@ function decodeContent(r: ByteReader): CheckpointContent {
   });
   const revoked = readList(r, () => readKey(r));
   const closedInvitations = new Set(readList(r, () => toHex(r.take(INVITATION_ID_BYTES))));
-  return { number, stamp, roots, revoked, closedInvitations };
+  if (r.left === 0) return { number, stamp, roots, revoked, demoted: [], closedInvitations };
+  for (const [index, grant] of readList(r, () => [r.varint(), readGrant(r)] as const)) {
+    if (index >= roots.length) throw new WireError('grant without a root');
+    roots[index] = { ...roots[index]!, grant };
+  }
+  return { number, stamp, roots, revoked, demoted: readList(r, () => readKey(r)), closedInvitations };
 }
 
 function readList<T>(r: ByteReader, read: () => T): T[] {

@@ -2,7 +2,7 @@
  * Makes the members agree on a checkpoint (checkpoint.ts), so that the stored history does not grow forever.
  *
  * Each host computes the next checkpoint itself, and publishes its vote as a record. A host applies the
- * checkpoint when it has the votes of all members, or when another member has applied the same one. No member
+ * checkpoint when it has the votes of all members, or when an administrator has applied the same one. No member
  * therefore loses a decision that the others lack, and an absent or older member pauses the clean-up.
  *
  * A SYNC carries the checkpoint to a host that missed the votes, or whose disk was restored. That host
@@ -19,7 +19,7 @@ import { fromHex, toHex } from '../bytes.ts';
 import { getOrInsert } from '../maps.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../signing.ts';
 import { TABLE } from '../state/interface.ts';
-import { revocationKey } from '../state/trust/revocation.ts';
+import { excludes, revocationKey } from '../state/trust/revocation.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import { concat } from '../tunnel/crypto.ts';
@@ -29,6 +29,7 @@ import type { ClusterView } from './cluster-view.ts';
 import { compact, nextStamp, withCheckpoint } from './compaction.ts';
 import type { AwaitedMember, EnrolmentDeps } from './interface.ts';
 import type { Ledger } from './ledger.ts';
+import { membersWithoutRoles } from './roles.ts';
 import type { Lists, Roster } from './roster.ts';
 
 interface Vote {
@@ -83,13 +84,16 @@ export class Checkpoints {
   }
 
   /** Merges the lists of another member, and first its checkpoint if that is newer. */
-  merge(now: number, lists: Lists): void {
+  merge(now: number, received: Lists, fromKeyHex: string): void {
     const roster = this.#roster;
+    const lists = roster.credibleOf(received, fromKeyHex);
     const theirs = lists.checkpoint;
     const ahead = (theirs?.number ?? 0) - (roster.ledger.checkpoint?.number ?? 0);
     if (
       theirs !== undefined &&
-      (this.isMissed(theirs) || (ahead > 0 && this.#isFromOwnAbsence(theirs, lists)))
+      ahead > 0 &&
+      (!lists.isFromWorker || this.#hasVotesOfAdmins(theirs, lists)) &&
+      (this.isMissed(theirs) || this.#isFromOwnAbsence(theirs, lists))
     ) {
       // The checkpoints in between may have dropped invitations that were closed without this host's
       // knowledge.
@@ -137,6 +141,20 @@ export class Checkpoints {
     );
   }
 
+  /** A worker could otherwise end the vote before an absent administrator has brought its decisions. */
+  #hasVotesOfAdmins(checkpoint: Checkpoint, { revocations }: Lists): boolean {
+    const { admins } = this.#roster.view.membership;
+    const gone = revocations.filter((each) => excludes(each) && admins.has(each.byKeyHex));
+    const excused = new Set([this.#roster.self, ...gone].map(({ keyHex }) => keyHex));
+    return checkpoint.roots.every(
+      ({ keyHex, grant }) =>
+        grant !== undefined ||
+        !admins.has(keyHex) ||
+        excused.has(keyHex) ||
+        this.#hasVote(checkpoint, keyHex),
+    );
+  }
+
   #hasVote({ hash, votes }: Checkpoint, keyHex: string): boolean {
     const signature = votes.get(keyHex);
     return signature !== undefined && isVote(hash, keyHex, signature, this.#deps.verifier);
@@ -181,11 +199,15 @@ export class Checkpoints {
     const votes = new Map(earlier);
     this.#votes = votes;
     const table = TABLE.checkpointVote;
-    for (const { key, value } of [...state.hiddenRecords(0, table), ...state.records(0, table)]) {
+    for (const { owner, key, value } of [...state.hiddenRecords(0, table), ...state.records(0, table)]) {
       const keyHex = toHex(key.subarray(0, KEY_BYTES));
       if (key[KEY_BYTES] !== number % 2 || !members.has(keyHex)) continue;
       const { vote } = getOrInsert(this.#opened, value, () => ({ vote: this.#open(keyHex, value) }));
-      if (vote?.hash === hash) votes.set(keyHex, vote);
+      if (vote?.hash !== hash) continue;
+      // Only the signature of the log covers "applied".
+      const isApplied =
+        (vote.isApplied && !state.rights.isWorker(owner)) || votes.get(keyHex)?.isApplied === true;
+      votes.set(keyHex, { ...vote, isApplied });
     }
     return votes;
   }
@@ -206,15 +228,15 @@ export class Checkpoints {
     this.#next = undefined;
     roster.learn(now, withCheckpoint(ledger, roster.view, checkpoint));
     this.#vote(now, checkpoint, true);
-    for (const { keyHex } of dropped)
-      if (state.revocations.about(keyHex) === undefined)
-        state.delete(now, 0, TABLE.revocation, revocationKey(keyHex));
+    for (const each of dropped)
+      if (state.revocations.inSlotOf(each) === undefined)
+        state.delete(now, 0, TABLE.revocation, revocationKey(each));
     roster.withdrawDropped(now);
     state.identities.dropUnusedPins();
     onEvent(now, { type: 'checkpoint', number: checkpoint.number, revocations: dropped.length });
   }
 
-  /** Stores which members lack the capability, so that this is still known while they are down. */
+  /** Stores which members lack checkpoints or roles, so that this is still known while they are down. */
   #noteOlderMembers(now: number): void {
     const { swim } = this.#deps;
     const { ledger, view, self } = this.#roster;
@@ -227,10 +249,18 @@ export class Checkpoints {
         member === undefined ? ledger.older.has(keyHex) : !hasCapability(member, CAPABILITY.checkpoints);
       if (isOlder && keyHex !== self.keyHex) older.add(keyHex);
     }
-    if (older.size !== ledger.older.size || [...older].some((keyHex) => !ledger.older.has(keyHex)))
-      this.#roster.learn(now, { ...ledger, older });
+    const upgraded = new Set(
+      view.membership.hasRoles ? [] : Array.from(view.members.values(), ({ keyHex }) => keyHex),
+    );
+    for (const { keyHex } of [self, ...membersWithoutRoles(this.#deps, this.#roster)])
+      upgraded.delete(keyHex);
+    if (!isSameSet(older, ledger.older) || !isSameSet(upgraded, ledger.upgraded))
+      this.#roster.learn(now, { ...ledger, older, upgraded });
   }
 }
+
+const isSameSet = (one: ReadonlySet<string>, other: ReadonlySet<string>): boolean =>
+  one.size === other.size && [...one].every((each) => other.has(each));
 
 export function voteRecord(
   { number, hash }: Pick<Checkpoint, 'number' | 'hash'>,

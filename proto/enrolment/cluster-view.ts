@@ -4,10 +4,12 @@
  */
 import { encodeText, toHex } from '../bytes.ts';
 import { getOrInsert } from '../maps.ts';
-import { canonicalHex } from '../state/trust/revocation.ts';
+import { networksText } from '../state/grant.ts';
+import { canonicalHex, excludes } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import type { TunnelCrypto } from '../tunnel/crypto.ts';
 import { ADMISSION_FLAG } from './admission.ts';
+import type { AdmissionContent } from './admission.ts';
 import type { AdmittedHost, Host, InvitationInfo } from './interface.ts';
 import { TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
@@ -30,10 +32,10 @@ export class ClusterView {
   readonly members: ReadonlyMap<string, AdmittedHost>;
   /**
    * A hash of the excluded keys: the revoked ones, those that are admitted but no members, and the
-   * checkpoint.
+   * checkpoint. It also covers the demoted keys, which may have admitted hosts that no other member knows.
    */
   readonly shutOutHash: string;
-  /** Equal on two hosts if they have the same members, and exclude the same keys. */
+  /** Equal on two hosts if they have the same members and roles, and exclude the same keys. */
   readonly hash: string;
   /** The admissions that each invitation led to, by its id. */
   readonly #uses = new Map<string, (Host & { readonly byKeyHex: string })[]>();
@@ -46,14 +48,22 @@ export class ClusterView {
     const renames = [...admissions.values()]
       .filter(({ keyHex, byKeyHex }) => keyHex === byKeyHex)
       .sort((a, b) => a.stamp - b.stamp);
-    const inForce = revocations.filter(({ action }) => action !== 'restore');
+    const inForce = revocations.filter(excludes);
     this.#lastNames = new Map([...renames, ...inForce].map(({ keyHex, name }) => [keyHex, name]));
-    const { members, revoked } = this.membership;
+    const { members, revoked, demoted, origins, signers } = this.membership;
     this.members = new Map(Array.from(members, ([name, host]) => [name, this.#describe(host)]));
-    const lines = Array.from(members.values(), ({ name, keyHex }) => `${keyHex} ${name}`);
+    const lines = Array.from(this.members.values(), ({ name, keyHex, grant }) =>
+      grant === undefined ? `${keyHex} ${name}` : `${keyHex} ${name} ${networksText(grant.networks)}`,
+    );
+    // Not every host stores what a demoted key has signed, so that must not change the hash.
+    const isShared = ({ keyHex }: Host): boolean =>
+      demoted.size === 0 || signers.has(origins.get(keyHex)!.byKeyHex);
     this.shutOutHash = hashOfLines(crypto, [
       ...revoked,
-      ...this.dropped().map(({ keyHex }) => keyHex),
+      ...Array.from(demoted, (keyHex) => `demoted ${keyHex}`),
+      ...this.dropped()
+        .filter(isShared)
+        .map(({ keyHex }) => keyHex),
       ...checkpointLines(ledger),
     ]);
     this.hash = hashOfLines(crypto, [...lines, this.shutOutHash]);
@@ -69,6 +79,14 @@ export class ClusterView {
     return this.membership.revoked.has(canonicalHex(keyHex));
   }
 
+  isDemoted(keyHex: string): boolean {
+    return this.membership.demoted.has(canonicalHex(keyHex));
+  }
+
+  isWorker(keyHex: string): boolean {
+    return this.membership.grants.has(keyHex) || this.isDemoted(keyHex);
+  }
+
   isMember({ name, keyHex }: Host): boolean {
     return this.members.get(name)?.keyHex === keyHex;
   }
@@ -77,9 +95,15 @@ export class ClusterView {
     return ((this.membership.origins.get(keyHex)?.flags ?? 0) & ADMISSION_FLAG.ephemeral) !== 0;
   }
 
-  /** The flags with which a member is admitted again. */
-  repeatedFlags(keyHex: string): number {
-    return ADMISSION_FLAG.repeated | (this.isEphemeral(keyHex) ? ADMISSION_FLAG.ephemeral : 0);
+  /** The content with which an admitted key is admitted again as it is. */
+  repetitionOf(keyHex: string): Omit<AdmissionContent, 'clusterId'> {
+    const { admitted, origins, grants } = this.membership;
+    return {
+      ...admitted.get(keyHex)!,
+      flags: ADMISSION_FLAG.repeated | (this.isEphemeral(keyHex) ? ADMISSION_FLAG.ephemeral : 0),
+      inviterKeyHex: origins.get(keyHex)?.inviterKeyHex,
+      grant: grants.get(keyHex),
+    };
   }
 
   /** The latest name of any key whose admission is still stored; otherwise the start of the key. */
@@ -118,6 +142,13 @@ export class ClusterView {
     return [invitation.inviterKeyHex, ...invitation.issuerKeys, ...this.usersOf(invitation)];
   }
 
+  /** Whether a host knows the secret of an invitation, and must not use or issue it any more. */
+  isCompromised(invitation: Invitation): boolean {
+    const holders = this.holdersOf(invitation);
+    const barred = invitation.networks ? [invitation.inviterKeyHex, ...invitation.issuerKeys] : holders;
+    return holders.some((key) => this.isRevoked(key)) || barred.some((key) => this.isDemoted(key));
+  }
+
   /**
    * An invitation also counts as cancelled while a host that knows its secret is not admitted, because that
    * host could use it to get back in.
@@ -134,6 +165,7 @@ export class ClusterView {
 
   #describe({ name, keyHex }: Host): AdmittedHost {
     const origin = this.membership.origins.get(keyHex);
+    const grant = this.membership.grants.get(keyHex);
     const inviter = origin?.inviterKeyHex ?? keyHex;
     const invitedBy = inviter === keyHex ? undefined : { name: this.nameOf(inviter), keyHex: inviter };
     return {
@@ -143,6 +175,7 @@ export class ClusterView {
       invitationId: origin?.invitationId,
       isEphemeral: this.isEphemeral(keyHex),
       admittedMs: origin?.stamp ?? 0,
+      ...(grant && { grant }),
     };
   }
 }

@@ -3,9 +3,10 @@
  *
  * All members must compute the same checkpoint while hosts join and are removed. It therefore depends on no
  * clock, covers only the older half of the revocations, and grows in steps. It keeps a key that was revoked
- * after its stamp, so that a new revocation does not change it. Applying it changes no host's membership.
+ * after its stamp, so that a new revocation does not change it. Applying it changes no host's membership or role.
  */
-import { canonicalHex } from '../state/trust/revocation.ts';
+import { NO_NETWORKS } from '../state/grant.ts';
+import { canonicalHex, excludes } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import type { Admission } from './admission.ts';
 import type { Checkpoint, CheckpointContent, Root } from './checkpoint.ts';
@@ -34,25 +35,27 @@ export function compact(
   view: ClusterView,
   stamp: number,
 ): CheckpointContent {
-  const { admitted, origins, revoked } = view.membership;
+  const { admitted, vouched, origins, revoked, demoted, grants, hasRoles } = view.membership;
   const admissions = admissionsAfter(ledger, stamp);
   const kept = revocations.filter((each) => each.stamp > stamp);
-  const revokedLater = new Set(
-    kept.flatMap((each) => (each.action === 'restore' ? [] : canonicalHex(each.keyHex))),
-  );
+  const revokedLater = new Set(kept.filter(excludes).map(({ keyHex }) => canonicalHex(keyHex)));
   const named = [...admissions.map(({ keyHex }) => keyHex), ...kept.map(({ byKeyHex }) => byKeyHex)];
   const stillRevoked = new Set(
     named.map(canonicalHex).filter((key) => revoked.has(key) && !revokedLater.has(key)),
   );
   const rootOf = (origin: Admission): Root => {
     const { name, keyHex, stamp: namedStamp } = admitted.get(origin.keyHex) ?? origin;
-    return { name, keyHex, stamp: namedStamp, origin };
+    // A revoked key whose admissions are all void must not regain the rights of its first one.
+    const grant = hasRoles && !vouched.has(keyHex) ? NO_NETWORKS : grants.get(keyHex);
+    return { name, keyHex, stamp: namedStamp, origin, ...(grant && { grant }) };
   };
   const old = [...origins.values()].filter(
     ({ keyHex, stamp: first }) =>
       first <= stamp && (admitted.has(keyHex) || revokedLater.has(canonicalHex(keyHex))),
   );
-  const draft = { roots: old.map(rootOf), revoked: [...stillRevoked].sort() };
+  const admittedKeys = new Set(Array.from(admitted.keys(), canonicalHex));
+  const stillDemoted = [...demoted].filter((key) => admittedKeys.has(key) || revokedLater.has(key));
+  const draft = { roots: old.map(rootOf), revoked: [...stillRevoked].sort(), demoted: stillDemoted.sort() };
   // A newer key may depend on something that is dropped, such as an admission that a slow clock has stamped.
   for (;;) {
     const after = membershipOf({ ...ledger, checkpoint: draft }, admissions, kept);
@@ -60,7 +63,9 @@ export function compact(
     // The stamp must stay too, because it decides between two keys with the same name.
     const isUnchanged = (before: NamedKey): boolean => {
       const now = after.admitted.get(before.keyHex);
-      return now?.name === before.name && now.stamp === before.stamp;
+      const isSameRole =
+        JSON.stringify(after.grants.get(before.keyHex)) === JSON.stringify(grants.get(before.keyHex));
+      return now?.name === before.name && now.stamp === before.stamp && isSameRole;
     };
     const lost = [...admitted.values()]
       .filter((each) => !rootKeys.has(each.keyHex) && !isUnchanged(each))
@@ -74,6 +79,7 @@ export function compact(
     stamp,
     roots: draft.roots.sort((a, b) => compare(a.keyHex, b.keyHex)),
     revoked: draft.revoked,
+    demoted: draft.demoted,
     closedInvitations: closedInvitations(ledger, kept),
   };
 }

@@ -2,16 +2,18 @@
  * Ends the disputes that honest hosts can get into. A revocation counts only if it arrives before that of its
  * signer, so two members can differ for good. A member then signs it again, in two cases:
  *
- * - This host has revoked the signer, and one of the two hosts had accepted the revocation before that. The
+ * - This host has revoked or demoted the signer, and one of the two hosts had accepted the revocation before that. The
  *   signer was therefore still a member when it decided.
  * - The revocation is that of an ephemeral host that is down. Such a host joins again if it returns.
  *
  * Any other revocation may be the work of a host that was revoked already, so it is left to the operator.
  */
+import { excludes } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { isUp } from '../swim/peer.ts';
 import { EnrolmentError } from './interface.ts';
 import type { EnrolmentDeps, Host } from './interface.ts';
+import { demote } from './roles.ts';
 import type { Lists, Roster } from './roster.ts';
 
 export interface Difference {
@@ -32,7 +34,18 @@ const REPEATED_MAX = 16;
 export function settle(now: number, deps: EnrolmentDeps, roster: Roster, difference: Difference): boolean {
   const repeatable = repeatableOf(deps, roster, difference).slice(0, REPEATED_MAX);
   try {
-    for (const { action, name, keyHex } of repeatable) {
+    for (const { action, name, keyHex, grant } of repeatable) {
+      if (action === 'demote') {
+        // A host that is a worker here keeps its list, which may be the later one.
+        demote(
+          now,
+          deps,
+          roster,
+          roster.view.nameOf(keyHex),
+          roster.view.isWorker(keyHex) ? undefined : grant?.networks,
+        );
+        continue;
+      }
       // Once its signer is gone, a revocation counts as a removal. Only a running host gets another day.
       const isRemoval = action !== 'restore' && !isRunning(deps, roster, keyHex);
       roster.revoke(now, { action: isRemoval ? 'forget' : action, name, keyHex }, false);
@@ -55,7 +68,8 @@ function repeatableOf(deps: EnrolmentDeps, roster: Roster, { peer, ours, lists }
 
   /** An ephemeral signer is left out, because no operator has decided on its removal. */
   const endOfSigner = ({ byKeyHex }: Revocation): Revocation | undefined =>
-    view.isRevoked(byKeyHex) && !view.isEphemeral(byKeyHex) ? revocations.about(byKeyHex) : undefined;
+    revocations.demotionOf(byKeyHex) ??
+    (view.isRevoked(byKeyHex) && !view.isEphemeral(byKeyHex) ? revocations.about(byKeyHex) : undefined);
 
   /** This host has revoked the signer, or the host that revoked the signer, and so on. */
   const isInherited = (revocation: Revocation): boolean => {
@@ -67,12 +81,12 @@ function repeatableOf(deps: EnrolmentDeps, roster: Roster, { peer, ours, lists }
   const wasInTime = (revocation: Revocation): boolean => {
     const end = endOfSigner(revocation);
     if (end?.byKeyHex !== self.keyHex) return false;
-    const endedForMs = Math.max(revocations.heldForMs(end.keyHex), revocations.ages.of(end));
+    const endedForMs = Math.max(revocations.heldForMs(end), revocations.ages.of(end));
     return (lists?.ages?.get(revocation)?.heldForMs ?? 0) > endedForMs;
   };
 
-  const isOfAbsentWorker = ({ action, keyHex }: Revocation): boolean =>
-    action !== 'restore' &&
+  const isOfAbsentEphemeral = ({ action, keyHex }: Revocation): boolean =>
+    excludes({ action }) &&
     view.isEphemeral(keyHex) &&
     !view.isRevoked(keyHex) &&
     !isRunning(deps, roster, keyHex);
@@ -80,5 +94,11 @@ function repeatableOf(deps: EnrolmentDeps, roster: Roster, { peer, ours, lists }
   if (view.isEphemeral(self.keyHex) || !view.isMember(peer)) return [];
   const credible = identities.isAdmin(peer.name, peer.keyHex) ? (lists?.revocations ?? []) : [];
   const theirs = credible.filter((each) => revocations.isNewer(each) && each.keyHex !== self.keyHex);
-  return [...ours.filter(isInherited), ...theirs.filter((each) => wasInTime(each) || isOfAbsentWorker(each))];
+  const all = [
+    ...ours.filter(isInherited),
+    ...theirs.filter((each) => wasInTime(each) || isOfAbsentEphemeral(each)),
+  ];
+  return all.filter(
+    ({ action, keyHex }) => action !== 'demote' || view.isMember({ name: view.nameOf(keyHex), keyHex }),
+  );
 }

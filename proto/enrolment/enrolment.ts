@@ -11,12 +11,14 @@
  * 5. sync.ts and syncs.ts keep the members' ledgers and gossip keys equal. proofs.ts and disputes.ts handle
  *    members that do not know each other, or disagree.
  * 6. checkpoints.ts drops old history.
- * 7. uplink-channels.ts connects hosts behind a router.
+ * 7. roles.ts promotes and demotes members.
+ * 8. uplink-channels.ts connects hosts behind a router.
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import { Counters } from '../counters.ts';
 import { DelayedClock } from '../delayed-clock.ts';
 import { isStandIn } from '../stand-in.ts';
+import type { GrantedNetworks } from '../state/grant.ts';
 import { TABLE } from '../state/interface.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
@@ -48,6 +50,7 @@ import type {
   JoinStatus,
   LimitUsage,
   RevokeOutcome,
+  RoleOutcome,
   UplinkStatus,
 } from './interface.ts';
 import { Issuing, OPEN_MAX } from './issuing.ts';
@@ -66,6 +69,7 @@ import {
 import type { Ledger } from './ledger.ts';
 import { invitedBy } from './membership.ts';
 import { RecordReader, foundingFor } from './record-reader.ts';
+import { demote, membersWithoutRoles, promote } from './roles.ts';
 import { Roster, noteAges } from './roster.ts';
 import { Syncs } from './syncs.ts';
 import { parseToken } from './token.ts';
@@ -204,6 +208,7 @@ export class Enrolment implements EnrolmentNode {
       id: invitation.id,
       isReusable: invitation.isReusable,
       isEphemeral: invitation.isEphemeral,
+      ...(invitation.networks && { networks: invitation.networks }),
       state: roster.view.stateOf(invitation, this.#deps.wall()),
       expiresMs: invitation.expiresMs,
       inviter: nameOf(invitation.inviterKeyHex),
@@ -309,6 +314,7 @@ export class Enrolment implements EnrolmentNode {
         deps: this.#deps,
         syncs: () => this.#cluster?.syncs,
         formerCheckpoint: () => this.#cluster && this.checkpoints,
+        isWorker: (keyHex) => this.#cluster?.roster.view.isWorker(keyHex) === true,
         onWelcome,
       },
       token,
@@ -337,6 +343,30 @@ export class Enrolment implements EnrolmentNode {
     const outcome = this.#needCluster().roster.revoke(now, content, andInvited);
     this.#report(now);
     return outcome;
+  }
+
+  promote(now: number, name: string): boolean {
+    const hasChanged = promote(now, this.#needCluster().roster, name);
+    this.#report(now);
+    return hasChanged;
+  }
+
+  demote(now: number, name: string, networks?: GrantedNetworks): RoleOutcome {
+    const outcome = demote(now, this.#deps, this.#needCluster().roster, name, networks);
+    this.#report(now);
+    return outcome;
+  }
+
+  get hasRoles(): boolean {
+    return this.#cluster?.roster.view.membership.hasRoles === true;
+  }
+
+  membersWithoutRoles(): readonly Host[] {
+    return this.#cluster === undefined ? [] : membersWithoutRoles(this.#deps, this.#cluster.roster);
+  }
+
+  confirmSilence(now: number, host: Host): boolean {
+    return !this.hasRoles || this.#needCluster().syncs.confirmSilence(now, host);
   }
 
   sync(now: number, target: { readonly name: string } | { readonly ip: string }): boolean {
@@ -402,21 +432,16 @@ export class Enrolment implements EnrolmentNode {
   /**
    * A member that runs under another name admits itself under that name. The name may become free only
    * later, and a restored host learns late that it was renamed. This happens once in a run, so that two
-   * clones do not take turns.
+   * clones do not take turns. A worker's admissions do not count, so it needs a token for a new name.
    */
   #takeOwnName(now: number, roster: Roster): void {
     const { name, keyHex } = this.#self;
     const before = roster.view.membership.admitted.get(keyHex);
     if (before === undefined || before.name === name || roster.view.members.has(name) || this.#isRenamed)
       return;
+    if (roster.view.isWorker(keyHex)) return;
     this.#isRenamed = true;
-    const content = {
-      name,
-      keyHex,
-      stamp: roster.stampFor(keyHex),
-      flags: roster.view.repeatedFlags(keyHex),
-      clusterId: roster.ledger.founding.clusterId,
-    };
+    const content = { ...roster.repetitionOf(keyHex), name, clusterId: roster.ledger.founding.clusterId };
     roster.learn(now, withAdmissions(roster.ledger, [signAdmission(content, this.#deps.signer)]));
   }
 
@@ -481,7 +506,7 @@ export class Enrolment implements EnrolmentNode {
       this.#deps.networks?.yieldTo(survey);
       // This host had dropped out of its cluster. Its revocations may differ from the issuer's, so it ignores
       // the keys in the WELCOME and gets them through a SYNC, which checks that both hosts agree.
-      this.#cluster.checkpoints.merge(now, lists);
+      this.#cluster.checkpoints.merge(now, lists, issuer.keyHex);
       this.#cluster.syncs.start(now, issuer.keyHex, issuer.addr, 0);
       return this.#finishJoining(now, issuer);
     }
@@ -492,7 +517,11 @@ export class Enrolment implements EnrolmentNode {
     );
     const view = new ClusterView(crypto, listed, lists.revocations);
     const name = view.nameOf(issuer.keyHex);
-    if (!view.isMember(this.#self) || !view.isMember({ name, keyHex: issuer.keyHex }))
+    if (
+      !view.isMember(this.#self) ||
+      !view.isMember({ name, keyHex: issuer.keyHex }) ||
+      view.isWorker(issuer.keyHex)
+    )
       throw new WireError('the response does not admit this host');
     const ledger = { ...listed, addresses: new Map([[name, issuer.addr]]) };
     this.#deps.networks?.yieldTo(survey);

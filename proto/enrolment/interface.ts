@@ -11,6 +11,7 @@
  * - Inviter: the host that created a token. Issuers: the hosts that know its secret, and so can admit the
  *   newcomer.
  * - Ephemeral host: a host that is removed automatically when it is gone. All other members are permanent.
+ * - Worker: a member that cannot change the cluster, and may use only the networks of its grant. All other members are administrators.
  * - Ledger: the admissions and invitations that a host has stored.
  * - Checkpoint: the members at one time, which replace the admissions and revocations up to that time.
  * - Dropping out: losing membership without being revoked, as when the signer of the admission is revoked.
@@ -24,6 +25,7 @@
  */
 import type { Address, Rng } from '../env.ts';
 import type { Signer, Verifier } from '../signing.ts';
+import type { Grant, GrantedNetworks } from '../state/grant.ts';
 import type { State } from '../state/replica/state.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
 import type { Swim } from '../swim/swim.ts';
@@ -50,12 +52,16 @@ export interface SavedCluster {
   readonly addresses: readonly { readonly name: string; readonly ip: string; readonly port: number }[];
   /** The keys of the members that run an older version. Such a version does not write this list. */
   readonly older?: readonly string[] | undefined;
+  /** See Ledger. */
+  readonly upgraded?: readonly string[] | undefined;
 }
 
 export interface SavedInvitation {
   readonly record: string;
   /** Present on the issuers of the token only. */
   readonly secret?: string | undefined;
+  /** Takes the place of `secret` if the token admits workers. */
+  readonly workerSecret?: string | undefined;
   /** The key that is revoked when the token is used. */
   readonly replaces?: string | undefined;
 }
@@ -162,6 +168,8 @@ export interface AdmittedHost extends Host {
   readonly isEphemeral: boolean;
   /** Milliseconds since 1970. */
   readonly admittedMs: number;
+  /** Present for a worker. */
+  readonly grant?: Grant | undefined;
 }
 
 export interface InvitationInfo {
@@ -169,6 +177,8 @@ export interface InvitationInfo {
   readonly id: string;
   readonly isReusable: boolean;
   readonly isEphemeral: boolean;
+  /** Present if the token admits workers. */
+  readonly networks?: GrantedNetworks | undefined;
   readonly state: 'open' | 'used' | 'expired' | 'cancelled';
   /** Milliseconds since 1970. */
   readonly expiresMs: number;
@@ -188,6 +198,8 @@ export interface InviteOptions {
   readonly isReusable?: boolean | undefined;
   /** The token admits ephemeral hosts, and survives their removal. It must be reusable. */
   readonly isEphemeral?: boolean | undefined;
+  /** The token admits workers with these networks. */
+  readonly networks?: GrantedNetworks | undefined;
   /** Written into the token instead of this host's gossip address. */
   readonly addr?: Address | undefined;
   /**
@@ -205,9 +217,9 @@ export interface InviteOptions {
 /**
  * Why a host refuses a stream. `detail` names the host that used the token (`used`), issued the revocation
  * (`revoked`), or is to be replaced (`other-name`). `unlisted`: the operator's list of identities lacks the
- * key. `not-member` answers a SYNC only. `outdated`: the newcomer's version does not support checkpoints.
+ * key. `not-member` answers a SYNC only. `outdated`: the newcomer needs the version in `detail`. `worker-token`: the newcomer cannot be a worker.
  * `unavailable` is temporary, and the newcomer tries again. So is `name-pending`: an ephemeral host still has
- * the name.
+ * the name. So is `older-members`: the member in `detail` prevents the first worker.
  */
 export interface Refusal {
   readonly reason:
@@ -221,6 +233,8 @@ export interface Refusal {
     | 'unlisted'
     | 'not-member'
     | 'outdated'
+    | 'older-members'
+    | 'worker-token'
     | 'unavailable';
   readonly detail: string;
 }
@@ -249,6 +263,7 @@ export interface Dispute {
     readonly name: string;
     readonly byName: string;
     readonly accepted: 'here' | 'there';
+    readonly isDemotion?: true;
   }[];
   /** Set if the other host does not accept this one as a member at all. */
   readonly refusal: Refusal | undefined;
@@ -316,6 +331,11 @@ export class EnrolmentError extends Error {
     | 'has-cluster'
     | 'not-member'
     | 'not-admin'
+    | 'worker'
+    | 'own-role'
+    | 'demoted'
+    | 'holds-token'
+    | 'older-members'
     | 'not-permanent'
     | 'no-such-host'
     | 'no-such-invitation'
@@ -365,6 +385,10 @@ export interface RevokeOutcome {
   readonly closedInvitations: readonly string[];
 }
 
+export interface RoleOutcome extends RevokeOutcome {
+  readonly hasChanged: boolean;
+}
+
 export interface EnrolmentNode {
   run(now: number): void;
   nextDeadline(): number;
@@ -391,6 +415,14 @@ export interface EnrolmentNode {
    * admitted stay members, unless `andInvited` revokes them too.
    */
   revoke(now: number, content: Omit<RevocationContent, 'stamp'>, andInvited?: boolean): RevokeOutcome;
+  /** Both are described in roles.ts. */
+  promote(now: number, name: string): boolean;
+  demote(now: number, name: string, networks?: GrantedNetworks): RoleOutcome;
+  /**
+   * Whether a member that gossip reports as down may be removed for that. Workers can report false deaths, so
+   * in a cluster with roles this is true only after an unanswered SYNC, which the call starts.
+   */
+  confirmSilence(now: number, host: Host): boolean;
   /**
    * Starts a SYNC with a member, given by name or by its last known IP address. False if no such member is
    * known, or a SYNC with it is running or began less than a second ago. A `synced` event follows otherwise.
@@ -420,6 +452,10 @@ export interface EnrolmentNode {
   readonly phase: EnrolmentPhase;
   /** Whether this host was admitted as an ephemeral one, even if it has been removed since. */
   readonly isEphemeral: boolean;
+  /** Whether the cluster has or had a worker. */
+  readonly hasRoles: boolean;
+  /** The other members whose version lacks roles, or which this host has never seen. */
+  membersWithoutRoles(): readonly Host[];
   readonly cluster: ClusterInfo | undefined;
   readonly joining: JoinStatus | undefined;
   /**

@@ -1,13 +1,15 @@
 /**
  * The public part of a token, which all members know so that any of them can list and cancel it.
  *
- *   u8 flags (1 reusable, 2 closed, 4 ephemeral) · 4-byte id · expiry u64 · 32-byte inviter's key ·
- *   u8 n · n × 32-byte issuer's key
+ *   u8 flags (1 reusable, 2 closed, 4 ephemeral, 8 worker) · 4-byte id · expiry u64 ·
+ *   32-byte inviter's key · u8 n · n × 32-byte issuer's key · the networks of a worker
  *
- * The expiry is in milliseconds since 1970. Any member may set "closed", which is final.
+ * The expiry is in milliseconds since 1970. Any administrator may set "closed", which is final.
  * Release 0.3.0 forwards an invitation without the flag "ephemeral", so the expiry `NEVER_MS` implies it.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
+import { networksText, readNetworks } from '../state/grant.ts';
+import type { GrantedNetworks } from '../state/grant.ts';
 import type { Secret } from '../tunnel/secret.ts';
 import { readKey, readTime } from './admission.ts';
 import { ISSUERS_MAX } from './token.ts';
@@ -17,6 +19,8 @@ export interface Invitation {
   readonly isReusable: boolean;
   /** The token admits ephemeral hosts. It is also reusable. */
   readonly isEphemeral: boolean;
+  /** Present if the token admits workers. */
+  readonly networks?: GrantedNetworks | undefined;
   readonly isClosed: boolean;
   readonly expiresMs: number;
   readonly inviterKeyHex: string;
@@ -34,13 +38,21 @@ export const NEVER_MS = 253_402_300_799_000;
 const REUSABLE = 1;
 const CLOSED = 2;
 const EPHEMERAL = 4;
+const WORKER = 8;
 
 export function encodeInvitation(invitation: Invitation): Uint8Array {
-  const { id, isReusable, isEphemeral, isClosed, expiresMs, inviterKeyHex, issuerKeys } = invitation;
+  const { id, isReusable, isEphemeral, isClosed, expiresMs, inviterKeyHex, issuerKeys, networks } =
+    invitation;
   const out = new ByteWriter();
-  out.u8((isReusable ? REUSABLE : 0) | (isClosed ? CLOSED : 0) | (isEphemeral ? EPHEMERAL : 0));
+  out.u8(
+    (isReusable ? REUSABLE : 0) |
+      (isClosed ? CLOSED : 0) |
+      (isEphemeral ? EPHEMERAL : 0) |
+      (networks ? WORKER : 0),
+  );
   out.raw(fromHex(id)).u64(BigInt(expiresMs)).raw(fromHex(inviterKeyHex)).u8(issuerKeys.length);
   for (const keyHex of issuerKeys) out.raw(fromHex(keyHex));
+  if (networks !== undefined) out.text(networksText(networks));
   return out.finish();
 }
 
@@ -57,5 +69,6 @@ export function decodeInvitation(bytes: Uint8Array): Invitation {
   const isReusable = (flags & REUSABLE) !== 0;
   const isEphemeral = isReusable && ((flags & EPHEMERAL) !== 0 || expiresMs === NEVER_MS);
   const isClosed = (flags & CLOSED) !== 0;
-  return { id, isReusable, isEphemeral, isClosed, expiresMs, inviterKeyHex, issuerKeys };
+  const role = (flags & WORKER) !== 0 && { networks: readNetworks(r) };
+  return { id, isReusable, isEphemeral, ...role, isClosed, expiresMs, inviterKeyHex, issuerKeys };
 }

@@ -21,7 +21,9 @@ import { NEVER_MS, TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
 import type { JoinMessage } from './messages.ts';
+import { checkRolesSupported, obstaclesToRoles } from './roles.ts';
 import type { Roster } from './roster.ts';
+import { nextGrant } from '../state/grant.ts';
 import { isStandIn } from '../stand-in.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
@@ -51,12 +53,13 @@ export class Issuing {
 
   invite(
     now: number,
-    { ttlMs, isReusable = false, isEphemeral = false, addr, otherIps = [], replace }: InviteOptions,
+    { ttlMs, isReusable = false, isEphemeral = false, addr, otherIps = [], replace, networks }: InviteOptions,
   ): { token: string; id: string } {
     const { swim, wall } = this.#deps;
     const { self, ledger } = this.#roster;
     this.#roster.checkAdmin();
     this.#checkPermanent(isEphemeral);
+    if (networks !== undefined) checkRolesSupported(this.#deps, this.#roster, replace);
     if (isEphemeral && !isReusable)
       throw new EnrolmentError('bad-request', 'an ephemeral token must be reusable');
     if (!(ttlMs > 0 && (isEphemeral || ttlMs <= TTL_MAX_MS)))
@@ -87,6 +90,7 @@ export class Issuing {
       id,
       isReusable,
       isEphemeral,
+      networks,
       isClosed: false,
       expiresMs: Math.min(Math.ceil(wall() + ttlMs), NEVER_MS),
       inviterKeyHex: self.keyHex,
@@ -108,6 +112,7 @@ export class Issuing {
   }
 
   cancel(now: number, id: string): void {
+    this.#roster.checkNotWorker();
     const invitation = this.#roster.ledger.invitations.get(id);
     if (invitation === undefined)
       throw new EnrolmentError('no-such-invitation', 'there is no invitation with this ID');
@@ -132,7 +137,10 @@ export class Issuing {
         if (hasSurvey && message.type === 'done') return channel.end();
         if (message.type !== 'join' || (hasSurvey && message.wantsSurvey)) throw outOfTurn(message);
         const { networks } = this.#deps;
-        const refusal = this.#historyRefusal(host, message) ?? this.#check(now, host, invitationId);
+        const refusal =
+          this.#roleRefusal(message, invitationId) ??
+          this.#historyRefusal(host, message) ??
+          this.#check(now, host, invitationId);
         if (!message.wantsSurvey || networks === undefined || refusal !== undefined)
           return this.#answer(now, channel, { host, addr, invitationId }, refusal);
         const survey = networks.survey(host.name);
@@ -200,6 +208,14 @@ export class Issuing {
     return this.#roster.accepts(host) && isUser;
   }
 
+  #roleRefusal({ supportsRoles, needsAdmin }: JoinMessage, invitationId: string): Refusal | undefined {
+    const { ledger, view } = this.#roster;
+    const isWorker = ledger.invitations.get(invitationId)?.networks !== undefined;
+    if ((isWorker || view.membership.hasRoles) && !supportsRoles)
+      return { reason: 'outdated', detail: '0.5.0' };
+    return isWorker && needsAdmin ? { reason: 'worker-token', detail: '' } : undefined;
+  }
+
   /**
    * Refuses a host that cannot work with the stored history. A former member whose revocation a checkpoint
    * may have dropped needs a new key, because its address ranges have other owners by now.
@@ -209,7 +225,7 @@ export class Issuing {
     { supportsCheckpoints, formerCheckpoint }: JoinMessage,
   ): Refusal | undefined {
     const { ledger, view, needsUpgradedHosts } = this.#roster;
-    if (needsUpgradedHosts && !supportsCheckpoints) return { reason: 'outdated', detail: '' };
+    if (needsUpgradedHosts && !supportsCheckpoints) return { reason: 'outdated', detail: '0.4.0' };
     const hasMissed = (formerCheckpoint ?? Infinity) < (ledger.checkpoint?.number ?? 0);
     return hasMissed && !view.membership.admitted.has(keyHex) ? { reason: 'revoked', detail: '' } : undefined;
   }
@@ -221,6 +237,10 @@ export class Issuing {
     if (invitation === undefined) return UNAVAILABLE;
     const refusal = this.#isRepeated(host, invitation) ? undefined : this.#refusalOf(host, invitation);
     if (refusal !== undefined) return refusal;
+    const obstacles = invitation.networks === undefined ? [] : obstaclesToRoles(this.#deps, roster);
+    // The host that a token replaces may be down for good.
+    const older = obstacles.find(({ keyHex }) => keyHex !== invitation.replaces);
+    if (older !== undefined) return { reason: 'older-members', detail: older.name };
     const isStale = this.#inherited.has(invitation.id) && !this.#isUpToDate(now);
     // Admit nobody during an adoption, because this host may still switch to another founder's cluster.
     return isStale || roster.ledger.isAdopting || !this.#mayIssue() ? UNAVAILABLE : undefined;
@@ -252,11 +272,13 @@ export class Issuing {
   }
 
   #writeAdmission(now: number, host: Host, invitation: Invitation): void {
-    const { id, isEphemeral, inviterKeyHex, replaces } = invitation;
+    const { id, isEphemeral, inviterKeyHex, replaces, networks } = invitation;
     const roster = this.#roster;
     const stamp = roster.stampFor(host.keyHex);
     const kind = isEphemeral ? { flags: ADMISSION_FLAG.ephemeral } : { flags: 0, invitationId: id };
-    const admission = { ...host, ...kind, stamp, inviterKeyHex };
+    const grant =
+      networks && nextGrant(networks, this.#deps.wall(), roster.view.membership.grants.get(host.keyHex));
+    const admission = { ...host, ...kind, stamp, inviterKeyHex, grant };
     if (replaces === undefined || replaces === host.keyHex || roster.view.isRevoked(replaces))
       roster.admit(now, [admission]);
     else roster.revoke(now, { action: 'forget', keyHex: replaces, name: host.name }, false, admission);

@@ -7,6 +7,7 @@
  * the token only if it has no objection because of its own networks.
  */
 import { WireError } from '../bytes.ts';
+import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { isFounding } from './admission.ts';
 import type { Admission } from './admission.ts';
@@ -36,6 +37,8 @@ export interface JoiningParts {
   readonly syncs: () => Syncs | undefined;
   /** The number of this host's checkpoint, or 0. Defined if this host is in the token's cluster already. */
   readonly formerCheckpoint: () => number | undefined;
+  /** Whether this host knows that a key is a worker's, whose answers to a token do not count. */
+  readonly isWorker: (keyHex: string) => boolean;
   /** Enters the cluster. If it throws, the attempt has failed and is repeated. */
   readonly onWelcome: (now: number, welcome: Welcome) => void;
 }
@@ -59,6 +62,7 @@ const MOVED_GRACE_MS = 1_500;
 /** The refusals after which the attempts continue, each with its error. */
 const TEMPORARY: Partial<Record<Refusal['reason'], string>> = {
   unavailable: 'the host cannot admit others at the moment',
+  'older-members': 'the token admits workers, but HOST has not announced a version with roles',
   'name-pending': 'an ephemeral host still has this name',
 };
 
@@ -141,7 +145,11 @@ export class Joining {
   }
 
   #ask(now: number, attempt: Attempt): void {
-    const { deps } = this.#parts;
+    const { deps, isWorker } = this.#parts;
+    if (isWorker(attempt.issuer.keyHex)) {
+      attempt.error = 'the host has been demoted since it created the token';
+      return;
+    }
     const to = { ...attempt.issuer, psk: this.#psk };
     attempt.isRunning = Channel.dial(now, deps, to, (channel) => this.#converse(channel, attempt));
     if (!attempt.isRunning) attempt.error = 'the token contains an invalid key';
@@ -162,11 +170,13 @@ export class Joining {
     let hasHandshake = false;
     const entries: Uint8Array[] = [];
     let survey: Welcome['survey'];
-    const { networks } = this.#parts.deps;
+    const { networks, swim } = this.#parts.deps;
     const formerCheckpoint = this.#parts.formerCheckpoint();
     const join: JoinMessage = {
       type: 'join',
       supportsCheckpoints: true,
+      supportsRoles: true,
+      ...(hasCapability(swim.self, CAPABILITY.node) && { needsAdmin: true }),
       ...(formerCheckpoint !== undefined && { formerCheckpoint }),
     };
     const finish = (error: string | undefined): void => {
@@ -192,7 +202,7 @@ export class Joining {
         } else if (reader === undefined && message.type === 'welcome')
           reader = new ListReader(this.#parts.deps, undefined);
         else if (reader === undefined && message.type === 'refused') {
-          finish(TEMPORARY[message.refusal.reason]);
+          finish(TEMPORARY[message.refusal.reason]?.replace('HOST', message.refusal.detail));
           this.#handleRefusal(now, attempt.issuer, message.refusal);
         } else if (reader !== undefined && message.type === 'keys')
           finish(

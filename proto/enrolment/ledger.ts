@@ -29,6 +29,8 @@ export interface Ledger {
   readonly addresses: ReadonlyMap<string, Address>;
   /** The keys of the members whose version does not support checkpoints, as far as this host has seen. */
   readonly older: ReadonlySet<string>;
+  /** Until the cluster has a worker: the keys of the members that this host last saw with support for roles. */
+  readonly upgraded: ReadonlySet<string>;
 }
 
 export const ADMISSIONS_MAX = 16_384;
@@ -46,6 +48,7 @@ export function newLedger(founding: Admission, isAdopting: boolean, checkpoint?:
     invitations: new Map(),
     addresses: new Map(),
     older: new Set(),
+    upgraded: new Set(),
   };
 }
 
@@ -84,7 +87,7 @@ export function withoutOldInvitations(
 
 /**
  * Adds invitations, except those that expired long ago. A known invitation changes only by being closed, or
- * by gaining its secret or the flag "ephemeral". A closed one expires within 90 days, so that it is dropped
+ * by gaining its secret, its networks or the flag "ephemeral". A closed one expires within 90 days, so that it is dropped
  * some day. Returns the same ledger if nothing changes.
  */
 export function withInvitations(ledger: Ledger, added: readonly Invitation[], wallMs: number): Ledger {
@@ -94,7 +97,8 @@ export function withInvitations(ledger: Ledger, added: readonly Invitation[], wa
     if (ledger.checkpoint?.closedInvitations.has(invitation.id) === true) continue;
     const known = invitations.get(invitation.id);
     if (known === undefined && (!isKept(invitation, wallMs) || invitations.size >= INVITATIONS_MAX)) continue;
-    const isBetter = known === undefined || (known.secret === undefined && invitation.secret !== undefined);
+    const hasMore = invitation.secret !== undefined || (invitation.networks && !known?.networks) === true;
+    const isBetter = known === undefined || (known.secret === undefined && hasMore);
     const isClosed = invitation.isClosed || known?.isClosed === true;
     const base = isBetter ? invitation : known;
     const isEphemeral = base.isReusable && (invitation.isEphemeral || known?.isEphemeral === true);
@@ -120,11 +124,15 @@ export function savedOf(ledger: Ledger, revocations: readonly Revocation[]): Sav
     revocations: revocations.map(revocationHex),
     invitations: Array.from(ledger.invitations.values(), (invitation) => ({
       record: toHex(encodeInvitation(invitation)),
-      ...(invitation.secret && { secret: toHex(invitation.secret.reveal()) }),
+      // An older version would admit administrators with the secret of a worker's token.
+      ...(invitation.secret && {
+        [invitation.networks ? 'workerSecret' : 'secret']: toHex(invitation.secret.reveal()),
+      }),
       ...(invitation.replaces !== undefined && { replaces: invitation.replaces }),
     })),
     addresses: Array.from(ledger.addresses, ([name, { ip, port }]) => ({ name, ip, port })),
     older: [...ledger.older],
+    upgraded: [...ledger.upgraded],
   };
 }
 
@@ -136,7 +144,7 @@ export function ledgerOf(crypto: TunnelCrypto, saved: SavedCluster): Ledger {
   const [founding] = admissions;
   if (founding?.clusterId !== saved.id || founding.keyHex !== saved.founder || !isFounding(founding))
     throw new WireError("the founder's admission is missing");
-  const invitations = saved.invitations.map(({ record, secret, replaces }) => ({
+  const invitations = saved.invitations.map(({ record, workerSecret, secret = workerSecret, replaces }) => ({
     ...decodeInvitation(fromHex(record)),
     secret: secret === undefined ? undefined : new Secret(fromHex(secret)),
     replaces,
@@ -147,5 +155,6 @@ export function ledgerOf(crypto: TunnelCrypto, saved: SavedCluster): Ledger {
     addresses: new Map(saved.addresses.map(({ name, ip, port }) => [name, { ip, port }])),
     // An older version wrote the state, so all members count as older until this host sees them.
     older: new Set(saved.older ?? admissions.map(({ keyHex }) => keyHex)),
+    upgraded: new Set(saved.upgraded),
   };
 }

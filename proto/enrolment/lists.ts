@@ -25,7 +25,7 @@ export function listMessages({ state: { revocations } }: EnrolmentDeps, ledger: 
     ...Array.from(admissions.keys(), (hex): Message => ({ type: 'admission', bytes: fromHex(hex) })),
     ...revocations.list().flatMap((each): Message[] => [
       { type: 'revocation', bytes: each.bytes },
-      { type: 'age', ageMs: revocations.ages.of(each), heldForMs: revocations.heldForMs(each.keyHex) },
+      { type: 'age', ageMs: revocations.ages.of(each), heldForMs: revocations.heldForMs(each) },
     ]),
     ...Array.from(invitations.values(), (each): Message => ({
       type: 'invitation',

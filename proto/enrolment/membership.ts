@@ -6,13 +6,18 @@
  * host signs counts, even if it is backdated. Before a host revokes another, it therefore admits again the
  * members that would drop out (`toAdmitAgain`).
  *
+ * Chains also end at a worker. A key is an administrator if any admission in force has no grant, unless it is
+ * demoted. Otherwise its latest grant applies.
+ *
  * After a checkpoint, its roots take the place of the founder.
  *
  * A key has the name of its latest admission. If two keys have the same name, the lower stamp wins, then the
  * lower key.
  */
 import { getOrInsert } from '../maps.ts';
-import { canonicalHex } from '../state/trust/revocation.ts';
+import { NO_NETWORKS, isLaterGrant } from '../state/grant.ts';
+import type { Grant } from '../state/grant.ts';
+import { canonicalHex, excludes, slotOf } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { ADMISSION_FLAG } from './admission.ts';
 import type { Admission } from './admission.ts';
@@ -22,13 +27,21 @@ import type { Host } from './interface.ts';
 /** Where the chains of trust start. */
 export interface Start {
   readonly founding: Admission;
-  readonly checkpoint: Pick<Checkpoint, 'roots' | 'revoked'> | undefined;
+  readonly checkpoint: Pick<Checkpoint, 'roots' | 'revoked' | 'demoted'> | undefined;
 }
 
-export type RevocationInForce = Pick<Revocation, 'action' | 'keyHex' | 'stamp' | 'byName' | 'byKeyHex'>;
+export type RevocationInForce = Pick<
+  Revocation,
+  'action' | 'keyHex' | 'stamp' | 'byName' | 'byKeyHex' | 'grant'
+>;
 
 export interface NamedKey extends Host {
   readonly stamp: number;
+}
+
+/** A statement in force that a key belongs to the cluster. */
+interface Claim extends NamedKey {
+  readonly grant?: Grant | undefined;
 }
 
 export interface Membership {
@@ -36,8 +49,19 @@ export interface Membership {
   readonly members: ReadonlyMap<string, NamedKey>;
   /** The admitted keys, including those that lost their name to another key. */
   readonly admitted: ReadonlyMap<string, NamedKey>;
-  /** In canonical form. */
+  /** The admitted keys, and the revoked ones that would be admitted after an undoing. */
+  readonly vouched: ReadonlyMap<string, NamedKey>;
+  /** Both are in canonical form. */
   readonly revoked: ReadonlySet<string>;
+  readonly demoted: ReadonlySet<string>;
+  /** Whether the stored history contains a worker, so that releases up to 0.4.0 cannot read it. */
+  readonly hasRoles: boolean;
+  /** The admitted keys whose admissions and revocations count. */
+  readonly admins: ReadonlySet<string>;
+  /** Those keys, and the ones that a revocation, but no demotion, has cost that right. */
+  readonly signers: ReadonlySet<string>;
+  /** The grants of the workers among `vouched`, and of demoted keys. */
+  readonly grants: ReadonlyMap<string, Grant>;
   /** The first admission of each key, except the keys that a checkpoint has dropped. */
   readonly origins: ReadonlyMap<string, Admission>;
 }
@@ -47,44 +71,48 @@ export function membershipOf(
   admissions: readonly Admission[],
   revocations: readonly RevocationInForce[],
 ): Membership {
-  const revoked = new Set(
-    revocations.filter(({ action }) => action !== 'restore').map(({ keyHex }) => canonicalHex(keyHex)),
-  );
-  for (const keyHex of checkpoint?.revoked ?? []) revoked.add(keyHex);
-  const starts = checkpoint?.roots.map(({ keyHex }) => keyHex) ?? [founding.keyHex];
+  const { roots = [], revoked: revokedBefore = [], demoted: demotedBefore = [] } = checkpoint ?? {};
+  const demotions = revocations.filter(({ action }) => action === 'demote');
+  const revoked = new Set([...revocations.filter(excludes).map(canonicalKeyOf), ...revokedBefore]);
+  const demoted = new Set([...demotions.map(canonicalKeyOf), ...demotedBefore]);
+  const ended = new Set([...revoked, ...demoted]);
+  const firsts: readonly Claim[] = checkpoint === undefined ? [founding] : roots;
+  const starts = firsts.flatMap(({ keyHex, grant }) => (grant === undefined ? keyHex : []));
   const bySigner = new Map<string, Admission[]>();
   for (const admission of admissions) getOrInsert(bySigner, admission.byKeyHex, () => []).push(admission);
 
-  const origins = new Map<string, Admission>();
-  for (const admission of follow(bySigner, starts, new Set())) {
-    const known = origins.get(admission.keyHex);
-    if (known === undefined || compareOrigins(admission, known) < 0) origins.set(admission.keyHex, admission);
-  }
-  for (const { keyHex, origin } of checkpoint?.roots ?? []) origins.set(keyHex, origin);
+  const ever = follow(bySigner, starts, new Set());
   // A revocation from the time before the cluster was closed may have a signer that was never admitted.
   const signed = revocations.filter(
-    ({ byKeyHex }) => origins.has(byKeyHex) && !revoked.has(canonicalHex(byKeyHex)),
+    ({ byKeyHex }) => ever.reached.has(byKeyHex) && !ended.has(canonicalHex(byKeyHex)),
   );
   const rootKeys = [...starts, ...signed.map(({ byKeyHex }) => byKeyHex)];
-  const kept = checkpoint?.roots.filter(({ keyHex }) => !revoked.has(canonicalHex(keyHex))) ?? [];
+  const { reached: admins, followed } = follow(bySigner, rootKeys, ended);
+  const signers = demoted.size === 0 ? ever.reached : follow(bySigner, rootKeys, demoted).reached;
   // A signer is known by the name in its revocation until the admissions that it signed with the revocation
   // arrive.
   const rootNames = signed.map(({ byName, byKeyHex, stamp }) => ({ name: byName, keyHex: byKeyHex, stamp }));
-  const admitted = new Map([
-    ...latestOfEachKey(rootNames),
-    ...latestOfEachKey([...kept, ...follow(bySigner, rootKeys, revoked)]),
-  ]);
+  const claims = [...firsts, ...followed];
+  const vouched = new Map([...latestOfEachKey(rootNames), ...latestOfEachKey(claims)]);
+  const admitted = new Map([...vouched].filter(([keyHex]) => !revoked.has(canonicalHex(keyHex))));
+  const grants = grantsOf([...rootNames, ...claims], demotions, demoted);
+
+  const all = [...admissions, ...roots, ...roots.map(({ origin }) => origin)];
+  const hasRoles = demoted.size > 0 || all.some(({ grant }) => grant !== undefined);
+  // A worker can deliver backdated admissions of its own or a stolen key, so those in force come first.
+  const origins = new Map([...firstOfEachKey(ever.followed), ...(hasRoles ? firstOfEachKey(followed) : [])]);
+  for (const { keyHex, origin } of roots) origins.set(keyHex, origin);
 
   const members = new Map<string, NamedKey>();
   const ranked = [...admitted.values()].sort(
     (a, b) => compare(a.name, b.name) || a.stamp - b.stamp || compare(a.keyHex, b.keyHex),
   );
   for (const each of ranked) if (!members.has(each.name)) members.set(each.name, each);
-  return { members, admitted, revoked, origins };
+  return { members, admitted, vouched, revoked, origins, hasRoles, admins, signers, demoted, grants };
 }
 
 /**
- * The members that a host must admit again before it issues the planned revocations, because a revoked key
+ * The members that a host must admit again before it issues the planned revocations, because a revoked or demoted key
  * admitted them. Replacing a revocation may also remove its signer as a start of the chains of trust. The
  * founder and all signers are then admitted again too. The roots of a checkpoint depend on no other key.
  */
@@ -100,7 +128,8 @@ export function toAdmitAgain(
   const keys = new Set<string>();
   for (const { keyHex, byKeyHex } of admissions)
     if (!isRestore && targets.has(canonicalHex(byKeyHex))) keys.add(keyHex);
-  if (inForce.some(({ keyHex }) => targets.has(canonicalHex(keyHex))))
+  const slots = new Set(planned.map(slotOf));
+  if (inForce.some((each) => slots.has(slotOf(each))))
     for (const keyHex of [start.founding.keyHex, ...inForce.map(({ byKeyHex }) => byKeyHex)])
       keys.add(keyHex);
   for (const { keyHex, stamp } of start.checkpoint?.roots ?? [])
@@ -121,8 +150,9 @@ export function invitedBy(
   spared?: string,
 ): NamedKey[] {
   const invited = new Map<string, string[]>();
-  for (const { keyHex, inviterKeyHex, byKeyHex } of origins.values())
-    for (const by of [inviterKeyHex, byKeyHex]) getOrInsert(invited, by, () => []).push(keyHex);
+  for (const { keyHex, inviterKeyHex, byKeyHex, flags } of origins.values())
+    for (const by of flags & ADMISSION_FLAG.repeated ? [inviterKeyHex] : [inviterKeyHex, byKeyHex])
+      getOrInsert(invited, by, () => []).push(keyHex);
   const found = new Set([inviter]);
   for (const by of found) {
     for (const keyHex of invited.get(by) ?? []) if (keyHex !== spared) found.add(keyHex);
@@ -132,24 +162,50 @@ export function invitedBy(
   return [...found].flatMap((keyHex) => admitted.get(keyHex) ?? []);
 }
 
-/** The admissions that can be reached from the roots without passing a revoked key. */
+/** Follows the chains of trust from the roots. A chain ends at a worker, and at a key in `ended`. */
 function follow(
   bySigner: ReadonlyMap<string, readonly Admission[]>,
   roots: readonly string[],
-  revoked: ReadonlySet<string>,
-): Admission[] {
-  const isValid = (keyHex: string): boolean => revoked.size === 0 || !revoked.has(canonicalHex(keyHex));
-  const reached = new Set(roots.filter(isValid));
+  ended: ReadonlySet<string>,
+): { reached: Set<string>; followed: Admission[] } {
+  const maySign = (keyHex: string): boolean => ended.size === 0 || !ended.has(canonicalHex(keyHex));
+  const reached = new Set(roots.filter(maySign));
   const followed: Admission[] = [];
   for (const signer of reached) {
     for (const admission of bySigner.get(signer) ?? []) {
-      if (!isValid(admission.keyHex)) continue;
-      reached.add(admission.keyHex);
+      if (admission.grant === undefined && maySign(admission.keyHex)) reached.add(admission.keyHex);
       followed.push(admission);
     }
   }
-  return followed;
+  return { reached, followed };
 }
+
+function grantsOf(
+  claims: readonly Claim[],
+  demotions: readonly RevocationInForce[],
+  demoted: ReadonlySet<string>,
+): Map<string, Grant> {
+  const grants = new Map<string, Grant>();
+  for (const { keyHex, grant } of [...claims, ...demotions])
+    if (grant !== undefined && isLaterGrant(grant, grants.get(keyHex) ?? NO_NETWORKS))
+      grants.set(keyHex, grant);
+  const isPromoted = ({ keyHex, grant }: Claim): boolean =>
+    grant === undefined && !demoted.has(canonicalHex(keyHex));
+  for (const { keyHex } of claims) if (!grants.has(keyHex)) grants.set(keyHex, NO_NETWORKS);
+  for (const { keyHex } of claims.filter(isPromoted)) grants.delete(keyHex);
+  return grants;
+}
+
+function firstOfEachKey(admissions: readonly Admission[]): Map<string, Admission> {
+  const first = new Map<string, Admission>();
+  for (const admission of admissions) {
+    const known = first.get(admission.keyHex);
+    if (known === undefined || compareOrigins(admission, known) < 0) first.set(admission.keyHex, admission);
+  }
+  return first;
+}
+
+const canonicalKeyOf = ({ keyHex }: RevocationInForce): string => canonicalHex(keyHex);
 
 function latestOfEachKey(claims: readonly NamedKey[]): Map<string, NamedKey> {
   const latest = new Map<string, NamedKey>();
@@ -161,13 +217,18 @@ function latestOfEachKey(claims: readonly NamedKey[]): Map<string, NamedKey> {
   return latest;
 }
 
-/** The founding comes first, and repeated admissions come last. */
+/** The founding comes first, and repeated admissions come last. A promotion precedes those of a worker. */
 function compareOrigins(a: Admission, b: Admission): number {
   const rank = ({ flags, keyHex, byKeyHex }: Admission): number => {
     if ((flags & ADMISSION_FLAG.repeated) !== 0) return 2;
     return keyHex === byKeyHex ? 0 : 1;
   };
-  return rank(a) - rank(b) || a.stamp - b.stamp || compare(a.hex, b.hex);
+  return (
+    Number(a.grant !== undefined) - Number(b.grant !== undefined) ||
+    rank(a) - rank(b) ||
+    a.stamp - b.stamp ||
+    compare(a.hex, b.hex)
+  );
 }
 
 export const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);

@@ -15,6 +15,9 @@ export interface JoinMessage {
   /** An issuer of an earlier version ignores this, and admits the sender at once. */
   readonly wantsSurvey?: true;
   readonly supportsCheckpoints?: true;
+  readonly supportsRoles?: true;
+  /** The sender is a Kubernetes Node, which cannot be a worker. */
+  readonly needsAdmin?: true;
   /** Present if the sender has been in the cluster before: the number of its checkpoint, or 0. */
   readonly formerCheckpoint?: number;
 }
@@ -45,8 +48,8 @@ export type Message =
   | { readonly type: 'address-report'; readonly sourceIp: string; readonly isReached: boolean }
   /** See uplink-channels.ts. */
   | { readonly type: 'uplink-request'; readonly port: number }
-  /** The secret of a reusable token and its invitation, for another issuer. */
-  | { readonly type: 'secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
+  /** The secret of a reusable token and its invitation, for another issuer. Older versions ignore a `worker-secret`, with which they would admit administrators. */
+  | { readonly type: 'secret' | 'worker-secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
 
 /** The type byte is the position in this list, counted from 1. */
 const TYPES: readonly Message['type'][] = [
@@ -69,6 +72,7 @@ const TYPES: readonly Message['type'][] = [
   'uplink-request',
   'uplink',
   'age',
+  'worker-secret',
 ];
 /** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
 const REASONS: readonly Refusal['reason'][] = [
@@ -82,13 +86,21 @@ const REASONS: readonly Refusal['reason'][] = [
   'not-member',
   'other-name',
   'name-pending',
+  'older-members',
+  'worker-token',
 ];
 /** The only text of an issuer that older hosts print is a name: "the token was already used by NAME". */
-const OUTDATED: Refusal = {
+const outdated = (version: string): Refusal => ({
   reason: 'used',
-  detail: 'NOBODY.UPGRADE-OVERLAYD-ON-THIS-HOST.The-cluster-needs-version-0.4.0-or-newer',
-};
-const JOIN_FLAG = { wantsSurvey: 1, supportsCheckpoints: 2, formerCheckpoint: 4 } as const;
+  detail: `NOBODY.UPGRADE-OVERLAYD-ON-THIS-HOST.The-cluster-needs-version-${version}-or-newer`,
+});
+const JOIN_FLAG = {
+  wantsSurvey: 1,
+  supportsCheckpoints: 2,
+  formerCheckpoint: 4,
+  supportsRoles: 8,
+  needsAdmin: 16,
+} as const;
 /** An age grows on its receiver, which must still be able to send and store it. */
 const AGE_MAX_MS = 2 ** 48;
 const HASH_BYTES = 32;
@@ -100,7 +112,8 @@ export function encodeMessage(message: Message): Uint8Array {
   if (message.type === 'join') writeJoin(out, message);
   if (message.type === 'view') out.u8(message.rejected.length).raw(fromHex(message.rejected.join('')));
   if (message.type === 'refused') {
-    const { reason, detail } = message.refusal.reason === 'outdated' ? OUTDATED : message.refusal;
+    const { reason, detail } =
+      message.refusal.reason === 'outdated' ? outdated(message.refusal.detail) : message.refusal;
     out.u8(REASONS.indexOf(reason)).text(detail);
   }
   if (message.type === 'age') out.varint(message.ageMs).varint(message.heldForMs);
@@ -111,7 +124,7 @@ export function encodeMessage(message: Message): Uint8Array {
   }
   if (message.type === 'address-report')
     out.u8(Number(message.isReached)).bytes(ipToBytes(message.sourceIp)!);
-  if (message.type === 'secret') out.raw(message.secret);
+  if ('secret' in message) out.raw(message.secret);
   if ('bytes' in message) out.raw(message.bytes);
   return out.finish();
 }
@@ -149,6 +162,7 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
     case 'address-report':
       return { type, isReached: r.u8() !== 0, sourceIp: readIp(r) };
     case 'secret':
+    case 'worker-secret':
       return { type, secret: copy(SECRET_BYTES), bytes: copy(r.left) };
     case 'admission':
     case 'revocation':
@@ -171,11 +185,13 @@ function readPort(r: ByteReader): number {
 
 function writeJoin(
   out: ByteWriter,
-  { wantsSurvey, supportsCheckpoints, formerCheckpoint }: JoinMessage,
+  { wantsSurvey, supportsCheckpoints, formerCheckpoint, supportsRoles, needsAdmin }: JoinMessage,
 ): void {
   const flags =
     (wantsSurvey ? JOIN_FLAG.wantsSurvey : 0) |
     (supportsCheckpoints ? JOIN_FLAG.supportsCheckpoints : 0) |
+    (supportsRoles ? JOIN_FLAG.supportsRoles : 0) |
+    (needsAdmin ? JOIN_FLAG.needsAdmin : 0) |
     (formerCheckpoint === undefined ? 0 : JOIN_FLAG.formerCheckpoint);
   if (flags !== 0) out.u8(flags);
   if (formerCheckpoint !== undefined) out.varint(formerCheckpoint);
@@ -187,6 +203,8 @@ function readJoin(r: ByteReader): JoinMessage {
     type: 'join',
     ...((flags & JOIN_FLAG.wantsSurvey) !== 0 && { wantsSurvey: true }),
     ...((flags & JOIN_FLAG.supportsCheckpoints) !== 0 && { supportsCheckpoints: true }),
+    ...((flags & JOIN_FLAG.supportsRoles) !== 0 && { supportsRoles: true }),
+    ...((flags & JOIN_FLAG.needsAdmin) !== 0 && { needsAdmin: true }),
     ...((flags & JOIN_FLAG.formerCheckpoint) !== 0 && { formerCheckpoint: r.varint() }),
   };
 }

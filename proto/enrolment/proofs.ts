@@ -65,7 +65,9 @@ export class Proofs {
         if (messages.push(message) > MESSAGES_MAX) throw new WireError('the lists are too long');
         if (unverified.take(message)) return;
         if (message.type !== 'end') throw outOfTurn(message);
-        const reader = this.#hasChain(unverified.finish(), keyHex) ? this.#merge(now, messages) : undefined;
+        const reader = this.#hasChain(unverified.finish(), keyHex)
+          ? this.#merge(now, messages, keyHex)
+          : undefined;
         if (reader === undefined || !this.#roster.view.membership.admitted.has(keyHex))
           return this.#refuse(channel, keyHex);
         sync = startSync();
@@ -112,12 +114,12 @@ export class Proofs {
     return reached.has(diallerKeyHex);
   }
 
-  #merge(now: number, messages: readonly Message[]): ListReader {
+  #merge(now: number, messages: readonly Message[], fromKeyHex: string): ListReader {
     const roster = this.#roster;
     const before = roster.ledger;
     const reader = new ListReader(this.#deps, before);
     for (const message of messages) reader.take(message);
-    this.#checkpoints.merge(now, reader.finish());
+    this.#checkpoints.merge(now, reader.finish(), fromKeyHex);
     // The other members may never have received the admissions that this host has signed and lost.
     const lost = [...roster.ledger.admissions.values()].filter(
       ({ byKeyHex, keyHex, hex }) =>

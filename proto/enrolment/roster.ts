@@ -33,6 +33,7 @@ export interface Lists {
   readonly invitations: Invitation[];
   /** Releases up to 0.4.0 send none. */
   readonly ages?: ReadonlyMap<Revocation, Age>;
+  readonly isFromWorker?: boolean;
 }
 
 /** Call before the revocations of the lists are accepted. */
@@ -110,6 +111,24 @@ export class Roster {
     );
   }
 
+  /** A new admission of an admitted key, which replaces the earlier ones. */
+  repetitionOf(keyHex: string): Omit<AdmissionContent, 'clusterId'> {
+    return { ...this.#view.repetitionOf(keyHex), stamp: this.stampFor(keyHex) };
+  }
+
+  /** Invitations and ages have no signature, so those of a worker are left out. */
+  credibleOf(lists: Lists, fromKeyHex: string): Lists {
+    const { checkpoint, admissions, revocations } = lists;
+    const claims = [...admissions, ...(checkpoint?.roots ?? [])];
+    const isFromWorker = this.#view.membership.admitted.has(fromKeyHex)
+      ? this.#view.isWorker(fromKeyHex)
+      : this.#view.isWorker(fromKeyHex) ||
+        claims.some(({ keyHex, grant }) => keyHex === fromKeyHex && grant !== undefined);
+    return isFromWorker
+      ? { ...(checkpoint && { checkpoint }), admissions, revocations, invitations: [], isFromWorker }
+      : lists;
+  }
+
   /** Whether a host is a member, and also in the operator's list if there is one. */
   accepts(host: Host): boolean {
     return this.#view.isMember(host) && this.#deps.state.identities.isListed(host.name, host.keyHex);
@@ -119,8 +138,14 @@ export class Roster {
   checkAdmin(): void {
     if (!this.#view.isMember(this.self))
       throw new EnrolmentError('not-member', 'this host is not a member of its cluster any more');
+    this.checkNotWorker();
     if (!this.#deps.state.identities.isAdmin(this.self.name, this.self.keyHex))
       throw new EnrolmentError('not-admin', 'the list of identities does not name this host as an admin');
+  }
+
+  checkNotWorker(): void {
+    if (this.#deps.state.rights.isWorker(this.self.name))
+      throw new EnrolmentError('worker', 'this host is a worker');
   }
 
   /** Stores the ledger and then applies it. If storing throws, nothing has changed. */
@@ -142,19 +167,19 @@ export class Roster {
     }
   }
 
-  /** Takes another member's admissions, and then those of its revocations whose signers are members here. */
+  /** Takes another member's admissions, and then those of its revocations whose signers are administrators here. */
   merge(now: number, lists: Lists): void {
     const { state, wall } = this.#deps;
     const { admissions, revocations, invitations } = lists;
     noteAges(this.#deps, lists);
-    const ledger = withInvitations(this.#withForeign(admissions), invitations, wall());
+    const ledger = withInvitations(this.#withForeign(admissions, lists.isFromWorker), invitations, wall());
     const all = [...ledger.admissions.values()];
     // A second round is needed if a restored key has admitted the signer of a later revocation.
     for (let hasChanged = revocations.length > 0; hasChanged;) {
-      const { admitted } = membershipOf(ledger, all, state.revocations.list());
+      const { admins } = membershipOf(ledger, all, state.revocations.list());
       hasChanged = state.revocations.merge(
         revocations,
-        ({ byName, byKeyHex }) => admitted.has(byKeyHex) && state.identities.isAdmin(byName, byKeyHex),
+        ({ byName, byKeyHex }) => admins.has(byKeyHex) && state.identities.isListedAdmin(byName, byKeyHex),
       );
     }
     this.learn(now, ledger);
@@ -195,7 +220,7 @@ export class Roster {
     this.#deps.state.put(now, 0, TABLE.invitation, fromHex(invitation.id), encodeInvitation(invitation));
   }
 
-  /** Revokes a key, and admits `successor` in the same write. If storing throws, nothing has changed. */
+  /** Revokes or demotes a key, and admits `successor` in the same write. If storing throws, nothing has changed. */
   revoke(
     now: number,
     content: Omit<RevocationContent, 'stamp'>,
@@ -228,7 +253,7 @@ export class Roster {
     const kept = toAdmitAgain(this.#ledger, [...admissions.values()], state.revocations.list(), planned);
     // A member that has filled the table must not be able to prevent its own revocation.
     const fitting = andInvited ? kept.slice(0, ADMISSIONS_MAX - admissions.size) : kept;
-    const repeated = fitting.map((host) => ({ ...host, flags: this.#view.repeatedFlags(host.keyHex) }));
+    const repeated = fitting.map(({ keyHex }) => this.#view.repetitionOf(keyHex));
     const signed = state.revocations.sign(state.revocations.fitting(planned));
     this.#decide(now, successor === undefined ? repeated : [...repeated, successor], signed);
     return { invited, closedInvitations: open.filter((id) => this.#ledger.invitations.get(id)?.isClosed) };
@@ -264,19 +289,19 @@ export class Roster {
   }
 
   /**
-   * Adds admissions from other hosts. Once the table is half full, only those signed by members are added, so
-   * that a revoked host cannot fill it.
+   * Adds admissions from other hosts. Once the table is half full, only those signed by administrators are added, so
+   * that a revoked host cannot fill it. A worker can never add those that it has signed itself.
    */
-  #withForeign(admissions: readonly Admission[]): Ledger {
+  #withForeign(admissions: readonly Admission[], isFromWorker = false): Ledger {
     const ledger = this.#ledger;
     const fresh = admissions.filter((admission) => isFresh(ledger, admission));
-    if (fresh.length === 0 || ledger.admissions.size + fresh.length <= ADMISSIONS_MAX / 2)
-      return withAdmissions(ledger, fresh);
+    const hasRoom = ledger.admissions.size + fresh.length <= ADMISSIONS_MAX / 2;
+    if (fresh.length === 0 || (hasRoom && !isFromWorker)) return withAdmissions(ledger, fresh);
     const all = [...ledger.admissions.values(), ...fresh];
-    const { admitted } = membershipOf(ledger, all, this.#deps.state.revocations.list());
+    const { admins, signers } = membershipOf(ledger, all, this.#deps.state.revocations.list());
     return withAdmissions(
       ledger,
-      fresh.filter(({ byKeyHex }) => admitted.has(byKeyHex)),
+      fresh.filter(({ byKeyHex }) => (hasRoom ? signers : admins).has(byKeyHex)),
     );
   }
 
@@ -335,24 +360,27 @@ export class Roster {
     this.#view = new ClusterView(crypto, this.#ledger, state.revocations.list());
     this.#viewed = { admissions: this.#ledger.admissions, revocationsVersion: state.revocations.version };
     this.#isEnforced = false;
-    for (const { name, keyHex, admittedMs } of before.members.values())
-      if (!this.#view.membership.admitted.has(keyHex))
-        this.#inDoubt.set(name, { keyHex, admittedMs, isInDoubt: true, untilMs: now + DOUBT_MS });
+    const { admitted, grants } = this.#view.membership;
+    for (const { name, keyHex, admittedMs, grant } of before.members.values()) {
+      if (admitted.has(keyHex)) continue;
+      const networks = (grants.get(keyHex) ?? grant)?.networks;
+      this.#inDoubt.set(name, { keyHex, admittedMs, networks, isInDoubt: true, untilMs: now + DOUBT_MS });
+    }
   }
 
-  /** Closes the invitations whose secret a revoked host knows. They stay closed if the host is restored. */
+  /** Closes the invitations whose secret a revoked or demoted host knows. They stay closed if the host is restored. */
   #closeCompromised(): void {
     const view = this.#view;
     const closed = [...this.#ledger.invitations.values()]
-      .filter((each) => !each.isClosed && view.holdersOf(each).some((keyHex) => view.isRevoked(keyHex)))
+      .filter((each) => !each.isClosed && view.isCompromised(each))
       .map((each) => ({ ...each, isClosed: true }));
     if (closed.length > 0) this.#ledger = withInvitations(this.#ledger, closed, this.#deps.wall());
   }
 
   #identities(): AdmittedList {
     const list = new Map<string, AdmittedIdentity>(this.#inDoubt);
-    for (const { name, keyHex, admittedMs } of this.#view.members.values())
-      list.set(name, { keyHex, admittedMs, isInDoubt: false });
+    for (const { name, keyHex, admittedMs, grant } of this.#view.members.values())
+      list.set(name, { keyHex, admittedMs, networks: grant?.networks, isInDoubt: false });
     return list;
   }
 }

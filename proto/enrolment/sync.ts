@@ -40,7 +40,8 @@ export type SyncOutcome =
       readonly lacksCheckpoint: boolean;
     }
   | { readonly type: 'refused'; readonly refusal: Refusal }
-  | { readonly type: 'failed'; readonly error: string };
+  /** `isSilent`: the other host has sent no message. */
+  | { readonly type: 'failed'; readonly error: string; readonly isSilent?: boolean };
 
 export interface SyncParts {
   readonly deps: EnrolmentDeps;
@@ -86,9 +87,9 @@ export class Sync implements Conversation {
   handleMessage(now: number, message: Message): void {
     if (!this.#parts.isCurrent()) return this.#fail(now, 'this host has moved to another cluster');
     if (this.#expected === 'end' && this.#reader?.take(message) === true) return;
-    if (this.#expected === 'keys' && message.type === 'secret') return this.#noteSecret(message);
+    if (this.#expected === 'keys' && 'secret' in message) return this.#noteSecret(message);
     if ((this.#expected === 'sync' || this.#expected === 'end') && message.type === 'refused')
-      return this.#finish(now, { type: 'refused', refusal: message.refusal });
+      return this.#handleRefusal(now, message.refusal);
     if (message.type !== this.#expected) throw outOfTurn(message);
     switch (message.type) {
       case 'sync':
@@ -105,7 +106,7 @@ export class Sync implements Conversation {
   }
 
   handleFailure(now: number, error: string): void {
-    this.#parts.onDone(now, { type: 'failed', error });
+    this.#parts.onDone(now, { type: 'failed', error, isSilent: this.#expected === 'sync' });
   }
 
   /** Takes over a stream on which the dialler has sent its lists as a proof (proofs.ts). */
@@ -113,6 +114,15 @@ export class Sync implements Conversation {
     this.#isDialler = false;
     this.#sendLists(reader);
     this.#sendView(now);
+  }
+
+  /** An ephemeral host gives up its key if it is revoked, so the word of a worker does not suffice. */
+  #handleRefusal(now: number, refusal: Refusal): void {
+    const isFromWorker = this.#parts.roster.view.isWorker(this.#peerKeyHex);
+    this.#finish(now, {
+      type: 'refused',
+      refusal: isFromWorker ? { reason: 'not-member', detail: '' } : refusal,
+    });
   }
 
   #handleSync(now: number, hash: string): void {
@@ -133,7 +143,7 @@ export class Sync implements Conversation {
   #sendView(now: number): void {
     const { deps, roster, checkpoints } = this.#parts;
     const lists = this.#reader?.finish();
-    if (lists !== undefined) checkpoints.merge(now, lists);
+    if (lists !== undefined) checkpoints.merge(now, lists, this.#peerKeyHex);
     const { checkpoint } = roster.ledger;
     this.#lacksCheckpoint =
       (lists?.checkpoint?.number ?? 0) >= (checkpoint?.number ?? 1) &&
@@ -150,14 +160,19 @@ export class Sync implements Conversation {
 
   #handleView(now: number, hash: string, rejected: readonly string[]): void {
     const { deps, roster } = this.#parts;
-    const ours = rejected.flatMap((keyHex) => deps.state.revocations.about(keyHex) ?? []);
+    const { revocations: held } = deps.state;
+    const ours = [...new Set(rejected)].flatMap((keyHex) =>
+      [held.about(keyHex) ?? [], held.demotionOf(keyHex) ?? []].flat(),
+    );
     if (settle(now, deps, roster, { peer: this.#peer(), ours, lists: this.#lists }))
       return this.#fail(now, 'this host has repeated a revocation that only one of the two hosts applied');
     if (hash !== this.#viewHash) {
-      const revocations = [
-        ...ours.map(({ name, byName }) => ({ name, byName, accepted: 'here' as const })),
-        ...this.#rejected.map(({ name, byName }) => ({ name, byName, accepted: 'there' as const })),
-      ];
+      const revocations = [...ours, ...this.#rejected].map(({ name, byName, action }, i) => ({
+        name,
+        byName,
+        accepted: i < ours.length ? ('here' as const) : ('there' as const),
+        ...(action === 'demote' && { isDemotion: true as const }),
+      }));
       return this.#finish(now, { type: 'disputed', revocations, lacksCheckpoint: this.#lacksCheckpoint });
     }
     this.#expected = 'keys';
@@ -173,7 +188,8 @@ export class Sync implements Conversation {
       const { secret, issuerKeys, id } = invitation;
       if (secret === undefined || !issuerKeys.includes(this.#peerKeyHex)) continue;
       if (roster.view.stateOf(invitation, deps.wall()) !== 'open') continue;
-      secrets.push({ type: 'secret', secret: secret.reveal(), bytes: encodeInvitation(invitation) });
+      const type = invitation.networks === undefined ? 'secret' : 'worker-secret';
+      secrets.push({ type, secret: secret.reveal(), bytes: encodeInvitation(invitation) });
       this.#delivered = [...this.#delivered, id];
     }
     try {
@@ -184,14 +200,14 @@ export class Sync implements Conversation {
     }
   }
 
-  #noteSecret(message: Extract<Message, { type: 'secret' }>): void {
+  #noteSecret(message: Extract<Message, { secret: unknown }>): void {
     const { deps, roster } = this.#parts;
     const invitation = { ...decodeInvitation(message.bytes), secret: new Secret(message.secret) };
     const { id, secret, isReusable, issuerKeys } = invitation;
     const isShared = issuerKeys.includes(roster.self.keyHex) && issuerKeys.includes(this.#peerKeyHex);
     if (!isReusable || !isShared || id !== tokenId(deps.crypto, secret))
       throw new WireError('the secret does not belong to its invitation');
-    this.#secrets.push(invitation);
+    if (!roster.view.isWorker(this.#peerKeyHex)) this.#secrets.push(invitation);
   }
 
   #handleKeys(now: number, bytes: Uint8Array): void {

@@ -43,6 +43,8 @@ const UNKNOWN_NAME_EVERY_MS = 10_000;
 const RANDOM_EVERY_MS = 60_000;
 /** A host does not count the time for which it is off or asleep, so it asks for the ages of revocations. */
 const AGES_EVERY_MS = 3_600_000;
+/** For this long, an unanswered SYNC confirms that a member is down. */
+const SILENT_MS = 30_000;
 const RUNNING_MAX = 16;
 const REMEMBERED_MAX = 16_384;
 
@@ -55,7 +57,8 @@ export class Syncs {
   readonly #checkpoints: Checkpoints;
   readonly #proofs: Proofs;
   readonly #isCurrent: () => boolean;
-  /** These three are by key. */
+  /** These four are by key. */
+  readonly #silentMs = new Map<string, number>();
   readonly #running = new Set<string>();
   readonly #startedMs = new Map<string, number>();
   readonly #disputes = new Map<string, Dispute & { readonly isCertain: boolean }>();
@@ -125,6 +128,14 @@ export class Syncs {
     return host !== undefined && addr !== undefined && this.start(now, host.keyHex, addr, gapMs);
   }
 
+  /** Whether a member has just failed to answer a SYNC. Otherwise this starts one. */
+  confirmSilence(now: number, { name, keyHex }: Host): boolean {
+    if (now - (this.#silentMs.get(keyHex) ?? -Infinity) < SILENT_MS || this.#addressOf(name) === undefined)
+      return true;
+    this.withName(now, name, RETRY_GAP_MS);
+    return false;
+  }
+
   withIp(now: number, ip: string, gapMs = REQUEST_GAP_MS): boolean {
     const names = [...this.#roster.view.members.keys()].filter((name) => this.#addressOf(name)?.ip === ip);
     return names.filter((name) => this.withName(now, name, gapMs)).length > 0;
@@ -143,6 +154,9 @@ export class Syncs {
     if (!this.mayDial(keyHex) || (!isUp(swim.self) && onDone === undefined)) return false;
     const finish: OnDone = (later, outcome) => {
       this.#running.delete(keyHex);
+      if (outcome.type === 'failed' && outcome.isSilent)
+        setNewest(this.#silentMs, keyHex, later, REMEMBERED_MAX);
+      else this.#silentMs.delete(keyHex);
       const isApart = swim.member(this.#roster.view.nameOf(keyHex))?.state !== 'alive';
       // Rejoin the gossip of a member that was down, unless this host has left: joining would undo the leave.
       if (outcome.type === 'agreed' && isApart && isUp(swim.self)) swim.join(later, [addr]);

@@ -371,11 +371,11 @@ export class NetworkKeeper {
 
   /**
    * Chooses new values for unused networks that lost a conflict. Their author does this, or else the live
-   * host whose name sorts first.
+   * administrator whose name sorts first.
    */
   #renumber(now: number): number {
     const { state, self } = this.#options;
-    const live = new Set(state.interested(0));
+    const live = new Set(state.administrators());
     const first = [...live].sort()[0];
     const before = new Map(this.#renumberSinceMs);
     this.#renumberSinceMs.clear();

@@ -5,7 +5,7 @@
  * An ordinary record disappears with the host that announces it. So every host stores these records, and a
  * few hosts announce them (republish-planner.ts). The owner of a `SharedRecords` merges what `received`
  * returns by its own rules, stores the result, and only then passes it to `publish`. So no host announces a
- * record that it would lose in a restart.
+ * record that it would lose in a restart. Workers store the records, but announce none.
  */
 import { WireError, fromHex } from '../bytes.ts';
 import type { StateNode } from '../state/interface.ts';
@@ -13,7 +13,7 @@ import { RepublishPlanner } from './republish-planner.ts';
 
 export interface SharedRecordsHost {
   readonly self: string;
-  readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'interested'>;
+  readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'administrators'>;
 }
 
 export interface RecordType<V> {
@@ -73,9 +73,11 @@ export class SharedRecords<V> {
       else if (current !== undefined && isOutdated?.(value, current)) continue;
       announcers.set(key, (announcers.get(key) ?? new Set()).add(owner));
     }
-    const items = Array.from(known, ([key, value]) => ({ key, author: authorOf(value) }));
-    const plan = this.#planner.plan(now, items, { self, live: state.interested(0), announcers });
-    const withdrawn = new Set(plan.withdraw);
+    const live = state.administrators();
+    const isWorker = !live.includes(self);
+    const items = isWorker ? [] : Array.from(known, ([key, value]) => ({ key, author: authorOf(value) }));
+    const plan = this.#planner.plan(now, items, { self, live, announcers });
+    const withdrawn = new Set(isWorker ? ours : plan.withdraw);
     for (const key of [...plan.announce, ...ours]) {
       const value = known.get(key);
       if (value === undefined || withdrawn.has(key)) state.delete(now, 0, table, fromHex(key));

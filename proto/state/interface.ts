@@ -1,4 +1,5 @@
 import type { Banned, SwimDelegate } from '../swim/interface.ts';
+import type { GrantedNetworks } from './grant.ts';
 
 /**
  * The interface of the replicated state. Each host writes its own logs, all hosts read them, and memberlist's
@@ -77,7 +78,26 @@ export interface Claim {
   readonly hlc: bigint;
 }
 
+export interface NamedVni {
+  readonly name: string;
+  readonly vni: number;
+}
+
+/** What the members of a closed cluster may do, by their names. In any other cluster, no host is a worker. */
+export interface MemberRights {
+  isWorker(host: string): boolean;
+  /** undefined unless the host is a worker. */
+  networksOf(host: string): GrantedNetworks | undefined;
+  /** The VNIs of these networks, sorted. undefined if the host may use all networks. */
+  vnisOf(host: string): readonly number[] | undefined;
+  mayUseVni(host: string, vni: number): boolean;
+  /** Includes those that are down. */
+  allAdministrators(): string[];
+}
+
 export interface StateNode {
+  /** Readers see only the records that their owner may write (trust/rights.ts), and all of this host. */
+  readonly rights: MemberRights;
   /** The epoch of this host's records. It rises if another host knows a later one. */
   readonly epoch: bigint;
   /**
@@ -122,8 +142,12 @@ export interface StateNode {
   records(scope: number, table: Table): Iterable<StateRecord>;
   /** Scopes (VNIs) of the networks that this host is attached to, from its own interest records. */
   interests(): ReadonlySet<number>;
-  /** Live owners with an interest record for the scope, us included. */
+  /** Live owners with an interest record for the scope that counts, us included. */
   interested(scope: number): readonly string[];
+  /** The live hosts that are no workers. */
+  administrators(): readonly string[];
+  /** Tells the rights which VNI each known network has. */
+  setNetworkVnis(now: number, networks: readonly NamedVni[]): void;
   /** Revoked hosts, which membership must ignore. Returns the same list as long as nothing changes. */
   bans(): readonly Banned[];
   /** The signed notice that tells a revoked host why it is ignored. */

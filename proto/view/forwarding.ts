@@ -45,7 +45,7 @@ export interface ForwardingOptions {
 }
 
 /** The part of the replicated state that the view reads. */
-export type ForwardingSource = Pick<StateNode, 'claims' | 'records'>;
+export type ForwardingSource = Pick<StateNode, 'claims' | 'records' | 'rights'>;
 
 export interface DuplicateMac {
   readonly type: 'duplicate-mac';
@@ -439,7 +439,8 @@ export class ForwardingView {
         ips: claimedIps(value, hlc),
         name,
         aliases,
-        ports,
+        // A worker opens ports only on itself.
+        ports: owner !== this.#self && this.#source.rights.isWorker(owner) ? [] : ports,
         ...(role && { role }),
       };
       return (value.flags & ENDPOINT_FLOATING) === 0 ? winner : { ...winner, hasFloating: true };

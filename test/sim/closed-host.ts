@@ -68,7 +68,7 @@ export class ClosedHost implements Host {
   saved: SavedCluster | undefined;
   /** See ClosedHostOptions. A change takes effect at the next start. */
   capabilities: number;
-  /** From its next start, it neither announces the capability for checkpoints nor votes. */
+  /** From its next start, it neither announces the capabilities for checkpoints and roles nor votes. */
   isOlder = false;
   /** Called before `saved` changes. It throws to simulate a full disk. */
   onSave: ((saved: SavedCluster) => void) | undefined;
@@ -204,7 +204,7 @@ export class ClosedHost implements Host {
     const put = state.put.bind(state);
     if (this.isOlder)
       state.put = (...record) => (record[2] === TABLE.checkpointVote ? undefined : put(...record));
-    const capabilities = this.capabilities | (this.isOlder ? 0 : CAPABILITY.checkpoints);
+    const capabilities = this.capabilities | (this.isOlder ? 0 : CAPABILITY.checkpoints | CAPABILITY.roles);
     const running: Running = { state, keyring: Keyring.empty() };
     this.#running = running;
     let keys: ClusterKeysDriver | undefined;

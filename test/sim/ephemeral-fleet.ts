@@ -29,7 +29,13 @@ export class EphemeralFleet extends ClosedCluster {
     this.#keepers.set(
       host,
       new EphemeralKeeper(
-        { name, members, remove, isNameWanted: (now, key) => host.enrolment.isNameWanted(now, key) },
+        {
+          name,
+          members,
+          remove,
+          isNameWanted: (now, key) => host.enrolment.isNameWanted(now, key),
+          confirmSilence: (now, member) => host.enrolment.confirmSilence(now, member),
+        },
         () => TIMEOUT_MS,
         recordingLog().log,
       ),

@@ -243,7 +243,7 @@ function sayEvil(
   const keyHex = keyHexOf(name);
   const word = signRevocation({ action, name, keyHex, stamp }, by, fakeSigner(evil.name));
   evil.do((swim, now) => {
-    layerOf(evil).state.put(now, 0, TABLE.revocation, revocationKey(keyHex), word.bytes);
+    layerOf(evil).state.put(now, 0, TABLE.revocation, revocationKey({ keyHex }), word.bytes);
     for (const { addr } of to) swim.sendUser(now, addr, encodeNotice(word.bytes));
   });
 }

@@ -10,6 +10,8 @@ import {
   invitationSchema,
   inviteRequestSchema,
   newInvitationSchema,
+  roleChangeSchema,
+  roleRequestSchema,
 } from './schemas.ts';
 import type {
   CancelledInvitation,
@@ -18,6 +20,8 @@ import type {
   Invitation,
   InviteRequest,
   NewInvitation,
+  RoleChange,
+  RoleRequest,
 } from './schemas.ts';
 
 named('Cluster', clusterSchema);
@@ -77,6 +81,13 @@ export const clusterApi = {
     response: named('CancelledInvitation', cancelledInvitationSchema),
     parameters: { id: 'ID of the invitation' },
   }),
+  setRole: defineRoute({
+    method: 'POST',
+    path: '/v1/roles',
+    summary: "Promote or demote a member, or change a worker's networks",
+    response: named('RoleChange', roleChangeSchema),
+    body: named('RoleRequest', roleRequestSchema),
+  }),
 };
 
 export interface ClusterCommands {
@@ -92,7 +103,11 @@ export interface InvitationCommands {
   cancel(id: string): Promise<CancelledInvitation>;
 }
 
-export function clusterRoutes(cluster: ClusterCommands, invitations: InvitationCommands): Route[] {
+export function clusterRoutes(
+  cluster: ClusterCommands,
+  invitations: InvitationCommands,
+  roles: { change(request: RoleRequest): Promise<RoleChange> },
+): Route[] {
   return [
     route(clusterApi.show, () => cluster.info()),
     route(clusterApi.init, ({ body }) => cluster.init(body.encrypted ?? false, body.advertiseAddr)),
@@ -104,5 +119,6 @@ export function clusterRoutes(cluster: ClusterCommands, invitations: InvitationC
     route(clusterApi.invitations, () => invitations.list()),
     route(clusterApi.invite, ({ body }) => invitations.create(body)),
     route(clusterApi.cancel, ({ parameters: { id = '' } }) => invitations.cancel(id)),
+    route(clusterApi.setRole, ({ body }) => roles.change(body)),
   ];
 }

@@ -30,7 +30,7 @@ import {
   otherCluster,
   unknownToken,
 } from './refusals.ts';
-import { shortId } from './schemas.ts';
+import { roleOf, shortId } from './schemas.ts';
 import type { ClusterChange, ClusterInfo } from './schemas.ts';
 import { waitUntil } from './wait.ts';
 
@@ -115,6 +115,7 @@ export class ClusterControl implements ClusterCommands {
         id: shortId(cluster.id),
         members: node.members().size,
         ...(node.isEphemeral && { ephemeral: true }),
+        ...(node.hasRoles && this.isMember && roleOf(node.members().get(this.#parts.self)?.grant?.networks)),
         encryptedByDefault: this.isEncryptedByDefault,
       }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),

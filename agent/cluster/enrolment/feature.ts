@@ -35,6 +35,7 @@ import type { KeyringFeature } from '../keyring/feature.ts';
 import type { GossipKeys } from '../keyring/gossip-keys.ts';
 import { ClusterFile, damagedClusterFile } from '../../platform/store/cluster-file.ts';
 import { clusterRoutes } from './api.ts';
+import { Confirmations } from './confirmations.ts';
 import { ClusterControl } from './control.ts';
 import { movedAddress } from '../../platform/config/node-defaults.ts';
 import type { OwnAddress } from './control.ts';
@@ -43,6 +44,8 @@ import { checkConfiguredToken, checkMembership } from './findings.ts';
 import { checkHistory } from './history-findings.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
+import { Roles } from './roles.ts';
+import type { GrantableNetwork } from './roles.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
 import type { ClusterStart } from './start.ts';
 import { TokenFindings } from './token-findings.ts';
@@ -64,6 +67,7 @@ export interface ClusterOptions {
 
 type Networks = NetworkPort & {
   readonly notices: readonly string[];
+  readonly grantable: () => readonly GrantableNetwork[];
   /** Replaces `check` and `yieldTo` for a host that returns to its cluster. */
   readonly rejoin: NetworkPort['yieldTo'];
 };
@@ -84,6 +88,8 @@ export class ClusterFeature implements Feature {
   readonly #file: ClusterFile;
   readonly #events: EventLog;
   readonly #tokens: TokenFindings;
+  readonly #confirmations: Confirmations;
+  readonly #roles: Roles;
   readonly #unwatch: Unwatch;
   readonly #timer = new DeadlineTimer(() => this.#run());
   readonly #rearm = new CoalescedTask(() => this.#timer.arm(this.node.nextDeadline()));
@@ -112,7 +118,16 @@ export class ClusterFeature implements Feature {
     this.node = node;
     this.#events = new EventLog(node, gossip.swim, log);
     this.#tokens = new TokenFindings(node, self);
-    this.invitations = new Invitations(node, gossip.swim, () => this.#address!.otherIps(), log);
+    const { swim } = gossip;
+    this.#confirmations = new Confirmations(node, swim);
+    const shared = { self, state: options.state, node, confirmations: this.#confirmations, log };
+    this.#roles = new Roles({
+      ...shared,
+      networks: () => this.#networks?.grantable() ?? [],
+      isSeen: (host) => swim.member(host) !== undefined,
+    });
+    const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
+    this.invitations = new Invitations({ ...shared, swim, otherIps, roles: this.#roles });
     this.control = new ClusterControl({
       self,
       stateDir,
@@ -130,7 +145,7 @@ export class ClusterFeature implements Feature {
       restart: options.stop,
       log,
     });
-    this.routes = clusterRoutes(this.control, this.invitations);
+    this.routes = clusterRoutes(this.control, this.invitations, this.#roles);
     this.metrics = clusterMetrics(node, () => keys.isClosed);
     this.#unwatch = unwatchAll(
       gossip.changed.clusterRecords.watch(() => this.#run()),
@@ -221,6 +236,7 @@ export class ClusterFeature implements Feature {
     return [
       ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
       ...checkHistory(this.node),
+      ...this.#roles.findings(),
       ...this.#tokens.list(this.#options.state.clock.read()),
     ];
   }
@@ -308,7 +324,7 @@ export class ClusterFeature implements Feature {
     if (event.type === 'uplink') this.uplinkOpened.emit(event);
     this.#events.handle(event);
     this.#tokens.handle(event);
-    this.invitations.handleEvent(event);
+    this.#confirmations.handleEvent(event);
     this.#options.keyring.refresh();
   }
 

@@ -90,14 +90,17 @@ function disputeFinding(
     };
   }
   const differences = revocations.map(
-    ({ name, byName, accepted }) =>
-      `only ${accepted === 'here' ? 'this host' : `"${host}"`} applies the revocation of "${name}" by "${byName}"`,
+    ({ name, byName, accepted, isDemotion }) =>
+      `only ${accepted === 'here' ? 'this host' : `"${host}"`} applies the ${isDemotion ? 'demotion' : 'revocation'} of "${name}" by "${byName}"`,
   );
   return {
     ...finding,
     what: `this host and "${host}" exchange no gossip keys: ${differences.join('; ') || 'they disagree about the members'}`,
     cure:
-      'If that revocation is right, repeat it on a member with "overlayd revoke HOST". Otherwise run "overlayd leave --forget" on the host that applies it, ' +
+      (revocations.some(({ isDemotion }) => isDemotion)
+        ? 'If that demotion is right, repeat it on a third administrator with "overlayd peers demote HOST". '
+        : 'If that revocation is right, repeat it on a member with "overlayd revoke HOST". ') +
+      'Otherwise run "overlayd leave --forget" on the host that applies it, ' +
       'and add that host again with "overlayd invite --replace HOST".',
   };
 }

@@ -1,7 +1,8 @@
 /** Creates, lists and cancels invitations for the API. */
-import type { EnrolmentEvent, EnrolmentNode, InvitationInfo } from '../../../proto/enrolment/interface.ts';
+import type { EnrolmentNode, InvitationInfo } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
+import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -9,38 +10,41 @@ import type { Log } from '../../platform/base/log.ts';
 import { formatHostPort, ipFamily, ipKind, parseHostPort } from '../../platform/config/address.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { resolveSeeds } from '../gossip/seeds.ts';
+import { checkAdministrator } from '../identity/worker-refusal.ts';
+import type { RoleParts } from '../identity/worker-refusal.ts';
 import type { InvitationCommands } from './api.ts';
+import type { Confirmations } from './confirmations.ts';
 import { enrolmentCommand } from './refusals.ts';
-import { DEFAULT_TTL_SECONDS } from './schemas.ts';
+import { grantedNetworksOf } from './roles.ts';
+import type { Roles } from './roles.ts';
+import { DEFAULT_TTL_SECONDS, roleOf } from './schemas.ts';
 import type { CancelledInvitation, Invitation, InviteRequest, NewInvitation } from './schemas.ts';
 import { waitUntil } from './wait.ts';
 
 const TTL_MAX_SECONDS = 90 * 86_400;
-/** The time for the other issuers of a token to store its secret or its cancellation. */
+/** The time for the other issuers of a token to store its secret. */
 const ISSUERS_MS = 10_000;
 
-interface SyncWait {
-  readonly host: string;
-  hasAgreed?: boolean;
+export interface InvitationsParts extends RoleParts {
+  readonly node: EnrolmentNode;
+  readonly swim: Pick<SwimNode, 'self'>;
+  readonly otherIps: () => Promise<readonly string[]>;
+  readonly confirmations: Pick<Confirmations, 'collect'>;
+  readonly roles: Pick<Roles, 'warningsOf'>;
+  readonly log: Log;
 }
 
 export class Invitations implements InvitationCommands {
+  readonly #parts: InvitationsParts;
   readonly #node: EnrolmentNode;
   readonly #swim: Pick<SwimNode, 'self'>;
-  readonly #otherIps: () => Promise<readonly string[]>;
   readonly #log: Log;
-  readonly #syncWaits = new Set<SyncWait>();
 
-  constructor(
-    node: EnrolmentNode,
-    swim: Pick<SwimNode, 'self'>,
-    otherIps: () => Promise<readonly string[]>,
-    log: Log,
-  ) {
-    this.#otherIps = otherIps;
-    this.#node = node;
-    this.#swim = swim;
-    this.#log = log;
+  constructor(parts: InvitationsParts) {
+    this.#parts = parts;
+    this.#node = parts.node;
+    this.#swim = parts.swim;
+    this.#log = parts.log;
   }
 
   list(): Invitation[] {
@@ -50,9 +54,11 @@ export class Invitations implements InvitationCommands {
 
   async create(request: InviteRequest): Promise<NewInvitation> {
     const { reusable: isReusable, ephemeral: isEphemeral, replace } = request;
+    checkAdministrator(this.#parts, 'invite hosts', 'overlayd invite');
     const ttlMs = ttlOf(request);
+    const networks = networksOf(request);
     const addr = request.addr === undefined ? undefined : await this.#resolve(request.addr);
-    const otherIps = addr === undefined ? await this.#otherIps() : [];
+    const otherIps = addr === undefined ? await this.#parts.otherIps() : [];
     if (this.#swim.self.state === 'left') {
       throw new OverlaydError('OVL_NOT_MEMBER', 'this host has left the cluster', {
         hint: 'Run this on another member, or rejoin with "overlayd join ADDR".',
@@ -60,7 +66,7 @@ export class Invitations implements InvitationCommands {
       });
     }
     const { token, id } = enrolmentCommand(() =>
-      this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace }),
+      this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace, networks }),
     );
     this.#log.info(
       { invitation: id, ...(ttlMs < Infinity && { durationMs: ttlMs }) },
@@ -72,37 +78,34 @@ export class Invitations implements InvitationCommands {
     const { self } = this.#swim;
     const lanOnly =
       addr === undefined && isStandIn(self.addr.ip) && invitation.issuers.every((name) => name === self.name);
-    return { ...invitation, token, addresses, ...(lanOnly && { lanOnly }) };
+    const warnings = this.#warningsOf(networks, replace);
+    return {
+      ...invitation,
+      token,
+      addresses,
+      ...(lanOnly && { lanOnly }),
+      ...(warnings.length > 0 && { warnings }),
+    };
   }
 
   /** Waits until the other issuers have stored the cancellation, because they accept the token until then. */
   async cancel(id: string): Promise<CancelledInvitation> {
+    checkAdministrator(this.#parts, 'cancel invitations', `overlayd invite rm ${id}`);
     enrolmentCommand(() => this.#node.cancelInvitation(monotonicMs(), id));
     this.#log.info({ invitation: id }, 'cancelled an invitation');
     const invitation = this.#find(id);
     const others = invitation.issuers.filter(
       (name) => name !== this.#swim.self.name && this.#node.members().has(name),
     );
-    const isReported = await Promise.all(others.map((name) => this.#synchronise(name)));
-    return { ...invitationOf(invitation), unconfirmed: others.filter((_, i) => isReported[i] !== true) };
+    return { ...invitationOf(invitation), unconfirmed: await this.#parts.confirmations.collect(others) };
   }
 
-  handleEvent(event: EnrolmentEvent): void {
-    if (event.type !== 'synced') return;
-    for (const wait of this.#syncWaits)
-      if (wait.host === event.host) wait.hasAgreed ??= event.error === undefined;
-  }
-
-  /** A SYNC that is already running may not contain the latest change, so this starts its own. */
-  async #synchronise(host: string): Promise<boolean> {
-    const wait: SyncWait = { host };
-    await waitUntil(ISSUERS_MS, () => {
-      if (!this.#syncWaits.has(wait) && this.#node.sync(monotonicMs(), { name: host }))
-        this.#syncWaits.add(wait);
-      return wait.hasAgreed !== undefined;
-    });
-    this.#syncWaits.delete(wait);
-    return wait.hasAgreed === true;
+  #warningsOf(networks: GrantedNetworks | undefined, replace = ''): string[] {
+    if (networks !== undefined) return this.#parts.roles.warningsOf(networks);
+    if (!this.#parts.state.rights.isWorker(replace)) return [];
+    return [
+      `"${replace}" is a worker, but its replacement will be an administrator. To prevent that, cancel this token, and add --worker.`,
+    ];
   }
 
   #find(id: string): InvitationInfo {
@@ -135,6 +138,12 @@ function ttlOf({ ttlSeconds, reusable, ephemeral }: InviteRequest): number {
   return Math.round(seconds * 1000);
 }
 
+function networksOf({ worker, allowedNetworks }: InviteRequest): GrantedNetworks | undefined {
+  if (worker === true) return grantedNetworksOf(allowedNetworks ?? ['*']);
+  if (allowedNetworks !== undefined) throw usage('--networks and --no-networks need --worker');
+  return undefined;
+}
+
 const usage = (message: string): OverlaydError => new OverlaydError('OVL_USAGE', message, { exitCode: 2 });
 
 function invitationOf({
@@ -143,6 +152,7 @@ function invitationOf({
   issuers,
   isReusable,
   isEphemeral,
+  networks,
   expiresMs,
   state,
   usedBy,
@@ -155,6 +165,7 @@ function invitationOf({
     issuers: [...issuers],
     reusable: isReusable,
     ...(isEphemeral && { ephemeral: true }),
+    ...(networks && roleOf(networks)),
     expires,
     state,
     usedBy: [...usedBy],

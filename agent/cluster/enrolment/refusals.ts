@@ -136,8 +136,16 @@ export function refusalText(
     ],
     'not-member': [`"${host}" is not a member of the cluster`, newTokenFix(mayBeEphemeral)],
     outdated: [
-      `the version of overlayd on "${host}" is too old for a cluster that has removed this many hosts`,
+      `the version of overlayd on "${host}" is too old for this cluster`,
       'The token is still valid. Upgrade overlayd on that host, and join again.',
+    ],
+    'older-members': [
+      `the token admits workers, but ${by} has not announced a version with roles`,
+      'The daemon keeps trying. Start and upgrade that host, or remove it with "overlayd peers rm".',
+    ],
+    'worker-token': [
+      'the token admits workers, but a Kubernetes Node must be an administrator',
+      'The token is still valid. Use one from "overlayd invite" without --worker.',
     ],
     unavailable: ['the member cannot admit hosts at the moment', 'Run "overlayd doctor" on that member.'],
   };
@@ -155,6 +163,23 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       'Run this on a member. "overlayd init" creates a closed cluster, and "overlayd init --adopt" closes a running one.',
     ],
     'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the file of --identities.'],
+    worker: ['OVL_NOT_ADMIN', 4, 'Run this on an administrator. "overlayd peers" shows the roles.'],
+    'own-role': ['OVL_BAD_REQUEST', 2, 'Run this on another administrator, so that the cluster keeps one.'],
+    demoted: [
+      'OVL_DEMOTED',
+      1,
+      'Run "overlayd leave --forget" on that host, and join it with a token from "overlayd invite --replace HOST".',
+    ],
+    'holds-token': [
+      'OVL_TOKEN_OPEN',
+      1,
+      'Give the group a token from "overlayd invite --reusable --ephemeral --worker", and cancel the old one with "overlayd invite rm ID".',
+    ],
+    'older-members': [
+      'OVL_HOSTS_OUTDATED',
+      1,
+      'Start these hosts with this version of overlayd, or remove them with "overlayd peers rm HOST".',
+    ],
     'not-permanent': ['OVL_NOT_PERMANENT', 4, `Run this on a permanent host. ${NO_PERMANENT_HOST}`],
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
     'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],

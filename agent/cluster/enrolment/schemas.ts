@@ -1,9 +1,42 @@
 /** Schemas of the closed cluster and its invitations, for the API and `-o json`. */
 import { z } from 'zod';
+import type { GrantedNetworks } from '../../../proto/state/grant.ts';
+import { count, nodeSchema } from '../../platform/api/schema.ts';
 
 /** The lifetime of a token. */
 export const DEFAULT_TTL_SECONDS = 3_600;
-import { count } from '../../platform/api/schema.ts';
+
+const allowedNetworks = z
+  .array(z.string().max(255))
+  .max(1_000)
+  .optional()
+  .describe('The names of the networks that a worker may use, or only "*" for all');
+
+export const roleSchema = z.object({
+  role: z.enum(['admin', 'worker']).describe('A worker cannot change the cluster'),
+  allowedNetworks,
+});
+export type Role = z.infer<typeof roleSchema>;
+
+/** `undefined` stands for an administrator. */
+export const roleOf = (networks: GrantedNetworks | undefined): Role =>
+  networks === undefined
+    ? { role: 'admin' }
+    : { role: 'worker', allowedNetworks: networks === 'all' ? ['*'] : [...networks] };
+
+export const roleRequestSchema = z.strictObject({ name: nodeSchema, ...roleSchema.shape });
+export type RoleRequest = z.infer<typeof roleRequestSchema>;
+
+export const roleChangeSchema = z.object({
+  name: z.string(),
+  ...roleSchema.shape,
+  changed: z.boolean(),
+  invited: z.array(z.string()).describe('The hosts that a demoted host had invited. They keep their roles'),
+  cancelledInvitations: z.array(z.string()),
+  unconfirmed: z.array(z.string()).describe('The members that may not know the role yet'),
+  warnings: z.array(z.string()),
+});
+export type RoleChange = z.infer<typeof roleChangeSchema>;
 
 export const clusterSchema = z.object({
   access: z
@@ -12,6 +45,7 @@ export const clusterSchema = z.object({
   id: z.string().optional().describe('Absent unless this host is a member of a closed cluster'),
   members: count.optional().describe('Number of admitted hosts, including this one'),
   ephemeral: z.boolean().optional().describe('This host is removed automatically when it is gone'),
+  ...roleSchema.partial().shape,
   encryptedByDefault: z
     .boolean()
     .optional()
@@ -69,6 +103,7 @@ export const invitationSchema = z.object({
   issuers: z.array(z.string()).describe('The hosts that accept the token'),
   reusable: z.boolean(),
   ephemeral: z.boolean().optional().describe('Its hosts are removed automatically, and are not in usedBy'),
+  ...roleSchema.partial().shape,
   expires: z.string().describe('ISO 8601; in the year 9999 if the token does not expire'),
   state: z.enum(['open', 'used', 'expired', 'cancelled']),
   usedBy: z.array(z.string()),
@@ -78,6 +113,7 @@ export type Invitation = z.infer<typeof invitationSchema>;
 export const newInvitationSchema = invitationSchema.extend({
   token: z.string().describe('The secret. No other response contains it'),
   addresses: z.array(z.string()).describe('The addresses that the new host connects to, as IP:PORT'),
+  warnings: z.array(z.string()).optional(),
   lanOnly: z
     .boolean()
     .optional()
@@ -104,6 +140,8 @@ export const inviteRequestSchema = z.strictObject({
     .boolean()
     .optional()
     .describe('Remove its hosts automatically when they are gone; needs reusable'),
+  worker: z.boolean().optional().describe('Admit workers, by default with all networks'),
+  allowedNetworks,
   addr: z.string().max(300).optional().describe('HOST[:PORT] at which the new host reaches this one'),
   replace: z.string().max(255).optional().describe('Name of a member whose key the new host replaces'),
 });

@@ -1,5 +1,5 @@
 /** The line about the cluster in `overlayd status` and in the start-up report. */
-import type { ClusterInfo } from './schemas.ts';
+import type { ClusterInfo, Role } from './schemas.ts';
 
 export function clusterText({
   access,
@@ -8,10 +8,19 @@ export function clusterText({
   ephemeral,
   encryptedByDefault,
   joining,
+  role,
+  allowedNetworks,
 }: ClusterInfo): string {
   if (access === 'open') return 'OPEN';
   if (access === 'keyring') return 'hosts need the keyring';
   if (id === undefined) return `closed, not admitted${joining === undefined ? '' : `: ${joining.error}`}`;
   const networks = encryptedByDefault === true ? ', new networks are encrypted' : '';
-  return `${id}, closed, ${members} ${members === 1 ? 'host' : 'hosts'}${networks}${ephemeral === true ? ', this host is ephemeral' : ''}`;
+  const worker = role === 'worker' ? `, this host is ${roleText({ role, allowedNetworks })}` : '';
+  return `${id}, closed, ${members} ${members === 1 ? 'host' : 'hosts'}${networks}${ephemeral === true ? ', this host is ephemeral' : ''}${worker}`;
+}
+
+export function roleText({ role, allowedNetworks: names = [] }: Role): string {
+  if (role === 'admin') return 'an administrator';
+  if (names.length === 0) return 'a worker without networks';
+  return `a worker with ${names[0] === '*' ? 'all networks' : `the network${names.length > 1 ? 's' : ''} ${names.join(', ')}`}`;
 }

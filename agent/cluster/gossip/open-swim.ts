@@ -73,6 +73,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.policy |
     CAPABILITY.storedRules |
     CAPABILITY.checkpoints |
+    CAPABILITY.roles |
     CAPABILITY.keeper |
     CAPABILITY.keepsContainers |
     (config.isKubernetes ? CAPABILITY.node : 0) |

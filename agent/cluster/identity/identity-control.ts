@@ -7,7 +7,7 @@ import type {
   RevocationAction,
   RevocationContent,
 } from '../../../proto/state/trust/revocation.ts';
-import { canonicalHex } from '../../../proto/state/trust/revocation.ts';
+import { canonicalHex, excludes, slotOf } from '../../../proto/state/trust/revocation.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { TokenBucket } from '../../../proto/token-bucket.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
@@ -22,6 +22,7 @@ import { NO_PERMANENT_HOST } from './group-advice.ts';
 import { hexOf, identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
+import { checkAdministrator } from './worker-refusal.ts';
 
 /**
  * Manages host keys for the operator: lists, commands, persistence and log. proto/state decides which
@@ -30,12 +31,15 @@ import type { RevocationFile } from './revocation-file.ts';
 export interface IdentityControlOptions {
   readonly self: string;
   readonly selfKey: Uint8Array;
-  readonly state: Pick<State, 'identities' | 'revocations' | 'revoke' | 'setListed'>;
+  readonly state: Pick<
+    State,
+    'identities' | 'revocations' | 'revoke' | 'setListed' | 'rights' | 'administrators'
+  >;
   readonly swim: Pick<SwimNode, 'member'>;
   readonly file: RevocationFile;
   readonly enrolment: Pick<
     EnrolmentNode,
-    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke'
+    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke' | 'hasRoles'
   >;
   /**
    * Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted.
@@ -152,8 +156,7 @@ export class IdentityControl {
       add(name, keyHex, 'admission');
     if (identities.listed === undefined)
       for (const { name, keyHex } of identities.pins()) add(name, keyHex, 'first-sight');
-    for (const { name, keyHex, action } of revocations.list())
-      if (action !== 'restore') add(name, keyHex, 'revocation');
+    for (const { name, keyHex } of revocations.list().filter(excludes)) add(name, keyHex, 'revocation');
     for (const [name, keys] of identities.refusedKeys()) for (const keyHex of keys) add(name, keyHex, 'seen');
     return [...found.values()].sort(
       (a, b) => compare(a.name, b.name) || compare(a.fingerprint, b.fingerprint),
@@ -161,7 +164,7 @@ export class IdentityControl {
   }
 
   revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
-    this.#checkRight();
+    this.#checkRight(`revoke ${undo ? '--undo ' : ''}${node}`);
     // Another key may have claimed the name of this host.
     const isOwnKey = this.fingerprint.startsWith(fingerprint?.toLowerCase() ?? '');
     if (node === this.#options.self && isOwnKey && !undo) {
@@ -182,6 +185,7 @@ export class IdentityControl {
 
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
   revokeOnce(node: string, andInvited: boolean): RevokeResult {
+    this.#checkRight(`peers rm ${node}`);
     const keys = this.#entries().filter(({ name }) => name === node);
     const stampOf = (entry: Identity): number =>
       entry.revoked === undefined ? 0 : this.#options.state.revocations.about(hexOf(entry))!.stamp;
@@ -191,16 +195,15 @@ export class IdentityControl {
       keys.some(({ state, known }) => state !== 'revoked' && known !== 'seen')
     )
       return this.revoke({ node, andInvited });
-    this.#checkRight();
     checkOwnKey(this.#options, node, hexOf(latest));
     return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
   }
 
-  /** Throws OverlaydError if a removal would leave only ephemeral hosts, which can admit nobody. */
+  /** Throws OverlaydError if a removal would leave only ephemeral hosts and workers, which can admit nobody. */
   checkKeepsPermanentHost(node: string, andInvited: boolean): void {
     const { enrolment, self } = this.#options;
     const members = enrolment.members();
-    if (members.get(self)?.isEphemeral !== true) return;
+    if (members.get(self)?.isEphemeral !== true || members.get(self)?.grant !== undefined) return;
     const member = members.get(node);
     const named = member
       ? [member.keyHex]
@@ -209,11 +212,13 @@ export class IdentityControl {
           .map(hexOf);
     const invited = andInvited ? named.flatMap((keyHex) => enrolment.invitedBy(keyHex)) : [];
     const removed = new Set([...named, ...invited.map(({ keyHex }) => keyHex)]);
-    const permanent = [...members.values()].filter(({ isEphemeral }) => !isEphemeral);
+    const permanent = [...members.values()].filter(
+      ({ isEphemeral, grant }) => !isEphemeral && grant === undefined,
+    );
     if (permanent.length === 0 || permanent.some(({ keyHex }) => !removed.has(keyHex))) return;
     throw new OverlaydError(
       'OVL_LAST_PERMANENT',
-      `removing "${node}" would leave no permanent host, so no host could join this cluster again`,
+      `removing "${node}" would leave no permanent ${enrolment.hasRoles ? 'administrator' : 'host'}, so no host could join this cluster again`,
       {
         hint: `Add another permanent host first. ${NO_PERMANENT_HOST} To remove the host anyway, add --force.`,
         exitCode: 4,
@@ -222,7 +227,7 @@ export class IdentityControl {
   }
 
   forget(name: string, fingerprint?: string): RevokeResult {
-    this.#checkRight();
+    this.#checkRight(`identities forget ${name}`);
     const { identities } = this.#options.state;
     if (name === this.#options.self || identities.listed?.has(name) === true) {
       throw new OverlaydError(
@@ -324,7 +329,7 @@ export class IdentityControl {
     }
   }
 
-  #checkRight(): void {
+  #checkRight(command: string): void {
     const { state, self } = this.#options;
     // An unconfirmed notice does not block a revocation; otherwise anyone could block them all.
     const word = state.revocations.heldOfSelf();
@@ -338,6 +343,7 @@ export class IdentityControl {
         },
       );
     }
+    checkAdministrator(this.#options, 'revoke or remove hosts', `overlayd ${command}`);
     if (state.identities.mayRevoke(self, this.#selfHex)) return;
     throw new OverlaydError(
       'OVL_NOT_ADMIN',
@@ -392,9 +398,7 @@ export class IdentityControl {
     const { identities, revocations } = this.#options.state;
     const word = revocations.about(keyHex);
     const isRevoked = identities.isRevokedKey(keyHex) && word !== undefined && word.action !== 'restore';
-    const disputes = revocations
-      .refused()
-      .filter((other) => canonicalHex(other.keyHex) === canonicalHex(keyHex));
+    const disputes = revocations.refused().filter((other) => slotOf(other) === canonicalHex(keyHex));
     const listed = identities.listed?.get(name);
     const member = this.#options.enrolment.members().get(name);
     const invitedBy = member?.keyHex === keyHex ? member.invitedBy?.name : undefined;
@@ -420,11 +424,12 @@ export class IdentityControl {
   }
 
   #report(word: Revocation, isAccepted: boolean): void {
-    if (canonicalHex(word.keyHex) === canonicalHex(this.#selfHex)) return;
+    if (slotOf(word) === canonicalHex(this.#selfHex)) return;
     if (!this.#lines.take(monotonicMs(), 1)) return;
     const { log } = this.#options;
     const about = { peer: word.name, by: word.byName, fingerprint: identityFingerprint(word.keyHex) };
-    if (!isAccepted) log.warn(about, 'ignored a revocation that was issued by a revoked host');
+    if (!isAccepted) log.warn(about, 'ignored a revocation that was issued by a revoked or demoted host');
+    else if (word.action === 'demote') log.warn(about, 'a host is demoted: it is a worker from now on');
     else if (word.action === 'restore') log.warn(about, 'peer is no longer revoked');
     else if (word.action === 'forget')
       log.warn(about, 'the key of a peer is revoked; the next key seen under its name is accepted');

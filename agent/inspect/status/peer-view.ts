@@ -17,6 +17,8 @@ import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
 import type { JoinedNetwork } from '../../overlay/networks/joined.ts';
+import type { AdmittedHost } from '../../../proto/enrolment/interface.ts';
+import { roleOf } from '../../cluster/enrolment/schemas.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
 import type { Peer, Status } from './schemas.ts';
@@ -24,8 +26,8 @@ import type { Peer, Status } from './schemas.ts';
 export interface PeerViewParts {
   readonly running: RunningConfig;
   readonly downHosts: Pick<DownHosts, 'list'>;
-  /** Whether the member with this name is removed automatically. */
-  readonly isEphemeral: (name: string) => boolean;
+  /** undefined unless the host is a member of this host's closed cluster. */
+  readonly admitted: (name: string) => AdmittedHost | undefined;
   /** Includes the members that are down. */
   readonly hostsBehindRouters: () => readonly string[];
   readonly echoes: () => readonly EchoStatus[];
@@ -59,12 +61,11 @@ export class PeerView {
       const peer = peers.get(name) ?? { name, addr, state: 'dead', sealed: false, networks: [] };
       peers.set(name, { ...peer, downSince: since });
     }
-    const { isEphemeral } = this.#parts;
     const behind = new Set(this.#parts.hostsBehindRouters());
     return Array.from(peers.values(), (peer) => ({
       ...peer,
       ...(behind.has(peer.name) && { behindRouter: true }),
-      ...(isEphemeral(peer.name) && { ephemeral: true }),
+      ...admissionOf(this.#parts.admitted(peer.name)),
     }));
   }
 
@@ -172,3 +173,6 @@ function sessionOf({ state, ageMs, rekeys, lastError }: TunnelStatus): NonNullab
     ...(lastError === undefined ? {} : { error: lastError }),
   };
 }
+
+const admissionOf = (host: AdmittedHost | undefined): Partial<Peer> | undefined =>
+  host && { ...roleOf(host.grant?.networks), ...(host.isEphemeral && { ephemeral: true }) };

@@ -6,7 +6,7 @@ import { count, countsByName } from '../../platform/api/schema.ts';
 import { fastPathSchema } from '../../datapath/fast-path/schemas.ts';
 import { memberStateSchema } from '../../cluster/gossip/schemas.ts';
 import { lostInterfaceSchema } from '../../runtimes/docker/schemas.ts';
-import { clusterSchema } from '../../cluster/enrolment/schemas.ts';
+import { clusterSchema, roleSchema } from '../../cluster/enrolment/schemas.ts';
 import { revokedSchema } from '../../cluster/identity/schemas.ts';
 import { gossipEncryptionSchema } from '../../cluster/keyring/schemas.ts';
 import { networkSummarySchema } from '../../overlay/networks/schemas.ts';
@@ -162,6 +162,7 @@ export const peerSchema = z.object({
   state: memberStateSchema,
   /** Only in the state `dead`, and only for hosts that run overlayd. */
   downSince: downSince.optional(),
+  ...roleSchema.partial().shape,
   ephemeral: z.boolean().optional().describe('The host is removed automatically when it is gone'),
   /** A session is established, so traffic of encrypted networks passes. */
   sealed: z.boolean(),

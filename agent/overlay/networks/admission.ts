@@ -17,6 +17,7 @@ import type { Clash, Survey, SurveyedPool } from '../../../proto/networks/admiss
 import { subnetsOf } from '../../../proto/networks/resolve.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { NetworkValue } from '../../../proto/state/values/network.ts';
+import type { GrantableNetwork } from '../../cluster/enrolment/roles.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { lostProtection, protectionOf } from './conflicts.ts';
@@ -53,6 +54,15 @@ export class NetworkAdmission implements NetworkPort {
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
+  }
+
+  /** Most clusters have a configured network that they never use. */
+  grantable(): GrantableNetwork[] {
+    const { definitions, joined } = this.#parts;
+    return definitions.list().map(({ name, vni, encrypted, createdBy }) => ({
+      name,
+      isExposed: !encrypted && (createdBy !== '' || joined.endpointCount(vni) > 0),
+    }));
   }
 
   survey(newcomer: string): Uint8Array[] {

@@ -13,6 +13,7 @@ import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { PathMtuDriver } from '../../cluster/peers/path-mtu-driver.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -106,6 +107,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     networksMax: dataplane.limits.networks,
     toRead: (...host) => definitions.toRead(...host),
   });
+  followVnis(state, definitions, joined);
   const ports = new HostPorts({
     dataplane,
     firstPort: config.networks.length,
@@ -160,6 +162,26 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     ports,
     close,
   };
+}
+
+/**
+ * Tells the rights of workers which VNI each network has. A configured network has no definition while its
+ * hosts are down, so the networks of this host count too.
+ */
+function followVnis(state: State, definitions: NetworkDefinitions, joined: JoinedNetworks): void {
+  let told = '';
+  const tell = (): void => {
+    const configured = definitions.configured().map(({ value }) => value);
+    const all = [...definitions.saved().made, ...configured, ...joined.list()];
+    const networks = new Map(all.map(({ name, vni }) => [`${name} ${vni}`, { name, vni }]));
+    const text = [...networks.keys()].sort().join();
+    if (text === told) return;
+    told = text;
+    state.setNetworkVnis(monotonicMs(), [...networks.values()]);
+  };
+  definitions.resolved.watch(tell);
+  joined.changed.watch(tell);
+  tell();
 }
 
 function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHosts {

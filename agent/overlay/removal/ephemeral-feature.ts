@@ -51,7 +51,12 @@ export class EphemeralFeature implements Feature {
     // Without ephemeral hosts the keeper has nothing to look at.
     const members: KeeperHost['members'] = () => (this.#hasEphemeralHosts() ? host.members() : new Map());
     this.#keeper = new EphemeralKeeper(
-      { ...host, members, isNameWanted: (now, keyHex) => cluster.node.isNameWanted(now, keyHex) },
+      {
+        ...host,
+        members,
+        isNameWanted: (now, keyHex) => cluster.node.isNameWanted(now, keyHex),
+        confirmSilence: (now, member) => cluster.node.confirmSilence(now, member),
+      },
       () => running.now.ephemeralTimeoutMs,
       log,
     );
@@ -108,8 +113,8 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
   if (pause.reason === 'no-keeper') {
     return {
       ...finding,
-      what: `${paused}, because the permanent hosts that are up run 0.3.0 or earlier, or may not revoke`,
-      cure: 'Start or upgrade a permanent host. With --identities, that host must be an admin.',
+      what: `${paused}, because the permanent hosts that are up are workers, run 0.3.0 or earlier, or may not revoke`,
+      cure: 'Start or upgrade a permanent administrator. With --identities, that host must be an admin.',
     };
   }
   const { down, voters } = pause;

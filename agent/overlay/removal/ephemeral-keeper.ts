@@ -1,5 +1,5 @@
 /**
- * The keeper of the ephemeral hosts is a permanent member. It removes a host that has left or is down.
+ * The keeper of the ephemeral hosts is a permanent administrator. It removes a host that has left or is down.
  *
  * A stop does not tell whether the instance ends or only restarts, so every host gets time to return. A
  * daemon without containers leaves when it stops. It loses little by a removal, so it gets less time.
@@ -31,7 +31,7 @@ const STEP_MAX_MS = 5_000;
 /** Each removal writes to the disk and blocks the main thread. */
 const REMOVALS_PER_STEP = 8;
 
-type Host = KeeperHost & Pick<EnrolmentNode, 'isNameWanted'>;
+type Host = KeeperHost & Pick<EnrolmentNode, 'isNameWanted' | 'confirmSilence'>;
 
 /** Why silent hosts are not removed at the moment. */
 export type Pause =
@@ -73,8 +73,8 @@ export class EphemeralKeeper extends Keeper {
     const hasLasted = this.#conditions.step(this.#clockMs);
     const members = this.#host.members();
     const voters = [...members.values()].filter(({ isEphemeral }) => !isEphemeral);
-    const workers = [...members.values()].filter(({ isEphemeral }) => isEphemeral);
-    const absent = workers.filter((each) => !isUp(each));
+    const ephemerals = [...members.values()].filter(({ isEphemeral }) => isEphemeral);
+    const absent = ephemerals.filter((each) => !isUp(each));
     this.absent = absent.map(({ name }) => name);
     this.#left = new Set(absent.flatMap(({ key, hasLeft }) => (hasLeft || this.#left.has(key) ? key : [])));
     this.elect({ members, hasLasted }, mayKeep);
@@ -83,9 +83,9 @@ export class EphemeralKeeper extends Keeper {
     const hasContact =
       voters.length === 1 || wanted.length > 0 || [...members.values()].filter(isUp).length > 1;
     const mayRemoveSilent = hasContact && hasLasted('contact', Math.min(CONTACT_MS, this.#timeoutMs()));
-    const older = this.#olderOf(workers);
+    const older = this.#olderOf(ephemerals);
     const spared = new Set(hasMajority(voters, isUp) ? [] : older);
-    this.pause = workers.length === 0 ? undefined : this.#pauseOf(voters, hasContact, spared.size > 0);
+    this.pause = ephemerals.length === 0 ? undefined : this.#pauseOf(voters, hasContact, spared.size > 0);
     // Such a host may have returned on the other side since it left.
     for (const { key, hasLeft } of spared) if (hasLeft !== true) this.#left.delete(key);
 
@@ -97,20 +97,21 @@ export class EphemeralKeeper extends Keeper {
     const replaced = absent
       .filter(({ key }) => this.#left.has(key) && hasLasted(`left ${key}`, REPLACED_MS))
       .filter((each) => wanted.includes(each));
-    this.#removeAll([...replaced, ...gone].slice(0, REMOVALS_PER_STEP));
+    const silent = [...replaced, ...gone].filter((each) => this.#host.confirmSilence(now, each));
+    this.#removeAll(silent.slice(0, REMOVALS_PER_STEP));
   }
 
   /**
    * The hosts that a removal would cost their containers. A host that this run has never seen counts as older
    * if any other host is.
    */
-  #olderOf(workers: readonly Member[]): Member[] {
+  #olderOf(ephemerals: readonly Member[]): Member[] {
     const before = this.#keepsContainers;
     this.#keepsContainers = new Map(
-      workers.map((each) => [each.key, each.keepsContainers ?? before.get(each.key)]),
+      ephemerals.map((each) => [each.key, each.keepsContainers ?? before.get(each.key)]),
     );
     const isUpgraded = ![...this.#keepsContainers.values()].includes(false);
-    return workers.filter(({ key }) => !(this.#keepsContainers.get(key) ?? isUpgraded));
+    return ephemerals.filter(({ key }) => !(this.#keepsContainers.get(key) ?? isUpgraded));
   }
 
   #pauseOf(voters: readonly Member[], hasContact: boolean, lacksMajority: boolean): Pause | undefined {

@@ -17,7 +17,7 @@ export interface Member extends Candidate {
   readonly hasLeft?: boolean;
   /** The member would keep its containers after a removal. Undefined once gossip has forgotten it. */
   readonly keepsContainers?: boolean | undefined;
-  /** The operator's list of identities does not allow the member to revoke others. */
+  /** The member is a worker, or the operator's list of identities does not allow it to revoke others. */
   readonly isRestricted?: boolean;
 }
 

@@ -220,6 +220,10 @@ export const CHECKS = {
     'Apply the fix that the finding prints; see [published ports](../reference/ports.md#limits).',
   ],
   rights: ['overlayd lacks a capability that it needs.', 'Run overlayd as root, or grant the capability.'],
+  roles: [
+    'The cluster has only one administrator, a member does not enforce roles, or a worker has a change that no administrator has.',
+    'Follow the finding; see [roles](../reference/roles.md).',
+  ],
   route: [
     'The subnet of a network overlaps the LAN or another route of this host, so containers cannot reach both.',
     'If they need those addresses, recreate the network with another `--subnet`.',

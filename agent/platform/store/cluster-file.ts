@@ -38,7 +38,12 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
   admissions: z.array(z.string()),
   revocations: z.array(z.string()),
   invitations: z.array(
-    z.object({ record: z.string(), secret: z.string().optional(), replaces: z.string().optional() }),
+    z.object({
+      record: z.string(),
+      secret: z.string().optional(),
+      workerSecret: z.string().optional(),
+      replaces: z.string().optional(),
+    }),
   ),
   addresses: z.array(
     z.object({
@@ -48,6 +53,7 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
     }),
   ),
   older: z.array(z.string()).optional(),
+  upgraded: z.array(z.string()).optional(),
 });
 
 const contentSchema = z.object({

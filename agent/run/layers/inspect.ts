@@ -77,7 +77,7 @@ export function openInspect(below: RuntimesLayer): void {
       kubernetes: below.kubernetesStatus,
       fastPath: () => below.fastPath.status(),
       cluster: () => cluster.info(),
-      isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
+      admitted: (name) => cluster.node.members().get(name),
       hostsBehindRouters: () => cluster.node.hostsBehindRouters(),
       meshNetworks: () =>
         services

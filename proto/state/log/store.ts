@@ -1,6 +1,6 @@
 /**
  * All logs that this host has, and an index from keys to the owners that claim them. Readers see only the
- * claims of visible owners (owners.ts), and learn of changes through `takeChange`.
+ * claims of visible owners (owners.ts) that may write them, and learn of changes through `takeChange`.
  */
 import { getOrInsert } from '../../maps.ts';
 import type { LogName } from '../../signing.ts';
@@ -36,6 +36,8 @@ export class Store {
   readonly #interestedCache = new Map<number, readonly string[]>();
   /** Called for every record that is added, replaced or removed. */
   onChange: (log: OwnerLog, record: LogRecord) => void = () => {};
+  /** Whether readers may see a record of another host. */
+  permits: (owner: string, scope: number, table: Table, keyHex: string) => boolean = () => true;
 
   constructor(self: string, owners: Owners, capacity: number, ownersMax: number) {
     this.#self = self;
@@ -117,6 +119,7 @@ export class Store {
     for (const log of this.#claimants(scope, id)) {
       const liveness = this.#owners.liveness(log.owner);
       if (liveness !== 'alive' && liveness !== 'held') continue;
+      if (log.owner !== this.#self && !this.permits(log.owner, scope, table, keyHex)) continue;
       const { value, hlc } = log.records.get(id)!;
       claims.push({ owner: log.owner, held: liveness === 'held', value, hlc });
     }
@@ -127,8 +130,10 @@ export class Store {
     for (const log of this.logs(scope)) {
       if (this.#owners.isVisible(log.owner) !== isVisible) continue;
       const { owner } = log;
-      for (const { table: t, key, value, hlc, tombstone } of log.records.values()) {
-        if (t === table && !tombstone) yield { scope, owner, table, key, value, hlc };
+      for (const { table: t, key, keyHex, value, hlc, tombstone } of log.records.values()) {
+        if (t !== table || tombstone) continue;
+        if (owner === this.#self || this.permits(owner, scope, table, keyHex))
+          yield { scope, owner, table, key, value, hlc };
       }
     }
   }

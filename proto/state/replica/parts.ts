@@ -23,6 +23,7 @@ import { PeerRates } from '../sending/peer-rates.ts';
 import { Peers } from './peers.ts';
 import { Piggyback } from '../spread/piggyback.ts';
 import { Revocations } from '../trust/revocations.ts';
+import { Rights } from '../trust/rights.ts';
 import { Store } from '../log/store.ts';
 import { UnknownOwners } from '../trust/unknown-owners.ts';
 import { SyncClient } from '../repair/sync-client.ts';
@@ -50,6 +51,8 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   const owners = new Owners(self, config.deadHoldMs);
   const store = new Store(self, owners, recordsPerLog, config.ownersPerScope);
   const identities = new Identities(self, selfKey, deps.identities ?? {});
+  const rights = new Rights(identities);
+  store.permits = (owner, scope, table, keyHex) => rights.permits(owner, scope, table, keyHex);
   owners.isVoid = (name) => identities.isVoidName(name);
   identities.isMember = (name) => owners.isMember(name);
   const ownLogs = new OwnLogs(config, store, hlc, signer, verifier);
@@ -60,7 +63,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   const divergence = new Divergence();
   const leaveRecords = new LeaveRecords();
   const host = { self, selfKey, rng, wall, signer, verifier, fault, packetBytes, recordsPerLog };
-  const records = { counters, hlc, owners, store, identities, ownLogs, unknownOwners, leaveRecords };
+  const records = { counters, hlc, owners, store, identities, rights, ownLogs, unknownOwners, leaveRecords };
   const base = { ...host, ...records, outbox, bulk, divergence };
 
   const merge = new Merge(base);

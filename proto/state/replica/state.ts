@@ -19,7 +19,16 @@ import { ROOTS_MAX, decodeAck, decodeRoots, encodeAck, encodeRoots } from '../wi
 import { isLeaveRecord } from '../log/leave-records.ts';
 import type { ClusterClock } from '../trust/cluster-clock.ts';
 import type { AdmittedList, Identities, IdentityList } from '../trust/identities.ts';
-import type { Claim, StateChange, StateNode, StateRecord, StateTransmit, Table } from '../interface.ts';
+import type {
+  Claim,
+  MemberRights,
+  NamedVni,
+  StateChange,
+  StateNode,
+  StateRecord,
+  StateTransmit,
+  Table,
+} from '../interface.ts';
 import { TABLE } from '../interface.ts';
 import type { Message, SyncMessage } from '../wire/messages.ts';
 import { SYNC_FLAG, decodeMessage, encodeNotice, isOversized } from '../wire/messages.ts';
@@ -88,6 +97,10 @@ export class State implements StateNode {
   /** Known keys of hosts; the caller stores them on disk. */
   get identities(): Identities {
     return this.#parts.identities;
+  }
+
+  get rights(): MemberRights {
+    return this.#parts.rights;
   }
 
   get clock(): ClusterClock {
@@ -176,7 +189,7 @@ export class State implements StateNode {
       const revocation = 'bytes' in content ? content : revocations.sign([content])[0]!;
       revocations.issue(now, revocation);
       this.#sendNow(now);
-      if (owners.isPeer(revocation.name))
+      if (owners.isPeer(revocation.name) && revocation.action !== 'demote')
         outbox.send(URGENCY.control, revocation.name, encodeNotice(revocation.bytes), false);
       counters.add('revocations-said');
       return revocation;
@@ -199,11 +212,33 @@ export class State implements StateNode {
       const added = [...admitted].filter(
         ([name, { keyHex }]) => name !== this.#node && identities.usableKeyOf(name) !== keyHex,
       );
-      identities.setAdmitted(admitted);
+      this.#changeRights(() => identities.setAdmitted(admitted));
       revocations.relist();
       peers.handleIdentities();
       for (const [name] of added) peers.handleAdmitted(now, name);
     });
+  }
+
+  setNetworkVnis(now: number, networks: readonly NamedVni[]): void {
+    this.#command(now, () => this.#changeRights(() => this.#parts.rights.setNetworks(networks)));
+  }
+
+  /** Makes the readers look again at the records of each host whose rights the change affects. */
+  #changeRights(change: () => void): void {
+    const { identities, rights, store } = this.#parts;
+    const ofWorkers = (): Map<string, string> => {
+      const workers = [...(identities.admitted?.keys() ?? [])].filter((name) => rights.isWorker(name));
+      return new Map(workers.map((name) => [name, rights.vnisOf(name)?.join() ?? 'all']));
+    };
+    const before = ofWorkers();
+    change();
+    const after = ofWorkers();
+    for (const name of new Set([...before.keys(), ...after.keys()])) {
+      if (before.get(name) === after.get(name)) continue;
+      identities.rulesVersion++;
+      store.touchOwner(name);
+      if (!after.has(name)) this.onEnrolmentRecord?.();
+    }
   }
 
   bans(): readonly Banned[] {
@@ -465,7 +500,13 @@ export class State implements StateNode {
   }
 
   interested(scope: number): readonly string[] {
-    return this.#parts.store.interested(scope);
+    const { store, rights } = this.#parts;
+    const names = store.interested(scope);
+    return scope === 0 ? names : names.filter((name) => name === this.#node || rights.mayUseVni(name, scope));
+  }
+
+  administrators(): readonly string[] {
+    return this.interested(0).filter((name) => !this.#parts.rights.isWorker(name));
   }
 
   /**

@@ -5,9 +5,10 @@
  *
  * The median of all clocks is used then, so a minority cannot move it. If there are two middle values, as
  * with two hosts, the one nearer to this host's clock counts. A wrong date is not corrected in that case, so
- * callers must not rely on this clock alone.
+ * callers must not rely on this clock alone. The clocks of workers do not count.
  */
 import { setNewest } from '../../maps.ts';
+import type { MemberRights } from '../interface.ts';
 import type { Owners } from '../log/owners.ts';
 import type { Store } from '../log/store.ts';
 import { hlcMs } from '../records/hlc.ts';
@@ -27,6 +28,7 @@ export interface ClusterClockDeps {
   readonly wall: () => number;
   readonly owners: Pick<Owners, 'peers'>;
   readonly store: Pick<Store, 'log'>;
+  readonly rights: Pick<MemberRights, 'isWorker'>;
 }
 
 export class ClusterClock {
@@ -78,7 +80,8 @@ export class ClusterClock {
   }
 
   #peerTimes(): number[] {
-    return [...this.#deps.owners.peers()].flatMap((name) => this.#timeOf(name) ?? []);
+    const { owners, rights } = this.#deps;
+    return [...owners.peers()].flatMap((name) => (rights.isWorker(name) ? [] : (this.#timeOf(name) ?? [])));
   }
 
   #errorOf(wallMs: number): number {

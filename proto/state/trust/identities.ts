@@ -9,6 +9,7 @@
  * are members, new names are refused.
  */
 import { toHex } from '../../bytes.ts';
+import type { GrantedNetworks } from '../grant.ts';
 import { canonicalHex } from './revocation.ts';
 
 export interface Pin {
@@ -33,6 +34,8 @@ export interface AdmittedIdentity {
   readonly admittedMs: number;
   /** The host has just lost its admission. Its records stay valid for a moment, but it may not revoke. */
   readonly isInDoubt: boolean;
+  /** Present for a worker. */
+  readonly networks?: GrantedNetworks | undefined;
 }
 
 export type AdmittedList = ReadonlyMap<string, AdmittedIdentity>;
@@ -63,8 +66,9 @@ export class Identities {
   readonly #pins = new Map<string, Pin>();
   readonly #max: number;
   #names: { readonly version: number; readonly byKey: ReadonlyMap<string, string> } | undefined;
-  /** In canonical form. */
+  /** Both are in canonical form. */
   readonly #revokedKeys = new Set<string>();
+  readonly #demotedKeys = new Set<string>();
   /** Increases with every change that must be stored. */
   version = 0;
   /** Increases when the operator's list or the set of revoked keys may have changed. */
@@ -197,11 +201,21 @@ export class Identities {
     return this.#listed === undefined || this.#listed.get(name)?.keyHex === keyHex;
   }
 
+  /** Whether both the host's role and the operator's list let it admit and revoke others. */
+  isAdmin(name: string, keyHex: string): boolean {
+    return this.networksOf(name) === undefined && this.isListedAdmin(name, keyHex);
+  }
+
+  /** undefined unless the host is a worker. */
+  networksOf(name: string): GrantedNetworks | undefined {
+    return this.#admitted?.get(name)?.networks;
+  }
+
   /**
    * Without an operator's list every host is an admin. With one, its admins are, or all its hosts if it names
    * none.
    */
-  isAdmin(name: string, keyHex: string): boolean {
+  isListedAdmin(name: string, keyHex: string): boolean {
     if (this.#listed === undefined) return true;
     const listed = this.#listed.get(name);
     return listed?.keyHex === keyHex && (listed.isAdmin || !this.#hasAdmins);
@@ -212,6 +226,16 @@ export class Identities {
     this.rulesVersion++;
     if (isRevoked) this.#revokedKeys.add(canonicalHex(keyHex));
     else this.#revokedKeys.delete(canonicalHex(keyHex));
+  }
+
+  /** A checkpoint ends the mark, and the host's role then comes only from the list of members. */
+  setDemoted(keyHex: string, isDemoted: boolean): void {
+    if (isDemoted) this.#demotedKeys.add(canonicalHex(keyHex));
+    else this.#demotedKeys.delete(canonicalHex(keyHex));
+  }
+
+  isDemotedKey(keyHex: string): boolean {
+    return this.#demotedKeys.has(canonicalHex(keyHex));
   }
 
   isRevokedKey(keyHex: string): boolean {

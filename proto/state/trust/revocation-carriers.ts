@@ -19,7 +19,7 @@ import type { OwnLogs } from '../log/own-logs.ts';
 import type { Owners } from '../log/owners.ts';
 import { recordId } from '../records/record.ts';
 import type { Revocation } from './revocation.ts';
-import { canonicalHex, revocationKey, signRevocation } from './revocation.ts';
+import { canonicalHex, revocationKey, signRevocation, slotOf } from './revocation.ts';
 import type { Signer } from '../../signing.ts';
 
 /** A revocation that is in force. */
@@ -76,29 +76,29 @@ export class RevocationCarriers {
     this.#startMs ??= now;
     const newest = new Map<string, FoundRevocation>();
     for (const each of found.values()) {
-      const canonical = canonicalHex(each.revocation.keyHex);
-      if (isSame(each.revocation, revocations.get(canonical)?.revocation)) newest.set(canonical, each);
+      const slot = slotOf(each.revocation);
+      if (isSame(each.revocation, revocations.get(slot)?.revocation)) newest.set(slot, each);
     }
     let nextMs = Infinity;
-    for (const [canonical, held] of revocations) {
+    for (const [slot, held] of revocations) {
       // Newcomers would not accept a revoked signer, so its carriers don't count.
       const isVain = this.isSignerRevoked(held.revocation);
-      const carriers = (isVain ? undefined : newest.get(canonical)?.carriers) ?? new Set<string>();
-      const isBehind = !isVain && this.#carriesOlder(canonical);
+      const carriers = (isVain ? undefined : newest.get(slot)?.carriers) ?? new Set<string>();
+      const isBehind = !isVain && this.#carriesOlder(slot);
       if (carriers.has(self)) held.carryMs = Infinity;
       else if (isBehind || this.#isCarryDue(now, held, carriers)) {
         const revocation = this.#carriable(held, revocations);
         if (revocation !== undefined)
-          ownLogs.put(now, 0, TABLE.revocation, revocationKey(revocation.keyHex), revocation.bytes);
+          ownLogs.put(now, 0, TABLE.revocation, revocationKey(revocation), revocation.bytes);
       } else nextMs = Math.min(nextMs, held.carryMs);
     }
     return nextMs;
   }
 
-  /** Whether our log has a revocation for this key, which must then be replaced with the one in force. */
-  #carriesOlder(canonical: string): boolean {
+  /** Whether our log has a revocation in this slot, which must then be replaced with the one in force. */
+  #carriesOlder(slot: string): boolean {
     const own = this.#deps.ownLogs.log(0);
-    const record = own?.records.get(recordId(TABLE.revocation, canonical));
+    const record = own?.records.get(recordId(TABLE.revocation, slot));
     return record !== undefined && !record.tombstone;
   }
 
@@ -126,9 +126,12 @@ export class RevocationCarriers {
     return rank;
   }
 
-  /** Whether the signer is revoked. Our own revocations stay valid for us. */
+  /** Whether the signer is revoked or demoted. Our own revocations stay valid for us. */
   isSignerRevoked({ byKeyHex }: Revocation): boolean {
-    return byKeyHex !== this.#selfHex && this.#deps.identities.isRevokedKey(byKeyHex);
+    const { identities } = this.#deps;
+    return (
+      byKeyHex !== this.#selfHex && (identities.isRevokedKey(byKeyHex) || identities.isDemotedKey(byKeyHex))
+    );
   }
 
   /** The revocation in a form that newcomers accept: signed by us if the signer has been revoked. */

@@ -1,9 +1,9 @@
 /**
- * A signed statement about the key of a host: revoked, revoked with its name free for another key, or
- * restored. Any host can forward it.
+ * A signed statement about the key of a host: revoked, revoked with its name free for another key, restored,
+ * or demoted. Any host can forward it.
  *
- *   u8 version 1 · u8 action (1 revoke, 2 restore, 3 forget) · 32 bytes key · name · stamp u64 ·
- *   32 bytes signer's key · signer's name · u8 0|4|16 · IP · port u16 · 64-byte signature
+ *   u8 version 1 · u8 action (1 revoke, 2 restore, 3 forget, 4 demote) · 32 bytes key · name · stamp u64 ·
+ *   32 bytes signer's key · signer's name · u8 0|4|16 · IP · port u16 · a demotion's grant · 64-byte signature
  *
  * The signature covers "overlayd revocation 1" 0 and everything before it. The stamp starts from the date in
  * ms, and is higher than in all earlier revocations of this key; the latest one is in force. It is no age
@@ -20,12 +20,14 @@ import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '.
 import { getOrInsert } from '../../maps.ts';
 import type { Signer, Verifier } from '../../signing.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../../signing.ts';
+import { NO_NETWORKS, readGrant, writeGrant } from '../grant.ts';
+import type { Grant } from '../grant.ts';
 
 /**
  * `revoke`: the key is void; `forget`: also frees the name for the next key seen; `restore`: the key is valid
- * again.
+ * again; `demote`: the key stays valid, but never administers again.
  */
-export type RevocationAction = 'revoke' | 'restore' | 'forget';
+export type RevocationAction = 'revoke' | 'restore' | 'forget' | 'demote';
 
 export interface RevocationContent {
   readonly action: RevocationAction;
@@ -35,6 +37,8 @@ export interface RevocationContent {
   readonly name: string;
   readonly stamp: number;
   readonly addr?: Address | undefined;
+  /** A demotion has it, so that its target keeps its networks even if the admission arrives later. */
+  readonly grant?: Grant | undefined;
 }
 
 export interface Revocation extends RevocationContent {
@@ -45,7 +49,7 @@ export interface Revocation extends RevocationContent {
 }
 
 const VERSION = 1;
-const ACTIONS: readonly RevocationAction[] = ['revoke', 'restore', 'forget'];
+const ACTIONS: readonly RevocationAction[] = ['revoke', 'restore', 'forget', 'demote'];
 const NAME_MAX_BYTES = 255;
 const DOMAIN = encodeText('overlayd revocation 1\0');
 
@@ -65,20 +69,35 @@ const encodings = new WeakMap<Revocation, string>();
 export const revocationHex = (revocation: Revocation): string =>
   getOrInsert(encodings, revocation, () => toHex(revocation.bytes));
 
+/** Whether the key is void while this revocation is in force. */
+export const excludes = ({ action }: Pick<Revocation, 'action'>): boolean =>
+  action === 'revoke' || action === 'forget';
+
+export interface Slotted {
+  readonly keyHex: string;
+  readonly action?: RevocationAction;
+}
+
+/**
+ * The latest revocation of each slot is in force. A demotion has its own slot, so that it outlasts a
+ * revocation of the key and its undoing.
+ */
+export const slotOf = ({ keyHex, action }: Slotted): string =>
+  canonicalHex(keyHex) + (action === 'demote' ? '04' : '');
+
 /** Key of the record that contains the revocation. */
-export const revocationKey = (keyHex: string): Uint8Array => fromHex(canonicalHex(keyHex));
+export const revocationKey = (revocation: Slotted): Uint8Array => fromHex(slotOf(revocation));
 
 export function signRevocation(content: RevocationContent, byName: string, signer: Signer): Revocation {
-  const { action, keyHex, name, stamp, addr } = content;
+  const { action, keyHex, name, stamp, addr, grant = NO_NETWORKS } = content;
   const out = new ByteWriter(256).u8(VERSION).u8(ACTIONS.indexOf(action) + 1);
   out.raw(fromHex(keyHex)).text(name).u64(BigInt(stamp)).raw(signer.publicKey).text(byName);
   const ip = addr === undefined ? new Uint8Array(0) : ipToBytes(addr.ip)!;
   out.u8(ip.length).raw(ip);
   const port = addr?.port ?? 0;
-  const body = out
-    .u8(port >> 8)
-    .u8(port & 0xff)
-    .finish();
+  out.u8(port >> 8).u8(port & 0xff);
+  if (action === 'demote') writeGrant(out, grant);
+  const body = out.finish();
   const bytes = new ByteWriter(body.length + SIGNATURE_BYTES);
   bytes.raw(body).raw(signer.sign(statementOf(body)));
   return { ...content, byName, byKeyHex: toHex(signer.publicKey), bytes: bytes.finish() };
@@ -97,11 +116,12 @@ export function openRevocation(bytes: Uint8Array, verifier: Verifier): Revocatio
   const key = r.take(KEY_BYTES);
   const byName = r.text(NAME_MAX_BYTES);
   const addr = readAddress(r);
+  const role = action === 'demote' && { grant: readGrant(r) };
   const body = bytes.subarray(0, bytes.length - r.left);
   const signature = r.take(SIGNATURE_BYTES);
   if (r.left > 0) throw new WireError('bytes behind a revocation');
   if (!verifier.verify(key, statementOf(body), signature)) throw new WireError('revocation signature');
-  return { action, keyHex, name, stamp, addr, byName, byKeyHex: toHex(key), bytes: bytes.slice() };
+  return { action, keyHex, name, stamp, addr, ...role, byName, byKeyHex: toHex(key), bytes: bytes.slice() };
 }
 
 /** Whether `one` replaces `other`. With equal stamps the stricter one wins, so that all hosts agree. */
@@ -111,7 +131,7 @@ export function isLater(one: Revocation, other: Revocation): boolean {
   return one.byKeyHex > other.byKeyHex;
 }
 
-const RANK: Readonly<Record<RevocationAction, number>> = { restore: 0, forget: 1, revoke: 2 };
+const RANK: Readonly<Record<RevocationAction, number>> = { restore: 0, forget: 1, revoke: 2, demote: 3 };
 
 function readAddress(r: ByteReader): Address | undefined {
   const length = r.u8();

@@ -20,8 +20,15 @@ import { TABLE } from '../interface.ts';
 import type { OwnLogs } from '../log/own-logs.ts';
 import type { OwnerLog } from '../log/owner-log.ts';
 import type { Owners } from '../log/owners.ts';
-import type { Revocation, RevocationContent } from './revocation.ts';
-import { canonicalHex, isLater, openRevocation, revocationKey, signRevocation } from './revocation.ts';
+import type { Revocation, RevocationContent, Slotted } from './revocation.ts';
+import {
+  canonicalHex,
+  isLater,
+  openRevocation,
+  revocationKey,
+  signRevocation,
+  slotOf,
+} from './revocation.ts';
 import { RevocationAges } from './revocation-ages.ts';
 import type { FoundRevocation, HeldRevocation } from './revocation-carriers.ts';
 import { RevocationCarriers } from './revocation-carriers.ts';
@@ -92,7 +99,7 @@ export class Revocations {
   readonly #deps: RevocationsDeps;
   readonly #selfHex: string;
   readonly #carriers: RevocationCarriers;
-  /** By canonical key. */
+  /** By slot. */
   readonly #held = new Map<string, HeldRevocation>();
   /** Number of revocations in force by signer. */
   readonly #heldOfSigner = new Map<string, number>();
@@ -188,19 +195,20 @@ export class Revocations {
         ? contents.map(({ keyHex }) => this.about(keyHex)?.stamp ?? 0)
         : [this.latestStamp()];
     // A repetition must also replace the original on the hosts that apply it.
-    for (const { keyHex, stamp } of this.#refused.values())
-      if (contents.some((content) => content.keyHex === keyHex)) before.push(stamp);
+    for (const refused of this.#refused.values())
+      if (contents.some((content) => slotOf(content) === slotOf(refused))) before.push(refused.stamp);
     const first = Math.max(Math.floor(wall()), ...before.map((stamp) => stamp + 1));
     return contents.map((content, i) => signRevocation({ ...content, stamp: first + i }, self, signer));
   }
 
   /** Those of the planned revocations that this host's share of the table has room for, in the same order. */
-  fitting<T extends { readonly keyHex: string }>(planned: readonly T[]): T[] {
+  fitting<T extends Slotted>(planned: readonly T[]): T[] {
     let added = 0;
-    return planned.filter(({ keyHex }) => {
-      if (this.about(keyHex) !== undefined) return true;
+    return planned.filter((each) => {
+      if (this.#held.has(slotOf(each))) return true;
       const fits = (limits: Limits): boolean => added < this.#roomOf(this.#selfHex, limits);
-      if (!fits(OLDER_LIMITS) && !(fits(CLOSED_LIMITS) && this.mayExceedOlderLimits(keyHex))) return false;
+      if (!fits(OLDER_LIMITS) && !(fits(CLOSED_LIMITS) && this.mayExceedOlderLimits(each.keyHex)))
+        return false;
       added++;
       return true;
     });
@@ -230,8 +238,8 @@ export class Revocations {
   /** Drops the revocations that a checkpoint replaces, and refuses them from now on. */
   dropUpTo(stamp: number): void {
     this.#droppedUpTo = stamp;
-    for (const [canonical, { revocation }] of this.#held)
-      if (revocation.stamp <= stamp) this.#release(canonical, revocation);
+    for (const { revocation } of this.#held.values())
+      if (revocation.stamp <= stamp) this.#release(revocation);
     for (const [id, revocation] of this.#refused) if (revocation.stamp <= stamp) this.#refused.delete(id);
     this.note();
   }
@@ -240,8 +248,8 @@ export class Revocations {
    * Writes a revocation to our log. It takes effect only with the next `run`, so that it can first be sent to
    * its target.
    */
-  issue(now: number, { keyHex, bytes }: Revocation): void {
-    this.#deps.ownLogs.put(now, 0, TABLE.revocation, revocationKey(keyHex), bytes);
+  issue(now: number, revocation: Revocation): void {
+    this.#deps.ownLogs.put(now, 0, TABLE.revocation, revocationKey(revocation), revocation.bytes);
     this.#earliestMs = 0;
   }
 
@@ -273,14 +281,14 @@ export class Revocations {
 
   /** Forgets all revocations, which mean nothing in the cluster that this host joins. */
   clear(now: number): void {
-    for (const [canonical, { revocation }] of this.#held) {
-      this.#release(canonical, revocation);
-      this.#deps.ownLogs.delete(now, 0, TABLE.revocation, revocationKey(revocation.keyHex));
+    for (const { revocation } of this.#held.values()) {
+      this.#release(revocation);
+      this.#deps.ownLogs.delete(now, 0, TABLE.revocation, revocationKey(revocation));
     }
     this.#refreshBans();
   }
 
-  /** The latest revocation of each key, as if `signed` had been issued. */
+  /** The latest revocation of each slot, as if `signed` had been issued. */
   list(signed: readonly Revocation[] = []): readonly Revocation[] {
     return Array.from(this.#heldWith(signed), ({ revocation }) => revocation);
   }
@@ -290,19 +298,28 @@ export class Revocations {
     return [...this.#refused.values()].filter((revocation) => this.isNewer(revocation));
   }
 
+  /** The revocation in force for a key, or its undoing. */
   about(keyHex: string): Revocation | undefined {
-    return this.#held.get(canonicalHex(keyHex))?.revocation;
+    return this.inSlotOf({ keyHex });
+  }
+
+  demotionOf(keyHex: string): Revocation | undefined {
+    return this.inSlotOf({ keyHex, action: 'demote' });
+  }
+
+  inSlotOf(revocation: Slotted): Revocation | undefined {
+    return this.#held.get(slotOf(revocation))?.revocation;
   }
 
   /** The date to show for a revocation. Its stamp is in the future after any wrong date in the cluster. */
   dateOf(revocation: Revocation): number {
-    const held = this.#held.get(canonicalHex(revocation.keyHex));
+    const held = this.#held.get(slotOf(revocation));
     return Math.min(revocation.stamp, held?.revocation === revocation ? held.takenMs : this.#deps.wall());
   }
 
-  /** The time since this host accepted the revocation in force for a key, by this host's date. */
-  heldForMs(keyHex: string): number {
-    const takenMs = this.#held.get(canonicalHex(keyHex))?.takenMs ?? Infinity;
+  /** The time since this host accepted the revocation in force in a slot, by this host's date. */
+  heldForMs(revocation: Slotted): number {
+    const takenMs = this.#held.get(slotOf(revocation))?.takenMs ?? Infinity;
     return Math.max(0, Math.floor(this.#deps.wall() - takenMs));
   }
 
@@ -318,7 +335,7 @@ export class Revocations {
   #heldWith(signed: readonly Revocation[]): Iterable<HeldRevocation> {
     const held = signed.length === 0 ? this.#held : new Map(this.#held);
     for (const revocation of signed)
-      held.set(canonicalHex(revocation.keyHex), {
+      held.set(slotOf(revocation), {
         revocation,
         takenMs: this.#deps.wall(),
         carryMs: Infinity,
@@ -372,7 +389,7 @@ export class Revocations {
     if (now - this.#noticedMs < NOTICE_EVERY_MS) return;
     this.#noticedMs = now;
     const revocation = this.#open(bytes);
-    if (revocation === undefined || canonicalHex(revocation.keyHex) !== canonicalHex(this.#selfHex)) return;
+    if (revocation === undefined || slotOf(revocation) !== canonicalHex(this.#selfHex)) return;
     if (this.#isMembers(revocation)) this.#notice = { revocation, receivedMs: now };
     else this.#deps.counters.add('refused:notice');
   }
@@ -391,10 +408,9 @@ export class Revocations {
    */
   relist(): void {
     const { identities } = this.#deps;
-    for (const [canonical, { revocation }] of this.#held) {
+    for (const { revocation } of this.#held.values()) {
       const isKept = revocation.byKeyHex === this.#selfHex || identities.admitted !== undefined;
-      if (!isKept && !identities.mayRevoke(revocation.byName, revocation.byKeyHex))
-        this.#release(canonical, revocation);
+      if (!isKept && !identities.mayRevoke(revocation.byName, revocation.byKeyHex)) this.#release(revocation);
     }
     // A `forget` has no effect on a listed name, so apply it again in case the name is no longer listed.
     for (const { revocation } of this.#held.values()) this.#mark(revocation);
@@ -402,9 +418,11 @@ export class Revocations {
     this.note();
   }
 
-  #release(canonical: string, { keyHex }: Revocation): void {
-    this.#drop(canonical);
-    this.#deps.identities.setRevoked(keyHex, false);
+  #release(revocation: Revocation): void {
+    const { identities } = this.#deps;
+    this.#drop(slotOf(revocation));
+    if (revocation.action === 'demote') identities.setDemoted(revocation.keyHex, false);
+    else identities.setRevoked(revocation.keyHex, false);
     this.version++;
   }
 
@@ -441,7 +459,7 @@ export class Revocations {
       hasAny = true;
       if (!this.#opened.has(value) && !this.#mayOpen(now, log.owner)) continue;
       const revocation = this.#open(value);
-      if (revocation === undefined || canonicalHex(revocation.keyHex) !== keyHex) continue;
+      if (revocation === undefined || slotOf(revocation) !== keyHex) continue;
       const id = getOrInsert(
         this.#ids,
         revocation,
@@ -484,17 +502,21 @@ export class Revocations {
     return hasChanged;
   }
 
-  /** Whether a revocation is later than the one in force for its key, and than the checkpoint. */
+  /** Whether a revocation is later than the one in force in its slot, and than the checkpoint. */
   isNewer(revocation: Revocation): boolean {
     if (revocation.stamp <= this.#droppedUpTo) return false;
-    const known = this.#held.get(canonicalHex(revocation.keyHex))?.revocation;
+    const known = this.inSlotOf(revocation);
     return known === undefined || isLater(revocation, known);
   }
 
-  /** Whether accepting a revocation would exclude or restore its key. */
+  /** Whether accepting a revocation would exclude, restore or demote its key. */
   wouldChange(revocation: Revocation): boolean {
     const { action, keyHex } = revocation;
-    return this.isNewer(revocation) && this.#deps.identities.isRevokedKey(keyHex) === (action === 'restore');
+    const { identities } = this.#deps;
+    if (!this.isNewer(revocation)) return false;
+    return action === 'demote'
+      ? !identities.isDemotedKey(keyHex)
+      : identities.isRevokedKey(keyHex) === (action === 'restore');
   }
 
   #isAllowed(revocation: Revocation, mayRevoke: (revocation: Revocation) => boolean): boolean {
@@ -504,9 +526,10 @@ export class Revocations {
       return false;
     }
     if (!mayRevoke(revocation)) return false;
-    const canonical = canonicalHex(revocation.keyHex);
-    const limits = this.#deps.identities.admitted === undefined ? OLDER_LIMITS : CLOSED_LIMITS;
-    if (this.#held.has(canonical) || this.#roomOf(revocation.byKeyHex, limits) > 0) return true;
+    const isClosed = this.#deps.identities.admitted !== undefined;
+    if (revocation.action === 'demote' && !isClosed) return false;
+    const limits = isClosed ? CLOSED_LIMITS : OLDER_LIMITS;
+    if (this.#held.has(slotOf(revocation)) || this.#roomOf(revocation.byKeyHex, limits) > 0) return true;
     this.#deps.counters.add('drop:revocations-full');
     return false;
   }
@@ -517,25 +540,24 @@ export class Revocations {
 
   /** Kept for display: two hosts that revoke each other need an operator's decision. */
   #refuse(revocation: Revocation): void {
-    const id = `${revocation.byKeyHex} ${revocation.keyHex}`;
+    const id = `${revocation.byKeyHex} ${slotOf(revocation)}`;
     if (this.#refused.get(id)?.stamp === revocation.stamp || this.#refused.size >= REFUSED_MAX) return;
     this.#refused.set(id, revocation);
     this.#deps.counters.add('refused:revocation-by-revoked');
   }
 
   #hold(revocation: Revocation, takenMs: number): void {
-    const canonical = canonicalHex(revocation.keyHex);
-    this.#drop(canonical);
-    this.#held.set(canonical, { revocation, takenMs, carryMs: Infinity });
+    this.#drop(slotOf(revocation));
+    this.#held.set(slotOf(revocation), { revocation, takenMs, carryMs: Infinity });
     this.#heldOfSigner.set(revocation.byKeyHex, (this.#heldOfSigner.get(revocation.byKeyHex) ?? 0) + 1);
     this.#mark(revocation);
     this.version++;
   }
 
-  #drop(canonical: string): void {
-    const byKeyHex = this.#held.get(canonical)?.revocation.byKeyHex;
+  #drop(slot: string): void {
+    const byKeyHex = this.#held.get(slot)?.revocation.byKeyHex;
     if (byKeyHex === undefined) return;
-    this.#held.delete(canonical);
+    this.#held.delete(slot);
     const left = (this.#heldOfSigner.get(byKeyHex) ?? 0) - 1;
     if (left > 0) this.#heldOfSigner.set(byKeyHex, left);
     else this.#heldOfSigner.delete(byKeyHex);
@@ -543,7 +565,8 @@ export class Revocations {
 
   #mark({ action, keyHex, name }: Revocation): void {
     const { identities } = this.#deps;
-    identities.setRevoked(keyHex, action !== 'restore');
+    if (action === 'demote') identities.setDemoted(keyHex, true);
+    else identities.setRevoked(keyHex, action !== 'restore');
     if (action === 'forget') identities.forget(name, keyHex);
   }
 

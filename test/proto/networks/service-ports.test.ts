@@ -28,7 +28,7 @@ class Cluster {
       wall: () => this.wallMs,
       isGone: (network) => this.gone.has(network),
       state: {
-        interested: () => [...this.live],
+        administrators: () => [...this.live],
         records: () => [...this.records.values()],
         put: (_, scope, table, key, value) =>
           void this.records.set(`${self} ${toHex(key)}`, { scope, owner: self, table, key, value, hlc: 0n }),

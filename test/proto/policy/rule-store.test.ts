@@ -42,7 +42,7 @@ class Cluster {
         this.disks.set(self, sets);
       },
       state: {
-        interested: () => [...this.hosts.keys()],
+        administrators: () => [...this.hosts.keys()],
         records: () =>
           [...this.records.values()].filter((each) => each.owner === self || this.sees(self, each)),
         put: (_, scope, table, key, value) =>

@@ -37,7 +37,7 @@ function words(host: string, to: string, names: readonly string[], by = host): U
   for (const name of names) {
     const keyHex = keyHexOf(name);
     const word = signRevocation({ action: 'revoke', keyHex, name, stamp: WALL_MS }, by, fakeSigner(by));
-    state.put(0, 0, TABLE.revocation, revocationKey(keyHex), word.bytes);
+    state.put(0, 0, TABLE.revocation, revocationKey({ keyHex }), word.bytes);
   }
   const messages: Uint8Array[] = [];
   for (let now = 0; now < 1_000; now += 10) {

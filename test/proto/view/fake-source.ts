@@ -3,11 +3,13 @@
  * orders them.
  */
 import { orderClaims } from '../../../proto/state/log/store.ts';
+import { Rights } from '../../../proto/state/trust/rights.ts';
 import { fromHex, toHex } from '../../../proto/bytes.ts';
 import type { Claim, StateChange, StateRecord, Table } from '../../../proto/state/interface.ts';
 import type { ForwardingSource } from '../../../proto/view/forwarding.ts';
 
 export class FakeSource implements ForwardingSource {
+  readonly rights = new Rights({ networksOf: () => undefined, admitted: undefined });
   readonly #claims = new Map<string, Map<string, Claim>>();
   /** Two writes are a millisecond apart. */
   #hlc = 0n;

@@ -10,13 +10,17 @@ import type { Column } from '../../../platform/cli/output.ts';
 import { clusterApi } from '../api.ts';
 import { DEFAULT_TTL_SECONDS } from '../schemas.ts';
 import type { Invitation, NewInvitation } from '../schemas.ts';
+import { roleText } from '../summary.ts';
+import { allowedNetworksOf, roleColumns, withNetworksOptions } from './roles.ts';
+import type { NetworksOptions } from './roles.ts';
 
-interface InviteOptions extends ClientOptions {
+interface InviteOptions extends ClientOptions, NetworksOptions {
   readonly ttl?: number;
   readonly reusable?: true;
   readonly ephemeral?: true;
   readonly addr?: string;
   readonly replace?: string;
+  readonly worker?: true;
   readonly quiet?: true;
 }
 
@@ -29,6 +33,7 @@ export function inviteCommand(context: CliContext): Command {
     'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
     'overlayd invite --reusable --ephemeral  for an autoscaling group',
     'overlayd invite --replace host-c        for a host that was reinstalled',
+    'overlayd invite --worker --networks web for a host that cannot change the cluster',
     'overlayd invite ls',
   ])
     .option('--ttl <TIME>', 'how long the token is valid, at most 90d (default: 1h)', parseDuration)
@@ -42,28 +47,32 @@ export function inviteCommand(context: CliContext): Command {
       'address at which the new host reaches this one (default: the announced one)',
     )
     .option('--replace <HOST>', 'admit only a host with the name of this member, and revoke the old key then')
+    .option('--worker', 'admit workers, which cannot change the cluster')
     .option('-q, --quiet', 'print only the token')
     .addCommand(listCommand(context))
     .addCommand(removeCommand(context));
-  return invite.action(async (options: InviteOptions) => {
-    const { ttl, reusable, ephemeral, addr, replace } = options;
+  return withNetworksOptions(invite).action(async (options: InviteOptions) => {
+    const { ttl, reusable, ephemeral, addr, replace, worker } = options;
     const body = {
       ttlSeconds: ttl === undefined ? undefined : ttl / 1000,
       reusable,
       ephemeral,
       addr,
       replace,
+      worker,
+      allowedNetworks: allowedNetworksOf(options),
     };
     const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
     if (options.output === 'json') printJson(context, invitation);
     else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, ttl));
+    for (const warning of invitation.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
     if (invitation.lanOnly && options.quiet) context.err(`warning: ${LAN_ONLY}\n`);
   });
 }
 
 /** The lifetime is not derived from the expiry, because this host's date may differ from the cluster's. */
 export function joinInstructions(
-  { token, reusable, ephemeral, addresses, lanOnly }: NewInvitation,
+  { token, reusable, ephemeral, addresses, lanOnly, role, allowedNetworks }: NewInvitation,
   ttlMs?: number,
 ): string {
   const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
@@ -71,7 +80,8 @@ export function joinInstructions(
   const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
   const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
   const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? LAN_ONLY : 'For another address, run "overlayd invite --addr HOST".'}`;
-  return `${what}${within}:\n  overlayd join ${token}\n${where}\n`;
+  const rights = role === 'worker' ? `The token admits ${roleText({ role, allowedNetworks })}.\n` : '';
+  return `${what}${within}:\n  overlayd join ${token}\n${rights}${where}\n`;
 }
 
 function listCommand(context: CliContext): Command {
@@ -80,7 +90,7 @@ function listCommand(context: CliContext): Command {
   ]).action(async (_: unknown, command: Command) => {
     const options: ClientOptions = command.optsWithGlobals();
     const invitations = await withClient(options.socket, (client) => client.ask(clusterApi.invitations));
-    printRows(context, options, invitations, COLUMNS);
+    printRows(context, options, invitations, [...COLUMNS, ...roleColumns(invitations)]);
   });
 }
 

@@ -1,4 +1,4 @@
-/** `overlayd peers`: lists all known hosts, and removes one. */
+/** `overlayd peers`: lists all known hosts, removes one, and changes roles. */
 import type { Command } from 'commander';
 import { relayOf } from '../schemas.ts';
 import type { Peer } from '../schemas.ts';
@@ -7,6 +7,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { STATE_COLOUR, colourer, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
+import { demoteCommand, promoteCommand, roleColumns } from '../../../cluster/enrolment/cli/roles.ts';
 import { removeCommand } from '../../../overlay/removal/cli.ts';
 import { statusApi } from '../api.ts';
 
@@ -19,9 +20,11 @@ export function peersCommand(context: CliContext): Command {
       printRows(context, options, peers, columns(context, peers));
     },
   );
-  return clientVerb('peers', 'list all known hosts, or remove one', examples)
+  return clientVerb('peers', 'list all known hosts, remove one, or change its role', examples)
     .addCommand(list, { isDefault: true })
-    .addCommand(removeCommand(context));
+    .addCommand(removeCommand(context))
+    .addCommand(demoteCommand(context))
+    .addCommand(promoteCommand(context));
 }
 
 function pathText({ path, routerPath, state }: Peer): string | undefined {
@@ -45,6 +48,7 @@ function columns(context: CliContext, peers: readonly Peer[]): Column<Peer>[] {
         ),
     },
     ...(peers.some(({ ephemeral }) => ephemeral) ? [kind] : []),
+    ...roleColumns(peers),
     { title: 'RTT', value: ({ rttMs }) => (rttMs === undefined ? undefined : `${rttMs.toFixed(2)} ms`) },
     {
       // Two hosts have a session only while they need one, so its absence does not mean unencrypted traffic.

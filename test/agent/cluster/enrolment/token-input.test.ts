@@ -13,10 +13,9 @@ import { checkMembership } from '../../../../agent/cluster/enrolment/findings.ts
 import { joinInstructions } from '../../../../agent/cluster/enrolment/cli/invite.ts';
 import type { NewInvitation } from '../../../../agent/cluster/enrolment/schemas.ts';
 import { Invitations } from '../../../../agent/cluster/enrolment/invitations.ts';
+import type { InvitationsParts } from '../../../../agent/cluster/enrolment/invitations.ts';
 import { ClusterFile } from '../../../../agent/platform/store/cluster-file.ts';
 import { prepareCluster } from '../../../../agent/cluster/enrolment/start.ts';
-import type { EnrolmentNode } from '../../../../proto/enrolment/interface.ts';
-import type { SwimNode } from '../../../../proto/swim/interface.ts';
 import { encodeToken } from '../../../../proto/enrolment/token.ts';
 import { Secret } from '../../../../proto/tunnel/secret.ts';
 import { recordingLog } from '../../recording-log.ts';
@@ -205,12 +204,9 @@ void tap.test('a token that only a host behind a router accepts works only in it
     const invitation = { id: 'id', issuers, pendingIssuers: [], usedBy: [], expiresMs: 0 };
     const node = { invite: () => ({ token: TOKEN, id: 'id' }), invitations: () => [invitation] };
     const swim = { self: { name: 'a', addr: { ip } } };
-    const invitations = new Invitations(
-      node as unknown as EnrolmentNode,
-      swim as SwimNode,
-      async () => [],
-      recordingLog().log,
-    );
+    const state = { rights: { isWorker: () => false } };
+    const parts = { self: 'a', state, node, swim, otherIps: async () => [], log: recordingLog().log };
+    const invitations = new Invitations(parts as unknown as InvitationsParts);
     return joinInstructions(await invitations.create({}));
   };
   t.match(await printed('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);

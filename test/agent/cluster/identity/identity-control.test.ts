@@ -36,6 +36,7 @@ function hosts(directory: string): { cluster: Cluster; control: IdentityControl 
     file: new RevocationFile(directory, log),
     enrolment: {
       cluster: undefined,
+      hasRoles: false,
       members: () => new Map(),
       droppedHosts: () => [],
       invitedBy: () => [],

@@ -28,5 +28,15 @@ export function fakeClusterRoutes(): Route[] {
       create: async () => ({ ...INVITATION, token: 'ovd1.A', addresses: ['10.0.0.1:7946'] }),
       cancel: async () => ({ ...INVITATION, unconfirmed: [] }),
     },
+    {
+      change: async (request) => ({
+        ...request,
+        changed: true,
+        invited: [],
+        cancelledInvitations: [],
+        unconfirmed: [],
+        warnings: [],
+      }),
+    },
   );
 }

@@ -257,7 +257,7 @@ void t.test(
     const put = (name: string, stamp: number): void => {
       const keyHex = keyHexOf(name);
       const word = signRevocation({ action: 'revoke', keyHex, name, stamp }, 'a', fakeSigner('a'));
-      cluster.state('a').put(cluster.now, 0, TABLE.revocation, revocationKey(keyHex), word.bytes);
+      cluster.state('a').put(cluster.now, 0, TABLE.revocation, revocationKey({ keyHex }), word.bytes);
     };
     const wall = cluster.wallBase + cluster.now;
     put('c', wall + 1_000 * YEAR_MS + 3_600_000);
@@ -344,7 +344,7 @@ void t.test(
 
 void t.test('malformed revocations are counted, and ignored in the stored state', async (test: Test) => {
   const cluster = three();
-  const key = revocationKey(keyHexOf('c'));
+  const key = revocationKey({ keyHex: keyHexOf('c') });
   cluster.state('a').put(cluster.now, 0, TABLE.revocation, key, Uint8Array.of(1, 1, 1));
   cluster.run(1_000);
   test.equal(cluster.state('b').counters().get('refused:revocation-malformed'), 1);
@@ -354,7 +354,9 @@ void t.test('malformed revocations are counted, and ignored in the stored state'
     'a',
     fakeSigner('a'),
   );
-  cluster.state('a').put(cluster.now, 0, TABLE.revocation, revocationKey(keyHexOf('b')), word.bytes);
+  cluster
+    .state('a')
+    .put(cluster.now, 0, TABLE.revocation, revocationKey({ keyHex: keyHexOf('b') }), word.bytes);
   cluster.run(1_000);
   test.same(wordsOf(cluster.state('b')), []);
   test.equal(owners(cluster.state('b')), 'abc');

@@ -1,0 +1,141 @@
+/** Changes the roles of members for the API, and reports problems with roles to the doctor. */
+import type { EnrolmentNode, RoleOutcome } from '../../../proto/enrolment/interface.ts';
+import { GRANTED_MAX, GRANTED_MAX_BYTES, includesNetwork, isValidList } from '../../../proto/state/grant.ts';
+import type { GrantedNetworks } from '../../../proto/state/grant.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { checkAdministrator } from '../identity/worker-refusal.ts';
+import type { RoleParts } from '../identity/worker-refusal.ts';
+import type { Confirmations } from './confirmations.ts';
+import { enrolmentCommand } from './refusals.ts';
+import { roleOf } from './schemas.ts';
+import type { RoleChange, RoleRequest } from './schemas.ts';
+
+export interface GrantableNetwork {
+  readonly name: string;
+  /** The network is unencrypted, and containers may use it. */
+  readonly isExposed: boolean;
+}
+
+export interface RolesParts extends RoleParts {
+  readonly node: EnrolmentNode;
+  readonly confirmations: Pick<Confirmations, 'collect'>;
+  readonly networks: () => readonly GrantableNetwork[];
+  /** Whether gossip knows a member. */
+  readonly isSeen: (host: string) => boolean;
+  readonly log: Log;
+}
+
+export class Roles {
+  readonly #parts: RolesParts;
+
+  constructor(parts: RolesParts) {
+    this.#parts = parts;
+  }
+
+  /** The change is stored before this waits for the other members. Throws OverlaydError. */
+  async change({ name, role, allowedNetworks }: RoleRequest): Promise<RoleChange> {
+    const { self, node, confirmations, log } = this.#parts;
+    const verb = role === 'admin' ? 'promote' : 'demote';
+    checkAdministrator(this.#parts, 'change roles', `overlayd peers ${verb} ${name}`);
+    if (role === 'admin' && allowedNetworks !== undefined)
+      throw new OverlaydError('OVL_USAGE', 'an administrator may use all networks', { exitCode: 2 });
+    const networks = allowedNetworks && grantedNetworksOf(allowedNetworks);
+    const { hasChanged, invited, closedInvitations } = enrolmentCommand((): RoleOutcome => {
+      if (role === 'worker') return node.demote(monotonicMs(), name, networks);
+      return { hasChanged: node.promote(monotonicMs(), name), invited: [], closedInvitations: [] };
+    });
+    const { grant } = node.members().get(name)!;
+    if (hasChanged) log.info({ peer: name }, `${verb}d a member`);
+    return {
+      name,
+      ...roleOf(grant?.networks),
+      changed: hasChanged,
+      invited: invited.map((host) => host.name),
+      cancelledInvitations: [...closedInvitations],
+      warnings: grant === undefined ? [] : [...this.warningsOf(grant.networks), ...this.#widerTokens(name)],
+      unconfirmed: await confirmations.collect([...node.members().keys()].filter((each) => each !== self)),
+    };
+  }
+
+  /** What an operator may not expect of a list of networks. */
+  warningsOf(networks: GrantedNetworks): string[] {
+    if (networks === 'all') return [];
+    const known = this.#parts.networks();
+    const unknown = networks.filter((name) => !known.some((each) => each.name === name));
+    const exposed = known.flatMap(({ name, isExposed }) =>
+      isExposed && !networks.includes(name) ? name : [],
+    );
+    return [
+      ...unknown.map((name) => `no network is named "${name}" yet. A worker may use it once it exists.`),
+      ...(exposed.length === 0
+        ? []
+        : [
+            `a worker can still send frames into these unencrypted networks: ${listed(exposed)}. Encrypt each with "overlayd networks update NAME --encrypted".`,
+          ]),
+    ];
+  }
+
+  findings(): Finding[] {
+    const { self, node, isSeen } = this.#parts;
+    if (!node.hasRoles || node.phase !== 'member') return [];
+    const members = [...node.members().values()];
+    const admins = members.filter(({ grant, isEphemeral }) => grant === undefined && !isEphemeral);
+    const older = node.membersWithoutRoles().flatMap(({ name }) => (isSeen(name) ? name : []));
+    const findings: Finding[] = [];
+    if (admins.length === 1 && admins[0]!.name === self && members.some(({ grant }) => grant !== undefined))
+      findings.push({
+        check: 'roles',
+        severity: 'info',
+        what: 'this host is the only permanent administrator, so the cluster cannot be changed without it',
+        cure: 'Add a second one with "overlayd invite", or back up the state directory after each change.',
+      });
+    if (older.length > 0)
+      findings.push({
+        check: 'roles',
+        severity: 'error',
+        what: `these members run a version without roles, so they do not enforce the limits of workers: ${listed(older)}`,
+        cure: 'Upgrade overlayd on them, or remove them with "overlayd peers rm HOST".',
+      });
+    return findings;
+  }
+
+  /** A reusable token admits a host again under a new key, with the token's own rights. */
+  #widerTokens(host: string): string[] {
+    const { node } = this.#parts;
+    const { grant, isEphemeral } = node.members().get(host)!;
+    const isWider = (networks: GrantedNetworks = 'all'): boolean =>
+      networks === 'all'
+        ? grant?.networks !== 'all'
+        : networks.some((name) => !includesNetwork(grant?.networks, name));
+    return node
+      .invitations()
+      .filter(
+        (each) => each.state === 'open' && (each.isEphemeral ? isEphemeral : each.usedBy.includes(host)),
+      )
+      .filter(({ networks }) => isWider(networks))
+      .map(
+        ({ id }) =>
+          `"${host}" may have token ${id}, which gives more networks. Cancel it with "overlayd invite rm ${id}".`,
+      );
+  }
+}
+
+/** Takes the list of the API, in which "*" stands for all networks. Throws OverlaydError. */
+export function grantedNetworksOf(allowed: readonly string[]): GrantedNetworks {
+  if (allowed.length === 1 && allowed[0] === '*') return 'all';
+  const names = [...new Set(allowed)].sort();
+  if (isValidList(names)) return names;
+  const invalid = names.find((name) => !isValidList([name]));
+  const message =
+    invalid === undefined
+      ? `a worker can have at most ${GRANTED_MAX} networks, whose names have ${GRANTED_MAX_BYTES} characters in all`
+      : `${JSON.stringify(invalid)} is not the name of a network`;
+  throw new OverlaydError('OVL_USAGE', message, {
+    hint: 'Give names from "overlayd networks ls" with commas between them, or allow all networks.',
+    exitCode: 2,
+  });
+}
