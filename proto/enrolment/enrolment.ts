@@ -12,16 +12,18 @@
  *    members that do not know each other, or disagree.
  * 6. checkpoints.ts drops old history.
  * 7. roles.ts promotes and demotes members.
- * 8. uplink-channels.ts connects hosts behind a router.
+ * 8. uplink-channels.ts connects hosts behind a router, and forwarded-joins.ts lets them admit others.
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
 import { Counters } from '../counters.ts';
 import { DelayedClock } from '../delayed-clock.ts';
+import type { Address } from '../env.ts';
 import { isStandIn } from '../stand-in.ts';
 import type { GrantedNetworks } from '../state/grant.ts';
 import { TABLE } from '../state/interface.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
+import type { ByteStream } from '../swim/enrolment-streams.ts';
 import { isUp } from '../swim/peer.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { random } from '../tunnel/crypto.ts';
@@ -33,6 +35,7 @@ import { Channel } from './channel.ts';
 import type { ChannelDeps } from './channel.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { ClusterView } from './cluster-view.ts';
+import { ForwardedJoins } from './forwarded-joins.ts';
 import { EnrolmentError } from './interface.ts';
 import type {
   AddressQuery,
@@ -49,6 +52,7 @@ import type {
   InviteOptions,
   JoinStatus,
   LimitUsage,
+  NewToken,
   RevokeOutcome,
   RoleOutcome,
   UplinkStatus,
@@ -328,7 +332,7 @@ export class Enrolment implements EnrolmentNode {
     this.#joining = undefined;
   }
 
-  invite(now: number, options: InviteOptions): { readonly token: string; readonly id: string } {
+  invite(now: number, options: InviteOptions): NewToken {
     const { issuing, syncs } = this.#needCluster();
     const invited = issuing.invite(now, options);
     syncs.deliver(now, 0);
@@ -403,7 +407,10 @@ export class Enrolment implements EnrolmentNode {
     const queries = new AddressQueries(deps, roster, syncs.psk);
     const channels = new UplinkChannels(deps, roster, syncs.psk);
     deps.swim.detour = channels.uplinks;
+    const forwarded = new ForwardedJoins(deps, roster);
     deps.swim.enrolmentStreams.serve = (from, stream) =>
+      forwarded.accept(stream, () => acceptHere(from, stream));
+    const acceptHere = (from: Address, stream: ByteStream): Channel =>
       Channel.accept(deps, stream, {
         psksOf: (id) =>
           [id === syncs.psk.id ? syncs.psk : undefined, issuing.pskOf(id)].flatMap((psk) => psk ?? []),
@@ -500,15 +507,16 @@ export class Enrolment implements EnrolmentNode {
   /**
    * Enters the cluster with the issuer's lists. Throws if they do not admit this host, or cannot be stored.
    */
-  #enter(now: number, { issuer, founding, lists, keys, survey }: Welcome): void {
+  #enter(now: number, { issuer, reachedKeyHex, founding, lists, keys, survey }: Welcome): void {
+    const reached = { keyHex: reachedKeyHex, addr: issuer.addr };
     const { crypto, state, swim, wall } = this.#deps;
     if (this.#cluster !== undefined) {
       this.#deps.networks?.yieldTo(survey);
       // This host had dropped out of its cluster. Its revocations may differ from the issuer's, so it ignores
       // the keys in the WELCOME and gets them through a SYNC, which checks that both hosts agree.
       this.#cluster.checkpoints.merge(now, lists, issuer.keyHex);
-      this.#cluster.syncs.start(now, issuer.keyHex, issuer.addr, 0);
-      return this.#finishJoining(now, issuer);
+      this.#cluster.syncs.start(now, reached.keyHex, reached.addr, 0);
+      return this.#finishJoining(now, reached);
     }
     const listed = withInvitations(
       withAdmissions(newLedger(founding, false, lists.checkpoint), lists.admissions),
@@ -523,7 +531,7 @@ export class Enrolment implements EnrolmentNode {
       view.isWorker(issuer.keyHex)
     )
       throw new WireError('the response does not admit this host');
-    const ledger = { ...listed, addresses: new Map([[name, issuer.addr]]) };
+    const ledger = { ...listed, addresses: new Map([[view.nameOf(reached.keyHex), reached.addr]]) };
     this.#deps.networks?.yieldTo(survey);
     this.#deps.save(savedOf(ledger, lists.revocations));
     state.revocations.clear(now);
@@ -538,7 +546,7 @@ export class Enrolment implements EnrolmentNode {
       // This host is a member despite the error, and fetches the keys with a SYNC.
       this.#deps.onEvent(now, { type: 'save-failed', error });
     }
-    this.#finishJoining(now, issuer);
+    this.#finishJoining(now, reached);
     if (syncs.hasAgreed) swim.join(now, [issuer.addr]);
   }
 

@@ -214,6 +214,13 @@ export interface InviteOptions {
   readonly replace?: string | undefined;
 }
 
+export interface NewToken {
+  readonly token: string;
+  readonly id: string;
+  /** The workers that the token leads to. They must know the invitation before it is used. */
+  readonly forwarders: readonly string[];
+}
+
 /**
  * Why a host refuses a stream. `detail` names the host that used the token (`used`), issued the revocation
  * (`revoked`), or is to be replaced (`other-name`). `unlisted`: the operator's list of identities lacks the
@@ -408,7 +415,7 @@ export interface EnrolmentNode {
    */
   join(now: number, token: string): void;
   stopJoining(): void;
-  invite(now: number, options: InviteOptions): { readonly token: string; readonly id: string };
+  invite(now: number, options: InviteOptions): NewToken;
   cancelInvitation(now: number, id: string): void;
   /**
    * Replaces `State.revoke` in a closed cluster, for all three actions. The hosts that the revoked one
@@ -480,7 +487,7 @@ export interface EnrolmentNode {
   /** Without a cluster, only the limits of revocations. */
   limits(): readonly LimitUsage[];
   /**
-   * "join:admitted", "join:refused", "sync:agreed", "sync:disputed", "sync:refused", "uplink:opened",
+   * "join:admitted", "join:refused", "join:forwarded", "sync:agreed", "sync:disputed", "sync:refused", "uplink:opened",
    * "uplink:refused" and "drop:REASON".
    */
   counters(): ReadonlyMap<string, number>;

@@ -15,8 +15,9 @@ import { Secret } from '../tunnel/secret.ts';
 import { ADMISSION_FLAG, NO_INVITATION } from './admission.ts';
 import { outOfTurn } from './channel.ts';
 import type { Channel, ChannelDeps, Conversation } from './channel.ts';
+import { forwardersOf } from './forwarded-joins.ts';
 import { EnrolmentError } from './interface.ts';
-import type { EnrolmentDeps, Host, InviteOptions, Refusal } from './interface.ts';
+import type { EnrolmentDeps, Host, InviteOptions, NewToken, Refusal } from './interface.ts';
 import { NEVER_MS, TTL_MAX_MS } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { listMessages } from './lists.ts';
@@ -26,7 +27,7 @@ import type { Roster } from './roster.ts';
 import { nextGrant } from '../state/grant.ts';
 import { isStandIn } from '../stand-in.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
-import { isUp } from '../swim/peer.ts';
+import { isSameAddress, isUp } from '../swim/peer.ts';
 import { ISSUERS_MAX, SECRET_BYTES, encodeToken, idText, tokenId, tokenPsk } from './token.ts';
 import type { Issuer } from './token.ts';
 
@@ -54,7 +55,7 @@ export class Issuing {
   invite(
     now: number,
     { ttlMs, isReusable = false, isEphemeral = false, addr, otherIps = [], replace, networks }: InviteOptions,
-  ): { token: string; id: string } {
+  ): NewToken {
     const { swim, wall } = this.#deps;
     const { self, ledger } = this.#roster;
     this.#roster.checkAdmin();
@@ -72,10 +73,12 @@ export class Issuing {
       throw new EnrolmentError('full', `this host has ${OPEN_MAX} open invitations`);
     const own =
       addr === undefined ? [swim.self.addr, ...otherIps.map((ip) => ({ ...swim.self.addr, ip }))] : [addr];
-    const issuers = [
-      ...own.map((each) => ({ keyHex: self.keyHex, addr: each })),
-      ...(isReusable ? this.#otherIssuers(isEphemeral) : []),
-    ]
+    const others = isReusable ? this.#otherIssuers(isEphemeral) : [];
+    const needsForwarder = addr === undefined && others.length === 0;
+    const forwarders = needsForwarder ? forwardersOf(this.#deps, this.#roster).slice(0, ISSUERS_MAX - 1) : [];
+    const issuers = [...forwarders.map((each) => each.addr), ...own]
+      .map((each) => ({ keyHex: self.keyHex, addr: each }))
+      .concat(others)
       .filter((issuer) => !isStandIn(issuer.addr.ip))
       .slice(0, ISSUERS_MAX);
     if (issuers.length === 0) throw new EnrolmentError('bad-request', 'this host has no address for a token');
@@ -100,7 +103,7 @@ export class Issuing {
       secret,
       replaces,
     });
-    return { token, id };
+    return { token, id, forwarders: forwarders.map(({ name }) => name) };
   }
 
   /** The number of open invitations that this host has created. */
@@ -168,7 +171,10 @@ export class Issuing {
       refusal ??= this.#admit(now, request.host, request.invitationId);
       if (refusal === undefined) {
         const lists = listMessages(this.#deps, this.#roster.ledger);
-        channel.send([{ type: 'welcome' }, ...lists, { type: 'keys', bytes: keys.give(now) }]);
+        const via = forwardersOf(this.#deps, this.#roster)
+          .filter(({ addr }) => isSameAddress(addr, request.addr))
+          .map(({ keyHex }) => ({ type: 'forwarder', keyHex }) as const);
+        channel.send([{ type: 'welcome' }, ...via, ...lists, { type: 'keys', bytes: keys.give(now) }]);
       }
     } catch (error) {
       onEvent(now, { type: 'save-failed', error });

@@ -25,6 +25,8 @@ import type { Issuer, Token } from './token.ts';
 
 export interface Welcome {
   readonly issuer: Issuer;
+  /** The key of the host at the issuer's address: that of a forwarding worker, or of the issuer itself. */
+  readonly reachedKeyHex: string;
   readonly founding: Admission;
   readonly lists: Lists;
   readonly keys: Uint8Array;
@@ -134,7 +136,9 @@ export class Joining {
   }
 
   #synchronise(now: number, attempt: Attempt, syncs: Syncs): void {
-    const { keyHex, addr } = attempt.issuer;
+    const { addr } = attempt.issuer;
+    // A worker forwards only the streams of newcomers, and answers a SYNC itself.
+    const keyHex = syncs.workerAt(addr) ?? attempt.issuer.keyHex;
     if (!syncs.mayDial(keyHex)) attempt.error = 'the issuer of the token is revoked, or is this host';
     attempt.isRunning = syncs.start(now, keyHex, addr, 0, (_later, outcome) => {
       attempt.isRunning = false;
@@ -168,6 +172,7 @@ export class Joining {
   #converse(channel: Channel, attempt: Attempt): Conversation & { first(): Message } {
     let reader: ListReader | undefined;
     let hasHandshake = false;
+    let reachedKeyHex = attempt.issuer.keyHex;
     const entries: Uint8Array[] = [];
     let survey: Welcome['survey'];
     const { networks, swim } = this.#parts.deps;
@@ -204,9 +209,16 @@ export class Joining {
         else if (reader === undefined && message.type === 'refused') {
           finish(TEMPORARY[message.refusal.reason]?.replace('HOST', message.refusal.detail));
           this.#handleRefusal(now, attempt.issuer, message.refusal);
-        } else if (reader !== undefined && message.type === 'keys')
+        } else if (reader !== undefined && message.type === 'forwarder') reachedKeyHex = message.keyHex;
+        else if (reader !== undefined && message.type === 'keys')
           finish(
-            this.#enter(now, { issuer: attempt.issuer, lists: reader.finish(), keys: message.bytes, survey }),
+            this.#enter(now, {
+              issuer: attempt.issuer,
+              reachedKeyHex,
+              lists: reader.finish(),
+              keys: message.bytes,
+              survey,
+            }),
           );
         else if (reader?.take(message) !== true) throw outOfTurn(message);
       },

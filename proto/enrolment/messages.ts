@@ -46,6 +46,8 @@ export type Message =
   /** See address-queries.ts. */
   | { readonly type: 'address-query'; readonly port: number; readonly ip: string | undefined }
   | { readonly type: 'address-report'; readonly sourceIp: string; readonly isReached: boolean }
+  /** After a WELCOME: the worker at the address that the newcomer has dialled (forwarded-joins.ts). */
+  | { readonly type: 'forwarder'; readonly keyHex: string }
   /** See uplink-channels.ts. */
   | { readonly type: 'uplink-request'; readonly port: number }
   /** The secret of a reusable token and its invitation, for another issuer. Older versions ignore a `worker-secret`, with which they would admit administrators. */
@@ -73,6 +75,7 @@ const TYPES: readonly Message['type'][] = [
   'uplink',
   'age',
   'worker-secret',
+  'forwarder',
 ];
 /** The reason byte is the position in this list, counted from 0. Unknown reasons read as the first. */
 const REASONS: readonly Refusal['reason'][] = [
@@ -109,6 +112,7 @@ const DETAIL_MAX_BYTES = 255;
 export function encodeMessage(message: Message): Uint8Array {
   const out = new ByteWriter().u8(TYPES.indexOf(message.type) + 1);
   if ('hash' in message) out.raw(fromHex(message.hash));
+  if (message.type === 'forwarder') out.raw(fromHex(message.keyHex));
   if (message.type === 'join') writeJoin(out, message);
   if (message.type === 'view') out.u8(message.rejected.length).raw(fromHex(message.rejected.join('')));
   if (message.type === 'refused') {
@@ -153,6 +157,8 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
       const detail = r.text(DETAIL_MAX_BYTES);
       return { type, refusal: { reason, detail: isNodeName(detail) ? detail : '' } };
     }
+    case 'forwarder':
+      return { type, keyHex: readKey(r) };
     case 'age':
       return { type, ageMs: Math.min(r.varint(), AGE_MAX_MS), heldForMs: r.varint() };
     case 'address-query':

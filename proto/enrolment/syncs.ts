@@ -10,7 +10,7 @@ import { setNewest } from '../maps.ts';
 import { below, shuffle } from '../rng.ts';
 import { isStandIn } from '../stand-in.ts';
 import { decodeMeta } from '../swim/meta.ts';
-import { isUp } from '../swim/peer.ts';
+import { isSameAddress, isUp } from '../swim/peer.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { Channel } from './channel.ts';
 import type { ChannelDeps, Conversation } from './channel.ts';
@@ -139,6 +139,14 @@ export class Syncs {
   withIp(now: number, ip: string, gapMs = REQUEST_GAP_MS): boolean {
     const names = [...this.#roster.view.members.keys()].filter((name) => this.#addressOf(name)?.ip === ip);
     return names.filter((name) => this.withName(now, name, gapMs)).length > 0;
+  }
+
+  /** The key of the worker whose last known address this is. */
+  workerAt(addr: Address): string | undefined {
+    return [...this.#roster.view.members.values()].find(({ name, grant }) => {
+      const known = grant && this.#addressOf(name);
+      return known !== undefined && isSameAddress(known, addr);
+    })?.keyHex;
   }
 
   mayDial(keyHex: string): boolean {

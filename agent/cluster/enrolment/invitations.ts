@@ -65,7 +65,7 @@ export class Invitations implements InvitationCommands {
         exitCode: 4,
       });
     }
-    const { token, id } = enrolmentCommand(() =>
+    const { token, id, forwarders } = enrolmentCommand(() =>
       this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace, networks }),
     );
     this.#log.info(
@@ -73,11 +73,15 @@ export class Invitations implements InvitationCommands {
       'created an invitation',
     );
     await waitUntil(ISSUERS_MS, () => this.#find(id).pendingIssuers.length === 0);
+    await this.#parts.confirmations.collect(forwarders);
     const addresses = readToken(token).addresses.map(({ ip, port }) => formatHostPort(ip, port));
     const invitation = invitationOf(this.#find(id));
     const { self } = this.#swim;
     const lanOnly =
-      addr === undefined && isStandIn(self.addr.ip) && invitation.issuers.every((name) => name === self.name);
+      addr === undefined &&
+      forwarders.length === 0 &&
+      isStandIn(self.addr.ip) &&
+      invitation.issuers.every((name) => name === self.name);
     const warnings = this.#warningsOf(networks, replace);
     return {
       ...invitation,

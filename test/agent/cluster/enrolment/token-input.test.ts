@@ -202,10 +202,21 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
 void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
   const printed = async (ip: string, issuers: string[]): Promise<string> => {
     const invitation = { id: 'id', issuers, pendingIssuers: [], usedBy: [], expiresMs: 0 };
-    const node = { invite: () => ({ token: TOKEN, id: 'id' }), invitations: () => [invitation] };
+    const node = {
+      invite: () => ({ token: TOKEN, id: 'id', forwarders: [] }),
+      invitations: () => [invitation],
+    };
     const swim = { self: { name: 'a', addr: { ip } } };
     const state = { rights: { isWorker: () => false } };
-    const parts = { self: 'a', state, node, swim, otherIps: async () => [], log: recordingLog().log };
+    const parts = {
+      self: 'a',
+      state,
+      node,
+      swim,
+      otherIps: async () => [],
+      confirmations: { collect: async () => [] },
+      log: recordingLog().log,
+    };
     const invitations = new Invitations(parts as unknown as InvitationsParts);
     return joinInstructions(await invitations.create({}));
   };
