@@ -16,7 +16,7 @@ export class Estimate {
     return this.#rttMs;
   }
 
-  /** 0 to 1; undefined before the first probe. */
+  /** 0 to 1; undefined before the first probe that counts. */
   get loss(): number | undefined {
     return this.#probes === 0 ? undefined : this.#loss;
   }
@@ -28,12 +28,25 @@ export class Estimate {
     this.#rttMs = mean * 0.875 + rttMs * 0.125;
   }
 
-  /** Records the result of a probe that was small enough to pass. */
-  note(wasAnswered: boolean): void {
+  /**
+   * Records the result of a probe that was small enough to pass, and returns its number for `arrivedLate`.
+   * Probes before the first answer do not count, because the peer may not have known this host, or a router or
+   * relay was not ready. An idle path has so few probes that one of them would show as loss for many minutes.
+   */
+  note(wasAnswered: boolean): number | undefined {
+    if (this.#rttMs === undefined) return undefined;
     this.#probes += 1;
     // A plain average at first.
     const weight = Math.max(LOSS_WEIGHT, 1 / this.#probes);
     this.#loss += ((wasAnswered ? 0 : 1) - this.#loss) * weight;
+    return this.#probes;
+  }
+
+  /** A probe that was recorded as lost has been answered. Subtracts its present share of the average. */
+  arrivedLate(probe: number): void {
+    const laterSteps = Math.max(0, this.#probes - Math.max(probe, 1 / LOSS_WEIGHT));
+    const share = Math.max(LOSS_WEIGHT, 1 / this.#probes) * (1 - LOSS_WEIGHT) ** laterSteps;
+    this.#loss = Math.max(0, this.#loss - share);
   }
 
   /** How long to wait for an answer. */

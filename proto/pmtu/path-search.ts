@@ -27,6 +27,8 @@ export interface Probe {
 
 interface Sent extends Probe {
   readonly sentMs: number;
+  /** The number under which the estimate has recorded the probe as lost. */
+  lostAs?: number | undefined;
 }
 
 interface Round {
@@ -148,6 +150,7 @@ export class PathSearch {
     if (probe === undefined || probe.bytes !== bytes) return false;
     this.#sent.delete(token);
     this.#estimate.answered(now - probe.sentMs);
+    if (probe.lostAs !== undefined) this.#estimate.arrivedLate(probe.lostAs);
     this.#silentRounds = 0;
     // Probes from before a black hole don't show what passes now.
     if (probe.sentMs >= this.#loweredMs) this.#passed(bytes);
@@ -238,7 +241,10 @@ export class PathSearch {
     if (round === undefined) return;
     this.#round = undefined;
     const unanswered = new Set(round.tokens.values());
-    this.#estimate.note(!unanswered.has(this.#options.timing.floorBytes));
+    const control = [...round.tokens].find(([, bytes]) => bytes === this.#options.timing.floorBytes);
+    const number = this.#estimate.note(control === undefined);
+    const lost = control && this.#sent.get(control[0]);
+    if (lost !== undefined) lost.lostAs = number;
     if (round.largest === 0) this.#silentRounds += 1;
     const tries = this.#estimate.tries(this.#options.timing.tries, this.#options.timing.triesMost);
     for (const bytes of round.sizes) {

@@ -36,12 +36,12 @@ export class Link {
   mtu: number;
   loss: number;
   isUp = true;
+  delayMs: number;
   /** There is traffic from A to B. */
   isBusy = false;
   /** Packets and bytes that A sent, and the largest answer of B. */
   readonly sent = { packets: 0, bytes: 0, largestAnswer: 0 };
   now = 0;
-  readonly #delayMs: number;
   readonly #jitterMs: number;
   readonly #rng: SeededRng;
   #flights: Flight[] = [];
@@ -56,7 +56,7 @@ export class Link {
     ];
     this.mtu = mtu;
     this.loss = loss;
-    this.#delayMs = delayMs;
+    this.delayMs = delayMs;
     this.#jitterMs = jitterMs;
     this.#rng = new SeededRng(seed);
     const of = (name: string, side: 0 | 1): PathsOptions => ({
@@ -127,7 +127,7 @@ export class Link {
   #send({ to, bytes }: PathTransmit, paths: Paths, from: Address): void {
     const wasLost = this.#rng.float() < this.loss;
     if (!this.isUp || wasLost || bytes.length + headersOf(to.ip) > this.mtu) return;
-    const atMs = this.now + this.#delayMs + this.#rng.float() * this.#jitterMs;
+    const atMs = this.now + this.delayMs + this.#rng.float() * this.#jitterMs;
     this.#flights.push({ atMs, to: paths, from, bytes });
   }
 }

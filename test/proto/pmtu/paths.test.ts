@@ -115,6 +115,32 @@ void t.test('a path that narrows under traffic is detected within two seconds, l
   sub.ok(worst.clean < 1_500 && worst.lossy < 3_500);
 });
 
+void t.test('probes from before the peer first answers are not shown as loss', async (sub) => {
+  const link = new Link({ mtu: 1500 });
+  link.isUp = false;
+  link.run(3_000);
+  sub.equal(link.path.loss, undefined);
+  link.isUp = true;
+  link.run(120_000);
+  sub.equal(link.path.loss, 0);
+});
+
+void t.test('a late answer is not shown as loss, and a missing one is', async (sub) => {
+  for (const beforeMs of [2_000, 14_000, 60_000]) {
+    const link = new Link({ mtu: 1500 });
+    link.isBusy = true;
+    link.run(beforeMs);
+    link.delayMs = 900;
+    link.run(2_000);
+    link.delayMs = 0.5;
+    link.run(4_000);
+    sub.ok(link.path.loss! < 1e-9, `after ${beforeMs} ms, the loss is ${link.path.loss}`);
+    link.isUp = false;
+    link.run(2_000);
+    sub.ok(link.path.loss! > 0.02);
+  }
+});
+
 void t.test('loss and a dead path do not lower the MTU', async (sub) => {
   for (const loss of [0.01, 0.05, 0.1, 0.2]) {
     const link = new Link({ seed: 7, mtu: 1500, delayMs: 10, jitterMs: 5 });
