@@ -88,13 +88,21 @@ const CAUSES: Readonly<Record<ProbeCause, string>> = {
   'return-mtu': 'larger probes do not return',
 };
 
-function fastPathOf({ fastPath, fastPathPort, fastPathProblem: problem }: Peer): FastPath {
+function fastPathOf(peer: Peer): FastPath {
+  const { fastPath, fastPathPort, fastPathProblem: problem, routerPath } = peer;
   if (fastPath === undefined) {
+    if (fastPathPort !== undefined && (routerPath === 'router' || routerPath === 'relay'))
+      return {
+        state: 'unused',
+        reason: 'traffic across a router is encrypted, and the kernel does not encrypt',
+      };
+    if (fastPathPort !== undefined && relayOf(peer) !== undefined)
+      return { state: 'unused', reason: 'traffic to the host goes through a relay' };
     return fastPathPort === undefined
       ? { state: 'off', reason: 'the host has the mode off or local' }
       : {
           state: 'unused',
-          reason: `the host has the mode on with UDP ${fastPathPort}, but this host has another mode or port, or no direct path to it`,
+          reason: `the host has the mode on with UDP ${fastPathPort}, but this host has another mode or port, or shares no network with it`,
         };
   }
   if (problem === undefined) return { state: fastPath };

@@ -160,6 +160,7 @@ void tap.test('each host has its version and its fast path', async (t) => {
     { ...peer, name: 'n2', fastPathPort: 4799, fastPath: 'blocked', fastPathProblem: { cause: 'not-sent' } },
     { ...peer, name: 'n3', fastPathPort: 4800 },
     { ...peer, name: 'n4' },
+    { ...peer, name: 'n5', fastPathPort: 4799, path: 'direct', routerPath: 'router' },
   ];
   const rows = (await listed()).hosts?.rows ?? [];
   t.strictSame(
@@ -170,9 +171,11 @@ void tap.test('each host has its version and its fast path', async (t) => {
       [undefined, 'blocked'],
       [undefined, 'unused'],
       [undefined, 'off'],
+      [undefined, 'unused'],
     ],
   );
   t.equal(rows[2]?.fastPath?.reason, 'probes do not leave this host');
+  t.match(rows[5]?.fastPath?.reason, /^traffic across a router is encrypted/);
 });
 
 void tap.test('a silent host gives a notice, and does not hold up the page', async (t) => {
