@@ -151,6 +151,11 @@ function configure(command: Command, context: CliContext): void {
 
 /** Converts a message of Commander, such as "error: unknown option '-x'", to an OverlaydError. */
 function usageError(command: Command, text: string): OverlaydError {
+  // A default subcommand receives an unknown subcommand as its argument.
+  const { parent } = command;
+  const [word = ''] = parent?.args ?? [];
+  if (parent && text.includes('too many arguments') && !subcommandOf(parent, word))
+    return usageError(parent, `unknown command '${word}'${didYouMean(word, namesOf(parent))}`);
   const message = text
     .trim()
     .replace(/^error: /, '')
@@ -158,8 +163,10 @@ function usageError(command: Command, text: string): OverlaydError {
   const usage = command.createHelp().commandUsage(command);
   const isAboutHosts = command.name() === 'leave' ? /too many arguments/ : /unknown command '(node|host)s?'/;
   const hosts = isAboutHosts.test(message) ? 'To remove another host, run "overlayd peers rm HOST". ' : '';
+  const isRotation = command.name() === 'keyring' && message.includes("'rotate'");
+  const keys = isRotation ? 'Gossip keys rotate automatically, every --gossip-rekey-interval. ' : '';
   return new OverlaydError('OVL_USAGE', message, {
-    hint: `${hosts}Usage: ${usage}; see --help for details.`,
+    hint: `${hosts}${keys}Usage: ${usage}; see --help for details.`,
   });
 }
 
@@ -170,7 +177,7 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
   const isFirst = argv[0] === HELP;
   let command = program;
   for (const word of isFirst ? argv.slice(1) : argv) {
-    const child = command.commands.find((each) => [each.name(), ...each.aliases()].includes(word));
+    const child = subcommandOf(command, word);
     if (child === undefined) {
       if (isFirst) command.error(`unknown command '${word}'${didYouMean(word, namesOf(command))}`);
       // If the command takes arguments, "help" may be an argument, such as the name of a network.
@@ -194,6 +201,8 @@ async function complete(words: readonly string[], context: CliContext): Promise<
     context.out(`${[word, ...(description === '' ? [] : [printable(description)])].join('\t')}\n`);
 }
 
+const subcommandOf = ({ commands }: Command, word: string): Command | undefined =>
+  commands.find((each) => [each.name(), ...each.aliases()].includes(word));
 const namesOf = ({ commands }: Command): string[] => commands.map((command) => command.name());
 
 /** Fits the hint of an error about the daemon to the state of this host. */

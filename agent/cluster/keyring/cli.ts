@@ -22,12 +22,20 @@ interface AddOptions extends ClientOptions {
 const KEY_BYTES = 32;
 
 export function keyringCommand(context: CliContext): Command {
-  const keyring = clientVerb('keyring', 'manage the gossip encryption keys of all hosts', [
-    'overlayd keyring ls',
-    'overlayd keyring add --generate --file /etc/overlayd/new-key    then: use, and remove the old one',
-    'overlayd keyring use 3f1c',
-    'overlayd keyring remove a9d0',
-  ]);
+  const keyring = clientVerb(
+    'keyring',
+    'list the gossip encryption keys, or change them in a cluster with a keyring file',
+    [
+      'overlayd keyring ls',
+      'overlayd keyring add --generate --file /etc/overlayd/new-key    then: use, and remove the old one',
+      'overlayd keyring use 3f1c',
+      'overlayd keyring remove a9d0',
+    ],
+  );
+  keyring.addHelpText(
+    'after',
+    '\nA closed cluster rotates its keys itself, and refuses add, use and remove.',
+  );
   keyring.addCommand(listCommand(context), { isDefault: true });
   keyring.addCommand(addCommand(context));
   const use = 'encrypt with this key once all hosts have it';
