@@ -48,6 +48,18 @@ netnsTest('mesh ports on a host that has its own programs', ['iptables', 'ss'], 
       (await findingsOf(daemon)).some(({ what }) => text.test(what)),
     );
 
+  await t.test('the JSON says for each port whether it has changed', async (sub) => {
+    const changed = async (verb: string, ...ports: string[]): Promise<boolean[]> => {
+      const { stdout } = await services(verb, 'git', ...ports, '-o', 'json');
+      return (JSON.parse(stdout) as { changed: boolean }[]).map((port) => port.changed);
+    };
+    sub.strictSame(await changed('publish', '600-601:80-81'), [true, true]);
+    sub.strictSame(await changed('publish', '600:80', '601:82', '600:80/udp'), [false, true, true]);
+    sub.strictSame(await changed('unpublish', '600'), [true]);
+    sub.strictSame(await changed('publish', '600:80', '601:82'), [true, false]);
+    await services('unpublish', 'git', '600-601', '600/udp');
+  });
+
   await t.test(
     'the port stays with the program across its restart and that of the mesh port',
     async (sub) => {
@@ -56,7 +68,13 @@ netnsTest('mesh ports on a host that has its own programs', ['iptables', 'ss'], 
       sub.equal(published.status, 0);
       sub.match(published.stderr, /^overlayd: mesh port 22\/tcp, 22\/udp is not open on h2: another program/);
       const closedOn = [{ host: 'h2', ports: '22/tcp', reason: 'in-use' }];
-      sub.strictSame(JSON.parse(published.stdout)[0], { protocol: 'tcp', hostPort: 22, port: 81, closedOn });
+      sub.strictSame(JSON.parse(published.stdout)[0], {
+        protocol: 'tcp',
+        hostPort: 22,
+        port: 81,
+        changed: true,
+        closedOn,
+      });
       await reported(/22\/udp is not open on this host: the port is used by another program/);
       sub.equal(await serverAt(client, cloud, 22), 'git');
       sub.equal(await serverAt(client, home, 22), 'sshd');

@@ -135,6 +135,10 @@ export class RuleCommands {
     const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
     const staleness = this.#checkRevision(name, request);
     const changes = changesOf(before, entries);
+    const revision = revisionOf(entries);
+    // A host that lacks the latest rules replaces them with whatever it writes.
+    const gap = rules.gapOf(name);
+    const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
     const declined = declinedAfter(earlier, changes);
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
     if (dryRun) rules.checkRoom({ network: name, entries, declined });
@@ -146,7 +150,6 @@ export class RuleCommands {
 
     const { denied, opened, warnings: effects } = await this.#effects(name, mode, before, scoped, evidence);
     const warnings = [...(changes.length > 0 ? staleness : []), ...scoped.warnings, ...effects];
-    const revision = revisionOf(entries);
     if (!dryRun) warnings.push(...this.#storageWarnings(name, revision, unconfirmed));
     if (unconfirmed.length > 0 && entries.length > scoped.given.length)
       warnings.push(
@@ -157,6 +160,7 @@ export class RuleCommands {
       network: name,
       mode,
       dryRun,
+      changed: isChanged,
       changes,
       opened,
       denied,

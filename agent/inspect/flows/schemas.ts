@@ -232,6 +232,7 @@ export const rulesChangeSchema = z.object({
   network: text,
   mode: text,
   dryRun: z.boolean(),
+  changed: z.boolean().optional().describe('The stored rules have changed, or would in a dry run'),
   changes: z.array(listChangeSchema),
   opened: z
     .array(openingSchema)

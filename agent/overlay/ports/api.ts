@@ -4,7 +4,7 @@ import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { parsePortRange, portsOfRange } from '../../platform/config/port-ranges.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
-import { MESH_PORTS_MAX } from './mesh-ports.ts';
+import { MESH_PORTS_MAX, keyOfPort } from './mesh-ports.ts';
 import type { ServiceName } from './service-publisher.ts';
 
 const openPortSchema = z.object({
@@ -34,6 +34,14 @@ named('ServicePort', servicePortSchema);
 export const COMMAND_PORTS_MAX = 256;
 const servicePortsSchema = z.array(servicePortSchema).min(1).max(COMMAND_PORTS_MAX);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
+const resultSchema = z.array(
+  named(
+    'ServicePortResult',
+    servicePortSchema.extend({
+      changed: z.boolean().optional().describe('The command has changed this port'),
+    }),
+  ),
+);
 const changeSchema = z.strictObject({
   network: z.string().optional().describe('Required if several networks have the name'),
   ports: servicePortsSchema,
@@ -92,7 +100,7 @@ export const portsApi = {
     method: 'POST',
     path: '/v1/services/:name/publish',
     summary: 'Open mesh ports for running containers of a network with --opt mesh',
-    response: servicePortsSchema,
+    response: resultSchema,
     parameters,
     body: changeSchema,
   }),
@@ -100,7 +108,7 @@ export const portsApi = {
     method: 'POST',
     path: '/v1/services/:name/unpublish',
     summary: 'Close the mesh ports of a service',
-    response: servicePortsSchema,
+    response: resultSchema,
     parameters,
     body: changeSchema,
   }),
@@ -122,8 +130,8 @@ export const portsApi = {
 
 interface PortCommands {
   list(): readonly OpenPort[];
-  /** The following commands throw OverlaydError. */
-  publish(service: ServiceName, ports: ServicePorts): Promise<void>;
+  /** The following commands throw OverlaydError. `publish` resolves to the keys of the changed ports. */
+  publish(service: ServiceName, ports: ServicePorts): Promise<ReadonlySet<string>>;
   unpublish(service: ServiceName, ports: ServicePorts): Promise<void>;
   claim(ports: readonly HostPort[]): Promise<z.infer<typeof claimedSchema>>;
 }
@@ -133,12 +141,12 @@ export function portsRoutes(commands: PortCommands): Route[] {
   return [
     route(portsApi.list, () => commands.list()),
     route(portsApi.publish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
-      await commands.publish({ name, network }, ports);
-      return ports;
+      const changed = await commands.publish({ name, network }, ports);
+      return ports.map((each) => ({ ...each, changed: changed.has(keyOfPort(each)) }));
     }),
     route(portsApi.unpublish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
       await commands.unpublish({ name, network }, ports);
-      return ports;
+      return ports.map((each) => ({ ...each, changed: true }));
     }),
     route(portsApi.claim, ({ body }) => commands.claim(portsOfTexts(body.ports))),
   ];

@@ -37,7 +37,7 @@ export function publishCommand(context: CliContext): Command {
       const mappings = texts.map((text) => readMapping(text, true));
       const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
-      await withClient(options.socket, (client) =>
+      const published = await withClient(options.socket, (client) =>
         client.ask(portsApi.publish, { parameters: { name }, body }),
       );
       const check = await askHosts(options.socket, mappings.map(formatPortRange));
@@ -45,7 +45,7 @@ export function publishCommand(context: CliContext): Command {
         const target = formatSpan(mapping.port, mapping.count);
         return `mesh port ${formatPortRange(mapping)} is forwarded to port ${target} of ${name}`;
       });
-      const json = ports.map((port) => ({ ...port, ...hostFields(check, port) }));
+      const json = published.map((port) => ({ ...port, ...hostFields(check, port) }));
       print(context, options, json, lines);
       for (const line of checkWarnings(check)) context.err(`overlayd: ${printable(line)}\n`);
     });
@@ -63,11 +63,11 @@ export function unpublishCommand(context: CliContext): Command {
       const mappings = texts.map((text) => readMapping(text, false));
       const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
-      await withClient(options.socket, (client) =>
+      const closed = await withClient(options.socket, (client) =>
         client.ask(portsApi.unpublish, { parameters: { name }, body }),
       );
       const lines = mappings.map((mapping) => `port ${formatPortRange(mapping)} is closed`);
-      print(context, options, ports, lines);
+      print(context, options, closed, lines);
     });
 }
 

@@ -35,22 +35,30 @@ export class ServicePublisher {
     this.#options = options;
   }
 
-  /** Opens all ports or none. Throws OverlaydError. */
-  async publish(service: ServiceName, given: readonly Port[]): Promise<void> {
+  /** Opens all ports or none, and resolves to the keys of those that have changed. Throws OverlaydError. */
+  async publish(service: ServiceName, given: readonly Port[]): Promise<Set<string>> {
     const ports = distinct(given);
     const name = service.name.toLowerCase();
     // The mesh networks follow a container's start only after a moment.
     await this.#options.publisher.sync();
     const network = this.#networkOf({ ...service, name });
     const [id = ''] = network.ids;
+    const changed = new Set<string>();
     await this.#options.publisher.openMeshPorts(id, ports, () => {
       for (const port of ports) this.#refuseIfTaken(network, name, port);
       if (new Set([...this.#options.ports().keys(), ...ports.map(keyOfPort)]).size > MESH_PORTS_MAX)
         throw new OverlaydError('OVL_PORTS_MAX', `a cluster has at most ${MESH_PORTS_MAX} mesh ports`, {
           hint: 'Publish fewer ports. "overlayd services" lists the mesh ports.',
         });
+      const own = this.#options.kept
+        .list()
+        .filter((each) => each.name === name && network.ids.has(each.network));
+      for (const port of ports)
+        if (!own.some((record) => isMapping(record, port))) changed.add(keyOfPort(port));
+      // An unchanged port is written too, so that it wins against an earlier change which has not arrived yet.
       this.#options.kept.change(ports.map((port) => recordOf(id, name, port, false)));
     });
+    return changed;
   }
 
   /** Throws OverlaydError. If one of the ports is not published, none is closed. */
@@ -135,6 +143,12 @@ function recordOf(
   isClosed: boolean,
 ): Omit<ServicePortRecord, 'atMs' | 'by'> {
   return { network, protocol: PROTOCOL_NUMBERS[protocol], hostPort, port, name, isClosed };
+}
+
+function isMapping(record: ServicePortRecord, { protocol, hostPort, port }: Port): boolean {
+  return (
+    record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort && record.port === port
+  );
 }
 
 function isNamed({ name, ids }: MeshNetwork, nameOrId: string): boolean {

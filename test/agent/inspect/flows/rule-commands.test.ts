@@ -284,6 +284,22 @@ void tap.test('a change names the containers that it opens, and no others', asyn
   t.strictSame(await opened(), ['worker-1 out all'], 'under deny, a container without a list is closed');
 });
 
+void tap.test('the result says whether the stored rules have changed', async (t) => {
+  const { commands } = await setUp(t, []);
+  const entries = [
+    { name: 'web', allow: ['outside'] },
+    { name: 'db', allow: ['web:80', 'api:5432'] },
+  ];
+  t.equal((await commands.apply('blue', { entries, dryRun: true })).changed, true);
+  t.equal((await commands.apply('blue', { entries })).changed, true);
+  t.equal((await commands.apply('blue', { entries })).changed, false);
+  const shown = parseRuleFile(storedFile(commands.show('blue')), 'stdin');
+  t.equal((await commands.apply('blue', shown)).changed, false, 'the output of show changes nothing');
+  t.equal((await commands.apply('blue', { entries: entries.slice(1) })).changed, true);
+  t.equal((await commands.remove('blue', false)).changed, true);
+  t.equal((await commands.remove('blue', false)).changed, false);
+});
+
 void tap.test('a peer that matches no container is reported with the nearest name', async (t) => {
   const { commands } = await setUp(t, []);
   const { warnings } = await commands.apply('blue', {
