@@ -8,7 +8,8 @@ import { FLOWS } from '../../../proto/state/wire/rpc.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
-import { REQUESTS_AT_ONCE, REQUEST_TIMEOUT_MS, ROWS_MAX, TOTAL_TIMEOUT_MS } from '../listings/collect.ts';
+import { askHosts } from '../listings/ask-hosts.ts';
+import { ROWS_MAX } from '../listings/collect.ts';
 import { WorkBudget } from '../listings/exchange.ts';
 import { pageSchema, requestSchema } from './schemas.ts';
 import type { FlowsRequest, Page } from './schemas.ts';
@@ -55,40 +56,33 @@ export class FlowsExchange extends PeerRpc {
     schema: z.ZodType<R>,
     rowsMax = ROWS_MAX,
   ): Promise<Collected<R>> {
-    const endMs = monotonicMs() + TOTAL_TIMEOUT_MS;
     const results: HostRows<R>[] = [];
-    const failed = new Map<string, 'no-answer' | 'too-many'>();
     const rowsSchema = schema.array();
     let total = 0;
 
-    const read = async (host: string): Promise<void> => {
+    const ask = async (host: string, timeoutMs: () => number): Promise<'all' | 'too-many' | undefined> => {
       for (let cursor: number | undefined = 0; cursor !== undefined;) {
         const beganMs = monotonicMs();
-        if (total >= rowsMax) return void failed.set(host, 'too-many');
-        if (beganMs >= endMs) return void failed.set(host, 'no-answer');
-        const json = await this.call(
-          host,
-          { ...request, cursor },
-          Math.min(REQUEST_TIMEOUT_MS, endMs - beganMs),
-        );
+        if (total >= rowsMax) return 'too-many';
+        if (timeoutMs() === 0) return undefined;
+        const json = await this.call(host, { ...request, cursor }, timeoutMs());
         const page = pageSchema.safeParse(json).data;
         const [offsetMs, delayMs] = [wallMs() - (page?.nowMs ?? 0), monotonicMs() - beganMs];
         const rows = rowsSchema.safeParse(page?.rows).data;
-        if (page === undefined || rows === undefined || (page.next ?? Infinity) <= cursor)
-          return void failed.set(host, 'no-answer');
+        if (page === undefined || rows === undefined || (page.next ?? Infinity) <= cursor) return undefined;
         const isInStep = Math.abs(offsetMs) <= delayMs + CLOCK_ERROR_MS;
         const { lost = 0, losses }: Partial<Page> = cursor === 0 ? page : {};
         results.push({ rows, lost, losses, offsetMs: isInStep ? 0 : offsetMs });
         total += rows.length;
         cursor = page.next;
       }
+      return 'all';
     };
 
-    const queue = hosts.values();
-    const work = async (): Promise<void> => {
-      for (const host of queue) await read(host);
-    };
-    await Promise.all(Array.from({ length: REQUESTS_AT_ONCE }, work));
+    const { answers, unanswered } = await askHosts(hosts, { ask });
+    const failed = new Map<string, 'no-answer' | 'too-many'>();
+    for (const host of unanswered.keys()) failed.set(host, 'no-answer');
+    for (const [host, result] of answers) if (result === 'too-many') failed.set(host, result);
     return { hosts: results, failed };
   }
 }

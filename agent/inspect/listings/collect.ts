@@ -7,14 +7,11 @@
  */
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { NetworkUse } from '../../overlay/networks/schemas.ts';
+import { REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from './ask-hosts.ts';
+import type { HostState } from './ask-hosts.ts';
 import { NETWORKS_PER_REQUEST } from './schemas.ts';
 import type { Gap, Listing, ListingResponse } from './schemas.ts';
 
-/** This many responses of the maximum size fill half of the buffer that all gossip streams share. */
-export const REQUESTS_AT_ONCE = 8;
-export const REQUEST_TIMEOUT_MS = 4_000;
-/** The total timeout is below the 15 s that clients of the admin API wait. */
-export const TOTAL_TIMEOUT_MS = 10_000;
 export const ROWS_MAX = 100_000;
 /** A message names at most this many hosts. */
 const NAMED_MAX = 4;
@@ -28,7 +25,7 @@ export interface ListedNetwork {
 
 export interface Source<R> {
   /** Whether a host can respond to listing requests, and if not, why. */
-  stateOf(host: string): 'answers' | 'older-version' | 'host-down';
+  stateOf(host: string): HostState;
   ask(host: string, vnis: number[], timeoutMs: number): Promise<ListingResponse | undefined>;
   /** Validates the rows of a response. Returns undefined if they are malformed. */
   read(rows: readonly unknown[], network: string): readonly R[] | undefined;
@@ -41,14 +38,17 @@ export async function collect<R>(networks: readonly ListedNetwork[], source: Sou
   const rows: R[] = [];
   const missing: Gap[] = [];
 
-  const request = async (host: string, asked: readonly ListedNetwork[]): Promise<void> => {
-    const timeoutMs = Math.min(REQUEST_TIMEOUT_MS, endMs - monotonicMs());
+  const request = async (
+    host: string,
+    asked: readonly ListedNetwork[],
+    timeoutMs: number,
+  ): Promise<true | undefined> => {
     const response = await source.ask(
       host,
       asked.map(({ vni }) => vni),
       timeoutMs,
     );
-    let isUseful = false;
+    let isUseful: true | undefined;
     for (const network of asked) {
       const part = response?.find(({ vni }) => vni === network.vni);
       const found = part && source.read(part.rows, network.name);
@@ -59,14 +59,18 @@ export async function collect<R>(networks: readonly ListedNetwork[], source: Sou
       pending.delete(network);
       isUseful = true;
     }
-    if (!isUseful) failed.add(host);
+    return isUseful;
   };
 
   const canAsk = (host: string): boolean => !failed.has(host) && source.stateOf(host) === 'answers';
   while (rows.length < ROWS_MAX && monotonicMs() < endMs) {
     const round = assign(pending, canAsk);
     if (round.size === 0) break;
-    await Promise.all(Array.from(round, ([host, asked]) => request(host, asked)));
+    const result = await askHosts(round.keys(), {
+      ask: (host, timeoutMs) => request(host, round.get(host)!, timeoutMs()),
+      totalMs: endMs - monotonicMs(),
+    });
+    for (const host of result.unanswered.keys()) failed.add(host);
   }
   for (const network of pending)
     missing.push(...(rows.length < ROWS_MAX ? unanswered(network, source) : [tooMany(network)]));
@@ -100,7 +104,7 @@ export function downHosts({ name, uses }: ListedNetwork): Gap[] {
 }
 
 function unanswered({ name, uses }: ListedNetwork, source: Pick<Source<unknown>, 'stateOf'>): Gap[] {
-  const having = (state: ReturnType<typeof source.stateOf>): NetworkUse[] =>
+  const having = (state: HostState): NetworkUse[] =>
     uses.filter((use) => !use.away && mayHaveContainers(use) && source.stateOf(use.host) === state);
   const there = 'Run this command on one of them.';
   return [

@@ -19,13 +19,13 @@ import { serviceSchema } from '../../overlay/services/schemas.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import type { ServicesFeature } from '../../overlay/services/feature.ts';
 import { listingsApi } from './api.ts';
+import { SMALL_REQUESTS_AT_ONCE, askHosts } from './ask-hosts.ts';
 import { collect, downHosts } from './collect.ts';
 import type { ListedNetwork, Source } from './collect.ts';
 import { matchingContainers } from './container-filter.ts';
 import { ListingExchange } from './exchange.ts';
 import { hostState, listingTransport, notReadyGaps } from './hosts.ts';
 import type { ListingHosts } from './hosts.ts';
-import { checkMeshPorts } from './mesh-port-check.ts';
 import { NAMES_MAX, filterSchema } from './schemas.ts';
 import type { ClosedPorts, Filter, Gap, Listing, ListingRequest, Row } from './schemas.ts';
 
@@ -103,14 +103,20 @@ export class ListingsFeature implements Feature {
     return { closed: this.#options.ports.closedAmong(portsOfTexts(ports)) };
   }
 
-  #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
+  /** Asks every host which of these mesh ports it does not open. */
+  async #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
     const { gossip, hosts } = this.#options;
     const { name: self } = gossip.swim.self;
-    return checkMeshPorts([...new Set([self, ...hosts()])], {
+    const { answers, unanswered } = await askHosts([self, ...hosts()], {
       stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, CAPABILITY.meshPortCheck)),
       ask: async (host, timeoutMs) =>
-        host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs),
+        host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs()),
+      atOnce: SMALL_REQUESTS_AT_ONCE,
     });
+    return {
+      closed: [...answers].flatMap(([host, { closed }]) => closed.map((range) => ({ host, ...range }))),
+      unknown: Array.from(unanswered, ([host, reason]) => ({ host, reason })),
+    };
   }
 
   async #list<R extends Row>(

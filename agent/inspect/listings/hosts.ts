@@ -7,6 +7,7 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
 import { NOT_READY } from '../../cluster/gossip/readiness.ts';
 import type { NotReady } from '../../cluster/gossip/readiness.ts';
+import type { HostState } from './ask-hosts.ts';
 import type { Gap } from './schemas.ts';
 
 export interface ListingHosts {
@@ -30,11 +31,7 @@ export function listingTransport({ gossip, identities, log }: Omit<ListingHosts,
 }
 
 /** Whether a host can respond to requests that need the capability, and if not, why. */
-export function hostState(
-  { swim }: ListingHosts['gossip'],
-  host: string,
-  capability: number,
-): 'answers' | 'older-version' | 'host-down' {
+export function hostState({ swim }: ListingHosts['gossip'], host: string, capability: number): HostState {
   const member = swim.member(host);
   if (member?.state !== 'alive' && member?.state !== 'suspect') return 'host-down';
   const { capabilities = 0 } = decodeMeta(member.meta) ?? {};

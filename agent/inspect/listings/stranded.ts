@@ -7,14 +7,14 @@ import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
 import { STOPPED } from '../../../proto/state/wire/rpc.ts';
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
-import { monotonicMs } from '../../platform/base/clock.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import { stoppedContainersSchema } from '../../overlay/networks/schemas.ts';
 import type { Stranded } from '../../overlay/networks/schemas.ts';
 import type { StoppedSource } from '../../runtimes/engine-api/stopped.ts';
-import { REQUESTS_AT_ONCE, REQUEST_TIMEOUT_MS, TOTAL_TIMEOUT_MS } from './collect.ts';
+import { REQUEST_TIMEOUT_MS, SMALL_REQUESTS_AT_ONCE, askHosts } from './ask-hosts.ts';
+import type { HostAnswers } from './ask-hosts.ts';
 import { WorkBudget } from './exchange.ts';
 import { hostState, listingTransport } from './hosts.ts';
 import type { ListingHosts } from './hosts.ts';
@@ -58,7 +58,8 @@ export class StrandedSearch {
   /** Call it before the removal, which also removes Docker's networks. Never rejects. */
   async find({ id, aliases, value: { name } }: ResolvedNetwork): Promise<Stranded> {
     const request = { name, ids: [id, ...aliases] };
-    const responses = [...(await this.#collect(request))].sort(([a], [b]) => (a < b ? -1 : 1));
+    const { answers, unanswered } = await this.#collect(request);
+    const incomplete = [...answers].flatMap(([host, { isComplete }]) => (isComplete ? [] : host));
     return {
       ports: this.#options
         .ports()
@@ -70,8 +71,8 @@ export class StrandedSearch {
           port,
           protocol: protocol === PROTOCOL_NUMBERS.udp ? 'udp' : 'tcp',
         })),
-      stopped: responses.flatMap(([host, { stopped }]) => stopped.map((each) => ({ host, ...each }))),
-      unknownHosts: responses.flatMap(([host, { isComplete }]) => (isComplete ? [] : host)),
+      stopped: [...answers].flatMap(([host, { stopped }]) => stopped.map((each) => ({ host, ...each }))),
+      unknownHosts: [...incomplete, ...unanswered.keys()].sort(),
     };
   }
 
@@ -79,24 +80,18 @@ export class StrandedSearch {
     this.#rpc.close();
   }
 
-  async #collect(request: Request): Promise<Map<string, Response>> {
+  #collect(request: Request): Promise<HostAnswers<Response>> {
     const { gossip, identities, knownHosts } = this.#options;
     const self = gossip.swim.self.name;
     const others = [...otherMembers(gossip.swim).map(({ name }) => name), ...knownHosts()];
-    const queue = new Set([self, ...others.filter((host) => !identities.isVoidName(host))]).values();
-    const responses = new Map<string, Response>();
-    const endMs = monotonicMs() + TOTAL_TIMEOUT_MS;
-    const ask = async (host: string): Promise<Response> => {
-      if (host === self) return this.#local(request);
-      const leftMs = Math.min(REQUEST_TIMEOUT_MS, endMs - monotonicMs());
-      if (leftMs <= 0 || hostState(gossip, host, RESPONDS) !== 'answers') return UNKNOWN;
-      return responseSchema.safeParse(await this.#rpc.call(host, request, leftMs)).data ?? UNKNOWN;
-    };
-    const work = async (): Promise<void> => {
-      for (const host of queue) responses.set(host, await ask(host));
-    };
-    await Promise.all(Array.from({ length: REQUESTS_AT_ONCE }, work));
-    return responses;
+    return askHosts([self, ...others.filter((host) => !identities.isVoidName(host))], {
+      stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, RESPONDS)),
+      ask: async (host, timeoutMs) =>
+        host === self
+          ? this.#local(request)
+          : responseSchema.safeParse(await this.#rpc.call(host, request, timeoutMs())).data,
+      atOnce: SMALL_REQUESTS_AT_ONCE,
+    });
   }
 
   async #local(request: Request): Promise<Response> {

@@ -4,10 +4,10 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
+import { askHosts } from '../../../../agent/inspect/listings/ask-hosts.ts';
 import { collect, downHosts } from '../../../../agent/inspect/listings/collect.ts';
 import type { ListedNetwork, Source } from '../../../../agent/inspect/listings/collect.ts';
 import { ListingExchange } from '../../../../agent/inspect/listings/exchange.ts';
-import { checkMeshPorts } from '../../../../agent/inspect/listings/mesh-port-check.ts';
 import type { ListingRequest, Row } from '../../../../agent/inspect/listings/schemas.ts';
 import type { NetworkUse } from '../../../../agent/overlay/networks/schemas.ts';
 import { LISTING, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
@@ -135,17 +135,25 @@ void tap.test('malformed requests and rejected hosts get no answer', async (t) =
   t.strictSame(answered, ['h2']);
 });
 
-void tap.test('a check of mesh ports names the hosts that give no response as unknown', async (t) => {
-  const check = await checkMeshPorts(['up', 'silent', 'old', 'down'], {
+void tap.test('each host is asked once, and has an answer or the reason for none', async (t) => {
+  const asked: string[] = [];
+  const { answers, unanswered } = await askHosts(['up', 'silent', 'old', 'down', 'up'], {
     stateOf: (host) => cluster([]).source.stateOf(host),
-    ask: async (host) => (host === 'silent' ? undefined : closedPorts(['22/tcp'])),
+    ask: async (host) => (asked.push(host) && host === 'silent' ? undefined : 7),
   });
-  t.strictSame(check, {
-    closed: [{ host: 'up', ports: '22/tcp', reason: 'in-use' }],
-    unknown: [
-      { host: 'down', reason: 'host-down' },
-      { host: 'old', reason: 'older-version' },
-      { host: 'silent', reason: 'no-answer' },
+  t.strictSame(asked, ['up', 'silent']);
+  t.strictSame([...answers], [['up', 7]]);
+  t.strictSame(
+    [...unanswered],
+    [
+      ['down', 'host-down'],
+      ['old', 'older-version'],
+      ['silent', 'no-answer'],
     ],
-  });
+  );
+});
+
+void tap.test('no host is asked after the total time', async (t) => {
+  const { unanswered } = await askHosts(['up'], { ask: async () => 7, totalMs: 0 });
+  t.strictSame([...unanswered], [['up', 'no-answer']]);
 });
