@@ -15,6 +15,7 @@ const EXEMPT = {
   'POST /v1/leave': 'lasts until a restart',
   'POST /v1/peers/:name/ping': 'changes nothing',
   'DELETE /v1/docker/networks': 'changes only Docker on this host',
+  'POST /v1/doctor/others': 'changes nothing',
   'POST /v1/mesh-ports/check': 'changes nothing',
   'POST /v1/mesh-ports/claim': 'concerns only this host; occupied-ports.test.ts has its failed write',
   'POST /v1/cni': 'calls the attach API',

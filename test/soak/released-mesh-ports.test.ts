@@ -27,6 +27,10 @@ rootTest(
       0: { closedOn: undefined, unknownOn: [{ host: 'h2', reason: 'older-version' }] },
     });
     t.equal(await serverAt(client, home, 23), 'git');
+    t.match(await server.client('doctor', '--all'), {
+      status: 1,
+      stdout: /was not checked: it runs an older version of overlayd\n +On h2\n/,
+    });
 
     await released.stop();
     const upgraded = (daemons[1] = home.startDaemon({ args }));

@@ -64,6 +64,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
   const newer = config.wireVersion > TUNNEL_VERSIONS.min ? CAPABILITY.echo | relaying : 0;
   const capabilities =
     CAPABILITY.relocation |
+    CAPABILITY.doctor |
     CAPABILITY.listing |
     CAPABILITY.meshPortCheck |
     CAPABILITY.adoptable |

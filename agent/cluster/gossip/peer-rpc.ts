@@ -13,8 +13,14 @@ export interface RpcTransport {
   readonly log: Pick<Log, 'debug'>;
 }
 
-/** Gets the parsed JSON of a request. The request gets no response if this throws or returns undefined. */
-export type Responder = (request: unknown) => object | undefined | Promise<object | undefined>;
+/**
+ * Gets the parsed JSON of a request. The request gets no response if this throws or returns undefined.
+ *
+ * `asker` is the member that has announced the request's source address. Requests are not signed, so another
+ * holder of the gossip key who can send from that address can use the name. The response goes to the member's
+ * announced address.
+ */
+export type Responder = (request: unknown, asker: string) => object | undefined | Promise<object | undefined>;
 
 interface Waiting {
   readonly host: string;
@@ -78,7 +84,7 @@ export class PeerRpc implements MessageListener {
       if (waiting?.host === from) waiting.end(JSON.parse(text));
       return;
     }
-    const response = await this.#respond(JSON.parse(text));
+    const response = await this.#respond(JSON.parse(text), from);
     if (response === undefined) return;
     const message = { type: 'response', id, text: JSON.stringify(response) } as const;
     this.#transport.send(from, encodeRpc(this.#procedure, message));

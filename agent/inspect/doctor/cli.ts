@@ -3,17 +3,20 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { foldWorstFirst } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { colourer, printJson, printable, renderTable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
+import type { Group, GroupedFinding } from './all-hosts.ts';
 
 const DOCKER_SOCKET = '/var/run/docker.sock';
 const EFFECTS_SHOWN = 4;
 
 interface DoctorOptions extends ClientOptions {
+  readonly all?: true;
   readonly config?: string;
   readonly dockerSocket?: string;
 }
@@ -21,9 +24,11 @@ interface DoctorOptions extends ClientOptions {
 export function doctorCommand(context: CliContext): Command {
   return clientVerb('doctor', 'find problems and how to fix them; works without a running daemon', [
     'overlayd doctor',
+    'overlayd doctor --all',
     'overlayd doctor -o json | jq ".[] | select(.severity == \\"error\\")"',
     'overlayd doctor --config /etc/overlayd/overlayd.yaml',
   ])
+    .option('--all', 'also ask all other hosts for their findings, and group the equal ones')
     .addOption(
       new Option(
         '--config <FILE>',
@@ -37,7 +42,7 @@ export function doctorCommand(context: CliContext): Command {
     .action(async (options: DoctorOptions) => {
       const { examine } = await import('./examine.ts');
       const { degraded } = await import('../../platform/base/finding.ts');
-      const findings = await withClient(options.socket, (client) =>
+      const own = await withClient(options.socket, (client) =>
         examine({
           client,
           environment: context.environment,
@@ -46,8 +51,11 @@ export function doctorCommand(context: CliContext): Command {
           defaultDockerSocket: dockerHost(context.environment['DOCKER_HOST']),
         }),
       );
+      const { grouped, withOtherHosts } = await import('./all-hosts.ts');
+      const all = options.all && (await withClient(options.socket, (client) => withOtherHosts(client, own)));
+      const findings = all ?? own;
       if (options.output === 'json') printJson(context, findings);
-      else print(context, options, findings);
+      else print(context, options, all ? grouped(all) : foldWorstFirst(own));
       if (degraded(findings)) context.exitCode = EXIT.failed;
     });
 }
@@ -57,19 +65,22 @@ function dockerHost(url: string | undefined): string {
 }
 
 /** Most severe first, each cause with its effects. The fix is on a separate line, for copying. */
-function print(context: CliContext, options: ClientOptions, findings: readonly Finding[]): void {
-  const groups = foldWorstFirst(findings);
+function print(context: CliContext, options: DoctorOptions, groups: readonly Group[]): void {
   if (options.output === 'wide') {
     const rows = groups.flatMap(({ cause, effects }) => [
       cause,
-      ...effects.map((effect) => ({ ...effect, cure: `This is an effect of "${cause.check}" above.` })),
+      ...effects.map((effect) => ({
+        ...effect,
+        cure: `This is an effect of "${printable(cause.check)}" above.`,
+      })),
     ]);
-    context.out(renderTable(rows, columns(context), options));
+    context.out(renderTable(rows, columns(context, options), options));
   } else {
     const colour = severityColour(context);
     for (const { cause, effects } of groups) {
       context.out(`${colour(cause.severity)} ${printable(cause.check)}: ${printable(cause.what)}\n`);
-      for (const line of [cause.cure ?? [], effectLines(effects)].flat())
+      const hosts = cause.hosts ? `On ${listed(cause.hosts)}` : [];
+      for (const line of [hosts, cause.cure ?? [], effectLines(effects, options)].flat())
         context.out(`        ${printable(line)}\n`);
     }
   }
@@ -83,11 +94,17 @@ function print(context: CliContext, options: ClientOptions, findings: readonly F
   );
 }
 
-function effectLines(effects: readonly Finding[]): string[] {
+function effectLines(effects: readonly GroupedFinding[], { all }: DoctorOptions): string[] {
   if (effects.length === 0) return [];
-  const lines = effects.slice(0, EFFECTS_SHOWN).map(({ check, what }) => `- ${check}: ${what}`);
+  const lines = effects
+    .slice(0, EFFECTS_SHOWN)
+    .map(({ check, what, hosts }) => `- ${check}${hosts ? ` on ${listed(hosts, 3)}` : ''}: ${what}`);
   const rest = effects.length - lines.length;
-  return ['Effects:', ...lines, ...(rest > 0 ? [`- ${rest} more; "overlayd doctor -o wide" lists all`] : [])];
+  return [
+    'Effects:',
+    ...lines,
+    ...(rest > 0 ? [`- ${rest} more; "overlayd doctor${all ? ' --all' : ''} -o wide" lists all`] : []),
+  ];
 }
 
 function counted(count: number, what: string): string {
@@ -100,12 +117,17 @@ function severityColour(context: CliContext): (severity: Finding['severity']) =>
   return (severity) => colour(COLOURS[severity], `[${severity}]`.padEnd(7));
 }
 
-function columns(context: CliContext): Column<Finding>[] {
+function columns(context: CliContext, { all }: DoctorOptions): Column<GroupedFinding>[] {
+  const hosts: Column<GroupedFinding> = {
+    title: 'HOSTS',
+    value: (row) => printable(row.hosts?.join(',') ?? ''),
+  };
   const colour = severityColour(context);
   return [
     { title: 'SEVERITY', value: ({ severity }) => colour(severity).trim() },
     { title: 'CHECK', value: ({ check }) => printable(check) },
     { title: 'WHAT', value: ({ what }) => printable(what) },
     { title: 'CURE', value: ({ cure }) => cure && printable(cure) },
+    ...(all ? [hosts] : []),
   ];
 }

@@ -11,7 +11,7 @@ import { paced } from '../flows/merge.ts';
 import type { FlowListing, PolicyListing } from '../flows/schemas.ts';
 import type { Ask } from './ask.ts';
 import { FlowGraph } from './flow-graph.ts';
-import { Kept, busyMs } from './kept.ts';
+import { Kept, busyMs } from '../../platform/base/kept.ts';
 import { judgeFlows } from './present-rules.ts';
 import type { JudgedFlow, StoredByNetwork } from './present-rules.ts';
 import { OVERDUE_MS, gapTexts } from './remote.ts';

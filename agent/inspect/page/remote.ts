@@ -11,7 +11,7 @@ import type { Service } from '../../overlay/services/schemas.ts';
 import { listingsApi } from '../listings/api.ts';
 import type { Gap, Row } from '../listings/schemas.ts';
 import type { Ask } from './ask.ts';
-import { Kept, busyMs } from './kept.ts';
+import { Kept, busyMs } from '../../platform/base/kept.ts';
 import { some } from './rows.ts';
 import type { Some } from './view.ts';
 

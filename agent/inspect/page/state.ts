@@ -15,7 +15,7 @@ import { askRoutes } from './ask.ts';
 import type { Ask } from './ask.ts';
 import { FlowLists } from './flows.ts';
 import { Inventory } from './inventory.ts';
-import { Kept } from './kept.ts';
+import { Kept } from '../../platform/base/kept.ts';
 import { RemoteLists } from './remote.ts';
 import { endpointsOf, hostRows, networkRows, outsideHost, outsideNetwork } from './rows.ts';
 import { Searchable } from './search.ts';

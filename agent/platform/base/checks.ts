@@ -276,6 +276,10 @@ export const CHECKS = {
     'Podman created an unencrypted network in a cluster that has encrypted ones, perhaps through a misspelt name or a dropped option.',
     'Confirm or remove the network as the finding says; see [Podman](../reference/podman.md#encrypted-networks).',
   ],
+  unchecked: [
+    '`overlayd doctor --all` lacks findings of a host, because the host is down, sent no response, runs 0.4.0 or earlier, or has too many. As a note: some checks cover only this host.',
+    'Run `overlayd doctor` on that host.',
+  ],
   version: [
     'Another host runs an incompatible version of overlayd.',
     'Upgrade the host with the older version.',

@@ -40,7 +40,7 @@ export function sorted(findings: readonly Finding[]): Finding[] {
 
 const SEVERITY_ORDER = { error: 0, warn: 1, info: 2 } as const;
 
-function worstFirst(findings: readonly Finding[]): Finding[] {
+export function worstFirst<T extends Finding>(findings: readonly T[]): T[] {
   return findings.toSorted((a, b) => SEVERITY_ORDER[a.severity] - SEVERITY_ORDER[b.severity]);
 }
 

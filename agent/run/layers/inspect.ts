@@ -1,14 +1,18 @@
 /** Opens the inspect layer: the features that show users what the other layers do. */
+import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
+import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
 import { CaptureFeature } from '../../inspect/capture/feature.ts';
-import { doctorRoutes } from '../../inspect/doctor/api.ts';
+import { doctorApi, doctorRoutes } from '../../inspect/doctor/api.ts';
 import { interfaceFindings } from '../../inspect/doctor/interface-checks.ts';
+import { OtherHosts } from '../../inspect/doctor/other-hosts.ts';
 import { backendFindings } from '../../inspect/doctor/policy-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
 import { knownHosts } from '../../inspect/explain/hosts.ts';
 import { explainNetworks } from '../../inspect/explain/networks.ts';
 import { FlowsFeature } from '../../inspect/flows/feature.ts';
 import { ListingsFeature } from '../../inspect/listings/feature.ts';
+import { hostState, listingTransport } from '../../inspect/listings/hosts.ts';
 import { StatusFeature } from '../../inspect/status/feature.ts';
 import { configApi } from '../config-api.ts';
 import type { RuntimesLayer } from './runtimes.ts';
@@ -109,5 +113,23 @@ export function openInspect(below: RuntimesLayer): void {
     },
   });
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
-  features.add({ routes: doctorRoutes(() => features.findings()) });
+  const otherHosts = new OtherHosts({
+    ...listingTransport(listing),
+    // A daemon that stops without containers leaves the gossip, and its host stays a member.
+    hosts: () =>
+      [...hosts(), ...cluster.node.members().keys()].filter(
+        (name) => name !== swim.self.name && !state.identities.isVoidName(name),
+      ),
+    stateOf: (host) => hostState(gossip, host, CAPABILITY.doctor),
+    isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
+    async findings() {
+      const why = notReady();
+      return [...(why === undefined ? [] : [notReadyFinding(why)]), ...(await features.findings())];
+    },
+  });
+  gossip.onMessages(otherHosts);
+  features.add({
+    routes: [...doctorRoutes(() => features.findings()), route(doctorApi.others, () => otherHosts.collect())],
+    close: () => otherHosts.close(),
+  });
 }

@@ -62,6 +62,15 @@ export const STOPPED: Procedure = {
   response: { kind: 31, maxBytes: 256 << 10 },
 };
 
+/**
+ * Asks for a daemon's findings (agent/inspect/doctor/other-hosts.ts). The messages travel over TCP, and only to
+ * hosts with the capability `doctor`.
+ */
+export const DOCTOR: Procedure = {
+  request: { kind: 32, maxBytes: 256 },
+  response: { kind: 33, maxBytes: 64 << 10 },
+};
+
 export function isRpcMessage({ request, response }: Procedure, bytes: Uint8Array): boolean {
   const isKind = bytes[2] === request.kind || bytes[2] === response.kind;
   return bytes[0] === STATE_MAGIC && bytes[1] === STATE_VERSION && isKind;

@@ -93,6 +93,7 @@ function columns(context: CliContext, peers: readonly Peer[]): Column<Peer>[] {
       wide: true,
       value: ({ loss }) => (loss === undefined ? undefined : `${(loss * 100).toFixed(1)} %`),
     },
+    { title: 'VERSION', value: ({ version }) => version && printable(version) },
     { title: 'NETWORKS', spare: true, value: ({ networks }) => printable(networks.join(',')) },
   ];
 }

@@ -8,7 +8,7 @@ import { createLog } from '../../../../agent/platform/base/log.ts';
 import { route } from '../../../../agent/platform/api/route.ts';
 import type { Route } from '../../../../agent/platform/api/route.ts';
 import { captureApi } from '../../../../agent/inspect/capture/api.ts';
-import { doctorRoutes } from '../../../../agent/inspect/doctor/api.ts';
+import { doctorApi, doctorRoutes } from '../../../../agent/inspect/doctor/api.ts';
 import { adoptionRoutes } from '../../../../agent/cluster/enrolment/adoption-api.ts';
 import { explainApi } from '../../../../agent/inspect/explain/api.ts';
 import { flowsApi, rulesApi } from '../../../../agent/inspect/flows/api.ts';
@@ -191,7 +191,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({
       list: () => [],
-      publish: async () => undefined,
+      publish: async () => new Set(),
       unpublish: async () => undefined,
       claim: async () => [],
     }),
@@ -210,6 +210,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       legs: [{ host: 'host-a', network: 'overlay', outcome: 'delivered' as const, to: 'web' }],
     })),
     ...doctorRoutes(() => view.doctor()),
+    route(doctorApi.others, () => []),
     route(configApi.show, () => [
       { key: 'join', value: ['192.0.2.1', 'host-b:7946'], from: '--join' },
       { key: 'gossip-port', value: 8000, from: '/etc/overlayd/overlayd.yaml:3:1' },

@@ -3,7 +3,7 @@
  * share of the daemon's time, however many requests arrive.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { monotonicMs } from '../../platform/base/clock.ts';
+import { monotonicMs } from './clock.ts';
 
 /** A result is cached for at least this multiple of the time that the read took. */
 const REST = 20;

@@ -1,5 +1,5 @@
 import tap from 'tap';
-import { Kept } from '../../../../agent/inspect/page/kept.ts';
+import { Kept } from '../../../../agent/platform/base/kept.ts';
 
 void tap.test('nothing is read while nobody asks, and once for all who ask', async (t) => {
   let now = 0;

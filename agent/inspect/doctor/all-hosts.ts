@@ -1,0 +1,75 @@
+/** For the command `overlayd doctor --all`: joins the findings of all hosts, and groups the equal ones. */
+import { hostname } from 'node:os';
+import { getOrInsert } from '../../../proto/maps.ts';
+import type { ApiClient } from '../../platform/api/client.ts';
+import { foldWorstFirst } from '../../platform/base/causes.ts';
+import type { Folded } from '../../platform/base/causes.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import { worstFirst } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { statusApi } from '../status/api.ts';
+import { doctorApi } from './api.ts';
+
+/** In JSON, a finding has its one host. In a group, it has all hosts with an equal finding. */
+export type HostFinding = Finding & { readonly host: string };
+export type GroupedFinding = Finding & { readonly hosts?: readonly string[] };
+
+export interface Group extends Folded {
+  readonly cause: GroupedFinding;
+  readonly effects: readonly GroupedFinding[];
+}
+
+/** The command examines these itself (examine.ts), so other daemons cannot report them. */
+const ONLY_HERE: Finding = {
+  check: 'unchecked',
+  severity: 'info',
+  what: "Docker's settings, the systemd units and firewalld were checked only on this host",
+  cure: 'To check them on another host, run "overlayd doctor" there.',
+};
+
+/** `own` are the findings of this host. They come first. */
+export async function withOtherHosts(client: ApiClient, own: readonly Finding[]): Promise<HostFinding[]> {
+  let self = hostname();
+  const here = (note: Finding): HostFinding[] => [...own, note].map((each) => ({ ...each, host: self }));
+  try {
+    self = (await client.ask(statusApi.status)).node;
+    const shared = await client.ask(doctorApi.others);
+    const others = shared.flatMap(({ hosts, ...finding }) => hosts.map((host) => ({ ...finding, host })));
+    return [...here(ONLY_HERE), ...others.sort((a, b) => (a.host < b.host ? -1 : Number(a.host > b.host)))];
+  } catch (error) {
+    if (!(error instanceof OverlaydError)) throw error;
+    const why = error.code === 'OVL_NO_SUCH_ROUTE' ? 'the running daemon is too old' : error.message;
+    const cure = 'Run this command on a host whose daemon is running and up to date.';
+    return here({ check: 'unchecked', severity: 'warn', what: `no other host was checked: ${why}`, cure });
+  }
+}
+
+/**
+ * Folds the findings of each host, because a cause on one host explains nothing on another. Then joins equal
+ * causes, and the equal effects of each. The most severe group comes first.
+ */
+export function grouped(findings: readonly HostFinding[]): Group[] {
+  const byHost = new Map<string, HostFinding[]>();
+  for (const finding of findings) getOrInsert(byHost, finding.host, () => []).push(finding);
+  const groups = new Map<string, { causes: HostFinding[]; effects: HostFinding[] }>();
+  for (const { cause, effects } of [...byHost.values()].flatMap((own) => foldWorstFirst(own))) {
+    const group = getOrInsert(groups, keyOf(cause), () => ({ causes: [], effects: [] }));
+    group.causes.push(cause as HostFinding);
+    group.effects.push(...(effects as HostFinding[]));
+  }
+  const all = Array.from(groups.values(), ({ causes, effects }) => ({ ...joined(causes)[0]!, effects }));
+  return worstFirst(all).map(({ effects, ...cause }) => ({ cause, effects: joined(effects) }));
+}
+
+/** Equal findings become one, with the text of the most severe. */
+function joined(findings: readonly HostFinding[]): GroupedFinding[] {
+  const equal = new Map<string, { first: Finding; hosts: Set<string> }>();
+  for (const { host, ...first } of worstFirst(findings))
+    getOrInsert(equal, keyOf(first), () => ({ first, hosts: new Set<string>() })).hosts.add(host);
+  return Array.from(equal.values(), ({ first, hosts }) => ({ ...first, hosts: [...hosts].sort() }));
+}
+
+/** Each host notices an event, such as the failure of a peer, at another time, so times do not count. */
+function keyOf({ check, what, cure }: Finding): string {
+  return JSON.stringify([check, what.replaceAll(/\d{4}-\d\d-\d\dT[\d:.]{5,12}Z/g, ''), cure]);
+}
