@@ -30,8 +30,9 @@ export class Estimate {
 
   /**
    * Records the result of a probe that was small enough to pass, and returns its number for `arrivedLate`.
-   * Probes before the first answer do not count, because the peer may not have known this host, or a router or
-   * relay was not ready. An idle path has so few probes that one of them would show as loss for many minutes.
+   * Probes before the first answer do not count, because the peer may not have known this host, or a router
+   * or relay was not ready. An idle path has so few probes that one of them would show as loss for many
+   * minutes.
    */
   note(wasAnswered: boolean): number | undefined {
     if (this.#rttMs === undefined) return undefined;

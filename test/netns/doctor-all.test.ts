@@ -46,4 +46,11 @@ netnsTest('one host checks the whole cluster', HOME_PROGRAMS, async (t) => {
     stdout: new RegExp(`was not checked: it is down.* ${names[2]}\\n`),
   });
   t.match(await b.client('doctor', '--all'), { status: 1, stdout: /no other host was checked/ });
+
+  await start({ host: b.host }, ['--node-name', 'renamed']);
+  await until('the host is checked under its new name only', WAIT_MS, async () => {
+    const findings = await allFindings(a);
+    const checked = new Set(findings.map(({ host }) => host));
+    return checked.has('renamed') && !checked.has(b.host.name);
+  });
 });

@@ -31,6 +31,7 @@ const QUICK = [
  * the most CPU time, and would put the quick suite over its budget.
  */
 const NOT_QUICK = [
+  /^test\/agent\/inspect\/doctor\/other-hosts\./,
   /^test\/agent\/platform\/cli\/(completion|verbs)\./,
   /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
   /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|return-path|services-members|services-udp|short-connections)\./,

@@ -1,8 +1,8 @@
 /**
  * For `overlayd doctor --all`: collects the findings of the other daemons, and responds to their requests.
  *
- * A response is untrusted text. Its size and form are checked, and its control characters are replaced. It cannot
- * name the host that it is about. A host without a valid response gets a finding that says so.
+ * A response is untrusted text. Its size and form are checked, and its control characters are replaced. It
+ * cannot name the host that it is about. A host without a valid response gets a finding that says so.
  */
 import { z } from 'zod';
 import { DOCTOR } from '../../../proto/state/wire/rpc.ts';
@@ -27,7 +27,9 @@ export interface OtherHostsOptions extends RpcTransport {
   readonly findings: () => Promise<readonly Finding[]>;
 }
 
-/** The checks may open connections, so their result is cached, and a host gets more time than for a listing. */
+/**
+ * The checks may open connections, so their result is cached, and a host gets more time than for a listing.
+ */
 const CACHED_MS = 10_000;
 const REQUEST_MS = 8_000;
 /** Clients of the admin API wait 120 s for the response to a POST request. */

@@ -1,6 +1,6 @@
 /**
- * Asks many hosts, a few at a time and within a total time. Every host gets a result: its answer, or the reason
- * why it has none.
+ * Asks many hosts, a few at a time and within a total time. Every host gets a result: its answer, or the
+ * reason why it has none.
  */
 import { monotonicMs } from '../../platform/base/clock.ts';
 

@@ -55,7 +55,8 @@ export class ServicePublisher {
         .filter((each) => each.name === name && network.ids.has(each.network));
       for (const port of ports)
         if (!own.some((record) => isMapping(record, port))) changed.add(keyOfPort(port));
-      // An unchanged port is written too, so that it wins against an earlier change which has not arrived yet.
+      // An unchanged port is written too, so that it wins against an earlier change which has not arrived
+      // yet.
       this.#options.kept.change(ports.map((port) => recordOf(id, name, port, false)));
     });
     return changed;

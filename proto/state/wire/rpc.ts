@@ -63,8 +63,8 @@ export const STOPPED: Procedure = {
 };
 
 /**
- * Asks for a daemon's findings (agent/inspect/doctor/other-hosts.ts). The messages travel over TCP, and only to
- * hosts with the capability `doctor`.
+ * Asks for a daemon's findings (agent/inspect/doctor/other-hosts.ts). The messages travel over TCP, and only
+ * to hosts with the capability `doctor`.
  */
 export const DOCTOR: Procedure = {
   request: { kind: 32, maxBytes: 256 },
