@@ -28,20 +28,13 @@ const servicePortSchema = z.object({
   protocol: z.enum(['tcp', 'udp']),
   hostPort: port.describe('The port on every ingress host'),
   port: port.describe('The port on which the containers listen'),
+  changed: z.boolean().optional().describe('In a response: the command has changed this port'),
 });
 named('ServicePort', servicePortSchema);
 /** The limit of ports in one command. */
 export const COMMAND_PORTS_MAX = 256;
 const servicePortsSchema = z.array(servicePortSchema).min(1).max(COMMAND_PORTS_MAX);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
-const resultSchema = z.array(
-  named(
-    'ServicePortResult',
-    servicePortSchema.extend({
-      changed: z.boolean().optional().describe('The command has changed this port'),
-    }),
-  ),
-);
 const changeSchema = z.strictObject({
   network: z.string().optional().describe('Required if several networks have the name'),
   ports: servicePortsSchema,
@@ -80,7 +73,7 @@ named('MeshPortCheck', checkSchema);
 const claimedSchema = z.array(
   named(
     'ClaimedPort',
-    servicePortSchema.omit({ port: true }).extend({
+    servicePortSchema.omit({ port: true, changed: true }).extend({
       state: z
         .string()
         .describe(`open, unpublished, or the reason why the port is closed: ${CLOSED_REASONS}`),
@@ -100,7 +93,7 @@ export const portsApi = {
     method: 'POST',
     path: '/v1/services/:name/publish',
     summary: 'Open mesh ports for running containers of a network with --opt mesh',
-    response: resultSchema,
+    response: servicePortsSchema,
     parameters,
     body: changeSchema,
   }),
@@ -108,7 +101,7 @@ export const portsApi = {
     method: 'POST',
     path: '/v1/services/:name/unpublish',
     summary: 'Close the mesh ports of a service',
-    response: resultSchema,
+    response: servicePortsSchema,
     parameters,
     body: changeSchema,
   }),
