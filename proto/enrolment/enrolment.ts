@@ -379,6 +379,11 @@ export class Enrolment implements EnrolmentNode {
     return 'name' in target ? syncs.withName(now, target.name) : syncs.withIp(now, target.ip);
   }
 
+  seek(now: number, addr: Address, onDone: () => void): void {
+    if (this.#cluster === undefined) onDone();
+    else this.#cluster.syncs.seek(now, addr, onDone);
+  }
+
   askAddress(now: number, query: AddressQuery, onDone: (report?: AddressReport) => void): void {
     if (this.#cluster === undefined) onDone();
     else this.#cluster.queries.ask(now, query, onDone);
@@ -405,7 +410,7 @@ export class Enrolment implements EnrolmentNode {
       syncs.hasAgreed || now - (this.#startMs ?? now) >= CATCH_UP_MS;
     const issuing = new Issuing(deps, roster, isUpToDate);
     const queries = new AddressQueries(deps, roster, syncs.psk);
-    const channels = new UplinkChannels(deps, roster, syncs.psk);
+    const channels = new UplinkChannels(deps, roster, syncs);
     deps.swim.detour = channels.uplinks;
     const forwarded = new ForwardedJoins(deps, roster);
     deps.swim.enrolmentStreams.serve = (from, stream) =>

@@ -440,6 +440,11 @@ export interface EnrolmentNode {
    */
   sync(now: number, target: { readonly name: string } | { readonly ip: string }): boolean;
   /**
+   * For a host behind a router, which a server that has moved cannot call: tries a SYNC with the servers at
+   * an address where no member is known. Calls `onDone` once, when all attempts have ended.
+   */
+  seek(now: number, addr: Address, onDone: () => void): void;
+  /**
    * Asks a member with the capability `nat` how it sees this host. Calls `onDone` once, without a report if
    * it gave none.
    */

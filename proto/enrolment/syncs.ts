@@ -22,9 +22,10 @@ import type { Roster } from './roster.ts';
 import { Sync } from './sync.ts';
 import type { SyncOutcome } from './sync.ts';
 import { memberPsk } from './token.ts';
-import type { UplinkChannels } from './uplink-channels.ts';
 
-type UplinkPauses = Pick<UplinkChannels, 'pauseMs'>;
+interface UplinkPauses {
+  pauseMs(keyHex: string): number;
+}
 type OnDone = (now: number, outcome: SyncOutcome) => void;
 
 /** The minimum time between two SYNCs with the same host: for a requested one, and for a retry. */
@@ -45,6 +46,9 @@ const RANDOM_EVERY_MS = 60_000;
 const AGES_EVERY_MS = 3_600_000;
 /** For this long, an unanswered SYNC confirms that a member is down. */
 const SILENT_MS = 30_000;
+/** Longer than gossip needs to give a name to another address. */
+const ANSWER_KEPT_MS = 300_000;
+const SOUGHT_MAX = 4;
 const RUNNING_MAX = 16;
 const REMEMBERED_MAX = 16_384;
 
@@ -62,6 +66,11 @@ export class Syncs {
   readonly #running = new Set<string>();
   readonly #startedMs = new Map<string, number>();
   readonly #disputes = new Map<string, Dispute & { readonly isCertain: boolean }>();
+  /**
+   * By key: the address at which a member has recently answered. Gossip and the ledger know addresses only by
+   * name, so they are wrong for a while after a host was replaced or renamed.
+   */
+  readonly #answers = new Map<string, { readonly addr: Address; readonly atMs: number }>();
   /** The issuers that have confirmed the secret of an invitation, as "ID KEY". */
   readonly #delivered = new Map<string, true>();
   /** The last known epoch of each permanent member, by key. */
@@ -124,29 +133,52 @@ export class Syncs {
 
   withName(now: number, name: string, gapMs = REQUEST_GAP_MS): boolean {
     const host = this.#roster.view.members.get(name);
-    const addr = this.#addressOf(name);
+    const addr = this.addressOf(name);
     return host !== undefined && addr !== undefined && this.start(now, host.keyHex, addr, gapMs);
   }
 
   /** Whether a member has just failed to answer a SYNC. Otherwise this starts one. */
   confirmSilence(now: number, { name, keyHex }: Host): boolean {
-    if (now - (this.#silentMs.get(keyHex) ?? -Infinity) < SILENT_MS || this.#addressOf(name) === undefined)
+    if (now - (this.#silentMs.get(keyHex) ?? -Infinity) < SILENT_MS || this.addressOf(name) === undefined)
       return true;
     this.withName(now, name, RETRY_GAP_MS);
     return false;
   }
 
   withIp(now: number, ip: string, gapMs = REQUEST_GAP_MS): boolean {
-    const names = [...this.#roster.view.members.keys()].filter((name) => this.#addressOf(name)?.ip === ip);
+    const names = [...this.#roster.view.members.keys()].filter((name) => this.addressOf(name)?.ip === ip);
     return names.filter((name) => this.withName(now, name, gapMs)).length > 0;
   }
 
   /** The key of the worker whose last known address this is. */
   workerAt(addr: Address): string | undefined {
     return [...this.#roster.view.members.values()].find(({ name, grant }) => {
-      const known = grant && this.#addressOf(name);
+      const known = grant && this.addressOf(name);
       return known !== undefined && isSameAddress(known, addr);
     })?.keyHex;
+  }
+
+  /** See `EnrolmentNode.seek`. An attempt at the former address, which takes long, does not delay these. */
+  seek(now: number, addr: Address, onDone: () => void): void {
+    const { swim } = this.#deps;
+    const servers = [...this.#roster.view.members.values()].flatMap((host) => {
+      const known = this.addressOf(host.name);
+      return known === undefined || isStandIn(known.ip) ? [] : { ...host, known };
+    });
+    const isNew = isStandIn(swim.self.addr.ip) && !servers.some(({ known }) => isSameAddress(known, addr));
+    const upLast = ({ name }: Host): number => Number(isUp(swim.member(name)));
+    const sought = isNew ? servers.sort((a, b) => upLast(a) - upLast(b)).slice(0, SOUGHT_MAX) : [];
+    let pending = 1;
+    const finish = (): void => (--pending === 0 ? onDone() : undefined);
+    for (const { keyHex } of sought) if (this.#dial(now, keyHex, addr, finish)) pending++;
+    finish();
+  }
+
+  /** The address at which to dial a member. */
+  addressOf(name: string): Address | undefined {
+    const keyHex = this.#roster.view.members.get(name)?.keyHex ?? '';
+    const answer = isUp(this.#deps.swim.member(name)) ? undefined : this.#answers.get(keyHex);
+    return answer?.addr ?? this.#announcedBy(name) ?? this.#formerAddress(keyHex);
   }
 
   mayDial(keyHex: string): boolean {
@@ -165,23 +197,19 @@ export class Syncs {
       if (outcome.type === 'failed' && outcome.isSilent)
         setNewest(this.#silentMs, keyHex, later, REMEMBERED_MAX);
       else this.#silentMs.delete(keyHex);
-      const isApart = swim.member(this.#roster.view.nameOf(keyHex))?.state !== 'alive';
-      // Rejoin the gossip of a member that was down, unless this host has left: joining would undo the leave.
-      if (outcome.type === 'agreed' && isApart && isUp(swim.self)) swim.join(later, [addr]);
       onDone?.(later, outcome);
     };
     setNewest(this.#startedMs, keyHex, now, REMEMBERED_MAX);
-    const to = { addr, keyHex, psk: this.psk };
-    if (!Channel.dial(now, this.#deps, to, (channel) => this.#converse(channel, keyHex, finish)))
-      return false;
+    if (!this.#dial(now, keyHex, addr, finish)) return false;
     this.#running.add(keyHex);
-    this.#deps.onWake();
     return true;
   }
 
   /** Call once a second. A member that is down is dialled no more often than its uplink, if it has one. */
   tick(now: number, uplinks: UplinkPauses): void {
     const { swim, rng } = this.#deps;
+    for (const [keyHex, { atMs }] of this.#answers)
+      if (now - atMs > ANSWER_KEPT_MS) this.#answers.delete(keyHex);
     const { lost, up, hasUnknown } = this.#scan(now);
     this.#retry(now);
     for (const [ip, atMs] of swim.undecryptableSenders())
@@ -204,6 +232,23 @@ export class Syncs {
     const { ledger, view } = this.#roster;
     for (const invitation of ledger.invitations.values())
       for (const keyHex of this.pendingIssuers(invitation)) this.withName(now, view.nameOf(keyHex), gapMs);
+  }
+
+  #dial(now: number, keyHex: string, addr: Address, onDone: OnDone): boolean {
+    const { swim } = this.#deps;
+    const finish: OnDone = (later, outcome) => {
+      if (outcome.type === 'agreed') {
+        const name = this.#roster.view.nameOf(keyHex);
+        this.#noteAnswer(later, keyHex, addr);
+        // Rejoin the gossip of a member that was down, unless this host has left: joining would undo the leave.
+        if (swim.member(name)?.state !== 'alive' && isUp(swim.self)) swim.join(later, [addr]);
+      }
+      onDone(later, outcome);
+    };
+    const to = { addr, keyHex, psk: this.psk };
+    const isDialled = Channel.dial(now, this.#deps, to, (channel) => this.#converse(channel, keyHex, finish));
+    this.#deps.onWake();
+    return isDialled;
   }
 
   /** Synchronises with the particular hosts from which this one needs something. */
@@ -260,7 +305,7 @@ export class Syncs {
     const up: Host[] = [];
     for (const host of view.members.values()) {
       const member = swim.member(host.name);
-      const addr = this.#addressOf(host.name);
+      const addr = this.addressOf(host.name);
       if (host.keyHex === self.keyHex || addr === undefined) continue;
       // A host also leaves when it stops without containers. A permanent one may return from a backup that
       // knows no address. Across a router, only one of the two can call the other again.
@@ -278,7 +323,25 @@ export class Syncs {
     return this.#scanned;
   }
 
-  #addressOf(name: string): Address | undefined {
+  /** Only a host behind a router needs this. Any other host is called by a member that has moved. */
+  #noteAnswer(now: number, keyHex: string, addr: Address): void {
+    const announced = this.#announcedBy(this.#roster.view.nameOf(keyHex));
+    if (!isStandIn(this.#deps.swim.self.addr.ip) || isStandIn(announced?.ip ?? '')) return;
+    this.#answers.set(keyHex, { addr, atMs: now });
+    if (announced === undefined || !isSameAddress(announced, addr)) this.#scanned = undefined;
+  }
+
+  /** The ledger gets the new name of a server before its address, and this host may restart in between. */
+  #formerAddress(keyHex: string): Address | undefined {
+    const { ledger, view } = this.#roster;
+    if (!isStandIn(this.#deps.swim.self.addr.ip)) return undefined;
+    for (const { name, keyHex: owner } of ledger.admissions.values())
+      if (owner === keyHex && !view.members.has(name) && ledger.addresses.has(name))
+        return ledger.addresses.get(name);
+    return undefined;
+  }
+
+  #announcedBy(name: string): Address | undefined {
     return this.#deps.swim.member(name)?.addr ?? this.#roster.ledger.addresses.get(name);
   }
 

@@ -15,7 +15,6 @@ import { assignStandIns, isStandIn } from '../stand-in.ts';
 import { isNotice } from '../state/wire/messages.ts';
 import { CAPABILITY, hasCapability } from '../swim/meta.ts';
 import { addressKey, isSameAddress, isUp } from '../swim/peer.ts';
-import type { TunnelPsk } from '../tunnel/psk.ts';
 import type { Link } from '../uplink/link.ts';
 import { Uplinks } from '../uplink/uplinks.ts';
 import { Channel, outOfTurn } from './channel.ts';
@@ -25,6 +24,7 @@ import { UPLINKS_ACCEPTED_MAX, UPLINKS_MAX } from './interface.ts';
 import type { EnrolmentDeps, Host, UplinkStatus } from './interface.ts';
 import type { Message } from './messages.ts';
 import type { Roster } from './roster.ts';
+import type { Syncs } from './syncs.ts';
 
 interface Connection {
   readonly host: Host;
@@ -60,7 +60,7 @@ export class UplinkChannels {
   readonly uplinks: Uplinks;
   readonly #deps: EnrolmentDeps & ChannelDeps;
   readonly #roster: Roster;
-  readonly #psk: TunnelPsk;
+  readonly #syncs: Pick<Syncs, 'psk' | 'addressOf'>;
   /** Both are by key. */
   readonly #connections = new Map<string, Connection>();
   readonly #attempts = new Map<string, Attempt>();
@@ -68,11 +68,10 @@ export class UplinkChannels {
   /** This host's address when the connections were opened. */
   #ownAddr = '';
 
-  /** `psk` is that of the members. */
-  constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, psk: TunnelPsk) {
+  constructor(deps: EnrolmentDeps & ChannelDeps, roster: Roster, syncs: Pick<Syncs, 'psk' | 'addressOf'>) {
     this.#deps = deps;
     this.#roster = roster;
-    this.#psk = psk;
+    this.#syncs = syncs;
     this.uplinks = new Uplinks(deps);
   }
 
@@ -158,11 +157,11 @@ export class UplinkChannels {
   /** A member that is not in the member table may be down, and cannot call this host when it returns. */
   #wanted(): Wanted[] {
     const { swim } = this.#deps;
-    const { self, view, ledger } = this.#roster;
+    const { self, view } = this.#roster;
     if (!isStandIn(swim.self.addr.ip) || !view.isMember(self)) return [];
     const reachable = [...view.members.values()].flatMap((host) => {
       const member = swim.member(host.name);
-      const addr = member?.addr ?? ledger.addresses.get(host.name);
+      const addr = this.#syncs.addressOf(host.name);
       if (addr === undefined || isStandIn(addr.ip) || !this.#roster.accepts(host)) return [];
       // A host that is down may return with a newer release.
       return isUp(member) && !hasCapability(member!, CAPABILITY.uplinks)
@@ -187,7 +186,7 @@ export class UplinkChannels {
     const { keyHex, name } = host;
     const { failures = -1, error } = this.#attempts.get(keyHex) ?? {};
     this.#attempts.set(keyHex, { ...wanted, startedMs: now, failures: failures + 1, error });
-    Channel.dial(now, this.#deps, { addr, keyHex, psk: this.#psk }, (channel) => {
+    Channel.dial(now, this.#deps, { addr, keyHex, psk: this.#syncs.psk }, (channel) => {
       const connection: Connection = { host, channel, addr, link: undefined };
       this.#connections.set(keyHex, connection);
       const conversation = this.#converse(connection, (later, message) => {

@@ -105,6 +105,8 @@ export class SimNetwork {
   /** Of hosts with little bandwidth, by IP. */
   readonly #uplinks = new Map<string, Uplink>();
   readonly #connections = new Map<Receiver, Map<number, { connection: Connection; isDialler: boolean }>>();
+  /** By "IP PORT": TCP ports that lead to a host behind a router, as with `ssh -R`. */
+  readonly forwardedPorts = new Map<string, Address>();
   readonly #routers = new Map<string, SimRouter>();
   #nextAcceptId = 2;
 
@@ -229,6 +231,8 @@ export class SimNetwork {
     to: Address,
   ): { source: Address; to: Address; translation?: Translation } {
     if (this.#routers.size === 0) return { source: from, to };
+    const end = protocol === 'tcp' ? this.forwardedPorts.get(`${to.ip} ${to.port}`) : undefined;
+    if (end !== undefined) return { source: { ...from, ip: splitInside(end.ip).ip }, to: end };
     const own = splitInside(from.ip);
     const router = this.#routers.get(own.router ?? '');
     if (router !== undefined && this.#listeners.has(router.inside(to.ip)))
