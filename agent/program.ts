@@ -50,6 +50,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
     invite: async (context) => (await import('./cluster/enrolment/cli/invite.ts')).inviteCommand(context),
     join: async (context) => (await import('./cluster/enrolment/cli/join.ts')).joinCommand(context),
     leave: async (context) => (await import('./cluster/enrolment/cli/leave.ts')).leaveCommand(context),
+    'claim-state': async (context) => (await import('./run/clones/claim.ts')).claimStateCommand(context),
   },
   'Control who may talk to whom:': {
     flows: async (context) => (await import('./inspect/flows/cli/flows.ts')).flowsCommand(context),

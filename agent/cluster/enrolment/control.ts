@@ -14,9 +14,10 @@ import type { Log } from '../../platform/base/log.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { readToken } from '../../platform/config/token.ts';
 import type { Gossip } from '../gossip/gossip.ts';
-import { otherMembers } from '../gossip/members.ts';
+import { lacksServer, otherMembers } from '../gossip/members.ts';
 import type { GossipKeys } from '../keyring/gossip-keys.ts';
 import type { ClusterFile, ClusterRequest } from '../../platform/store/cluster-file.ts';
+import { copiedMembership } from '../../platform/store/copied-states.ts';
 import { checkWritable } from '../../platform/store/disk.ts';
 import type { ClusterCommands } from './api.ts';
 import { RestartRequest } from './forget.ts';
@@ -105,9 +106,17 @@ export class ClusterControl implements ClusterCommands {
     return node.cluster?.isEncryptedByDefault === true || node.hostsBehindRouters().length > 0;
   }
 
+  /** The member whose copied state this host has set aside, until it has or tries a cluster of its own. */
+  get copiedFrom(): string | undefined {
+    const { node, keys, stateDir } = this.#parts;
+    const isWaiting = keys.isClosed && (node.cluster ?? node.joining) === undefined;
+    return isWaiting ? copiedMembership(stateDir)?.original : undefined;
+  }
+
   info(): ClusterInfo {
     const { node, keys, self } = this.#parts;
     const { cluster, joining } = node;
+    const { copiedFrom } = this;
     const setAside = [...(this.#parts.networks()?.notices ?? [])];
     return {
       access: keys.isClosed ? 'closed' : keys.encryption.mode === 'required' ? 'keyring' : 'open',
@@ -119,6 +128,7 @@ export class ClusterControl implements ClusterCommands {
         encryptedByDefault: this.isEncryptedByDefault,
       }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),
+      ...(copiedFrom !== undefined && { copiedFrom }),
       ...(this.#joinedThrough !== undefined && { joinedThrough: this.#joinedThrough }),
       ...(setAside.length > 0 && { setAside }),
       ...(this.#isRestarting && { restarting: true }),
@@ -186,7 +196,8 @@ export class ClusterControl implements ClusterCommands {
     const { cluster, addresses } = readToken(token);
     this.#checkIdle();
     if (node.cluster === undefined) this.checkAlone('join');
-    else if (shortId(node.cluster.id) !== cluster) throw otherCluster(shortId(node.cluster.id), cluster);
+    else if (shortId(node.cluster.id) !== cluster)
+      throw otherCluster(shortId(node.cluster.id), cluster, lacksServer(gossip.swim));
     const [wasMember, joinedBefore] = [this.isMember, this.#joinedThrough];
     // The issuer uses up the token before this host stores its admission.
     if (!wasMember) checkWritable(this.#parts.stateDir, 'the membership');

@@ -40,7 +40,7 @@ import { ClusterControl } from './control.ts';
 import { movedAddress } from '../../platform/config/node-defaults.ts';
 import type { OwnAddress } from './control.ts';
 import { EventLog } from './event-log.ts';
-import { checkConfiguredToken, checkMembership } from './findings.ts';
+import { checkConfiguredToken, checkCopiedMembership, checkMembership } from './findings.ts';
 import { checkHistory } from './history-findings.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
@@ -127,7 +127,8 @@ export class ClusterFeature implements Feature {
       isSeen: (host) => swim.member(host) !== undefined,
     });
     const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
-    this.invitations = new Invitations({ ...shared, swim, otherIps, roles: this.#roles });
+    const copiedFrom = (): string | undefined => this.control.copiedFrom;
+    this.invitations = new Invitations({ ...shared, swim, otherIps, copiedFrom, roles: this.#roles });
     this.control = new ClusterControl({
       self,
       stateDir,
@@ -235,6 +236,7 @@ export class ClusterFeature implements Feature {
   findings(): Finding[] {
     return [
       ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
+      ...checkCopiedMembership(this.control.copiedFrom),
       ...checkHistory(this.node),
       ...this.#roles.findings(),
       ...this.#tokens.list(this.#options.state.clock.read()),

@@ -6,7 +6,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { identityFingerprint } from '../identity/identity-names.ts';
-import { NEW_TOKEN, describeJoin, newTokenFix, refusalText } from './refusals.ts';
+import { NEW_TOKEN, copiedStateFix, describeJoin, newTokenFix, refusalText } from './refusals.ts';
 import { shortId } from './schemas.ts';
 
 type Node = Pick<
@@ -43,6 +43,14 @@ export function checkMembership(node: Node, self: string, token: string | undefi
     ...checkConfiguredToken(node, token),
     ...limited(dropped),
     ...limited(node.disputes().map((dispute) => disputeFinding(dispute, self, node.isEphemeral))),
+  ];
+}
+
+export function checkCopiedMembership(original: string | undefined): Finding[] {
+  if (original === undefined) return [];
+  const what = `this host is not a member, because it started with a copy of the state of "${original}" under another name`;
+  return [
+    { check: 'membership', severity: 'error', what, cure: copiedStateFix(original), id: CAUSE.excluded },
   ];
 }
 

@@ -7,14 +7,22 @@ import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { formatHostPort, ipFamily, ipKind, parseHostPort } from '../../platform/config/address.ts';
+import {
+  canonicalIp,
+  formatHostPort,
+  ipFamily,
+  ipKind,
+  parseHostPort,
+} from '../../platform/config/address.ts';
+import { DEFAULT_GOSSIP_PORT } from '../../platform/config/defaults.ts';
 import { readToken } from '../../platform/config/token.ts';
+import { lacksServer } from '../gossip/members.ts';
 import { resolveSeeds } from '../gossip/seeds.ts';
 import { checkAdministrator } from '../identity/worker-refusal.ts';
 import type { RoleParts } from '../identity/worker-refusal.ts';
 import type { InvitationCommands } from './api.ts';
 import type { Confirmations } from './confirmations.ts';
-import { enrolmentCommand } from './refusals.ts';
+import { copiedStateFix, enrolmentCommand } from './refusals.ts';
 import { grantedNetworksOf } from './roles.ts';
 import type { Roles } from './roles.ts';
 import { DEFAULT_TTL_SECONDS, roleOf } from './schemas.ts';
@@ -27,7 +35,8 @@ const ISSUERS_MS = 10_000;
 
 export interface InvitationsParts extends RoleParts {
   readonly node: EnrolmentNode;
-  readonly swim: Pick<SwimNode, 'self'>;
+  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly copiedFrom: () => string | undefined;
   readonly otherIps: () => Promise<readonly string[]>;
   readonly confirmations: Pick<Confirmations, 'collect'>;
   readonly roles: Pick<Roles, 'warningsOf'>;
@@ -37,7 +46,7 @@ export interface InvitationsParts extends RoleParts {
 export class Invitations implements InvitationCommands {
   readonly #parts: InvitationsParts;
   readonly #node: EnrolmentNode;
-  readonly #swim: Pick<SwimNode, 'self'>;
+  readonly #swim: InvitationsParts['swim'];
   readonly #log: Log;
 
   constructor(parts: InvitationsParts) {
@@ -57,13 +66,18 @@ export class Invitations implements InvitationCommands {
     checkAdministrator(this.#parts, 'invite hosts', 'overlayd invite');
     const ttlMs = ttlOf(request);
     const networks = networksOf(request);
-    const addr = request.addr === undefined ? undefined : await this.#resolve(request.addr);
+    const { addr, seed } = request.addr === undefined ? {} : await this.#resolve(request.addr);
     const otherIps = addr === undefined ? await this.#parts.otherIps() : [];
     if (this.#swim.self.state === 'left') {
       throw new OverlaydError('OVL_NOT_MEMBER', 'this host has left the cluster', {
         hint: 'Run this on another member, or rejoin with "overlayd join ADDR".',
         exitCode: 4,
       });
+    }
+    const original = this.#parts.copiedFrom();
+    if (original !== undefined) {
+      const hint = copiedStateFix(original);
+      throw new OverlaydError('OVL_NOT_MEMBER', 'this host is not a member', { hint, exitCode: 4 });
     }
     const { token, id, forwarders } = enrolmentCommand(() =>
       this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace, networks }),
@@ -89,6 +103,8 @@ export class Invitations implements InvitationCommands {
       addresses,
       ...(lanOnly && { lanOnly }),
       ...(warnings.length > 0 && { warnings }),
+      ...(lanOnly && lacksServer(this.#swim) && { noServer: true }),
+      ...(seed !== undefined && { seed }),
     };
   }
 
@@ -116,7 +132,8 @@ export class Invitations implements InvitationCommands {
     return this.#node.invitations().find((invitation) => invitation.id === id)!;
   }
 
-  async #resolve(text: string): Promise<Address> {
+  /** A token has room only for an IP address. `seed` is the name, which other hosts can configure. */
+  async #resolve(text: string): Promise<{ addr: Address; seed?: string }> {
     const { ip, port } = this.#swim.self.addr;
     const seed = parseHostPort(text, port);
     if (seed === undefined) throw usage(`--addr: ${JSON.stringify(text)} is not HOST or HOST:PORT`);
@@ -125,7 +142,10 @@ export class Invitations implements InvitationCommands {
     if (address === undefined) throw usage(`--addr: cannot resolve ${seed.host}: ${errors[0]?.error}`);
     if (['unspecified', 'multicast', 'broadcast'].includes(ipKind(address.ip)))
       throw usage(`--addr: ${address.ip} is not the address of a host`);
-    return address;
+    // A loopback address leads to a forwarded port, which serves only for the admission.
+    if (canonicalIp(seed.host) !== undefined || ipKind(address.ip) === 'loopback') return { addr: address };
+    const isDefault = seed.port === DEFAULT_GOSSIP_PORT;
+    return { addr: address, seed: isDefault ? seed.host : formatHostPort(seed.host, seed.port) };
   }
 }
 

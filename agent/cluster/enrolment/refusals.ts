@@ -3,6 +3,7 @@ import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
 import type { JoinStatus, Objection, Refusal } from '../../../proto/enrolment/interface.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
+import { NO_SERVER_FIX } from '../../platform/base/routers.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { membersBefore } from '../../platform/store/known-peers.ts';
 import { NEW_GROUP_TOKEN, NO_PERMANENT_HOST } from '../identity/group-advice.ts';
@@ -11,6 +12,9 @@ import type { ClusterInfo } from './schemas.ts';
 export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
 /** The code of a join that waits until an ephemeral host with the same name is removed. */
 export const NAME_PENDING = 'OVL_NAME_PENDING';
+/** For a host that has set aside the copied state of a member. */
+export const copiedStateFix = (original: string): string =>
+  `If this machine replaces "${original}", stop overlayd, run "overlayd claim-state", and start it again. Do not run "overlayd init". If it is a further host: ${NEW_TOKEN}`;
 const FORGET = 'Run "overlayd leave --forget" first.';
 const PEERS_SHOWN_MAX = 3;
 
@@ -37,9 +41,11 @@ export function checkNoPeers(peers: readonly string[], command: 'init' | 'join')
   });
 }
 
-export function otherCluster(own: string, ofToken: string): OverlaydError {
+/** `lacksServer`: the token is probably from a new server on which the operator has run `init`. */
+export function otherCluster(own: string, ofToken: string, lacksServer = false): OverlaydError {
   const message = `this host is a member of cluster ${own}, but the token is for cluster ${ofToken}`;
-  return new OverlaydError('OVL_OTHER_CLUSTER', message, { hint: FORGET });
+  const hint = lacksServer ? `No member with a public address is up. ${NO_SERVER_FIX}` : FORGET;
+  return new OverlaydError('OVL_OTHER_CLUSTER', message, { hint });
 }
 
 /** Why the token has not admitted this host so far. */

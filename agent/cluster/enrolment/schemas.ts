@@ -62,6 +62,10 @@ export const clusterSchema = z.object({
     })
     .optional()
     .describe('Why the last token has not admitted this host'),
+  copiedFrom: z
+    .string()
+    .optional()
+    .describe('This host is no member, and has set aside the copied state of the member with this name'),
   joinedThrough: z
     .object({ name: z.string(), addr: z.string() })
     .optional()
@@ -118,6 +122,8 @@ export const newInvitationSchema = invitationSchema.extend({
     .boolean()
     .optional()
     .describe('The only issuer is behind a router, so the token works only in its LAN'),
+  noServer: z.boolean().optional().describe('With lanOnly: no member with a public address is up'),
+  seed: z.string().optional().describe('The DNS name that addr gave, as a value for the option "join"'),
 });
 export type NewInvitation = z.infer<typeof newInvitationSchema>;
 

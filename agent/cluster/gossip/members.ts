@@ -1,7 +1,9 @@
 /** The other hosts as seen by the membership protocol. */
 import type { Address } from '../../../proto/env.ts';
+import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { shownAddress } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 
 export function otherMembers(swim: Pick<SwimNode, 'self' | 'members'>): Member[] {
   return swim.members().filter(({ name }) => name !== swim.self.name);
@@ -27,4 +29,11 @@ export async function refreshMembers(
   // A restarted member refutes its former self in the first exchange, and the second one fetches the result.
   for (let count = 0; count < 2; count++)
     if (gossip.swim.self.state === 'alive') await gossip.join([{ host, port }]);
+}
+
+/** Whether this host is behind a router, and no member with a public address is up. */
+export function lacksServer(swim: Pick<SwimNode, 'self' | 'members'>): boolean {
+  return (
+    isStandIn(swim.self.addr.ip) && swim.members().every((each) => isStandIn(each.addr.ip) || !isUp(each))
+  );
 }

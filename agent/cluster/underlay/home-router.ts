@@ -3,6 +3,7 @@
  * decides whether this host is one.
  */
 import type { UplinkStatus } from '../../../proto/enrolment/interface.ts';
+import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { SourcePortSearch } from '../../../proto/tunnel/source-port.ts';
@@ -18,7 +19,7 @@ import type { Unwatch } from '../../platform/base/signal.ts';
 import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { waitUntil } from '../enrolment/wait.ts';
-import { otherMembers } from '../gossip/members.ts';
+import { lacksServer, otherMembers } from '../gossip/members.ts';
 import { announce } from './open-host-address.ts';
 import type { HostAddressParts } from './open-host-address.ts';
 import { NAMED_MAX, olderMembers, tooManyReachable, upgradeFix } from './router-obstacles.ts';
@@ -29,6 +30,8 @@ import type { Problem } from './public-address.ts';
 const CONNECT_MS = 15_000;
 /** The doctor reports an uplink that was lost this often in a row. */
 const LOSSES_MIN = 2;
+/** The interval at which a host without a server looks for one at the addresses of its seeds. */
+const SEEK_SECONDS = 10;
 
 export class HomeRouter implements Feature {
   readonly #parts: HostAddressParts;
@@ -51,6 +54,8 @@ export class HomeRouter implements Feature {
       }),
       gossip.changed.identities.watch(() => this.#followStandIn()),
       everySeconds(1, () => this.#chooseSourcePort()),
+      gossip.joining.watch((addresses) => this.#seek(addresses)),
+      everySeconds(SEEK_SECONDS, () => void (lacksServer(gossip.swim) && this.#seek(gossip.seedAddresses()))),
     );
     this.#followStandIn();
   }
@@ -110,6 +115,14 @@ export class HomeRouter implements Feature {
 
   close(): void {
     this.#unwatch();
+  }
+
+  /** Gossip alone does not find a server that has another name too, or the outdated gossip key of a backup. */
+  async #seek(addresses: readonly Address[]): Promise<void> {
+    const { node } = this.#parts.cluster;
+    await Promise.all(
+      addresses.map((addr) => new Promise<void>((done) => node.seek(monotonicMs(), addr, done))),
+    );
   }
 
   #chooseSourcePort(): void {

@@ -4,12 +4,12 @@ import { formatHostPort } from '../../platform/config/address.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import { checkFastPaths } from './fast-path-checks.ts';
-import { checkMissingRelay, silentRouterFix } from './router-checks.ts';
+import { checkMissingRelay, separationFix, silentRouterFix } from './router-checks.ts';
 import { isAcrossRouter, relayOf } from './schemas.ts';
 import type { Peer } from './schemas.ts';
 import { CAUSE, CUT_OFF, dataPortBlocked, hostDown, uplinkUnsteady } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
+import { NO_SERVER_FIX, ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
 
 /** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */
 const CLOCK_MAX_MS = 5_000;
@@ -39,11 +39,16 @@ export interface PeerFacts {
 
 export function checkPeers(facts: PeerFacts): Finding[] {
   const echoes = new Map(facts.echoes.map((echo) => [echo.peer, echo]));
+  const isBehindRouter = facts.router !== undefined;
+  const separation = separationFix(facts.peers, isBehindRouter);
   const findings = facts.peers.flatMap((peer) => {
     if (peer.state === 'dead' && peer.ephemeral === true) return [deadEphemeral(peer)];
     if (isAtPrivateAddress(peer, facts)) return [atPrivateAddress(peer, facts)];
-    if (peer.state === 'dead')
-      return [facts.ownIps.has(peer.addr) && peer.behindRouter !== true ? atOurAddress(peer) : dead(peer)];
+    if (peer.state === 'dead') {
+      if (facts.ownIps.has(peer.addr) && peer.behindRouter !== true) return [atOurAddress(peer)];
+      const isAcross = (peer.behindRouter === true) !== isBehindRouter;
+      return [{ ...dead(peer), ...(isAcross && separation !== undefined && { cure: separation }) }];
+    }
     if (peer.state !== 'alive') return [];
     return [
       ...echoFindings(peer, echoes.get(peer.name), facts),
@@ -59,19 +64,22 @@ export function checkPeers(facts: PeerFacts): Finding[] {
   });
   findings.push(...checkFastPaths(facts.peers, facts.fastPathPort));
   if (facts.router?.hasRelay === false) findings.push(...checkMissingRelay(facts.peers));
+  // A server without containers leaves when it stops, and is then not listed as down.
+  if (isBehindRouter && facts.peers.every(({ behindRouter, state }) => behindRouter || state === 'left'))
+    findings.push(NO_SERVER);
   // A host that is cut off sees faults in every peer, and the peers are fine.
   const ofPeers = findings.map((each) => ({
     ...each,
     possibleCauses: [...CUT_OFF, ...(each.possibleCauses ?? [])],
   }));
-  return [...ofPeers, ...checkAlone(facts)];
+  return [...ofPeers, ...checkAlone(facts, separation)];
 }
 
 /**
  * If all of several hosts seem to be down, the fault is probably at this host, and removing them would break
  * their cluster.
  */
-function checkAlone(facts: PeerFacts): Finding[] {
+function checkAlone(facts: PeerFacts, separation: string | undefined): Finding[] {
   const { peers, expectsPeers, gossipPort, router } = facts;
   if (peers.some(({ state }) => state === 'alive' || state === 'suspect')) return [];
   // Behind a router, the loss of one reachable member explains the loss of the hosts behind other routers.
@@ -88,7 +96,7 @@ function checkAlone(facts: PeerFacts): Finding[] {
         ...finding,
         id: CAUSE.alone,
         what: `no other host is reachable: ${down} hosts are down, or this host is cut off from them`,
-        cure: `Check the network of this host, that ${router === undefined ? `${ports} are open in both directions` : `TCP ${gossipPort} is open on the hosts with a public address`}, and that overlayd runs on the other hosts. Remove no host until you know that it is permanently gone.`,
+        cure: `Check the network of this host, that ${router === undefined ? `${ports} are open in both directions` : `TCP ${gossipPort} is open on the hosts with a public address`}, and that overlayd runs on the other hosts. Remove no host until you know that it is permanently gone.${separation === undefined ? '' : ` ${separation}`}`,
         possibleCauses: [...CUT_OFF, CAUSE.refused],
       },
     ];
@@ -103,6 +111,14 @@ function checkAlone(facts: PeerFacts): Finding[] {
     },
   ];
 }
+
+const NO_SERVER: Finding = {
+  check: 'router',
+  id: CAUSE.anyHostDown,
+  severity: 'warn',
+  what: 'this host is behind a router, and no member with a public address is up',
+  cure: NO_SERVER_FIX,
+};
 
 const dead = ({ name, addr, downSince, behindRouter, routerPath }: Peer): Finding => ({
   check: 'peer',

@@ -4,7 +4,7 @@ import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
-import { NO_RELAY_FIX, routerPortFix } from '../../platform/base/routers.ts';
+import { NO_RELAY_FIX, NO_SERVER_FIX, routerPortFix } from '../../platform/base/routers.ts';
 import { isAcrossRouter } from './schemas.ts';
 import type { Peer } from './schemas.ts';
 
@@ -27,6 +27,19 @@ export function silentRouterFix(echo: EchoStatus, all: readonly EchoStatus[], da
   const earlier =
     'This path has worked before. Unless a firewall has changed, wait a minute, and then restart the router. ';
   return `${rttMs === undefined ? '' : earlier}${routerPortFix(peer, addr, dataPort)}`;
+}
+
+/**
+ * The advice if all members on the other side of the router are down. A server cannot call a host behind a
+ * router, so neither side finds the other after the server has moved.
+ */
+export function separationFix(peers: readonly Peer[], isBehindRouter: boolean): string | undefined {
+  const across = peers.filter(({ behindRouter = false }) => behindRouter !== isBehindRouter);
+  if (across.some(({ state }) => state === 'alive' || state === 'suspect')) return undefined;
+  if (isBehindRouter) return NO_SERVER_FIX;
+  return across.some(({ state }) => state === 'dead')
+    ? 'If this host has a new address or has replaced a server, the hosts behind routers do not find it by themselves: see "Move a host" and "Replace the only server" in docs/guides/cluster.md. Otherwise start them.'
+    : undefined;
 }
 
 /** Every host is an ingress host of a mesh port, so such a network needs containers on only one side. */

@@ -95,6 +95,7 @@ export const statusSchema = z.object({
   sealing: z.string().optional(),
   /** Other hosts by state; this one is not counted. */
   peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
+  advice: z.string().optional().describe('What to do while all members across a router are down'),
   /** Hosts that are down. Absent from older daemons, like the next field. */
   down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })).optional(),
   /** Hosts whose direct path is blocked. Without a `relay`, no traffic passes. */

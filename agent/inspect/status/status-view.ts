@@ -12,6 +12,7 @@ import type { GossipEncryption } from '../../cluster/keyring/schemas.ts';
 import type { NetworkSummary } from '../../overlay/networks/schemas.ts';
 import { countByState } from './peer-view.ts';
 import { relayOf } from './schemas.ts';
+import { separationFix } from './router-checks.ts';
 import type { Frames, Peer, Status } from './schemas.ts';
 
 export interface StatusParts {
@@ -39,6 +40,8 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
   const { counters, drops } = dataplane.counters();
   const announced = announcedAddresses(config);
   const notReady = parts.notReady();
+  const advice =
+    notReady === 'left' || notReady === 'revoked' ? undefined : separationFix(peers, isBehindRouter(config));
   const lostInterfaces = parts.lostInterfaces();
   return {
     node: config.nodeName,
@@ -66,6 +69,7 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     ...(parts.isEncrypting() ? { sealing: dataplane.cipherDescription } : {}),
     peers: countByState(peers),
     ...troublesOf(sortBy(peers, ({ name }) => name)),
+    ...(advice !== undefined && { advice }),
     networks: sortBy(
       parts.networks(),
       ({ name }) => name,

@@ -27,6 +27,10 @@ export function routerPortFix(peer: string, vtep: Address, ownPort: number, self
   return `To find the cause, run "tcpdump -ni any udp port ${port}" on ${reachable}. If nothing arrives from ${behind}, check that the firewall and security group of ${reachable} admit UDP ${port} from all sources, and that the router passes outgoing UDP. Otherwise, see "overlayd doctor" and the log on both hosts.`;
 }
 
+/** For a host behind a router that cannot reach any member with a public address. */
+export const NO_SERVER_FIX =
+  'If the server is only down, start it. If it has a new address, run "overlayd join ADDRESS" on this host. If it is lost, see "Replace the only server" in docs/guides/cluster.md. Do not move to a new cluster with "init" and "leave --forget", because containers would get duplicate addresses.';
+
 /** For a TCP connection that opens, and then carries no more data. */
 export const STALL_FIX =
   "The path may drop large packets: lower the MTU of this host's interface, or turn on MSS clamping in the router.";

@@ -8,6 +8,7 @@
  * - With another name it is a clone. It sets the copied state aside and starts as a new host.
  * - With the same name the disk was moved, or restored from a backup. If the original is alive or returns
  *   within a day, the state was a copy after all and is refused, because two hosts cannot share a name.
+ * - After `overlayd claim-state` (claim.ts) it counts as moved, whatever its name.
  *
  * Directories of earlier versions do not name their machine. Then the cluster decides, or else the operator.
  */
@@ -27,6 +28,7 @@ import type { GossipKeys } from '../../cluster/keyring/gossip-keys.ts';
 import { loadIdentity } from '../../cluster/identity/identity-file.ts';
 import type { HostIdentity } from '../../cluster/identity/identity-file.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import { ASIDE_PREFIX } from '../../platform/store/copied-states.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
 import { isRunning, membersAt } from '../../cluster/gossip/member-query.ts';
 import type { LiveMember, QueryOptions } from '../../cluster/gossip/member-query.ts';
@@ -44,13 +46,13 @@ export interface IdentityParts {
   readonly log: Log;
 }
 
-/** Prefix of directories with copied state; the doctor lists them. */
-export const ASIDE_PREFIX = 'copied-from-';
+/** Files that a clone keeps and changes. They are copied, so that `overlayd claim-state` can undo that. */
+export const SHARED_FILES = ['machine.json', 'identities.json', DOCKER_FILE];
 /**
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is
  * repeated.
  */
-const HOST_FILES = ['ranges', 'endpoints.json', CONTAINERS_FILE, 'flows.json', 'epoch', 'identity'];
+export const HOST_FILES = ['ranges', 'endpoints.json', CONTAINERS_FILE, 'flows.json', 'epoch', 'identity'];
 /**
  * How long to wait for the original's reply; long enough for a busy host. Only used if the state directory's
  * origin is unclear.
@@ -71,7 +73,7 @@ export async function openIdentity(parts: IdentityParts): Promise<OpenedIdentity
   const { stateDir } = parts.config;
   const original = existsSync(join(stateDir, 'identity')) ? await findOrigin(parts) : undefined;
   const identity = await loadIdentity(stateDir);
-  if (original === undefined) claimState(parts);
+  if (original === undefined) noteOrigin(parts);
   return { identity, original };
 }
 
@@ -87,7 +89,7 @@ export function watchOriginal(
     onBack: () => onOriginal(copiedState(config.stateDir, original)),
     onSettled: () => {
       try {
-        claimState(parts);
+        noteOrigin(parts);
       } catch (err) {
         log.warn(
           { err },
@@ -99,7 +101,7 @@ export function watchOriginal(
 }
 
 /** Assigns the state to this machine. Throws OverlaydError. */
-function claimState({ config }: IdentityParts): void {
+function noteOrigin({ config }: IdentityParts): void {
   const { stateDir, nodeName: node, advertiseAddr: ip, gossipPort: port } = config;
   new StateFile(stateDir, ORIGIN_FILE).write({ node, addr: { ip, port }, machine: machineOf(stateDir) });
 }
@@ -116,6 +118,11 @@ async function findOrigin(parts: IdentityParts): Promise<LiveMember | undefined>
   const isRenamed = names.length > 0 && !names.includes(nodeName);
   const isMoved =
     origin === undefined ? wasCopied(stateDir) : !isSameMachine(origin.machine, machineOf(stateDir));
+  if (origin?.isClaimed === true && !isMoved) {
+    const found = await findElsewhere(parts, [origin.node, nodeName], origin);
+    if (found !== undefined) throw copiedState(stateDir, found);
+    return isElsewhere(config, origin.addr) ? { name: origin.node, addr: origin.addr } : undefined;
+  }
   if (origin !== undefined && !isMoved && !isRenamed) return undefined;
   if (isMoved && isRenamed) return setAside(parts, names[0]!);
   const found = await findElsewhere(parts, isRenamed ? names : [nodeName], origin);
@@ -130,11 +137,15 @@ async function findOrigin(parts: IdentityParts): Promise<LiveMember | undefined>
 }
 
 function copiedState(stateDir: string, { name, addr }: LiveMember): OverlaydError {
+  const asClone =
+    readOrigin(stateDir)?.isClaimed === true
+      ? `Otherwise delete ${stateDir} on this machine.`
+      : 'Otherwise give this host a unique name (host name or --node-name) and restart it: it then gets its own identity and addresses.';
   return new OverlaydError(
     'OVL_STATE_COPIED',
     `"${name}" runs at ${addr.ip}, and the state in ${stateDir} is a copy of its state`,
     {
-      hint: 'Give this host a unique name (host name or --node-name) and restart it: it then gets its own identity and addresses.',
+      hint: `If this machine replaces that one, stop and disable overlayd there, and start it here again. ${asClone}`,
     },
   );
 }
@@ -221,7 +232,7 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
     makeDirectory(aside);
     keys?.forget();
     setMembershipAside(stateDir, aside);
-    for (const name of ['machine.json', DOCKER_FILE])
+    for (const name of SHARED_FILES)
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
     const move = (name: string): void => {
       if (existsSync(join(stateDir, name))) renameSync(join(stateDir, name), join(aside, name));

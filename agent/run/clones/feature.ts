@@ -1,9 +1,8 @@
 /** Stops a host that uses another machine's state when the original returns. */
-import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { ASIDE_PREFIX, watchOriginal } from './copied-state.ts';
+import { copiedStates } from '../../platform/store/copied-states.ts';
+import { watchOriginal } from './copied-state.ts';
 import type { IdentityParts, OpenedIdentity } from './copied-state.ts';
 
 export interface CloneWatch extends Feature {
@@ -35,22 +34,10 @@ export function watchForOriginal(
 
 /** Doctor findings about copied state that was set aside. */
 export function checkCopiedState(stateDir: string): Finding[] {
-  let names: string[];
-  try {
-    names = readdirSync(stateDir).filter((name) => name.startsWith(ASIDE_PREFIX));
-  } catch {
-    return [];
-  }
-  return names.map((name) => {
-    const path = join(stateDir, name);
-    const original = decodeURIComponent(name.slice(ASIDE_PREFIX.length));
-    return {
-      check: 'clone',
-      severity: 'info',
-      what: `this host was cloned from "${original}", and now has its own identity and addresses; the copied state is in ${path}`,
-      cure:
-        `Remove that directory. Only if this machine replaces "${original}" permanently: stop overlayd, move the files in it back to ${stateDir}, ` +
-        `and start with --node-name ${original}.`,
-    };
-  });
+  return copiedStates(stateDir).map(({ path, original }) => ({
+    check: 'clone',
+    severity: 'info',
+    what: `this host was cloned from "${original}", and now has its own identity and addresses; the copied state is in ${path}`,
+    cure: `Remove that directory. If this machine was meant to replace "${original}", see "Move a host" in docs/guides/cluster.md.`,
+  }));
 }

@@ -26,6 +26,7 @@ const fileSchema = z.object({
   ip: z.string().refine((ip) => ipToBytes(ip) !== undefined, 'is not an IP address'),
   port: z.int().min(1).max(65_535),
   machine: machineSchema,
+  isClaimed: z.boolean().optional(),
 });
 
 export interface Origin {
@@ -33,6 +34,8 @@ export interface Origin {
   /** The machine's gossip address. */
   readonly addr: Address;
   readonly machine: Machine;
+  /** After `overlayd claim-state`: `machine` is the successor of the host with this name and address. */
+  readonly isClaimed?: boolean | undefined;
 }
 
 const HARDWARE_FILES = ['/sys/class/dmi/id/product_uuid', '/sys/firmware/devicetree/base/serial-number'];
@@ -42,9 +45,9 @@ const SYSTEM_FILES = ['/etc/machine-id'];
 export const ORIGIN_FILE: StateFormat<Origin | undefined> = {
   name: 'machine.json',
   subject: 'the origin of the state',
-  schema: fileSchema.transform(({ node, ip, port, machine }) => ({ node, addr: { ip, port }, machine })),
+  schema: fileSchema.transform(({ ip, port, ...rest }) => ({ ...rest, addr: { ip, port } })),
   empty: undefined,
-  encode: ({ node, addr, machine }) => ({ node, ...addr, machine }),
+  encode: ({ node, addr, ...rest }) => ({ node, ...addr, ...rest }),
   writing: 'durable',
   ifDamaged: 'ignore',
 };

@@ -1,6 +1,7 @@
 /** `overlayd invite`: creates, lists and cancels join tokens. */
 import type { Command } from 'commander';
 import { NEVER_MS } from '../../../../proto/enrolment/invitation.ts';
+import { NO_SERVER_FIX } from '../../../platform/base/routers.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
@@ -24,8 +25,13 @@ interface InviteOptions extends ClientOptions, NetworksOptions {
   readonly quiet?: true;
 }
 
-const LAN_ONLY =
-  'This host is behind a router, so the token works only in its own LAN. For a host elsewhere, run "overlayd invite" on a member with a public address.';
+function lanOnlyText({ noServer }: NewInvitation): string {
+  const elsewhere =
+    noServer === true
+      ? `No member with a public address is up. ${NO_SERVER_FIX}`
+      : 'For a host elsewhere, run "overlayd invite" on a member with a public address.';
+  return `This host is behind a router, so the token works only in its own LAN. ${elsewhere}`;
+}
 
 export function inviteCommand(context: CliContext): Command {
   const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
@@ -66,22 +72,24 @@ export function inviteCommand(context: CliContext): Command {
     if (options.output === 'json') printJson(context, invitation);
     else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, ttl));
     for (const warning of invitation.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
-    if (invitation.lanOnly && options.quiet) context.err(`warning: ${LAN_ONLY}\n`);
+    if (invitation.lanOnly && options.quiet) context.err(`warning: ${lanOnlyText(invitation)}\n`);
   });
 }
 
 /** The lifetime is not derived from the expiry, because this host's date may differ from the cluster's. */
-export function joinInstructions(
-  { token, reusable, ephemeral, addresses, lanOnly, role, allowedNetworks }: NewInvitation,
-  ttlMs?: number,
-): string {
+export function joinInstructions(invitation: NewInvitation, ttlMs?: number): string {
+  const { token, reusable, ephemeral, addresses, lanOnly, seed, role, allowedNetworks } = invitation;
   const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
   const within = ephemeral === true && ttlMs === undefined ? '' : ` within ${humanDuration(seconds)}`;
   const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
   const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
-  const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? LAN_ONLY : 'For another address, run "overlayd invite --addr HOST".'}`;
   const rights = role === 'worker' ? `The token admits ${roleText({ role, allowedNetworks })}.\n` : '';
-  return `${what}${within}:\n  overlayd join ${token}\n${rights}${where}\n`;
+  const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? lanOnlyText(invitation) : 'For another address, run "overlayd invite --addr HOST".'}`;
+  const follow =
+    seed === undefined
+      ? ''
+      : `The token does not contain the name. To follow a change of its address, a host needs this line in /etc/overlayd/overlayd.yaml:\n  join: [${seed}]\n`;
+  return `${what}${within}:\n  overlayd join ${token}\n${rights}${where}\n${follow}`;
 }
 
 function listCommand(context: CliContext): Command {

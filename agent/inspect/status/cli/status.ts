@@ -4,6 +4,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { splitDrops } from '../../../platform/base/harmless-drops.ts';
 import { formatHostPort } from '../../../platform/config/address.ts';
 import { fastPathText } from '../../../datapath/fast-path/summary.ts';
+import { copiedStateFix } from '../../../cluster/enrolment/refusals.ts';
 import { clusterText } from '../../../cluster/enrolment/summary.ts';
 import { NOT_READY } from '../../../cluster/gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
@@ -101,12 +102,13 @@ function priorityLine({ priority }: Status): string[] {
 }
 
 /**
- * Why the host is not ready. A revoked host has a separate line, and the problem of a Node has its own fix.
+ * Why the host is not ready. A revoked host has a separate line, and so have the fixes for a Node and for a router.
  */
-function notReadyLine({ ready, notReady, kubernetes }: Status): string[] {
+function notReadyLine({ ready, notReady, kubernetes, cluster, advice }: Status): string[] {
   if (ready || notReady === undefined || notReady === 'revoked') return [];
   const { what, cure } = NOT_READY[notReady];
-  return [`not ready  ${what}${kubernetes?.problem === undefined ? `. ${cure}` : ''}`];
+  const fix = cluster?.copiedFrom === undefined ? cure : printable(copiedStateFix(cluster.copiedFrom));
+  return [`not ready  ${what}${(kubernetes?.problem ?? advice) === undefined ? `. ${fix}` : ''}`];
 }
 
 function kubernetesLines({ kubernetes }: Status): string[] {
@@ -178,6 +180,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...priorityLine(status),
     `peers      ${peers.join(', ')}`,
     ...downLines(status).map((line) => colour('red', line)),
+    ...(status.advice === undefined ? [] : [`advice     ${printable(status.advice)}`]),
     ...blockedLines(status).map((line) => colour('red', line)),
     `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
     ...dropLines(status),

@@ -199,28 +199,49 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
   ]);
 });
 
-void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
-  const printed = async (ip: string, issuers: string[]): Promise<string> => {
-    const invitation = { id: 'id', issuers, pendingIssuers: [], usedBy: [], expiresMs: 0 };
-    const node = {
-      invite: () => ({ token: TOKEN, id: 'id', forwarders: [] }),
-      invitations: () => [invitation],
-    };
-    const swim = { self: { name: 'a', addr: { ip } } };
-    const state = { rights: { isWorker: () => false } };
-    const parts = {
-      self: 'a',
-      state,
-      node,
-      swim,
-      otherIps: async () => [],
-      confirmations: { collect: async () => [] },
-      log: recordingLog().log,
-    };
-    const invitations = new Invitations(parts as unknown as InvitationsParts);
-    return joinInstructions(await invitations.create({}));
+/** The output of `invite` on the host "a". `serverState` is that of the only member with a public address. */
+async function printed(
+  ip: string,
+  issuers: string[],
+  serverState = 'alive',
+  copiedFrom?: string,
+): Promise<string> {
+  const invitation = { id: 'id', issuers, pendingIssuers: [], usedBy: [], expiresMs: 0 };
+  const node = {
+    invite: () => ({ token: TOKEN, id: 'id', forwarders: [] }),
+    invitations: () => [invitation],
   };
+  const self = { name: 'a', addr: { ip, port: 7946 }, state: 'alive' };
+  const swim = { self, members: () => [self, { addr: { ip: '192.0.2.9' }, state: serverState }] };
+  const parts = {
+    self: 'a',
+    state: { rights: { isWorker: () => false } },
+    node,
+    swim,
+    confirmations: { collect: async () => [] },
+    otherIps: async () => [],
+    copiedFrom: () => copiedFrom,
+    log: recordingLog().log,
+  };
+  return joinInstructions(await new Invitations(parts as unknown as InvitationsParts).create({}));
+}
+
+void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
   t.match(await printed('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);
   t.notMatch(await printed('127.130.0.1', ['a', 'server']), 'LAN');
   t.notMatch(await printed('192.0.2.1', ['a']), 'LAN');
 });
+
+void tap.test(
+  'invite names the procedure for a lost server, and for a state that was set aside',
+  async (t) => {
+    t.match(
+      await printed('127.130.0.1', ['a'], 'dead'),
+      /"Replace the only server".*Do not .*"leave --forget"/,
+    );
+    await t.rejects(printed('192.0.2.1', [], 'alive', 'server'), {
+      code: 'OVL_NOT_MEMBER',
+      hint: /replaces "server".*claim-state/,
+    });
+  },
+);

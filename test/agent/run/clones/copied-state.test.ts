@@ -15,6 +15,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { Test } from 'tap';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
+import { ClusterFile } from '../../../../agent/platform/store/cluster-file.ts';
+import { claimState } from '../../../../agent/run/clones/claim.ts';
 import { openIdentity } from '../../../../agent/run/clones/copied-state.ts';
 import { openGossipTransport } from '../../../../agent/cluster/gossip/transport.ts';
 import { Journal } from '../../../../agent/platform/store/journal.ts';
@@ -126,7 +128,10 @@ void t.test('a copy under another name begins anew, and deletes nothing', async 
   const own = await start(dir, 'b');
   test.not(own, key);
   const aside = join(dir, 'copied-from-a');
-  test.same(readdirSync(aside).sort(), [...HOST_FILES, 'docker.jsonl', 'machine.json'].sort());
+  test.same(
+    readdirSync(aside).sort(),
+    [...HOST_FILES, 'docker.jsonl', 'identities.json', 'machine.json'].sort(),
+  );
   test.equal(readFileSync(join(aside, 'docker.jsonl'), 'utf8'), text);
   const journal = new Journal(join(dir, 'docker.jsonl'), 'the endpoints');
   const left = [...journal.entries()];
@@ -164,7 +169,10 @@ void t.test(
     cpSync(join(dir, 'ranges'), join(dir, 'copied-from-a', 'ranges'), { recursive: true });
     rmSync(join(dir, 'ranges'), { recursive: true });
     test.not(await start(dir, 'b'), key);
-    test.same(readdirSync(join(dir, 'copied-from-a')).sort(), [...HOST_FILES, 'machine.json'].sort());
+    test.same(
+      readdirSync(join(dir, 'copied-from-a')).sort(),
+      [...HOST_FILES, 'identities.json', 'machine.json'].sort(),
+    );
   },
 );
 
@@ -185,6 +193,50 @@ void t.test('the same name on another machine: moved, unless the original is ali
     hint: /--node-name/,
   });
   test.same(readdirSync(dir).sort(), before, 'nothing is touched');
+});
+
+void t.test('a claimed state keeps its identity under any name, unless the original runs', async (test) => {
+  const original = directory(test);
+  const key = await lived(original, 'a');
+  const dir = copied(test, original);
+  test.equal(claimState(dir), 'a');
+  test.equal(await start(dir, 'b'), key, 'moved and renamed together');
+  test.equal(await start(dir, 'c'), key, 'renamed again');
+  test.not(await start(copied(test, dir), 'd'), key, 'a copy does not inherit the claim');
+
+  await member(test, 'a', '127.0.0.2');
+  for (const name of ['a', 'b']) {
+    const early = copied(test, original);
+    claimState(early);
+    await test.rejects(start(early, name, ['127.0.0.2']), {
+      code: 'OVL_STATE_COPIED',
+      hint: /stop and disable/,
+    });
+  }
+  test.throws(() => claimState(directory(test)), { code: 'OVL_STATE_UNSURE' }, 'nothing was restored');
+});
+
+void t.test('a claim brings back the state of a member that was set aside', async (test) => {
+  const original = directory(test);
+  const key = await lived(original, 'a');
+  const membership = {
+    id: 'ab',
+    founder: key,
+    isAdopting: false,
+    admissions: [],
+    revocations: [],
+    invitations: [],
+    addresses: [],
+  };
+  new ClusterFile(original).write({ membership });
+  const dir = copied(test, original);
+  test.not(await start(dir, 'b'), key);
+  test.equal(claimState(dir, '192.0.2.2'), 'a');
+  test.equal(await start(dir, 'b'), key);
+  test.match(new ClusterFile(dir).read(), { membership });
+  test.ok(existsSync(join(dir, 'ranges', 'a.json')));
+  test.notOk(existsSync(join(dir, 'copied-from-a')));
+  test.match(readFileSync(join(dir, 'address.json'), 'utf8'), '192.0.2.2');
 });
 
 void t.test('state of earlier versions, which does not name its machine', async (test) => {
