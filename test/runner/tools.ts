@@ -89,6 +89,20 @@ const RUNTIMES = [
     script: 'unpack-packages.sh',
     args: ['keepalived'],
   },
+  {
+    name: 'openssh',
+    what: 'OpenSSH',
+    files: /^test\/soak\/cluster-guide\./,
+    script: 'unpack-packages.sh',
+    args: ['openssh-client', 'openssh-server', 'jq'],
+  },
+  {
+    name: 'wireguard',
+    what: 'WireGuard and dnsmasq',
+    files: /^test\/soak\/home-guide\./,
+    script: 'unpack-packages.sh',
+    args: ['wireguard-go', 'wireguard-tools', 'dnsmasq-base'],
+  },
   { name: 'cni-tools', what: 'cnitool', files: /^test\/soak\/cnitool\./, script: 'cni-tools.sh', args: [] },
   {
     name: 'kubernetes',
