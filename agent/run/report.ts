@@ -33,8 +33,9 @@ export function renderReport(report: StartupReport): string {
       ...networks.map((network) => `  ${dockerHelp(network, report)}`),
     );
   }
-  lines.push('To create a network for all hosts, run: overlayd networks create NAME');
-  if (report.cluster.id !== undefined) lines.push('To add a host, run: overlayd invite');
+  const isWorker = report.cluster.role === 'worker';
+  if (!isWorker) lines.push('To create a network for all hosts, run: overlayd networks create NAME');
+  if (report.cluster.id !== undefined && !isWorker) lines.push('To add a host, run: overlayd invite');
   for (const warning of report.warnings) lines.push('', `Warning: ${warning}`);
   return `${lines.join('\n')}\n`;
 }

@@ -39,7 +39,10 @@ export async function withOtherHosts(client: ApiClient, own: readonly Finding[])
   } catch (error) {
     if (!(error instanceof OverlaydError)) throw error;
     const why = error.code === 'OVL_NO_SUCH_ROUTE' ? 'the running daemon is too old' : error.message;
-    const cure = 'Run this command on a host whose daemon is running and up to date.';
+    const cure =
+      error.code === 'OVL_NOT_ADMIN'
+        ? error.hint!
+        : 'Run this command on a host whose daemon is running and up to date.';
     return here({ check: 'unchecked', severity: 'warn', what: `no other host was checked: ${why}`, cure });
   }
 }

@@ -23,6 +23,8 @@ export interface OtherHostsOptions extends RpcTransport {
   readonly hosts: () => readonly string[];
   readonly stateOf: (host: string) => HostState;
   readonly isEphemeral: (host: string) => boolean;
+  /** A worker gets no findings, because they describe the host's firewall, files and programs. */
+  readonly isWorker: (host: string) => boolean;
   /** The findings of this daemon. */
   readonly findings: () => Promise<readonly Finding[]>;
 }
@@ -62,7 +64,7 @@ export class OtherHosts extends PeerRpc {
     const response = new Kept(CACHED_MS, async () => fitted(await options.findings()), undefined, busyMs);
     super(DOCTOR, options, (_, asker) => {
       options.log.debug({ peer: asker }, 'a peer asks for the findings of this host');
-      return budget.run(() => response.get());
+      return options.isWorker(asker) ? undefined : budget.run(() => response.get());
     });
     this.#options = options;
   }

@@ -5,6 +5,7 @@ import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
 import { CaptureFeature } from '../../inspect/capture/feature.ts';
 import { doctorApi, doctorRoutes } from '../../inspect/doctor/api.ts';
 import { interfaceFindings } from '../../inspect/doctor/interface-checks.ts';
+import { checkAdministrator } from '../../cluster/identity/worker-refusal.ts';
 import { OtherHosts } from '../../inspect/doctor/other-hosts.ts';
 import { backendFindings } from '../../inspect/doctor/policy-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
@@ -122,6 +123,7 @@ export function openInspect(below: RuntimesLayer): void {
       ),
     stateOf: (host) => hostState(gossip, host, CAPABILITY.doctor),
     isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
+    isWorker: (name) => state.rights.isWorker(name),
     async findings() {
       const why = notReady();
       return [...(why === undefined ? [] : [notReadyFinding(why)]), ...(await features.findings())];
@@ -129,7 +131,13 @@ export function openInspect(below: RuntimesLayer): void {
   });
   gossip.onMessages(otherHosts);
   features.add({
-    routes: [...doctorRoutes(() => features.findings()), route(doctorApi.others, () => otherHosts.collect())],
+    routes: [
+      ...doctorRoutes(() => features.findings()),
+      route(doctorApi.others, () => {
+        checkAdministrator({ self: swim.self.name, state }, 'check other hosts', 'overlayd doctor --all');
+        return otherHosts.collect();
+      }),
+    ],
     close: () => otherHosts.close(),
   });
 }

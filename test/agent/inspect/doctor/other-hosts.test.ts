@@ -7,7 +7,7 @@ import { OtherHosts } from '../../../../agent/inspect/doctor/other-hosts.ts';
 import type { OtherHostsOptions } from '../../../../agent/inspect/doctor/other-hosts.ts';
 import { SMALL_REQUESTS_AT_ONCE } from '../../../../agent/inspect/listings/ask-hosts.ts';
 import type { Finding } from '../../../../agent/platform/base/finding.ts';
-import { DOCTOR } from '../../../../proto/state/wire/rpc.ts';
+import { DOCTOR, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 const CLOCK: Finding = { check: 'clock', severity: 'warn', what: 'the clock is wrong', cure: 'Set it.' };
@@ -22,6 +22,7 @@ function cluster(hosts: Record<string, Behaviour>, more: Partial<OtherHostsOptio
     hosts: () => Object.keys(hosts),
     stateOf: () => 'answers',
     isEphemeral: () => false,
+    isWorker: () => false,
     findings: async () => [],
     log,
   };
@@ -165,4 +166,21 @@ void tap.test('equal findings are grouped, and a cause explains only the finding
     ),
     [['error peer a,b', 'error clock a,b'], ['warn clock c']],
   );
+});
+
+void tap.test('a worker gets no findings, and an administrator does', async (t) => {
+  const answered: string[] = [];
+  const daemon = new OtherHosts({
+    hosts: () => [],
+    stateOf: () => 'answers',
+    isEphemeral: () => false,
+    isWorker: (host) => host === 'worker',
+    findings: async () => [CLOCK],
+    send: (to) => answered.push(to),
+    log: { debug() {} },
+  });
+  for (const from of ['worker', 'admin'])
+    daemon.handle(from, encodeRpc(DOCTOR, { type: 'request', id: 1, text: '{}' }));
+  while (answered.length === 0) await new Promise(setImmediate);
+  t.same(answered, ['admin']);
 });
