@@ -316,7 +316,7 @@ export class Enrolment implements EnrolmentNode {
     this.#joining = new Joining(
       {
         deps: this.#deps,
-        syncs: () => this.#cluster?.syncs,
+        syncs: () => (this.#needsNewName() ? undefined : this.#cluster?.syncs),
         formerCheckpoint: () => this.#cluster && this.checkpoints,
         isWorker: (keyHex) => this.#cluster?.roster.view.isWorker(keyHex) === true,
         onWelcome,
@@ -451,10 +451,17 @@ export class Enrolment implements EnrolmentNode {
     const before = roster.view.membership.admitted.get(keyHex);
     if (before === undefined || before.name === name || roster.view.members.has(name) || this.#isRenamed)
       return;
-    if (roster.view.isWorker(keyHex)) return;
+    if (this.#needsNewName()) return;
     this.#isRenamed = true;
     const content = { ...roster.repetitionOf(keyHex), name, clusterId: roster.ledger.founding.clusterId };
     roster.learn(now, withAdmissions(roster.ledger, [signAdmission(content, this.#deps.signer)]));
+  }
+
+  /** Whether this host is a worker that runs under another name than that of its admission. */
+  #needsNewName(): boolean {
+    const { name, keyHex } = this.#self;
+    const view = this.#cluster?.roster.view;
+    return view?.isWorker(keyHex) === true && view.nameOf(keyHex) !== name;
   }
 
   #tick(now: number): void {

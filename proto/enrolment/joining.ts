@@ -35,7 +35,7 @@ export interface Welcome {
 
 export interface JoiningParts {
   readonly deps: EnrolmentDeps & ChannelDeps;
-  /** Defined if this host is in the token's cluster already. */
+  /** Defined if this host is in the token's cluster already, and a SYNC may make the token unnecessary. */
   readonly syncs: () => Syncs | undefined;
   /** The number of this host's checkpoint, or 0. Defined if this host is in the token's cluster already. */
   readonly formerCheckpoint: () => number | undefined;

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { ADMISSION_FLAG, signAdmission } from '../../proto/enrolment/admission.ts';
 import { CAPABILITY } from '../../proto/swim/meta.ts';
+import { realIdentity } from './cheap-identity.ts';
 import { ClosedCluster } from './closed-cluster.ts';
 import type { ClosedHost } from './closed-host.ts';
 
@@ -215,4 +216,17 @@ void t.test('the silence of a member is confirmed only by an unanswered SYNC', a
   t.notOk(cluster.until(isSilent, 30_000));
   w.node.crash();
   t.ok(cluster.until(isSilent, 30_000));
+});
+
+void t.test('a worker gets another name only with a new token', async (t) => {
+  const cluster = new ClosedCluster();
+  const [a] = cluster.chain('a');
+  const w = addWorker(cluster, 'w', a, ['web']);
+  t.ok(cluster.together([a, w]));
+  w.node.crash();
+  const renamed = cluster.add('x', { identity: realIdentity('w'), copyOf: w });
+  cluster.sim.run(30_000);
+  t.same([rolesOn(a), renamed.enrolment.phase], ['a w(web)', 'excluded']);
+  t.equal(cluster.join(renamed, a.invite({ networks: ['web'] }).token), 'joined');
+  t.same(agreed(cluster, [a, renamed], 'a x(web)'), []);
 });
