@@ -146,6 +146,8 @@ export const VERDICT_TAIL: u32 = STATE_POLICIES + 128;
 export const STATE_OWN_PACKET: u32 = STATE_POLICIES + 256;
 /** u32 first free block and u32 number of used blocks of the backlog (rings/backlog.ts). */
 export const STATE_BACKLOG: u32 = STATE_OWN_PACKET + 256;
+/** u32[SESSION_VNIS]: the VNIs for the next limit of a session (tables/session.ts). */
+export const STATE_STAGED_VNIS: u32 = STATE_BACKLOG + 64;
 const STATE_END: u32 = STATE_BASE + 4096;
 
 // ── Counters ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -280,7 +282,9 @@ export const FDB_SCRATCH: u32 = OUT_TABLE + OUT_MAX * OUT_RECORD_SIZE;
 export const SESSION_BASE: u32 = FDB_SCRATCH + (FDB_SLOTS / 2) * FDB_ENTRY_SIZE;
 /** Two sessions per peer: the current one, and the previous or next one during rekeying. */
 export const SESSION_MAX: u32 = 2 * PEER_MAX;
-export const SESSION_SIZE: u32 = 64;
+export const SESSION_SIZE: u32 = 128;
+/** The most VNIs that a limited session carries. */
+export const SESSION_VNIS: u32 = 16;
 /**
  * Hash table from receiver index to session. A slot is a u32 with session + 1, or 0 if free. It is at most
  * half full.

@@ -246,5 +246,13 @@ export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
  */
 export const REASON_BACKLOG_FULL: u32 = 61;
 
+// Roles.
+/**
+ * The other host is a worker that was not given the frame's network, or the network of its source address.
+ * `overlayd peers` shows the networks of each worker, and `overlayd peers demote HOST --networks` changes
+ * them.
+ */
+export const REASON_NOT_GRANTED: u32 = 62;
+
 /** The number of reasons, which is the highest reason + 1. */
-export const REASONS: u32 = 62;
+export const REASONS: u32 = 63;

@@ -8,7 +8,7 @@
  *   3. dispatch on the first byte: encrypted data, a control message, a datagram for or from a relay, or
  *      plain VXLAN
  *   4. decapsulate: the VNI must belong to a local network, and the datagram must be encrypted exactly if
- *      that network is
+ *      that network is. A worker's session must also carry the VNI
  *   5. pass the inner frame through parse, guard, decide and execute, as from-tap.ts does
  *
  * The functions that handle one datagram return the reason to drop it, or REASON_NONE.
@@ -24,6 +24,7 @@ import {
   REASON_BAD_VXLAN,
   REASON_CLEAR_REFUSED,
   REASON_NOT_A_MEMBER,
+  REASON_NOT_GRANTED,
   REASON_NO_SESSION,
   REASON_RELAY_UNKNOWN,
   REASON_ROUTER_UNENCRYPTED,
@@ -66,6 +67,7 @@ import {
 import { txPending } from '../rings/transmit';
 import { ACTION, Action } from '../stages/action';
 import { markCongestion, mayMark } from '../stages/guard/ecn';
+import { isGranted } from '../stages/guard/grant';
 import { guardMacs } from '../stages/guard/guard';
 import { flushGroup } from '../stages/output/coalesce';
 import { inferOffload } from '../stages/parse/offload';
@@ -83,7 +85,14 @@ import {
   peerRelayId,
   routerPeersExist,
 } from '../tables/peer';
-import { NO_SESSION, findSession, markFirstReceived, sessionCount, sessionPeer } from '../tables/session';
+import {
+  NO_SESSION,
+  findSession,
+  markFirstReceived,
+  sessionCount,
+  sessionIsLimited,
+  sessionPeer,
+} from '../tables/session';
 import { decide } from './decide';
 import { execute } from './execute';
 import { relayDatagram, relayedSource } from './relay';
@@ -308,7 +317,10 @@ function acceptDecrypted(at: usize, length: u32): u32 {
   if (reason) return reason;
   const session = decryptSession(job);
   if (markFirstReceived(session)) emit(EVENT_SESSION_RECEIVED, 0, 0, session, 0, 0, 0);
-  return decapsulate(sessionPeer(session), at + ENCRYPTED_HEADER_SIZE, length - ENCRYPTION_OVERHEAD, true);
+  const text = at + ENCRYPTED_HEADER_SIZE;
+  const bytes = length - ENCRYPTION_OVERHEAD;
+  if (sessionIsLimited(session) && !isGranted(PACKET, session, text, bytes)) return REASON_NOT_GRANTED;
+  return decapsulate(sessionPeer(session), text, bytes, true);
 }
 
 function decapsulate(peer: u32, at: usize, length: u32, isEncrypted: bool): u32 {

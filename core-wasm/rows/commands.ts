@@ -111,7 +111,14 @@ import { policyForget, policyPut, policyRenew, portHasPolicy, ruleStage, setOldH
 import { orphanFramesOf } from '../pipeline/fair-queue/frames';
 import { PORT_IPS, PORT_MACS, portAt, portExists, portForget, portNetwork, portPut } from '../tables/port';
 import { serviceAt, serviceExists, serviceForget, serviceNetwork, servicePut } from '../tables/service';
-import { sessionForget, sessionPut, sessionUse, sessionsDropPeer } from '../tables/session';
+import {
+  sessionForget,
+  sessionPut,
+  sessionSetLimit,
+  sessionStageVni,
+  sessionUse,
+  sessionsDropPeer,
+} from '../tables/session';
 import { subnetDelete, subnetPut } from '../tables/subnet';
 
 /**
@@ -191,6 +198,8 @@ function apply(at: usize): bool {
     case OP_SESSION_PUT:
     case OP_SESSION_USE:
     case OP_SESSION_DEL:
+    case OP_SESSION_VNI:
+    case OP_SESSION_LIMIT:
       return applySession(op, at);
     case OP_BINDING_IP:
     case OP_BINDING_PUT:
@@ -465,16 +474,21 @@ function applyConfig(op: u32, at: usize): bool {
   return true;
 }
 
-// Commands that add, activate and remove encrypted sessions.
+// Commands that add, limit, activate and remove encrypted sessions.
 
 export const OP_SESSION_PUT: u32 = 14;
 export const OP_SESSION_USE: u32 = 15;
 export const OP_SESSION_DEL: u32 = 16;
+export const OP_SESSION_VNI: u32 = 42;
+export const OP_SESSION_LIMIT: u32 = 43;
 
 function applySession(op: u32, at: usize): bool {
+  if (op == OP_SESSION_VNI) return sessionStageVni(load<u32>(at, A), load<u32>(at, B));
   const session = load<u32>(at, A);
+  const limit: u32 = load<u16>(at, FLAGS);
+  if (op == OP_SESSION_LIMIT) return sessionSetLimit(session, limit);
   if (op == OP_SESSION_PUT) {
-    return sessionPut(session, load<u32>(at, B), load<u32>(at, C), load<u32>(at, D), at + IP);
+    return sessionPut(session, load<u32>(at, B), load<u32>(at, C), load<u32>(at, D), at + IP, limit);
   }
   if (op == OP_SESSION_USE) return sessionUse(session);
   if (op != OP_SESSION_DEL) return false;

@@ -124,14 +124,14 @@ export function gatewayReserves(row: usize, high: u64, low: u64): bool {
 }
 
 /** The routed network whose subnet contains the address, or NO_NETWORK. */
-export function routedNetworkOf(isIpv6: bool, high: u64, low: u64): u32 {
-  if (high != lastHigh || low != lastLow) findNetworks(isIpv6, high, low);
+export function routedNetworkOf(high: u64, low: u64): u32 {
+  if (high != lastHigh || low != lastLow) findNetworks(high, low);
   return routedNetwork;
 }
 
 /** The network with egress whose subnet contains the address, or NO_NETWORK. */
-export function egressNetworkOf(isIpv6: bool, high: u64, low: u64): u32 {
-  if (high != lastHigh || low != lastLow) findNetworks(isIpv6, high, low);
+export function egressNetworkOf(high: u64, low: u64): u32 {
+  if (high != lastHigh || low != lastLow) findNetworks(high, low);
   return egressNetwork;
 }
 
@@ -141,11 +141,13 @@ let lastLow: u64 = 0;
 let routedNetwork: u32 = NO_NETWORK;
 let egressNetwork: u32 = NO_NETWORK;
 
-function findNetworks(isIpv6: bool, high: u64, low: u64): void {
+function findNetworks(high: u64, low: u64): void {
   lastHigh = high;
   lastLow = low;
   routedNetwork = NO_NETWORK;
   egressNetwork = NO_NETWORK;
+  // The family follows from the cache's key. Otherwise an IPv6 packet could change the result for IPv4.
+  const isIpv6 = !isMapped(high, low);
   // The scan runs backwards, so that the network with the lowest index wins.
   for (let network = load<u32>(STATE_GATEWAYS); network-- != 0;) {
     const row = rowAt(network, isIpv6);
@@ -155,10 +157,12 @@ function findNetworks(isIpv6: bool, high: u64, low: u64): void {
   }
 }
 
-/** Invalidates the cache by setting its key to `::`, which is never a packet's destination. */
+/** Invalidates the cache by setting its key to `::`, which is in no network. */
 function forgetLast(): void {
   lastHigh = 0;
   lastLow = 0;
+  routedNetwork = NO_NETWORK;
+  egressNetwork = NO_NETWORK;
 }
 
 /**

@@ -4,9 +4,14 @@
  *
  *   f64 decryption handle @0 · f64 encryption handle @8 · u32 local index @16 · u32 remote index,
  *   big-endian @20 u32 peer @24 · u32 flags @28 · u64 datagrams sent @32 · u64 highest counter received @40
+ *   u32 limit @48 · u32[SESSION_VNIS] VNIs @64
  *
  * A datagram identifies its session by the receiver's index. Each peer has one session for sending. During
  * rekeying, this host also receives on the peer's previous or next session.
+ *
+ * A session with a worker carries only the VNIs that the worker was granted. The limit is 0 for all VNIs, or
+ * else 1 + their number. It belongs to the session, because hosts that announce one address share a peer. The
+ * VNIs are staged, and then applied by one command, so no frame meets half a list.
  */
 import { hash } from '../memory/bytes';
 import {
@@ -15,7 +20,9 @@ import {
   SESSION_HASH_SLOTS,
   SESSION_MAX,
   SESSION_SIZE,
+  SESSION_VNIS,
   STATE_SESSIONS,
+  STATE_STAGED_VNIS,
   WINDOW_BASE,
   WINDOW_BITS,
 } from '../memory/layout';
@@ -29,6 +36,8 @@ const PEER: usize = 24;
 const FLAGS: usize = 28;
 export const SESSION_SENT: u32 = 32;
 export const SESSION_HIGHEST: u32 = 40;
+const LIMIT: usize = 48;
+const VNIS: usize = 64;
 
 const USED: u32 = 1;
 /** At least one datagram has been received on the session. */
@@ -54,6 +63,32 @@ export function sessionCount(): u32 {
 
 export function sessionPeer(session: u32): u32 {
   return load<u32>(sessionAt(session), PEER);
+}
+
+export function sessionIsLimited(session: u32): bool {
+  return load<u32>(sessionAt(session), LIMIT) != 0;
+}
+
+/** Call only for a limited session. */
+export function sessionCarries(session: u32, vni: u32): bool {
+  const at = sessionAt(session);
+  for (let i: u32 = 0; i + 1 < load<u32>(at, LIMIT); i++)
+    if (load<u32>(at + (i << 2), VNIS) == vni) return true;
+  return false;
+}
+
+export function sessionStageVni(position: u32, vni: u32): bool {
+  if (position >= SESSION_VNIS) return false;
+  store<u32>(STATE_STAGED_VNIS + (position << 2), vni);
+  return true;
+}
+
+/** Applies the first `limit` - 1 staged VNIs. Returns false if an argument is invalid. */
+export function sessionSetLimit(session: u32, limit: u32): bool {
+  if (!sessionExists(session) || limit > SESSION_VNIS + 1) return false;
+  store<u32>(sessionAt(session), limit, LIMIT);
+  memory.copy(sessionAt(session) + VNIS, STATE_STAGED_VNIS, SESSION_VNIS << 2);
+  return true;
 }
 
 export function decryptHandle(session: u32): f64 {
@@ -148,9 +183,16 @@ function enter(session: u32): void {
  * Adds a session, which can receive at once. Returns false if the slot or index is in use, or if an argument
  * is invalid.
  */
-export function sessionPut(session: u32, index: u32, remote: u32, peer: u32, handles: usize): bool {
+export function sessionPut(
+  session: u32,
+  index: u32,
+  remote: u32,
+  peer: u32,
+  handles: usize,
+  limit: u32,
+): bool {
   if (session >= SESSION_MAX || sessionExists(session) || !peerExists(peer)) return false;
-  if (findSession(index) != NO_SESSION) return false;
+  if (findSession(index) != NO_SESSION || limit > SESSION_VNIS + 1) return false;
   const at = sessionAt(session);
   memory.fill(at, 0, SESSION_SIZE);
   clearWindow(session);
@@ -162,7 +204,7 @@ export function sessionPut(session: u32, index: u32, remote: u32, peer: u32, han
   store<u32>(at, USED, FLAGS);
   store<u32>(STATE_SESSIONS, sessionCount() + 1);
   enter(session);
-  return true;
+  return sessionSetLimit(session, limit);
 }
 
 /** Makes this the session that is used for sending to its peer. */

@@ -166,7 +166,14 @@ async function answer(request: Request): Promise<unknown> {
         new Uint8Array(32).fill(encryptWith),
         new Uint8Array(32).fill(openWith),
       ];
-      const isAdded = dataplane.addSession({ localIndex, remoteIndex, peer, encryptKey, decryptKey });
+      const isAdded = dataplane.addSession({
+        localIndex,
+        remoteIndex,
+        peer,
+        encryptKey,
+        decryptKey,
+        vnis: undefined,
+      });
       dataplane.useSession(localIndex);
       return isAdded;
     }

@@ -24,3 +24,10 @@ export function roleText({ role, allowedNetworks: names = [] }: Role): string {
   if (names.length === 0) return 'a worker without networks';
   return `a worker with ${names[0] === '*' ? 'all networks' : `the network${names.length > 1 ? 's' : ''} ${names.join(', ')}`}`;
 }
+
+export type OptionalRole = { readonly [Key in keyof Role]?: Role[Key] | undefined };
+
+/** The cell of a table. It is empty for a host that is not a member. */
+export function shortRoleText({ role, allowedNetworks: names = ['*'] }: OptionalRole): string {
+  return names[0] === '*' ? (role ?? '') : `${role} (${names.join() || 'no networks'})`;
+}

@@ -114,7 +114,10 @@ export class Gossip implements Feature {
       log,
     });
     const { identities, revocations } = state;
+    const rights = new Signal();
+    state.onRights = () => rights.emit();
     this.changed = {
+      rights,
       records: node,
       clusterRecords: clusterRecordsOf(node),
       // A reload can remove the seeds of a host that is alone.
@@ -363,6 +366,8 @@ interface ClusterSignals {
   readonly members: Watchable;
   /** A pinned key, a revocation or the operator's list of identities has changed. */
   readonly identities: Watchable;
+  /** The VNIs of a worker have changed. It signals at once, and a listener may only read the state. */
+  readonly rights: Watchable;
   /** The gossip keys have changed. */
   readonly keys: Watchable;
 }

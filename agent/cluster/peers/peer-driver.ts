@@ -32,7 +32,7 @@ import type { UnderlaySocketOptions } from '../../platform/io/underlay-socket.ts
 export interface DriverParts {
   readonly running: RunningConfig;
   readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'>;
-  readonly state: Pick<State, 'records' | 'interested' | 'identities'>;
+  readonly state: Pick<State, 'records' | 'interested' | 'identities' | 'rights'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload' | 'setMapping'>;
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */

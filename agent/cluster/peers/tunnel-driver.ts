@@ -28,6 +28,7 @@ import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import { PeerDriver } from './peer-driver.ts';
 import type { DriverParts, PeerRow } from './peer-driver.ts';
 import type { RelayDriver } from './relay-driver.ts';
+import { SessionLimits } from './session-limits.ts';
 
 interface Peer extends PeerRow {
   /** The peer's Ed25519 key in hex. */
@@ -46,12 +47,14 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   readonly #relays: RelayDriver;
   /** The highest counter received in each session that the data path has, by local index. */
   readonly #installed = new Map<number, number>();
+  readonly #limits: SessionLimits;
   #datagrams = 0;
 
   /** `staticKeys`: the X25519 keys of this host's identity. */
   constructor(parts: DriverParts, relays: RelayDriver, staticKeys: KeyPair) {
     super(parts);
     this.#relays = relays;
+    this.#limits = new SessionLimits(parts);
     const { running, gossip, reconciler } = parts;
     this.protocol = new Tunnels({
       crypto: tunnelCrypto,
@@ -61,12 +64,13 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       timing: { rekeyIntervalMs: running.now.rekeyMs },
       versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
     });
-    const { members, identities, keys, clusterRecords } = gossip.changed;
+    const { members, identities, keys, clusterRecords, rights } = gossip.changed;
     this.untilClosed(
       everySeconds(1, () => this.#readCounters()),
       // These act at once: a new peer has no traffic before its handshake, and a revoked host must lose its
       // sessions.
       reconciler.changed.peers.watch(() => this.refresh()),
+      rights.watch(() => this.#limits.update()),
       relays.silent.watch((name) => {
         // The router may have a new address, which the peer learns from a keepalive.
         if (this.peers.get(name)?.keepsMapping === true) this.#soon((now) => this.protocol.doubt(now, name));
@@ -164,6 +168,10 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     this.settle();
   }
 
+  protected override handlePeers(): void {
+    this.#limits.update();
+  }
+
   protected override setKeys(now: number, psks: readonly TunnelPsk[]): void {
     this.protocol.setPsks(now, psks);
   }
@@ -220,6 +228,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       if (event.type === 'use') dataplane.useSession(event.localIndex);
       else if (event.type === 'remove') {
         this.#installed.delete(event.localIndex);
+        this.#limits.remove(event.localIndex);
         dataplane.removeSession(event.localIndex);
       } else this.#install(event);
     }
@@ -236,9 +245,11 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   #install(event: Exclude<SessionEvent, { type: 'use' | 'remove' }>): void {
     const { dataplane, log } = this.parts;
     const { localIndex, remoteIndex, sendKey, receiveKey } = event;
-    const peer = (this.peers.get(event.peer) ?? this.rowOf(event.peer))?.index;
+    const known = this.peers.get(event.peer);
+    const peer = (known ?? this.rowOf(event.peer))?.index;
+    const vnis = this.#limits.add(localIndex, { name: event.peer, identity: known?.identity });
     const keys = { encryptKey: sendKey.reveal(), decryptKey: receiveKey.reveal() };
-    if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, ...keys }))
+    if (peer !== undefined && dataplane.addSession({ localIndex, remoteIndex, peer, vnis, ...keys }))
       this.#installed.set(localIndex, 0);
     else
       log.error(

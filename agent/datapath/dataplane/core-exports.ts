@@ -199,7 +199,9 @@ export interface CoreExports {
  *   OP_BACKEND_PUT    a=service b=backend c=network d=port (0: unchanged) ip. Flag: BACKEND_DRAINING.
  *   OP_BACKEND_DEL    a=service b=backend
  *   OP_SESSION_PUT    a=session b=local index c=remote index d=peer ip=two f64 handles, for decryption and
- *                     encryption
+ *                     encryption. flags=limit: 0 for all VNIs, or n + 1 for the first n staged ones.
+ *   OP_SESSION_VNI    a=position b=VNI. Stages a VNI for OP_SESSION_PUT or OP_SESSION_LIMIT.
+ *   OP_SESSION_LIMIT  a=session flags=limit
  *   OP_SESSION_USE    a=session. Makes it the session for sending to its peer.
  *   OP_SESSION_DEL    a=session
  *   OP_BINDING_IP     a=port b=position ip. Stages an address for OP_BINDING_PUT.

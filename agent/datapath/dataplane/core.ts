@@ -12,7 +12,7 @@ import { PROGRAM_ROOT } from '../../platform/base/program-root.ts';
 import type { CoreConstants, CoreExports } from './core-exports.ts';
 
 /** The memory size in 64 KiB pages. It must match asconfig.json exactly, because the memory is shared. */
-const MEMORY_PAGES = 3474;
+const MEMORY_PAGES = 3482;
 
 export interface CoreOptions {
   /** The debug build keeps its assertions. */

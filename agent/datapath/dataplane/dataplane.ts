@@ -14,7 +14,7 @@ import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import type { Captures } from './captures.ts';
 import type { FlowCache } from './flow-cache.ts';
 import type { Policy, VerdictRecord } from './policy.ts';
-import type { NewSession } from './sessions.ts';
+import type { NewSession, SessionLimit } from './sessions.ts';
 
 export interface OpenedTap {
   readonly name: string;
@@ -481,6 +481,8 @@ export interface Dataplane {
   readonly traffic: Watchable;
   /** Installs a session for receiving. Returns false if the table is full or the index is in use. */
   addSession(session: NewSession): boolean;
+  /** Replaces the limit between two frames. */
+  limitSession(localIndex: number, vnis: SessionLimit): void;
   /** Uses the session for sending to its peer. */
   useSession(localIndex: number): void;
   removeSession(localIndex: number): void;

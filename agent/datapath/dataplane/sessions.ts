@@ -10,12 +10,16 @@ import { constant } from './core.ts';
 import type { CoreConstants } from './core-exports.ts';
 import type { Handles, SessionKeyPair, SessionKeys } from './session-keys.ts';
 
+/** The only VNIs that a session carries, in both directions. Undefined stands for all. */
+export type SessionLimit = readonly number[] | undefined;
+
 export interface NewSession extends SessionKeyPair {
   /** The receiver index that identifies the session in incoming datagrams. It is unique on this host. */
   readonly localIndex: number;
   readonly remoteIndex: number;
   /** The index of the other host in the core's peer table. */
   readonly peer: number;
+  readonly vnis: SessionLimit;
 }
 
 /**
@@ -41,13 +45,13 @@ export class Sessions {
   }
 
   /**
-   * Stores the keys and returns the command that installs the session. Returns undefined if the table is full
-   * or the index is in use.
+   * Stores the keys and returns the commands that install the session. Returns none if the table is full or
+   * the index is in use.
    */
-  add(session: NewSession): Command | undefined {
-    if (this.#slots.has(session.localIndex)) return undefined;
+  add(session: NewSession): Command[] {
+    if (this.#slots.has(session.localIndex)) return [];
     const slot = this.#take();
-    if (slot === undefined) return undefined;
+    if (slot === undefined) return [];
     const handles = this.#handles(slot, session);
     this.#slots.set(session.localIndex, slot);
     this.#indexes.set(slot, session.localIndex);
@@ -56,7 +60,19 @@ export class Sessions {
     view.setFloat64(0, handles.decrypt, true);
     view.setFloat64(8, handles.encrypt, true);
     const { localIndex, remoteIndex, peer } = session;
-    return { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer, raw };
+    const put = { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer, raw };
+    return this.#withLimit(put, session.vnis);
+  }
+
+  limit(localIndex: number, vnis: SessionLimit): Command[] {
+    const command = this.#command('OP_SESSION_LIMIT', localIndex);
+    return command === undefined ? [] : this.#withLimit(command, vnis);
+  }
+
+  #withLimit(command: Command, vnis: SessionLimit): Command[] {
+    if (vnis === undefined) return [command];
+    const staged = vnis.map((b, a) => ({ op: this.#op('OP_SESSION_VNI'), a, b }));
+    return [...staged, { ...command, flags: vnis.length + 1 }];
   }
 
   #handles(slot: number, session: NewSession): Handles {

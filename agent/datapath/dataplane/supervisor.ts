@@ -49,7 +49,7 @@ import { TableMirror } from './rows.ts';
 import { SessionKeys, bestCipher } from './session-keys.ts';
 import type { CipherName } from './session-keys.ts';
 import { Sessions } from './sessions.ts';
-import type { NewSession } from './sessions.ts';
+import type { NewSession, SessionLimit } from './sessions.ts';
 import { CounterTotals } from './counter-totals.ts';
 import { chooseUring } from './uring-choice.ts';
 import type { UringChoice } from './uring-choice.ts';
@@ -325,7 +325,13 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   addSession(session: NewSession): boolean {
-    return this.#command(this.#sessions.add(session));
+    const commands = this.#sessions.add(session);
+    this.#workers.broadcast(commands);
+    return commands.length > 0;
+  }
+
+  limitSession(localIndex: number, vnis: SessionLimit): void {
+    this.#workers.broadcast(this.#sessions.limit(localIndex, vnis));
   }
 
   useSession(localIndex: number): void {
@@ -348,10 +354,8 @@ class Supervisor implements Dataplane, WorkerListener {
     return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }
 
-  #command(command: Command | undefined): boolean {
-    if (command === undefined) return false;
-    this.#workers.broadcast([command]);
-    return true;
+  #command(command: Command | undefined): void {
+    if (command !== undefined) this.#workers.broadcast([command]);
   }
 
   setTapMtu(port: number, mtu: number): void {

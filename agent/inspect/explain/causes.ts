@@ -2,10 +2,13 @@
  * Builds the causes that `overlayd explain` reports. Each has an id, a description for the user and usually a
  * fix.
  */
+import type { MemberRights } from '../../../proto/state/interface.ts';
+import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { DROP_REASONS } from '../../platform/base/drop-reasons.ts';
 import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import type { ExplainNetwork } from './networks.ts';
@@ -58,6 +61,22 @@ export function noSession(host: string, error: string | undefined, isAcrossRoute
       ? ['the handshake has not finished', 'Try again in a few seconds.']
       : sessionCause(error, isAcrossRouter);
   return { cause: 'no-session', detail: `There is no encrypted session with ${host}: ${why}.`, fix };
+}
+
+/** Returns undefined if the host may use the network. `effect` continues the sentence. */
+export function notGranted(
+  rights: MemberRights,
+  host: string,
+  network: string,
+  effect = '',
+): Cause | undefined {
+  const networks = rights.networksOf(host);
+  if (includesNetwork(networks, network)) return undefined;
+  return {
+    cause: 'not-granted',
+    detail: `${host} is a worker that may not use network "${network}"${effect}.`,
+    fix: `To allow that, run "${grantCommand(host, networks, network)}" on an administrator.`,
+  };
 }
 
 export function interfaceLost(label: string, network: string, name: string): Cause {

@@ -18,7 +18,7 @@ export interface DirectoryOptions {
   readonly self: string;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
   readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named'>;
-  readonly state: Pick<State, 'hiddenRecords'>;
+  readonly state: Pick<State, 'hiddenRecords' | 'rights'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly endpointLinks: Pick<Links, 'listOpen'>;
   readonly networks: () => readonly ExplainNetwork[];

@@ -13,7 +13,7 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { explainApi } from './api.ts';
-import { hostSilent, interfaceLost } from './causes.ts';
+import { hostSilent, interfaceLost, notGranted } from './causes.ts';
 import { ExplainRpc } from './rpc.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { Endpoint } from './directory.ts';
@@ -170,10 +170,12 @@ export class ExplainFeature implements Feature {
     return host.ips[0]!;
   }
 
-  /** Returns the failure to report if the container's host is down or its interface is lost. */
+  /** Returns the failure if the container's host is down or lacks the grant, or its interface is lost. */
   #unreachable({ name, ip, network, host, isLost }: Location): HopResult | undefined {
     const label = labelOf({ name, ips: [ip] });
-    const cause = isLost ? interfaceLost(label, network, name) : this.#paths.down(host, label);
+    const cause =
+      notGranted(this.#options.state.rights, host, network) ??
+      (isLost ? interfaceLost(label, network, name) : this.#paths.down(host, label));
     return cause && { leg: { host, network, outcome: 'dropped', ...cause } };
   }
 

@@ -72,7 +72,7 @@ export class HopTracer {
     if (senders.length === 0) throw notFound('container', connection.from);
     const target = targetOf(directory, senders, connection.to, connection.toName);
     const ends = { from: sourceOf(target), to: target.ip };
-    const result = await this.#send(directory, target, { ...connection, ...ends });
+    const result = this.#withRights(target, await this.#send(directory, target, { ...connection, ...ends }));
     const traced = { ...ends, ...this.#through(directory, target.sender, result) };
     if (traced.leg.outcome !== 'to-host') return traced;
     const { swim, endpoints } = this.#options;
@@ -83,6 +83,20 @@ export class HopTracer {
     const isLocal = isGateway || ownIps(swim).includes(ends.to);
     const source = isLocal || !target.sender.network.masquerade ? ends.from : masqueradedAs(swim, ends.to);
     return { ...traced, stack: { isLocal, source } };
+  }
+
+  /** A packet between two networks needs the receiver's network on this host, and its reply the sender's. */
+  #withRights({ sender, network }: Target, result: HopResult): HopResult {
+    if (network === undefined || network === sender.network) return result;
+    const { self: host, state } = this.#options;
+    const { to = host, cause, reason } = result.leg;
+    const isRouted = result.next?.vni === network.vni;
+    const here = causes.notGranted(state.rights, host, network.name);
+    if (here !== undefined && (cause !== undefined || isRouted))
+      return dropped({ host, network: sender.network.name }, here, reason);
+    if (!isRouted) return result;
+    const there = causes.notGranted(state.rights, to, sender.network.name, ', so no reply returns');
+    return there === undefined ? result : { leg: { ...result.leg, ...there } };
   }
 
   /**
@@ -140,7 +154,7 @@ export class HopTracer {
 
   /** Traces a packet that arrives from another host. */
   fromPeer({ from, vni, isSealed, frame: hex }: Arrival): HopResult {
-    const { self, view, dataplane } = this.#options;
+    const { self, view, dataplane, state } = this.#options;
     const directory = new Directory(this.#options);
     const vtep = view.vtep(from);
     const network = directory.networks.find((each) => each.vni === vni && each.index !== undefined);
@@ -148,6 +162,10 @@ export class HopTracer {
     const frame = Buffer.from(hex, 'hex');
     const receiver = directory.withMac(vni, macAt(frame));
     if (receiver?.isLost === true) return dropped(location, lost(receiver));
+    if (isSealed && !state.rights.mayUseVni(from, vni)) {
+      const cause = network && causes.notGranted(state.rights, from, network.name);
+      return dropped(location, cause ?? causes.ofDropReason('not-granted'), 'not-granted');
+    }
     if (isSealed && !this.#hasSession(from)) return dropped(location, this.#noSession(from), 'no-session');
     const sent = { ip: vtep?.ip ?? '0.0.0.0', vni, frame };
     const outcome = this.#dryRun().fromPeer(sent, vtep?.peer ?? 0, isSealed);

@@ -4,6 +4,7 @@
 import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
+import { shortRoleText } from '../../cluster/enrolment/summary.ts';
 import type { FdbEntry, NetworkSummary } from '../../overlay/networks/schemas.ts';
 import { joinedPorts } from '../../platform/config/port-ranges.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../overlay/services/schemas.ts';
@@ -31,8 +32,11 @@ export function endpointsOf(fdb: readonly FdbEntry[]): FdbEntry[] {
 /** Sorts hosts that need attention first, then this host, then the others. */
 export function hostRows(status: Status, peers: readonly Peer[], all: Iterable<ContainerRow>): HostRow[] {
   const containers = countBy(all, ({ host }) => host);
-  const rows = [selfRow(status), ...peers.map(hostRow)].map((row) => ({
+  const roles = [status.cluster ?? {}, ...peers].map(shortRoleText);
+  const hasWorker = [status.cluster, ...peers].some((host) => host?.role === 'worker');
+  const rows = [selfRow(status), ...peers.map(hostRow)].map((row, index) => ({
     ...row,
+    ...(hasWorker && { role: roles[index]! }),
     containers: containers.get(row.name) ?? 0,
   }));
   return inOrder(rows, (row) => `${rank(row)} ${row.name}`);

@@ -17,6 +17,8 @@ export interface HostRow {
   readonly isSelf?: true;
   readonly address?: string;
   readonly state: Peer['state'];
+  /** As in `overlayd peers`. Absent unless the cluster has a worker. */
+  readonly role?: string;
   /** ISO 8601. */
   readonly downSince?: string;
   /** The direct path is blocked. No traffic passes unless there is a `relay`. */

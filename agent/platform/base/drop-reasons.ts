@@ -61,4 +61,5 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "policy-spoofed": "A packet from this host or from outside has the source address of a container on a network that enforces policy.",
   "router-unencrypted": "The network is not encrypted, and a port-translating router lies between the two hosts. Create the network again with `--opt encrypted`.",
   "backlog-full": "A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP slows down in response. Other containers have their own queues.",
+  "not-granted": "The other host is a worker that was not given the frame's network, or the network of its source address. `overlayd peers` shows the networks of each worker, and `overlayd peers demote HOST --networks` changes them.",
 };

@@ -16,6 +16,7 @@ import { count } from '../../memory/count';
 import { COUNTER_CUT } from '../../memory/counters';
 import { DATA_PORT_TABLE } from '../../memory/layout';
 import {
+  REASON_NOT_GRANTED,
   REASON_NO_SESSION,
   REASON_ROUTER_UNENCRYPTED,
   REASON_TOO_BIG,
@@ -37,7 +38,7 @@ import {
   peerIsRelayed,
   peerRelayHeader,
 } from '../../tables/peer';
-import { takeCounters } from '../../tables/session';
+import { sessionCarries, sessionIsLimited, takeCounters } from '../../tables/session';
 import { largestSegment, segmentCount } from '../parse/offload';
 import { Packet } from '../parse/packet';
 import { senderHash } from '../parse/sender';
@@ -106,6 +107,8 @@ export function floodToPeer(packet: Packet, peer: u32, verdict: u32): u32 {
 function sendEncrypted(packet: Packet, network: u32, peer: u32, verdict: u32): u32 {
   const session = load<u32>(peerAt(peer), PEER_SESSION);
   if (!session) return REASON_NO_SESSION;
+  if (sessionIsLimited(session - 1) && !sessionCarries(session - 1, networkVni(network)))
+    return REASON_NOT_GRANTED;
   if (largestSegment(packet) > maxFrameTo(peer, network)) return REASON_TOO_BIG;
   const sender = senderHash(packet.frame, packet.length);
   if (pathCrossesRouter(peer)) table = DATA_PORT_TABLE;

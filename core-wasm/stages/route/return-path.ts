@@ -82,12 +82,12 @@ function isFromRoutedContainer(packet: Packet): bool {
   const high = packet.tuple.sourceHigh;
   const low = packet.tuple.sourceLow;
   const gateway = gatewayOf(packet.network, packet.isIpv6);
-  return isRoutableSubnet(packet.isIpv6, high, low) && !(gateway != 0 && gatewayIs(gateway, high, low));
+  return isRoutableSubnet(high, low) && !(gateway != 0 && gatewayIs(gateway, high, low));
 }
 
 /** True if the address is in a network that is routed or has outbound access on this host. */
-export function isRoutableSubnet(isIpv6: bool, high: u64, low: u64): bool {
-  return routedNetworkOf(isIpv6, high, low) != NO_NETWORK || egressNetworkOf(isIpv6, high, low) != NO_NETWORK;
+export function isRoutableSubnet(high: u64, low: u64): bool {
+  return routedNetworkOf(high, low) != NO_NETWORK || egressNetworkOf(high, low) != NO_NETWORK;
 }
 
 /**

@@ -123,7 +123,7 @@ function destinationNetwork(packet: Packet, gateway: usize): u32 {
   const tuple = packet.tuple;
   if (gatewayCovers(gateway, tuple.destinationHigh, tuple.destinationLow)) return packet.network;
   if (!gatewayHas(gateway, GATEWAY_ROUTED)) return NO_NETWORK;
-  const next = routedNetworkOf(packet.isIpv6, tuple.destinationHigh, tuple.destinationLow);
+  const next = routedNetworkOf(tuple.destinationHigh, tuple.destinationLow);
   // Traffic that is encrypted in one network must not be unencrypted in the other.
   return next != NO_NETWORK && networkIsEncrypted(next) == networkIsEncrypted(packet.network)
     ? next
@@ -160,14 +160,14 @@ function isForOtherOverlay(packet: Packet): bool {
   const high = packet.tuple.destinationHigh;
   const low = packet.tuple.destinationLow;
   if (networkIsEncrypted(packet.network) && subnetsContain(high, low)) return true;
-  return isRoutableSubnet(packet.isIpv6, high, low);
+  return isRoutableSubnet(high, low);
 }
 
 /** Routes a packet from this host's kernel to a container. The kernel has already decremented the TTL. */
 export function routeFromHost(packet: Packet, action: Action): u32 {
   const high = packet.tuple.destinationHigh;
   const low = packet.tuple.destinationLow;
-  const network = isHostAddress(packet, high, low) ? egressNetworkOf(packet.isIpv6, high, low) : NO_NETWORK;
+  const network = isHostAddress(packet, high, low) ? egressNetworkOf(high, low) : NO_NETWORK;
   if (network == NO_NETWORK) return REASON_NOT_ROUTED;
   const gateway = gatewayOf(network, packet.isIpv6);
   if (!gatewayLinks(gateway, packet.tuple.sourceHigh, packet.tuple.sourceLow)) return REASON_NOT_ROUTED;

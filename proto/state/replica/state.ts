@@ -56,6 +56,8 @@ export class State implements StateNode {
   onWrite: (() => void) | undefined;
   /** Called when an admission or invitation record has changed. It must not call into this object. */
   onEnrolmentRecord: (() => void) | undefined;
+  /** Called when the VNIs of a worker have changed. It may only read this object. */
+  onRights: (() => void) | undefined;
   /**
    * Called when revocations from records have taken effect, so that the members of a closed cluster can
    * follow.
@@ -233,8 +235,10 @@ export class State implements StateNode {
     const before = ofWorkers();
     change();
     const after = ofWorkers();
-    for (const name of new Set([...before.keys(), ...after.keys()])) {
-      if (before.get(name) === after.get(name)) continue;
+    const workers = [...new Set([...before.keys(), ...after.keys()])];
+    const changed = workers.filter((name) => before.get(name) !== after.get(name));
+    if (changed.length > 0) this.onRights?.();
+    for (const name of changed) {
       identities.rulesVersion++;
       store.touchOwner(name);
       if (!after.has(name)) this.onEnrolmentRecord?.();

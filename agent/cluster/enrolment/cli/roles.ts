@@ -8,8 +8,9 @@ import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { clusterApi } from '../api.ts';
-import type { Role, RoleChange, RoleRequest } from '../schemas.ts';
-import { roleText } from '../summary.ts';
+import type { RoleChange, RoleRequest } from '../schemas.ts';
+import { roleText, shortRoleText } from '../summary.ts';
+import type { OptionalRole } from '../summary.ts';
 
 export interface NetworksOptions {
   readonly networks?: string[] | false;
@@ -32,11 +33,8 @@ export function allowedNetworksOf({ networks, allNetworks }: NetworksOptions): s
 }
 
 /** Empty unless a row is that of a worker. */
-export function roleColumns<Row extends { [Key in keyof Role]?: Role[Key] | undefined }>(
-  rows: readonly Row[],
-): Column<Row>[] {
-  const value = ({ role = 'admin', allowedNetworks: names = ['*'] }: Row): string =>
-    names[0] === '*' ? role : `${role} (${printable(names.join()) || 'no networks'})`;
+export function roleColumns<Row extends OptionalRole>(rows: readonly Row[]): Column<Row>[] {
+  const value = (row: Row): string => printable(shortRoleText({ role: 'admin', ...row }));
   return rows.some(({ role }) => role === 'worker') ? [{ title: 'ROLE', value }] : [];
 }
 

@@ -39,6 +39,7 @@ export const HOSTS = [
     }),
   },
   { title: 'State', cell: stateCell },
+  { title: 'Role', kind: 'wide', cell: ({ role = '' }) => role },
   { title: 'Address', kind: 'code extra', cell: ({ address = '' }) => address },
   { title: 'Round trip', kind: 'number extra', cell: rttText },
   { title: 'Probe loss', kind: 'number spare', cell: (host) => (host.loss === 0 ? '' : lossCell(host)) },

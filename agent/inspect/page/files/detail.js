@@ -73,6 +73,7 @@ function hostFacts(host) {
   const reason = host.fastPath?.reason ?? FAST_PATHS.get(fastPath.text);
   return [
     ['State', stateCell(host)],
+    ['Role', host.role ?? ''],
     [
       'Version',
       version ?? (state === 'alive' ? { text: 'not announced (an older version)', kind: 'dim' } : ''),

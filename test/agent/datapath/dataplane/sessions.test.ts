@@ -15,16 +15,17 @@ const session = (localIndex: number) => ({
   localIndex,
   remoteIndex: 1,
   peer: 0,
+  vnis: undefined,
   encryptKey: key,
   decryptKey: key,
 });
 
 void tap.test('an index that is in use takes no place', (t) => {
   const sessions = new Sessions(CONSTANTS, new SessionKeys('node', PLACES));
-  t.match(sessions.add(session(7)), { a: 0, b: 7 });
-  for (let i = 0; i < PLACES; i++) t.equal(sessions.add(session(7)), undefined);
-  t.match(sessions.add(session(8)), { a: 1, b: 8 });
-  t.equal(sessions.add(session(9)), undefined, 'the table is full');
+  t.match(sessions.add(session(7)), [{ a: 0, b: 7 }]);
+  for (let i = 0; i < PLACES; i++) t.same(sessions.add(session(7)), []);
+  t.match(sessions.add(session(8)), [{ a: 1, b: 8 }]);
+  t.same(sessions.add(session(9)), [], 'the table is full');
   t.end();
 });
 
@@ -40,7 +41,7 @@ void tap.test('nor does one whose keys could not be had', (t) => {
   const sessions = new Sessions(CONSTANTS, keys);
   for (let i = 0; i <= PLACES; i++) t.throws(() => sessions.add(session(i)), /no memory/);
   keys.isBroken = false;
-  for (let i = 0; i < PLACES; i++) t.ok(sessions.add(session(i)));
+  for (let i = 0; i < PLACES; i++) t.equal(sessions.add(session(i)).length, 1);
   t.end();
 });
 

@@ -19,13 +19,23 @@ const NETWORK: ExplainNetwork = {
   vni: 7,
   encrypted: true,
   internal: false,
-  routed: false,
+  routed: true,
   masquerade: true,
   tap: 'tap0',
   subnets: ['10.1.0.0/16'],
   hostGateways: ['10.1.0.1'],
   gateways: ['10.1.0.1'],
 };
+const OTHER: ExplainNetwork = {
+  ...NETWORK,
+  id: 'other',
+  index: 1,
+  name: 'red',
+  vni: 8,
+  subnets: ['10.2.0.0/16'],
+  hostGateways: [],
+};
+const IN_OTHER = { owner: 'd', mac: 5, ips: ['10.2.0.5'], name: 'cache' };
 const ENDPOINTS = [
   { owner: 'a', mac: 2, ips: ['10.1.0.2'], name: 'client' },
   { owner: 'b', mac: 3, ips: ['10.1.0.3'], name: 'web' },
@@ -41,6 +51,7 @@ async function explain(
   to: string,
   outcome = NOT_ROUTED,
   routers?: Routers,
+  workers: Readonly<Record<string, readonly string[]>> = {},
 ): Promise<Explanation> {
   const expired = encodeEndpoint({
     mobility: 0,
@@ -54,7 +65,7 @@ async function explain(
     self: 'a',
     hasHostLink: true,
     hasHairpin: false,
-    networks: () => [NETWORK],
+    networks: () => [NETWORK, OTHER],
     endpoints: { list: () => [] },
     endpointLinks: { listOpen: () => [] },
     interfaces: { troubles: () => [] },
@@ -65,17 +76,23 @@ async function explain(
       dryRun: () => ({ fromPort: () => outcome }),
     },
     view: {
-      endpoints: () => ENDPOINTS,
+      endpoints: (vni: number) => (vni === OTHER.vni ? [IN_OTHER] : ENDPOINTS),
       winners: () => [],
       named: () => [],
       ipOwner: (_: number, ip: string) => ENDPOINTS.find(({ ips }) => ips.includes(ip)),
       vtep: () => routers && { ip: routers[1], port: 4789 },
       peerAt: () => ({ isAcrossRouter: true }),
     },
-    state: { hiddenRecords: () => [{ owner: 'c', key: fromHex('000000000004'), value: expired }] },
+    state: {
+      rights: { networksOf: (host: string) => workers[host] },
+      hiddenRecords: () => [{ owner: 'c', key: fromHex('000000000004'), value: expired }],
+    },
     swim: { self: { name: 'a', addr: { ip: routers?.[0] } }, members: () => [], member: () => undefined },
     links: {
-      sessions: () => [{ peer: 'b', lastError: 'no common cluster key' }],
+      sessions: () => [
+        { peer: 'b', lastError: 'no common cluster key' },
+        { peer: 'd', ageMs: 0 },
+      ],
       echo: { ping: () => true },
       relays: { relayOf: () => undefined },
     },
@@ -138,4 +155,26 @@ void t.test('the causes at a router', async (test) => {
   test.match((await explain('client', '10.1.0.3', outcome, ['198.51.100.1', '127.130.0.2'])).legs, [
     { detail: 'No UDP passes through the router between a and b.', fix: /on a\. If nothing arrives from b/ },
   ]);
+});
+
+void t.test('a network that a worker was not given', async (test) => {
+  const sent = [{ ip: '192.0.2.4', vni: OTHER.vni, frame: fromHex('000000000005') }];
+  const routed = { sent, written: [], verdicts: [] };
+  const refused = (detail: RegExp, command: string): object => ({
+    arrives: false,
+    legs: [{ cause: 'not-granted', detail, fix: `"overlayd peers demote ${command}"` }],
+  });
+  for (const outcome of [NOT_ROUTED, routed])
+    test.match(
+      await explain('client', '10.2.0.5', outcome, undefined, { a: ['blue'] }),
+      refused(/^a is a worker that may not use network "red"/, 'a --networks blue,red'),
+    );
+  test.match(
+    await explain('client', '10.2.0.5', routed, undefined, { d: ['red'] }),
+    refused(/^d is .* "blue", so no reply returns/, 'd --networks red,blue'),
+  );
+  test.match(
+    await explain('client', 'web', routed, undefined, { a: [] }),
+    refused(/^a is .* "blue"/, 'a --networks blue'),
+  );
 });

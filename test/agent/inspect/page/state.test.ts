@@ -240,3 +240,18 @@ void tap.test('a service with 10,000 backends and ports gives small responses', 
   const { backends } = await get('service=web&network=elsewhere&more=backends&find=web-7');
   t.strictSame([backends?.total, backends?.found, backends?.rows.length], [10_000, 1_111, 500]);
 });
+
+void tap.test('hosts have roles once the cluster has a worker, and only for local clients', async (t) => {
+  const { view, seen, state, get } = pageWith(complete([]));
+  const roles = ({ hosts }: Pick<InsideView, 'hosts'>) => hosts?.rows.flatMap(({ role }) => role ?? []);
+  const [peer] = view.peers();
+  const status = view.status();
+  const worker: Peer = { ...peer!, role: 'worker', allowedNetworks: ['db', 'web'] };
+  view.status = () => ({ ...status, cluster: { ...status.cluster!, role: 'admin' } });
+  view.peers = () => [{ ...peer!, role: 'admin' }];
+  t.same(roles(await get()), []);
+  view.peers = () => [worker];
+  seen.nowMs += HOUR_MS;
+  t.same(roles(await get())?.toSorted(), ['admin', 'worker (db,web)']);
+  t.notMatch(JSON.stringify(await state.outside(searchOf(new URLSearchParams()))), /worker/);
+});

@@ -1,0 +1,67 @@
+/** The other hosts keep a worker out of an encrypted network, whatever the worker believes. */
+import { fileURLToPath } from 'node:url';
+import tap from 'tap';
+import type { Container } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { WAIT_MS, lostPings, pingRing } from './closed-hosts.ts';
+import { testbedFor } from './cluster.ts';
+import { netnsTest } from './guard.ts';
+import { invite, startAlone } from './tokens.ts';
+
+tap.setTimeout(600_000);
+
+const LAX = { program: fileURLToPath(new URL('lax-worker-child.js', import.meta.url)) };
+const NETWORKS = [
+  'name=web,vni=100,subnet=10.42.0.0/16,tap=tap0,encrypted',
+  'name=db,vni=101,subnet=10.43.0.0/16,tap=tap1,encrypted',
+].flatMap((network) => ['--network', network]);
+const DROPS = 10;
+
+async function echoRequestsAt(container: Container): Promise<number> {
+  const { stdout } = await container.exec(['cat', '/proc/net/snmp']);
+  const [names = [], values = []] = stdout.match(/^Icmp: .*/gm)!.map((line) => line.split(' '));
+  return Number(values[names.indexOf('InEchos')]);
+}
+
+netnsTest('a worker that ignores its role reaches only its own networks', ['ping'], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const admin = await startAlone(daemons, testbed.addHost(), ['--init', ...NETWORKS]);
+  await admin.ready();
+  const { token } = await invite(admin);
+  const worker = await startAlone(daemons, testbed.addHost(), ['--join', token, ...NETWORKS], LAX);
+  await worker.ready(1);
+  const web = testbed.hosts.map((host) => host.addContainer());
+  const [db, client] = testbed.hosts.map((host) =>
+    host.addContainer({ parent: 'tap1', ipv4: `10.43.${host.number}.9` }),
+  ) as [Container, Container];
+  const pingDb = async (): Promise<boolean> =>
+    (await client.exec(['ping', '-n', '-c3', '-i0.05', '-W1', db.ipv4])).status === 0;
+  const drops = async (): Promise<number> => (await admin.status()).drops['not-granted'] ?? 0;
+  const isKeptOut = async (when: string): Promise<void> => {
+    const [arrived, dropped] = [await echoRequestsAt(db), await drops()];
+    await until('the receiver drops the pings', WAIT_MS, async () => {
+      await pingDb();
+      return (await drops()) >= dropped + DROPS;
+    });
+    t.equal(await echoRequestsAt(db), arrived, `no ping arrives ${when}`);
+  };
+
+  await until('an administrator reaches db', WAIT_MS, pingDb);
+  t.ok((await echoRequestsAt(db)) > 0);
+  const pings = await pingRing(web);
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web'), { status: 0 });
+  await isKeptOut('after the demotion');
+  for (const daemon of [admin, worker])
+    t.match(await daemon.client('explain', client.ipv4, db.ipv4), {
+      status: 1,
+      stdout: /h2 is a worker that may not use network "db".*overlayd peers demote h2 --networks web,db/s,
+    });
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web,db'), { status: 0 });
+  await until('the worker reaches db again', WAIT_MS, pingDb);
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web'), { status: 0 });
+  t.same(await lostPings(pings), [0, 0], 'the granted network loses no ping');
+
+  await worker.stop('SIGKILL');
+  await startAlone(daemons, worker.host, NETWORKS, LAX);
+  await isKeptOut('in a new session');
+});
