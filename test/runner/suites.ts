@@ -31,10 +31,11 @@ const QUICK = [
  * the most CPU time, and would put the quick suite over its budget.
  */
 const NOT_QUICK = [
+  /^test\/agent\/cluster\/peers\/session-limits\./,
   /^test\/agent\/inspect\/doctor\/other-hosts\./,
   /^test\/agent\/platform\/cli\/(completion|verbs)\./,
   /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
-  /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|return-path|services-members|services-udp|short-connections)\./,
+  /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|limited-sessions|return-path|services-members|services-udp|short-connections)\./,
   /^test\/property\/(handshakes|network-policy|policy-model|route-fuzz|services)\./,
   /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/flood)\./,
   /^test\/proto\/state\/(bounds|log\/tree|revocation-costs|transfer)\./,
