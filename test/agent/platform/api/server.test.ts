@@ -53,6 +53,7 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/keyring/use': { fingerprint: 'a9d0' },
   '/v1/keyring/remove': { fingerprint: '0b77' },
   '/v1/identities/forget': { name: 'host-c' },
+  '/v1/roles': { name: 'host-c', role: 'worker', allowedNetworks: ['web'] },
   '/v1/removals': { name: 'host-c' },
   '/v1/cluster/adoption': { hosts: [] },
   '/v1/revoke': { node: 'host-c', fingerprint: '00000000' },
