@@ -1,7 +1,8 @@
 /** The start-up report: configuration, networks, and how to attach containers. */
 import { formatHostPort } from '../platform/config/address.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
-import { driverLine, quoted } from '../runtimes/docker/command-line.ts';
+import { quoted } from '../platform/base/shell.ts';
+import { driverLine } from '../runtimes/docker/command-line.ts';
 import { clusterText } from '../cluster/enrolment/summary.ts';
 import { fastPathText } from '../datapath/fast-path/summary.ts';
 import { renderTable } from '../platform/cli/output.ts';

@@ -19,7 +19,7 @@ import { Counters } from '../counters.ts';
 import { DelayedClock } from '../delayed-clock.ts';
 import type { Address } from '../env.ts';
 import { isStandIn } from '../stand-in.ts';
-import type { GrantedNetworks } from '../state/grant.ts';
+import type { Grant, GrantedNetworks } from '../state/grant.ts';
 import { TABLE } from '../state/interface.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import type { RevocationContent } from '../state/trust/revocation.ts';
@@ -198,6 +198,10 @@ export class Enrolment implements EnrolmentNode {
 
   droppedHosts(): readonly AdmittedHost[] {
     return this.#cluster?.roster.view.dropped() ?? [];
+  }
+
+  grantOf(keyHex: string): Grant | undefined {
+    return this.#cluster?.roster.view.membership.grants.get(keyHex);
   }
 
   invitedBy(keyHex: string): readonly Host[] {

@@ -11,7 +11,8 @@
  * - Inviter: the host that created a token. Issuers: the hosts that know its secret, and so can admit the
  *   newcomer.
  * - Ephemeral host: a host that is removed automatically when it is gone. All other members are permanent.
- * - Worker: a member that cannot change the cluster, and may use only the networks of its grant. All other members are administrators.
+ * - Worker: a member that cannot change the cluster, and may use only the networks of its grant. All other
+ * members are administrators.
  * - Ledger: the admissions and invitations that a host has stored.
  * - Checkpoint: the members at one time, which replace the admissions and revocations up to that time.
  * - Dropping out: losing membership without being revoked, as when the signer of the admission is revoked.
@@ -224,9 +225,10 @@ export interface NewToken {
 /**
  * Why a host refuses a stream. `detail` names the host that used the token (`used`), issued the revocation
  * (`revoked`), or is to be replaced (`other-name`). `unlisted`: the operator's list of identities lacks the
- * key. `not-member` answers a SYNC only. `outdated`: the newcomer needs the version in `detail`. `worker-token`: the newcomer cannot be a worker.
- * `unavailable` is temporary, and the newcomer tries again. So is `name-pending`: an ephemeral host still has
- * the name. So is `older-members`: the member in `detail` prevents the first worker.
+ * key. `not-member` answers a SYNC only. `outdated`: the newcomer needs the version in `detail`.
+ * `worker-token`: the newcomer cannot be a worker. `unavailable` is temporary, and the newcomer tries again.
+ * So is `name-pending`: an ephemeral host still has the name. So is `older-members`: the member in `detail`
+ * prevents the first worker.
  */
 export interface Refusal {
   readonly reason:
@@ -479,6 +481,8 @@ export interface EnrolmentNode {
   members(): ReadonlyMap<string, AdmittedHost>;
   /** Hosts that are neither members nor revoked: their inviter was revoked, or another key has their name. */
   droppedHosts(): readonly AdmittedHost[];
+  /** The grant of a worker's key, also after its revocation. Unknown once its inviter is revoked. */
+  grantOf(keyHex: string): Grant | undefined;
   /** The hosts that `revoke` with `andInvited` would revoke besides this key. */
   invitedBy(keyHex: string): readonly Host[];
   /** Whether a newcomer with a valid token is asking this host for the name of this ephemeral member. */
@@ -492,8 +496,8 @@ export interface EnrolmentNode {
   /** Without a cluster, only the limits of revocations. */
   limits(): readonly LimitUsage[];
   /**
-   * "join:admitted", "join:refused", "join:forwarded", "sync:agreed", "sync:disputed", "sync:refused", "uplink:opened",
-   * "uplink:refused" and "drop:REASON".
+   * "join:admitted", "join:refused", "join:forwarded", "sync:agreed", "sync:disputed", "sync:refused",
+   * "uplink:opened", "uplink:refused" and "drop:REASON".
    */
   counters(): ReadonlyMap<string, number>;
 }

@@ -5,7 +5,7 @@
  * Sans I/O. Call `step` after records or members have changed, then sleep until `nextDeadline`. Changes are
  * stored by `keep` before they are announced. If it throws, nothing was announced.
  */
-import { toHex } from '../bytes.ts';
+import { fromHex, toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
 import { getOrInsert } from '../maps.ts';
 import { TABLE } from '../state/interface.ts';
@@ -23,7 +23,7 @@ import { CONFIRMED, expectedProtections, withFixedLabels } from './fixed-protect
 import { protectionAtRemoval, supersedes } from './last-protection.ts';
 import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
-import { NetworkRegistry } from './registry.ts';
+import { NETWORKS_MAX, NetworkRegistry } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
 import { resolveNetworks, subnetsOf } from './resolve.ts';
 import type {
@@ -34,7 +34,7 @@ import type {
   ResolvedNetwork,
 } from './resolve.ts';
 import { SharedRecords, unlessMalformed } from './shared-records.ts';
-import type { RecordType, SharedRecordsHost } from './shared-records.ts';
+import type { Announcement, RecordType, SharedRecordsHost } from './shared-records.ts';
 import { withMissedUpdates } from './successors.ts';
 
 export interface KeeperOptions extends SharedRecordsHost {
@@ -64,6 +64,7 @@ const RENUMBER_AFTER_MS = 3_000;
 /** Creation times further ahead come from a wrong clock and are ignored. */
 const AHEAD_MAX_MS = 5_000;
 const HLC_COUNTER_BITS = 16n;
+const HLC_MAX = 2n ** 64n - 1n;
 const ID_BYTES = 16;
 
 const DEFINITION: RecordType<MadeNetwork> = {
@@ -243,11 +244,8 @@ export class NetworkKeeper {
    * changed.
    */
   yieldTo(now: number, survey: Survey): void {
-    const { self, state, keep } = this.#options;
-    const registry = new NetworkRegistry(admittedNetworks(this.#registry.saved(), survey, this.nextHlc()));
-    keep(registry.saved());
-    this.#registry = registry;
-    this.#keptVersion = registry.version;
+    const { self, state } = this.#options;
+    this.#replaceRegistry(admittedNetworks(this.#registry.saved(), survey, this.nextHlc()));
     for (const table of [TABLE.network, TABLE.networkGone]) {
       for (const { key, value } of [...state.records(0, table)].filter(({ owner }) => owner === self)) {
         state.delete(now, 0, table, key);
@@ -258,14 +256,43 @@ export class NetworkKeeper {
     this.step(now);
   }
 
-  /** The networks in the configurations of live hosts. */
+  /** Hides networks that no other host knows. If `keep` throws, nothing has changed. */
+  setAside(now: number, ids: ReadonlySet<string>): void {
+    const { made, gone, setAside = [] } = this.#registry.saved();
+    this.#replaceRegistry({
+      made: made.filter((network) => !ids.has(network.made.id)),
+      gone,
+      setAside: [...setAside, ...made.filter((network) => ids.has(network.made.id))].slice(-NETWORKS_MAX),
+    });
+    // A record that this host still announces would bring its network back.
+    for (const id of ids) this.#options.state.delete(now, 0, TABLE.network, fromHex(id));
+    this.step(now);
+  }
+
+  /** The networks in the configurations of live hosts. Only a worker itself sees its own, and they lose. */
   configured(): ConfiguredNetwork[] {
+    const { self, state } = this.#options;
+    const isWorker = !state.administrators().includes(self);
     const configured: ConfiguredNetwork[] = [];
-    for (const { owner, hlc, value: bytes } of this.#options.state.records(0, TABLE.network)) {
+    for (const { owner, hlc, value: bytes } of state.records(0, TABLE.network)) {
       const value = unlessMalformed(() => decodeNetwork(bytes));
-      if (value !== undefined && !isMade(value)) configured.push({ owner, hlc, value });
+      if (value !== undefined && !isMade(value))
+        configured.push({ owner, hlc: isWorker && owner === self ? HLC_MAX : hlc, value });
     }
     return configured;
+  }
+
+  /** The names of the networks whose definition, latest update or removal no announcement contains. */
+  unannounced(): { readonly changed: string[]; readonly removed: string[] } {
+    const { made, gone } = this.#registry;
+    const announced = this.#definitions.received();
+    const isCurrent = ({ key, value }: Announcement<MadeNetwork>): boolean =>
+      made.has(key) && value.made.revision >= made.get(key)!.made.revision;
+    const current = new Set(announced.filter(isCurrent).map(({ key }) => key));
+    return {
+      changed: [...made].flatMap(([id, { name }]) => (current.has(id) ? [] : name)),
+      removed: announced.flatMap(({ key }) => gone.get(key)?.name ?? []),
+    };
   }
 
   /** A creation time after all known ones. */
@@ -290,6 +317,13 @@ export class NetworkKeeper {
     const known = this.#all().flatMap(({ value }) => subnetsOf(value).ipv4 ?? []);
     const taken = [...known, ...reservedSubnets(this.#options.state)];
     return chooseUnrouted((busy) => chooseSubnet(name, busy), { taken, routed: [...this.#options.routes()] });
+  }
+
+  #replaceRegistry(saved: SavedNetworks): void {
+    const registry = new NetworkRegistry(saved);
+    this.#options.keep(registry.saved());
+    this.#registry = registry;
+    this.#keptVersion = registry.version;
   }
 
   #all(): ResolvedNetwork[] {

@@ -77,6 +77,18 @@ export class ServicePorts {
     this.step(now);
   }
 
+  /** The ports that are open, or closed, although no announcement contains that change. */
+  unannounced(): ServicePortRecord[] {
+    const announced = new Map<string, ServicePortRecord>();
+    for (const { key, value } of this.#records.received())
+      if (!announced.has(key) || isLater(value, announced.get(key)!)) announced.set(key, value);
+    return [...this.#ports].flatMap(([key, port]) => {
+      const theirs = announced.get(key);
+      const isEqual = port.isClosed ? theirs?.isClosed !== false : theirs?.atMs === port.atMs;
+      return isEqual ? [] : port;
+    });
+  }
+
   nextDeadline(): number {
     return this.#nextMs;
   }

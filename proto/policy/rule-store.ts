@@ -80,6 +80,16 @@ export class RuleStore {
     return this.#sets.get(network);
   }
 
+  /** The networks whose rules, or their removal, no announcement contains, as of the last step. */
+  unannounced(): string[] {
+    const withRules = new Set(
+      [...this.#announced.values()].flatMap((set) => (set.entries.length > 0 ? set.network : [])),
+    );
+    return [...this.#sets.values()]
+      .filter(({ network, entries }) => entries.length > 0 || withRules.has(network))
+      .flatMap(({ network, digest }) => (this.#announced.has(digest) ? [] : network));
+  }
+
   nextDeadline(): number {
     return this.#nextMs;
   }

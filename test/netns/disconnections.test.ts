@@ -21,6 +21,7 @@ const [MAC, IP] = ['02:42:0a:2c:00:02', '10.44.0.2'];
 const definitions = {
   find: () => ({ id: 'merged', name: 'blue' }),
   isGone: () => false,
+  isDenied: () => false,
   changed: new Signal(),
 } as unknown as DisconnectionsOptions['definitions'];
 

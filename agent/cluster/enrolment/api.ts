@@ -60,6 +60,7 @@ export const clusterApi = {
     path: '/v1/cluster',
     summary: 'Leave the cluster, delete the membership and all keys, and restart the daemon',
     response: gossipApi.leave.response,
+    query: { force: 'true: also on the last permanent administrator of a cluster with workers' },
   }),
   invitations: defineRoute({
     method: 'GET',
@@ -94,6 +95,8 @@ export interface ClusterCommands {
   info(): ClusterInfo;
   init(isEncrypted: boolean, advertiseAddr?: string): Promise<ClusterChange>;
   join(token: string, advertiseAddr?: string): Promise<ClusterChange>;
+  /** Throws OverlaydError if the cluster needs this host's key. */
+  checkForget(): void;
   forget(): Promise<void>;
 }
 
@@ -112,7 +115,8 @@ export function clusterRoutes(
     route(clusterApi.show, () => cluster.info()),
     route(clusterApi.init, ({ body }) => cluster.init(body.encrypted ?? false, body.advertiseAddr)),
     route(clusterApi.join, ({ body }) => cluster.join(body.token, body.advertiseAddr)),
-    route(clusterApi.forget, async () => {
+    route(clusterApi.forget, async ({ query: { force } }) => {
+      if (force !== 'true') cluster.checkForget();
       await cluster.forget();
       return {};
     }),

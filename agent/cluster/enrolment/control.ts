@@ -21,6 +21,7 @@ import { copiedMembership } from '../../platform/store/copied-states.ts';
 import { checkWritable } from '../../platform/store/disk.ts';
 import type { ClusterCommands } from './api.ts';
 import { RestartRequest } from './forget.ts';
+import { checkNotLastAdministrator } from './last-administrator.ts';
 import {
   checkNoFormerPeers,
   checkNoPeers,
@@ -57,6 +58,7 @@ export interface OwnAddress {
 
 export interface ControlParts {
   readonly self: string;
+  readonly keyHex: string;
   readonly stateDir: string;
   readonly node: EnrolmentNode;
   readonly file: ClusterFile;
@@ -113,7 +115,15 @@ export class ClusterControl implements ClusterCommands {
     return isWaiting ? copiedMembership(stateDir)?.original : undefined;
   }
 
+  /** The name under which this host's key is a worker, if the host runs under another one. */
+  get workerName(): string | undefined {
+    const { node, self, keyHex } = this.#parts;
+    const own = [...node.members().values()].find((member) => member.keyHex === keyHex);
+    return own?.grant !== undefined && own.name !== self ? own.name : undefined;
+  }
+
   info(): ClusterInfo {
+    const { workerName } = this;
     const { node, keys, self } = this.#parts;
     const { cluster, joining } = node;
     const { copiedFrom } = this;
@@ -125,6 +135,7 @@ export class ClusterControl implements ClusterCommands {
         members: node.members().size,
         ...(node.isEphemeral && { ephemeral: true }),
         ...(node.hasRoles && this.isMember && roleOf(node.members().get(this.#parts.self)?.grant?.networks)),
+        ...(workerName !== undefined && { workerName }),
         encryptedByDefault: this.isEncryptedByDefault,
       }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),
@@ -227,6 +238,10 @@ export class ClusterControl implements ClusterCommands {
     } finally {
       this.#isBusy = false;
     }
+  }
+
+  checkForget(): void {
+    checkNotLastAdministrator(this.#parts.node.members(), this.#parts.keyHex);
   }
 
   /**

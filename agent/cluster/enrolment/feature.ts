@@ -2,7 +2,7 @@
  * The closed cluster: runs the enrolment protocol, stores its state, and serves `init`, `invite` and
  * `join TOKEN`.
  */
-import { WireError } from '../../../proto/bytes.ts';
+import { WireError, toHex } from '../../../proto/bytes.ts';
 import { Enrolment } from '../../../proto/enrolment/enrolment.ts';
 import type {
   EnrolmentEvent,
@@ -40,7 +40,7 @@ import { ClusterControl } from './control.ts';
 import { movedAddress } from '../../platform/config/node-defaults.ts';
 import type { OwnAddress } from './control.ts';
 import { EventLog } from './event-log.ts';
-import { checkConfiguredToken, checkCopiedMembership, checkMembership } from './findings.ts';
+import { checkConfiguredToken, checkCopiedMembership, checkMembership, checkWorkerName } from './findings.ts';
 import { checkHistory } from './history-findings.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
@@ -131,6 +131,7 @@ export class ClusterFeature implements Feature {
     this.invitations = new Invitations({ ...shared, swim, otherIps, copiedFrom, roles: this.#roles });
     this.control = new ClusterControl({
       self,
+      keyHex: toHex(options.identity.signer.publicKey),
       stateDir,
       node,
       file: this.#file,
@@ -237,6 +238,7 @@ export class ClusterFeature implements Feature {
     return [
       ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
       ...checkCopiedMembership(this.control.copiedFrom),
+      ...checkWorkerName(this.control.workerName),
       ...checkHistory(this.node),
       ...this.#roles.findings(),
       ...this.#tokens.list(this.#options.state.clock.read()),

@@ -8,6 +8,7 @@ import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { identityFingerprint } from '../identity/identity-names.ts';
 import { NEW_TOKEN, copiedStateFix, describeJoin, newTokenFix, refusalText } from './refusals.ts';
 import { shortId } from './schemas.ts';
+import { renamedWorker } from './summary.ts';
 
 type Node = Pick<
   EnrolmentNode,
@@ -52,6 +53,13 @@ export function checkCopiedMembership(original: string | undefined): Finding[] {
   return [
     { check: 'membership', severity: 'error', what, cure: copiedStateFix(original), id: CAUSE.excluded },
   ];
+}
+
+/** `name`: the one under which this host's key is a worker, if the host runs under another one. */
+export function checkWorkerName(name: string | undefined): Finding[] {
+  return name === undefined
+    ? []
+    : [{ check: 'roles', severity: 'error', ...renamedWorker(name), id: CAUSE.excluded }];
 }
 
 function checkJoining({ joining }: Node, self: string): Finding[] {

@@ -46,6 +46,10 @@ export const clusterSchema = z.object({
   members: count.optional().describe('Number of admitted hosts, including this one'),
   ephemeral: z.boolean().optional().describe('This host is removed automatically when it is gone'),
   ...roleSchema.partial().shape,
+  workerName: z
+    .string()
+    .optional()
+    .describe('This host is no member, because it is a worker under this other name'),
   encryptedByDefault: z
     .boolean()
     .optional()

@@ -10,13 +10,25 @@ export function clusterText({
   joining,
   role,
   allowedNetworks,
+  workerName,
 }: ClusterInfo): string {
   if (access === 'open') return 'OPEN';
   if (access === 'keyring') return 'hosts need the keyring';
   if (id === undefined) return `closed, not admitted${joining === undefined ? '' : `: ${joining.error}`}`;
+  if (workerName !== undefined) {
+    const { what, cure } = renamedWorker(workerName);
+    return `${id}, closed, not admitted: ${what}. ${cure}`;
+  }
   const networks = encryptedByDefault === true ? ', new networks are encrypted' : '';
   const worker = role === 'worker' ? `, this host is ${roleText({ role, allowedNetworks })}` : '';
   return `${id}, closed, ${members} ${members === 1 ? 'host' : 'hosts'}${networks}${ephemeral === true ? ', this host is ephemeral' : ''}${worker}`;
+}
+
+export function renamedWorker(name: string): { readonly what: string; readonly cure: string } {
+  return {
+    what: `this host has joined as the worker "${name}", and a worker cannot rename itself`,
+    cure: `Restart overlayd with --node-name ${name}. To keep the new name, join with a token from "overlayd invite --worker" on an administrator.`,
+  };
 }
 
 export function roleText({ role, allowedNetworks: names = [] }: Role): string {

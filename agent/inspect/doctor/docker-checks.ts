@@ -3,7 +3,8 @@
  * allocation.
  */
 import { canonicalCidr } from '../../../proto/prefix.ts';
-import { driverLine, macvlanLine, quoted } from '../../runtimes/docker/command-line.ts';
+import { quoted } from '../../platform/base/shell.ts';
+import { driverLine, macvlanLine } from '../../runtimes/docker/command-line.ts';
 import { isDriver } from '../../runtimes/docker/driver/deps.ts';
 import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';

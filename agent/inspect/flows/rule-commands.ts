@@ -9,6 +9,7 @@ import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { quoted } from '../../platform/base/shell.ts';
 import { definitionOf } from '../../overlay/networks/definitions.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
@@ -35,7 +36,7 @@ export interface Evidence extends Pick<RulesChange, 'missing'> {
 }
 
 export interface RuleCommandsOptions {
-  readonly definitions: Pick<NetworkDefinitions, 'known' | 'resolve' | 'refresh'>;
+  readonly definitions: Pick<NetworkDefinitions, 'known' | 'resolve' | 'refresh' | 'role'>;
   readonly rules: Pick<
     KeptRules,
     'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing' | 'refuseGap' | 'previous'
@@ -140,8 +141,11 @@ export class RuleCommands {
     const gap = rules.gapOf(name);
     const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
     const declined = declinedAfter(earlier, changes);
+    const { role } = this.#options.definitions;
+    if (!dryRun && isChanged)
+      role.checkAdministrator(`change the rules of network "${name}"`, commandOf(name, request));
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
-    if (dryRun) rules.checkRoom({ network: name, entries, declined });
+    if (dryRun || role.isWorker) rules.checkRoom({ network: name, entries, declined });
     else rules.change({ network: name, entries, declined });
     const changed = [...new Set(changes.map((each) => each.name))];
     if (!dryRun && changed.length > 0)
@@ -287,6 +291,11 @@ export class RuleCommands {
   #storedOf(network: string): StoredRules {
     return this.#options.rules.get(network)?.rules ?? NO_STORED_RULES;
   }
+}
+
+function commandOf(network: string, { entries, project }: RulesRequest): string {
+  const verb = entries.length === 0 ? `rm ${network}` : `apply ${network} FILE`;
+  return `overlayd policy ${verb}${project === undefined ? '' : ` --project ${quoted(project)}`}`;
 }
 
 function refuseConfigured({ value: { name }, made, definers }: ResolvedNetwork): void {

@@ -32,7 +32,7 @@ import type { ClosedPorts, Filter, Gap, Listing, ListingRequest, Row } from './s
 export interface ListingsOptions extends ListingHosts {
   readonly networks: Pick<NetworksFeature, 'open' | 'fdb' | 'nameOf'>;
   readonly services: Pick<ServicesFeature, 'list' | 'show'>;
-  readonly ports: Pick<PortsFeature, 'closedAmong'>;
+  readonly ports: Pick<PortsFeature, 'closedAmong' | 'meshNetworkOf'>;
   /** The names of all hosts, including those that are down. */
   readonly hosts: () => readonly string[];
 }
@@ -105,9 +105,14 @@ export class ListingsFeature implements Feature {
 
   /** Asks every host which of these mesh ports it does not open. */
   async #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
-    const { gossip, hosts } = this.#options;
+    const { gossip, hosts, networks, ports: mesh } = this.#options;
     const { name: self } = gossip.swim.self;
-    const { answers, unanswered } = await askHosts([self, ...hosts()], {
+    const names = new Set(
+      portsOfTexts(ports).map(({ protocol, hostPort: port }) => mesh.meshNetworkOf({ protocol, port })),
+    );
+    const mayOpen = (host: string): boolean =>
+      [...names].some((name) => name === undefined || networks.open.definitions.role.mayUse(name, host));
+    const { answers, unanswered } = await askHosts([self, ...hosts()].filter(mayOpen), {
       stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, CAPABILITY.meshPortCheck)),
       ask: async (host, timeoutMs) =>
         host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs()),
@@ -128,7 +133,9 @@ export class ListingsFeature implements Feature {
     const { joined, definitions } = networks.open;
     const only = network === undefined ? undefined : networks.nameOf(network);
     const isWanted = (name: string): boolean => only === undefined || name === only;
-    const covered = new Set([...joined.list().map(({ id }) => id), ...subject.alsoCovered]);
+    // A worker stays attached to a configured network that it may not use, but gets none of its records.
+    const attached = joined.list().filter(({ name }) => definitions.role.mayUse(name));
+    const covered = new Set([...attached.map(({ id }) => id), ...subject.alsoCovered]);
     const { networks: winners, apart } = definitions.resolution;
     const remote: ListedNetwork[] = [];
     const down: Gap[] = [];
@@ -142,7 +149,10 @@ export class ListingsFeature implements Feature {
       if (!isCovered && ofHost.length > 0) remote.push({ name, vni, uses });
     }
     const collected = await collect(remote, this.#source(subject, filter));
-    const rows = [...subject.local.filter((row) => isWanted(row.network)), ...collected.rows];
+    const rows = [
+      ...subject.local.filter((row) => isWanted(row.network) && definitions.role.mayUse(row.network)),
+      ...collected.rows,
+    ];
     return {
       rows: sortBy(rows, (row) => row.network),
       missing: [...notReadyGaps(this.#options), ...collected.missing, ...down],

@@ -22,6 +22,8 @@ import type { ListingHosts } from './hosts.ts';
 export interface StrandedOptions extends Omit<ListingHosts, 'notReady'> {
   /** The hosts of the cluster that the membership protocol may have forgotten. */
   readonly knownHosts: () => readonly string[];
+  /** Whether a host may use the network of this name. */
+  readonly mayUse: (network: string, host: string) => boolean;
   readonly ports: () => readonly ServicePortRecord[];
   readonly runtimes: readonly StoppedSource[];
 }
@@ -81,17 +83,20 @@ export class StrandedSearch {
   }
 
   #collect(request: Request): Promise<HostAnswers<Response>> {
-    const { gossip, identities, knownHosts } = this.#options;
+    const { gossip, identities, knownHosts, mayUse } = this.#options;
     const self = gossip.swim.self.name;
     const others = [...otherMembers(gossip.swim).map(({ name }) => name), ...knownHosts()];
-    return askHosts([self, ...others.filter((host) => !identities.isVoidName(host))], {
-      stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, RESPONDS)),
-      ask: async (host, timeoutMs) =>
-        host === self
-          ? this.#local(request)
-          : responseSchema.safeParse(await this.#rpc.call(host, request, timeoutMs())).data,
-      atOnce: SMALL_REQUESTS_AT_ONCE,
-    });
+    return askHosts(
+      [self, ...others.filter((host) => !identities.isVoidName(host) && mayUse(request.name, host))],
+      {
+        stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, RESPONDS)),
+        ask: async (host, timeoutMs) =>
+          host === self
+            ? this.#local(request)
+            : responseSchema.safeParse(await this.#rpc.call(host, request, timeoutMs())).data,
+        atOnce: SMALL_REQUESTS_AT_ONCE,
+      },
+    );
   }
 
   async #local(request: Request): Promise<Response> {

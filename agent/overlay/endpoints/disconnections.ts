@@ -1,6 +1,7 @@
 /**
- * Disconnects a container whose address another container has, records why containers lose their interfaces,
- * and reports these containers to the doctor. This works in the same way for all runtimes.
+ * Disconnects a container whose address another container has, or whose network this host may not use. It
+ * also records why containers lose their interfaces, and reports these containers to the doctor. This works
+ * in the same way for all runtimes.
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -19,12 +20,15 @@ import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Endpoints } from './endpoints.ts';
 import type { ClaimedAddress, Runtime } from './feature.ts';
-import { NETWORK_REMOVED, describeLoss } from './losses.ts';
+import { NETWORK_DENIED, NETWORK_REMOVED, describeLoss } from './losses.ts';
 import type { Loss } from './losses.ts';
 
 export interface DisconnectionsOptions {
   readonly endpoints: Pick<Endpoints, 'get' | 'list' | 'watch' | 'remove' | 'isOpen' | 'losses'>;
-  readonly definitions: Pick<NetworkDefinitions, 'find' | 'isGone' | 'saved' | 'changed'>;
+  readonly definitions: Pick<
+    NetworkDefinitions,
+    'find' | 'isGone' | 'isDenied' | 'saved' | 'changed' | 'role'
+  >;
   /** Signals an address of a local container that its owner has given to another container. */
   readonly duplicate: Watchable<ClaimedAddress>;
   /** Signals the ID of a network whose shared TAP the operator has removed. */
@@ -43,7 +47,7 @@ export class Disconnections implements Feature {
   constructor(options: DisconnectionsOptions) {
     const { endpoints, definitions, duplicate, detached, log } = options;
     this.#options = options;
-    this.#failure = new LastFailure(log, 'cannot disconnect a container with a duplicate address; retrying');
+    this.#failure = new LastFailure(log, 'cannot disconnect a container; retrying');
     this.close = unwatchAll(
       duplicate.watch((address) => this.#handleDuplicate(address)),
       detached.watch((network) => {
@@ -51,6 +55,7 @@ export class Disconnections implements Feature {
           if (endpoint.link === 'shared') this.#record(endpoint, 'the TAP of the network was detached');
       }),
       definitions.changed.watch(() => this.#recordRemovedNetworks()),
+      definitions.changed.watch(() => this.#removeDenied()),
       endpoints.watch(({ after }) => after && this.#handleAttached(after)),
       everySeconds(CHECK_SECONDS, () => this.#check()),
     );
@@ -65,12 +70,15 @@ export class Disconnections implements Feature {
   }
 
   async findings(): Promise<Finding[]> {
-    const { endpoints } = this.#options;
+    const { endpoints, definitions } = this.#options;
     const findings: Finding[] = [];
     for (const loss of endpoints.losses.list()) {
       if (endpoints.isOpen(loss.id) || !(await this.#isRunning(loss))) continue;
       const { what, fix } = describeLoss(loss);
-      findings.push({ check: 'interface', severity: 'error', what, cure: fix });
+      const isDenied = loss.cause === NETWORK_DENIED && !definitions.role.mayUse(loss.network);
+      const first = 'Remove the container from the network, or grant the network to this host. ';
+      const cure = isDenied ? `${first}${definitions.role.grantAdvice(loss.network)} ${fix}` : fix;
+      findings.push({ check: 'interface', severity: 'error', what, cure });
     }
     return limited(findings);
   }
@@ -98,6 +106,15 @@ export class Disconnections implements Feature {
     for (const endpoint of endpoints.list())
       if (definitions.isGone(endpoint.network) && definitions.find(endpoint.network) === undefined)
         this.#record(endpoint, NETWORK_REMOVED);
+  }
+
+  /** The endpoint goes too, because its addresses may belong to other containers when the grant returns. */
+  #removeDenied(): void {
+    const { endpoints, definitions } = this.#options;
+    for (const endpoint of endpoints.list().filter(({ network }) => definitions.isDenied(network))) {
+      this.#record(endpoint, NETWORK_DENIED, true);
+      void this.#remove(endpoint);
+    }
   }
 
   /** The first cause stays. */
@@ -136,6 +153,8 @@ export class Disconnections implements Feature {
       if (!namespaceExists(netns)) endpoints.losses.delete(id);
       else if (removesEndpoint === true && endpoint?.sinceMs === sinceMs) void this.#remove(endpoint);
     }
+    // Docker attaches a macvlan container without asking overlayd.
+    this.#removeDenied();
   }
 
   /** Never rejects. */

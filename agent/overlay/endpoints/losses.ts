@@ -10,6 +10,7 @@ import { namespaceExists } from '../../platform/io/netns.ts';
 import type { StateFile, StateFormat } from '../../platform/store/state-file.ts';
 
 export const NETWORK_REMOVED = 'the network was removed';
+export const NETWORK_DENIED = 'this host is a worker that may not use the network';
 
 const lossSchema = z.object({
   /** The first five fields are those of the endpoint. A later endpoint may have the same ID. */

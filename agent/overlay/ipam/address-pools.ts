@@ -21,6 +21,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { checkAdministrator } from '../../cluster/identity/worker-refusal.ts';
 import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
 import { capacityFindings, capacityOf } from './capacity.ts';
@@ -49,6 +50,8 @@ export interface AddressPoolsOptions extends PoolSetOptions {
   readonly endpointsVersion: () => number;
   /** Signals that `alive` or `isSettled` may have changed. */
   readonly members: Watchable;
+  /** Throws OverlaydError if no host will ever create the pool of this network. */
+  readonly checkDefined?: (id: string) => void;
 }
 
 const SOON_MS = 20;
@@ -226,6 +229,7 @@ export class AddressPools implements Addresses {
   }
 
   async request(networkId: string, options: AddressRequest): Promise<string> {
+    this.#checkPool(networkId);
     return this.#handOut.request(networkId, options);
   }
 
@@ -250,10 +254,23 @@ export class AddressPools implements Addresses {
   }
 
   async dockerRange(networkId: string, { size, family }: DockerRangeOptions = {}): Promise<string> {
+    this.#checkPool(networkId);
     return this.#handOut.dockerRange(networkId, size, family);
   }
 
+  #checkPool(networkId: string): void {
+    // A grant that has just arrived must have its pool.
+    if (this.#pools.of(networkId).length === 0) this.#sync();
+    if (!this.#pools.of(networkId).some(({ pool }) => pool.view.hasAllocation))
+      this.#options.checkDefined?.(networkId);
+  }
+
   async reclaim(host: string): Promise<readonly Reclaimed[]> {
+    // An administrator leaves the takeover to a backup host, which needs no command after a removal.
+    const hasReplica = this.pools().some(({ pool }) => pool.view.replicas.has(host));
+    const command = `overlayd ${hasReplica ? 'peers rm' : 'networks reclaim'} ${host}`;
+    if (host !== this.#options.self)
+      checkAdministrator(this.#options, 'take over the addresses of another host', command);
     return reclaim(this.#pools, host, this.#clock);
   }
 
@@ -302,7 +319,7 @@ export class AddressPools implements Addresses {
   ranges(networkId: string): HostRange[] {
     const { self, endpoints } = this.#options;
     const rows = this.#pools
-      .of(networkId)
+      .toShow(this.#now(), networkId)
       .flatMap((pool) => [
         ...podCidrRows(pool, self, endpoints(pool.network.vni)),
         ...rangesOf(pool, self, this.#now()),

@@ -59,7 +59,14 @@ export class AddressesFeature implements Feature {
       isConfigured: ({ name }) => isConfigured(name),
       isDefinedBy: ({ id, name }, host) =>
         definitions.find(id)?.createdBy === host ||
-        definitions.configured().some(({ owner, value }) => owner === host && value.name === name),
+        (!state.rights.isWorker(host) &&
+          definitions.configured().some(({ owner, value }) => owner === host && value.name === name)),
+      checkDefined(id) {
+        const { made, definers } = definitions.known(id);
+        const isKnown = state.administrators().length > 0 && state.hasAllRecordsIn(0);
+        if (isKnown && made === undefined && definers.every((host) => host === config.nodeName))
+          definitions.role.checkCreate(definitions.find(id)!);
+      },
       hasTwin: ({ id }) => (definitions.resolve(id)?.aliases.length ?? 0) > 0,
       alive: () =>
         gossip.swim

@@ -3,6 +3,7 @@
  */
 import { WireError, fromHex } from '../../../proto/bytes.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { includesNetwork } from '../../../proto/state/grant.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { lacksRecord } from '../../../proto/ipam/ask.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
@@ -59,7 +60,7 @@ export interface PoolDeps {
   readonly announceTo?: (host: string) => void;
   /** Sends a host our allocation record of a pool, ahead of all gossip. */
   readonly sendRecordTo?: (host: string, pool: Uint8Array) => void;
-  /** Whether a host has created the network, or has it in its configuration. */
+  /** Whether a host has created the network, or is an administrator that has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
   /** Whether another network has merged into this one. */
   readonly hasTwin?: (network: PoolNetwork) => boolean;
@@ -108,7 +109,9 @@ export class NetworkPool {
         session: Number(deps.state.epoch),
         rng: systemRng(),
         leaseMs: deps.leaseMs,
-        mayCreate: network.mayCreate,
+        get mayCreate() {
+          return network.mayCreate && (deps.isDefinedBy?.(network, deps.self) ?? true);
+        },
         isSoleCreator: network.isSoleCreator,
         mayHostCreate: (host) => deps.isDefinedBy?.(network, host) ?? true,
         hasTwin: () => deps.hasTwin?.(network) === true,
@@ -161,6 +164,7 @@ export class NetworkPool {
   }
 
   learn(table: number, owner: string, keyHex: string, value: Uint8Array | undefined): void {
+    if (value !== undefined && !this.#isGranted(owner)) return;
     try {
       if (table === TABLE.range) this.pool.learnAllocation(owner, value, true);
       else this.pool.learnReplica(owner, keyHex, value);
@@ -175,10 +179,16 @@ export class NetworkPool {
   }
 
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
+    if (!this.#isGranted(from)) return;
     this.pool.handleMessage(now, from, message);
     // The sender may have missed our offer, or have refused us because it lacks our record.
     this.#deps.announceTo?.(from);
     if (lacksRecord(message)) this.#deps.sendRecordTo?.(from, this.pool.options.pool);
+  }
+
+  /** A pool with leases has no list of members, so the grant is checked here. */
+  #isGranted(host: string): boolean {
+    return includesNetwork(this.#deps.state.rights.networksOf(host), this.network.name);
   }
 
   /** Sets an address's container; saved with the next change. */
@@ -365,7 +375,7 @@ export class NetworkPool {
     return `${id}/${family}`;
   }
 
-  /** Withdraws all records. `isGone`: the network was removed permanently. */
+  /** Withdraws all records. `isGone`: this host's ranges have ended for good, as with their network. */
   remove(now: number, isGone: boolean): void {
     const { state } = this.#deps;
     this.#isRemoved = true;

@@ -1,16 +1,18 @@
 /**
  * Keeps one pool for each subnet of each known network, and feeds it with the cluster's records. A pool is
- * removed with its network or subnet.
+ * removed with its network or subnet, and when this host may no longer use the network.
  */
 import { toHex } from '../../../proto/bytes.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
+import { includesNetwork } from '../../../proto/state/grant.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
 import { parseSubnet } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
+import { checkGranted } from '../../cluster/identity/worker-refusal.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { networkNotFound } from '../networks/not-found.ts';
 import type { PoolMembership } from './members.ts';
@@ -36,7 +38,7 @@ export interface PoolSetOptions extends PoolDeps {
   readonly alive: () => Iterable<string>;
   readonly isSettled: () => boolean;
   /** Absent if the pools always use leases. */
-  readonly membership?: Pick<PoolMembership, 'keys' | 'roleIn'> | undefined;
+  readonly membership?: Pick<PoolMembership, 'keys' | 'roleIn' | 'isMemberIn'> | undefined;
 }
 
 type PoolTable = typeof TABLE.range | typeof TABLE.rangeReplica;
@@ -53,6 +55,8 @@ export class PoolSet {
   readonly #byPool = new Map<string, NetworkPool>();
   /** Pools whose file cannot be read, with the error. */
   readonly #broken = new Map<string, { readonly network: PoolNetwork; readonly error: unknown }>();
+  /** The pools of the networks that this host may not use. */
+  #denied = new Map<string, PoolNetwork>();
   /** The values that the pools have received, by record key and author, to detect changes and withdrawals. */
   readonly #authors = new Map<string, Map<string, Uint8Array>>();
   #memberKeys: ReadonlyMap<string, string> | undefined;
@@ -112,8 +116,10 @@ export class PoolSet {
   }
 
   #setMembers({ pool, network }: NetworkPool): void {
-    const keys = this.#memberKeys;
-    pool.setMembers(keys && new Members(keys, this.#options.membership!.roleIn(network.name)));
+    const { membership } = this.#options;
+    const all = this.#memberKeys;
+    const keys = all && new Map([...all].filter(([host]) => membership!.isMemberIn(network.name, host)));
+    pool.setMembers(keys && new Members(keys, membership!.roleIn(network.name)));
   }
 
   /** Whether the host's allocation record is visible now. That of a revoked key is not. */
@@ -130,10 +136,17 @@ export class PoolSet {
   sync(now: number): void {
     this.updateMembers(now);
     const keys = this.#keysLazily();
+    const { self, state } = this.#options;
     const wanted = new Set<string>();
+    const denied = new Map<string, PoolNetwork>();
     for (const network of this.#options.networks.list()) {
       for (const next of this.#poolNetworksOf(network)) {
         const key = NetworkPool.keyOf(network.id, parseSubnet(next.subnet)!.family);
+        if (!includesNetwork(state.rights.networksOf(self), network.name)) {
+          denied.set(key, next);
+          if (!this.#denied.has(key)) this.#giveUp(now, key, next);
+          continue;
+        }
         wanted.add(key);
         const known = this.#pools.get(key);
         if (known !== undefined && JSON.stringify(known.network) === JSON.stringify(next)) continue;
@@ -156,6 +169,18 @@ export class PoolSet {
       this.#drop(now, key, pool);
     }
     for (const key of this.#broken.keys()) if (!wanted.has(key)) this.#broken.delete(key);
+    this.#denied = denied;
+  }
+
+  /** The other hosts free this host's ranges, so a later grant must not find them in the file. */
+  #giveUp(now: number, key: string, network: PoolNetwork): void {
+    const pool = this.#pools.get(key);
+    if (pool !== undefined) return this.#drop(now, key, pool, true);
+    try {
+      new NetworkPool(now, network, this.#options).remove(now, true);
+    } catch (err) {
+      this.#options.log.warn({ err }, 'the file with the address ranges of a network could not be read');
+    }
   }
 
   /** Starts a pool again without this host's ranges and its file. */
@@ -282,6 +307,7 @@ export class PoolSet {
   /** Throws OverlaydError. */
   get(nameOrId: string, family: Family): NetworkPool {
     const network = this.network(nameOrId);
+    checkGranted(this.#options, network.name);
     const key = NetworkPool.keyOf(network.id, family);
     const pool = this.#pools.get(key);
     if (pool !== undefined) return pool;
@@ -298,6 +324,20 @@ export class PoolSet {
   of(nameOrId: string): NetworkPool[] {
     const { id } = this.network(nameOrId);
     return [...this].filter(({ network }) => network.id === id);
+  }
+
+  /** Like `of`. For a network that this host may not use, the pools only show the records of other hosts. */
+  toShow(now: number, nameOrId: string): NetworkPool[] {
+    const { id } = this.network(nameOrId);
+    const denied = [...this.#denied.values()].filter((network) => network.id === id);
+    const copies = denied.map((network) => new NetworkPool(now, network, this.#options));
+    for (const copy of copies) {
+      this.#setMembers(copy);
+      const keyHex = toHex(copy.pool.options.pool);
+      for (const { owner, value } of this.#options.state.claims(0, TABLE.range, keyHex))
+        copy.learn(TABLE.range, owner, keyHex, value);
+    }
+    return [...this.of(id), ...copies];
   }
 
   /** Throws OverlaydError. */

@@ -51,6 +51,8 @@ export class NetworkAdmission implements NetworkPort {
   /** One sentence for each network that this run has set aside. */
   readonly notices: string[] = [];
   readonly #parts: AdmissionParts;
+  /** The survey to which this host has just yielded. */
+  #survey: Survey | undefined;
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -101,18 +103,14 @@ export class NetworkAdmission implements NetworkPort {
   }
 
   yieldTo(entries: readonly Uint8Array[] | undefined): void {
-    const { state, definitions, addresses, yieldPorts, yieldRules, log } = this.#parts;
+    const { state, definitions, addresses, yieldPorts, yieldRules } = this.#parts;
     // A container may have started since the check.
     const objection = entries && this.check(entries);
     if (objection !== undefined) throw new OverlaydError('OVL_NETWORK_CLASH', objection.what);
     const survey = entries === undefined ? NO_SURVEY : decodeSurvey(entries);
     const clashes = this.#clashes(survey);
     definitions.yieldTo(survey);
-    for (const clash of clashes) {
-      const notice = noticeOf(clash);
-      this.notices.push(notice);
-      log.warn({ network: clash.own.name, vni: clash.own.vni }, notice);
-    }
+    for (const clash of clashes) this.#notify(clash.own, noticeOf(clash));
     const shared = madeOf(survey);
     yieldPorts((network) => shared.has(network));
     yieldRules((name) => survey.networks.some((network) => network.name === name));
@@ -120,6 +118,39 @@ export class NetworkAdmission implements NetworkPort {
     for (const pool of pools) addresses.reset(pool);
     for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);
     state.dropUnsent();
+    this.#survey = survey;
+  }
+
+  /**
+   * Call when this host has joined, and so knows its role. A worker adds nothing to the cluster, so it keeps
+   * only those of its own networks that are in use, with their rules and ports. The doctor reports these.
+   */
+  handleJoined(): void {
+    const { self, definitions, yieldPorts, yieldRules, log } = this.#parts;
+    const shared = this.#survey && madeOf(this.#survey);
+    this.#survey = undefined;
+    if (shared === undefined || !definitions.role.isWorker) return;
+    const own = definitions.saved().made.filter(({ made }) => !shared.has(made.id));
+    const used = own.filter(({ name, made }) => {
+      const network = definitions.resolve(made.id);
+      const isUsed = network && definitions.usersOf(network).some(({ host }) => host === self);
+      return isUsed && definitions.role.mayUse(name);
+    });
+    const unused = own.filter((network) => !used.includes(network));
+    try {
+      definitions.setAside(new Set(unused.map(({ made }) => made.id)));
+      for (const network of unused)
+        this.#notify(network, `${asideText(network)}, because a worker cannot add networks to the cluster`);
+      yieldPorts((id) => !used.some(({ made }) => made.id === id));
+      yieldRules((name) => !used.some((network) => network.name === name));
+    } catch (err) {
+      log.error({ err }, 'the networks, rules and ports of this host could not be set aside');
+    }
+  }
+
+  #notify({ name, vni }: NetworkValue, notice: string): void {
+    this.notices.push(notice);
+    this.#parts.log.warn({ network: name, vni }, notice);
   }
 
   /**
@@ -233,7 +264,11 @@ function noticeOf(clash: Clash): string {
   const { own, other } = clash;
   const lost = other?.name === own.name ? lostProtection(protectionOf(own), protectionOf(other)) : undefined;
   const warning = lost === undefined ? '' : `. The cluster's network is not ${lost}`;
-  return `the unused network "${own.name}" of this host (${settingsOf(own)}) was set aside, because ${causeOf(clash)}${warning}`;
+  return `the unused ${asideText(own)}, because ${causeOf(clash)}${warning}`;
+}
+
+function asideText(network: NetworkValue): string {
+  return `network "${network.name}" of this host (${settingsOf(network)}) was set aside`;
 }
 
 function settingsOf(network: NetworkValue): string {

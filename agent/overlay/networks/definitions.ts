@@ -44,13 +44,14 @@ import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
 import { onlyConfirms, optionOf } from './options.ts';
 import type { Labels, NetworkUpdate } from './options.ts';
+import { OwnRole, updateCommand } from './own-role.ts';
 import type { OwnSubnets } from './own-subnets.ts';
 import { RecordTimer } from './record-timer.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
 import type { Routing } from './routing.ts';
 import type { StoredUses } from './stored-uses.ts';
 import { routedPrefixes } from './subnets.ts';
-import { updatedRecord } from './update.ts';
+import { isChange, updatedRecord } from './update.ts';
 import { inUse, useOf } from './uses.ts';
 
 export interface DefinitionsOptions {
@@ -72,7 +73,8 @@ const ID_BYTES = 16;
 const SHORT_ID_MIN = 8;
 
 export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'changed'> {
-  /** The list of networks has changed. */
+  readonly role: OwnRole;
+  /** The list of networks, or this host's right to use them, has changed. */
   readonly changed = new Signal();
   /** The networks, their conflicts or the hosts that use them may have changed. */
   readonly resolved = new Signal();
@@ -95,6 +97,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   constructor(options: DefinitionsOptions) {
     this.#options = options;
     const { self, state, file, log } = options;
+    this.role = new OwnRole(options);
     this.#reporter = new ConflictReporter(log);
     this.#keeper = new NetworkKeeper(monotonicMs(), {
       self,
@@ -142,9 +145,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
   }
 
-  /** The networks with `--opt mesh`, oldest first. */
+  /** The networks with `--opt mesh` that this host may use, oldest first. */
   get mesh(): readonly ResolvedNetwork[] {
-    const { networks } = this.resolution;
+    const networks = this.#granted(this.resolution.networks);
     return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
   }
 
@@ -158,7 +161,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     most: number,
   ): { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] } {
     const mesh = this.#options.isIngress === true ? this.mesh : [];
-    const { read, left } = readable(this.routing, members, reading, this.#keeper.uses, most, mesh);
+    const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
+    const { read, left } = readable(routing, members, reading, this.#keeper.uses, most, mesh);
     return { read: read.map(definitionOf), left: left.map(definitionOf) };
   }
 
@@ -189,6 +193,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.#keeper.registry.isGone(id);
   }
 
+  /** Whether this host is a worker that may not use the network. False for an unknown one. */
+  isDenied(id: string): boolean {
+    const network = this.role.isWorker ? this.resolve(id) : undefined;
+    return network !== undefined && !this.role.mayUse(network.value.name);
+  }
+
   /** During `changed`: whether this host has just created the network, or has chosen a new subnet for it. */
   isNew(id: string): boolean {
     return this.#newIds.has(id);
@@ -200,6 +210,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   saved(): SavedNetworks {
     return this.#keeper.registry.saved();
+  }
+
+  /** Describes the changes that this host has, and that no host announces. */
+  unannounced(): string[] {
+    const { changed, removed } = this.#keeper.unannounced();
+    return [
+      ...changed.map((name) => `network "${name}" or an update of it`),
+      ...removed.map((name) => `the removal of network "${name}"`),
+    ];
   }
 
   configured(): ConfiguredNetwork[] {
@@ -218,9 +237,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#options.storedUses?.beginAt(Math.max(0, ...networks.map(({ made }) => hlcMs(made?.hlc ?? 0n))));
   }
 
+  /** Hides networks that no other host knows. Throws OverlaydError. */
+  setAside(ids: ReadonlySet<string>): void {
+    this.#keeper.setAside(monotonicMs(), ids);
+    this.#timer.afterCommand();
+  }
+
   /** Records with each network the version of its stored rules that this host has, unless that is older. */
   markRules(markOf: (name: string) => RulesMark | undefined): void {
-    if (this.#keeper.markRules(markOf)) this.#timer.step();
+    if (!this.role.isWorker && this.#keeper.markRules(markOf)) this.#timer.step();
   }
 
   /** Finds a network by name, or else by its ID or a unique prefix of it. */
@@ -251,6 +276,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const network = this.known(nameOrId);
     const definition = definitionOf(network);
     const { name } = definition;
+    this.role.checkUse(name);
     // The configuration of this host decides what a name means on it.
     if (name !== nameOrId || network.definers.includes(this.#options.self)) return definition;
     for (const { reason, owner, rejected } of this.resolution.conflicts) {
@@ -274,6 +300,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       refuseDifferent(spec, standing);
       if (spec.isRestored !== true) this.confirmSubnets(listSubnets(spec));
       return standing;
+    }
+    if (this.role.isWorker) {
+      // The command has no flag that adds a chosen IPv4 subnet to a given IPv6 one.
+      const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
+      this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
     }
     const { labels, changes } = this.#inherit(spec);
     // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
@@ -319,12 +350,33 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
   update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
     this.#timer.step();
-    const network = onlyConfirms(update)
-      ? definitionOf(this.known(nameOrId))
-      : this.#update(nameOrId, update);
+    this.checkUpdate(nameOrId, update);
+    const network =
+      onlyConfirms(update) || this.role.isWorker
+        ? definitionOf(this.known(nameOrId))
+        : this.#update(nameOrId, update);
     if (update.confirm === true) this.#confirmLosses(network.name);
     this.updated.emit({ network, update });
     return network;
+  }
+
+  /** Throws OverlaydError on a worker, unless the update would change nothing for other hosts. */
+  checkUpdate(nameOrId: string, update: NetworkUpdate): void {
+    if (!this.role.isWorker) return;
+    const network = definitionOf(this.known(nameOrId));
+    const { name } = network;
+    const isOpen = (gone: GoneNetwork): boolean =>
+      gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0;
+    const confirms = update.confirm === true && [...this.#keeper.registry.gone.values()].some(isOpen);
+    if (confirms || network.createdBy === '' || isChange(network, update))
+      this.role.checkAdministrator(`change network "${name}"`, updateCommand(name, update));
+  }
+
+  /** Throws OverlaydError on a worker. */
+  checkRemoval({ id, value: { name } }: ResolvedNetwork, force: boolean): void {
+    const target = this.resolve(name)?.id === id ? name : id;
+    const command = `overlayd networks rm ${target}${force ? ' --force' : ''}`;
+    this.role.checkAdministrator(`remove network "${name}"`, command);
   }
 
   /** The fixed protections that removed networks expect of the existing ones, by name. */
@@ -369,6 +421,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.step();
     const network = this.known(nameOrId);
     const { name } = network.value;
+    this.checkRemoval(network, force);
     if (network.definers.length > 0) {
       const hosts = network.definers.join(', ');
       throw new OverlaydError(
@@ -380,7 +433,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
     const used = this.usersOf(network);
-    const unknown = this.#options.storedUses?.unknownHosts(hlcMs(network.made!.made.hlc)) ?? [];
+    const unseen = this.#options.storedUses?.unknownHosts(hlcMs(network.made!.made.hlc)) ?? [];
+    const unknown = unseen.filter((host) => this.role.mayUse(name, host));
     if (used.length + unknown.length > 0 && !force) throw inUse(name, used, unknown);
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
@@ -409,6 +463,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const ids = new Set([id, ...aliases]);
     const isPart = (use: HostUse): boolean =>
       use.isReading !== true &&
+      this.role.mayUse(value.name, use.owner) &&
       (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
     const here = this.#keeper.uses.filter(isPart).map((use) => useOf(use, false));
     const away = (this.#options.storedUses?.absent ?? []).filter(isPart).map((use) => useOf(use, true));
@@ -428,6 +483,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   close(): void {
     this.#timer.close();
+  }
+
+  #granted(networks: readonly ResolvedNetwork[]): ResolvedNetwork[] {
+    return networks.filter(({ value }) => this.role.mayUse(value.name));
   }
 
   #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
@@ -501,7 +560,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#options.protections?.follow(this.#keeper.registry);
     for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
     this.resolved.emit();
-    const now = JSON.stringify(this.all());
+    const now = JSON.stringify([this.all(), this.role.networks]);
     if (now === this.#reported) return this.#newIds.clear();
     this.#reported = now;
     this.changed.emit();

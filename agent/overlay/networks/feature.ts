@@ -12,6 +12,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { limitFinding } from '../../platform/base/limits.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
+import { polled, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
@@ -83,7 +84,8 @@ export class NetworksFeature implements Feature {
     const { definitions, egress } = open;
     this.#inheritance = new InheritanceReport(options.config.stateDir, definitions, options.log);
     this.#losses = new LostProtections(definitions, options.log);
-    this.#unwatch = options.clusterRecords.watch(() => definitions.touch());
+    const sources = [options.clusterRecords, polled(() => definitions.role.networks)];
+    this.#unwatch = unwatchAll(...sources.map((source) => source.watch(() => definitions.touch())));
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
@@ -124,6 +126,7 @@ export class NetworksFeature implements Feature {
         return withWarnings(await changed(id), notes);
       },
       async update(nameOrId, update) {
+        definitions.checkUpdate(nameOrId, update);
         if (onlyConfirms(update)) return changed(definitions.update(nameOrId, update).id);
         if (update.policy === undefined) return updated(definitions.update(nameOrId, update).id);
         definitions.refresh();
@@ -135,6 +138,7 @@ export class NetworksFeature implements Feature {
       remove: async (nameOrId, force) => {
         definitions.refresh();
         const network = definitions.known(nameOrId);
+        definitions.checkRemoval(network, force);
         const stranded = await findStranded(network);
         const warnings = strandedWarnings(network.value.name, stranded);
         const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {
@@ -176,12 +180,20 @@ export class NetworksFeature implements Feature {
   async findings(): Promise<Finding[]> {
     const { running } = this.#options;
     const { definitions } = this.open;
+    const { role, resolution } = definitions;
+    // The configuration of a worker matters only for the networks that it may use.
+    const conflicts = resolution.conflicts.filter(
+      ({ rejected }) => rejected.made || role.mayUse(rejected.name),
+    );
     return [
-      ...checkDefinitions(definitions.resolution.conflicts, (id) => definitions.isInUse(id)),
+      ...checkDefinitions(conflicts, (id) => definitions.isInUse(id)),
       ...this.#inheritance.findings(),
       ...this.#losses.findings(),
       ...checkRouting(definitions.routing.refused),
-      ...checkRoutes(this.view.list(), running.now.isKubernetes),
+      ...checkRoutes(
+        this.view.list().filter(({ name }) => role.mayUse(name)),
+        running.now.isKubernetes,
+      ),
       ...checkMtu(await this.#mtuFacts(running.now)),
       ...checkDuplicates(this.fdb.entries(), this.#contested()),
       ...checkTaps(running.now),

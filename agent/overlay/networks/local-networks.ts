@@ -22,6 +22,7 @@ import type { HostPorts } from './host-ports.ts';
 import type { NetworkDefinition, Networks, NetworkSpec } from './interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
 import { optionOf, refuseSharedTap } from './options.ts';
+import type { OwnRole } from './own-role.ts';
 import { logOverlaps } from './route-overlaps.ts';
 import { routedPrefixes } from './subnets.ts';
 
@@ -48,7 +49,9 @@ export interface NetworkUser {
   readonly mac: number;
   /** The endpoint's name in messages. */
   name(): string;
-  /** Removes the TAP and calls `leave`, because the network was removed. Rejects with OverlaydError. */
+  /**
+   * Removes the TAP and calls `leave`, because this host has lost the network. Rejects with OverlaydError.
+   */
   disconnect(): Promise<void>;
 }
 
@@ -59,6 +62,7 @@ const FOLLOWING = 'following';
 
 export class LocalNetworks implements Networks {
   readonly changed: Watchable;
+  readonly role: OwnRole;
   /** A request has created a network, or has matched an existing one. */
   readonly requested = new Signal<NetworkSpec>();
   /** The operator has removed the TAP of the network with this ID. */
@@ -83,6 +87,7 @@ export class LocalNetworks implements Networks {
     this.#attachments = new Attachments(options);
     const { definitions, joined, reconciler } = options;
     this.changed = definitions.changed;
+    this.role = definitions.role;
     options.dataplane.events.watch((event) => {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
@@ -160,6 +165,7 @@ export class LocalNetworks implements Networks {
     return this.#queue.run(id, async () => {
       const definition = definitionOf(this.#options.definitions.known(id));
       const { name } = definition;
+      this.role.checkUse(name);
       const here = this.joinedAs(id);
       if (here?.tap !== undefined) {
         if (wanted === undefined || wanted === here.tap) return here;
@@ -299,8 +305,9 @@ export class LocalNetworks implements Networks {
   }
 
   /**
-   * Disconnects removed networks, applies changed VNIs, and opens the TAPs that waited for their network.
-   * With `joinAll` it attaches all networks. Returns false if work is left.
+   * Disconnects the networks that were removed or that this host may no longer use, applies changed VNIs, and
+   * opens the TAPs that waited for their network. With `joinAll` it attaches all networks. Returns false if
+   * work is left.
    */
   async #follow(): Promise<boolean> {
     const { definitions, joined, reconciler, log } = this.#options;
@@ -311,7 +318,8 @@ export class LocalNetworks implements Networks {
       if (definition === undefined) {
         // A network from another host's configuration exists only while that host does.
         if (definitions.isGone(network.id)) gone.push(network);
-      } else if (joined.follow(network.index, definition))
+      } else if (!this.role.mayUse(definition.name)) gone.push(network);
+      else if (joined.follow(network.index, definition))
         log.info({ network: definition.name, vni: definition.vni }, 'the VNI of a network has changed');
     }
     this.#restoreWaiting();
@@ -363,8 +371,11 @@ export class LocalNetworks implements Networks {
   #restore(attachment: Attachment): boolean {
     const { network: id, tap } = attachment;
     const { definitions, ports, log } = this.#options;
-    if (definitions.isGone(id)) {
-      log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
+    if (definitions.isGone(id) || definitions.isDenied(id)) {
+      const why = definitions.isGone(id)
+        ? 'its network was removed while this host was down'
+        : 'this host may no longer use its network';
+      log.warn({ tap }, `removing an interface, because ${why}`);
       ports.sweep(tap).catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
       return false;
     }
@@ -381,7 +392,7 @@ export class LocalNetworks implements Networks {
   }
 
   /**
-   * Removes the interfaces of a removed network, and continues after failures. Returns false if one is left.
+   * Removes the interfaces of a lost network, and continues after failures. Returns false if one is left.
    */
   #disconnect({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
     return this.#queue.run(id, async () => {
@@ -391,7 +402,8 @@ export class LocalNetworks implements Networks {
       const tap = this.#attachments.tapOf(index);
       if ((endpoints.length > 0 || tap !== undefined) && !this.#logged.has(id)) {
         const fields = { network: name, vni, count: endpoints.length, ...(tap !== undefined && { tap }) };
-        log.warn(fields, 'a network was removed; removing its interfaces on this host');
+        const what = this.role.mayUse(name) ? 'a network was removed' : 'this worker has lost a network';
+        log.warn(fields, `${what}; removing its interfaces on this host`);
         this.#logged.add(id);
       }
       let isDone = true;
@@ -425,6 +437,7 @@ export class LocalNetworks implements Networks {
     const { definitions } = this.#options;
     for (const definition of definitions.list()) {
       const { id, name, vni } = definition;
+      if (!this.role.mayUse(name)) continue;
       if (this.joinedAs(id)?.tap !== undefined || optionOf(definition, 'policy') !== 'off') continue;
       try {
         this.#attach(definition, tapFor(definition, undefined), false);
@@ -436,6 +449,7 @@ export class LocalNetworks implements Networks {
   }
 
   #join(definition: NetworkDefinition): JoinedNetwork {
+    this.role.checkUse(definition.name);
     const known = this.joinedAs(definition.id);
     if (known !== undefined) return known;
     const joined = this.#options.joined.join(definition);

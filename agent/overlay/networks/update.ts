@@ -9,6 +9,13 @@ import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionLabels, optionOf, refuseUnguardedPolicy } from './options.ts';
 import type { NetworkUpdate, OptionKey } from './options.ts';
 
+/** Whether the network lacks any value of the update. */
+export function isChange(network: NetworkDefinition, update: NetworkUpdate): boolean {
+  return UPDATABLE_KEYS.some(
+    (key) => ![undefined, optionOf(network, key) ?? 'default'].includes(update[key]),
+  );
+}
+
 /**
  * `record` is the record of `network`. An option gets a new time even if its value stays, so that it wins
  * against an earlier change which has not arrived yet. Throws OverlaydError.

@@ -134,6 +134,11 @@ export class KeptRules {
     ]);
   }
 
+  /** Describes the changes that this host has, and that no host announces. */
+  unannounced(): string[] {
+    return this.#store.unannounced().map((network) => `the stored rules of network "${network}"`);
+  }
+
   /** Applies the records that have arrived, without the usual delay. */
   refresh(): void {
     this.#timer.step();

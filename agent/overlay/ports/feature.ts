@@ -48,7 +48,8 @@ import type { KeptServicePorts } from './service-ports.ts';
 import { unpublished } from './unpublished.ts';
 import type { Unpublished } from './unpublished.ts';
 
-export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith'> {
+export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'othersWith' | 'role'> {
+  readonly self: string;
   readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway' | 'showsBackends'>;
   readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'ports' | 'isRestoring' | 'limits'>;
   /** Signals for every change of the mesh networks, their backends or their service ports. */
@@ -92,11 +93,12 @@ export class PortsFeature implements Feature {
       published: () => this.published().length,
       slots: () => this.publisher.slots,
     });
-    const { mesh, services: kept, othersWith } = options;
+    const { mesh, services: kept, othersWith, role } = options;
     const services = new ServicePublisher({
       networks: () => mesh.networks,
       ports: () => mesh.ports,
       othersWith,
+      role,
       kept,
       publisher: this.publisher,
     });
@@ -178,7 +180,7 @@ export class PortsFeature implements Feature {
   }
 
   /** The name of the network that has this mesh port. */
-  meshNetworkOf({ protocol, port }: PortConnection): string | undefined {
+  meshNetworkOf({ protocol, port }: Pick<PortConnection, 'protocol' | 'port'>): string | undefined {
     return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
   }
 
@@ -190,8 +192,9 @@ export class PortsFeature implements Feature {
     const { networks, ports } = this.#options.mesh;
     const services = networks.find(({ name }) => name === network)?.services;
     if (services === undefined) return undefined;
-    const sharing: SharedPorts['sharing'] = ({ protocol, hostPort, hostAddress }) => {
+    const sharing: SharedPorts['sharing'] = ({ protocol, hostPort, hostAddress }, host) => {
       if (protocol === 'sctp' || hostAddress !== undefined) return {};
+      if (host === this.#options.self && this.#options.role.isWorker) return {};
       const holder = ports.get(portKey(protocol, hostPort))?.network.name ?? network;
       return { everywhere: true, ...(holder !== network && { conflict: holder }) };
     };

@@ -95,11 +95,13 @@ export function canBeMeshPort({ protocol, hostIp }: Pick<PublishedPort, 'protoco
 
 /**
  * Returns the mesh ports by `portKey`. `networks` must be sorted oldest first. Ports that exceed a limit are
- * added to `omitted`.
+ * added to `omitted`. The containers of a worker open no mesh port, and with `-p` they are backends only on
+ * the worker itself.
  */
 export function meshPorts(
   networks: readonly MeshNetwork[],
   omitted: Set<string> = new Set(),
+  isWorker = false,
 ): ReadonlyMap<string, MeshPort> {
   const table = new MeshTable(omitted);
   for (const network of networks) {
@@ -108,11 +110,14 @@ export function meshPorts(
       table.open(network, service.protocol, service.hostPort, service.port);
       services.set(service.name, [...(services.get(service.name) ?? []), service]);
     }
+    const isLimited = ({ isLocal }: MeshEndpoint): boolean => isWorker && isLocal === true;
     for (const endpoint of network.endpoints) {
       for (const { protocol, hostPort, port } of endpoint.names.flatMap((name) => services.get(name) ?? []))
         table.add(network, protocol, hostPort, port, endpoint);
-      for (const range of endpoint.ports) table.addRange(network, range, endpoint);
+      if (!isLimited(endpoint)) for (const range of endpoint.ports) table.addRange(network, range, endpoint);
     }
+    for (const endpoint of network.endpoints.filter(isLimited))
+      for (const range of endpoint.ports) table.addRange(network, range, endpoint, false);
   }
   for (const { backends } of table.ports.values()) {
     fallBack(backends, 'isPaused');
@@ -161,12 +166,13 @@ class MeshTable {
     return opened;
   }
 
-  addRange(network: MeshNetwork, range: PublishedPorts, endpoint: MeshEndpoint): void {
+  addRange(network: MeshNetwork, range: PublishedPorts, endpoint: MeshEndpoint, mayOpen = true): void {
     const protocol = (PROTOCOL_NAMES as Readonly<Record<number, PublishedPort['protocol']>>)[range.protocol];
     if (protocol === undefined || protocol === 'sctp' || range.hostIp !== undefined) return;
     let i = 0;
     for (; i < range.count && this.#backends < MESH_BACKENDS_MAX; i++)
-      this.add(network, protocol, range.hostPort + i, range.port + i, endpoint);
+      if (mayOpen || this.ports.get(portKey(protocol, range.hostPort + i))?.network === network)
+        this.add(network, protocol, range.hostPort + i, range.port + i, endpoint);
     if (i < range.count) this.#omitted.add(portKey(protocol, range.hostPort + i));
   }
 

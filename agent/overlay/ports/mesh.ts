@@ -26,6 +26,7 @@ export interface MeshOptions {
    */
   readonly setPorts: (ports: Iterable<MeshPort>) => readonly LeftOut[];
   readonly isIngress: boolean;
+  readonly isWorker?: () => boolean;
   /** Returns the option `ingress-ports`. Undefined means all ports. */
   readonly ingressPorts: () => readonly PortRange[] | undefined;
   readonly occupied: Pick<OccupiedPorts, 'admit'>;
@@ -42,6 +43,7 @@ export class Mesh {
   #restored: readonly OpenMeshPort[];
   #networks: readonly MeshNetwork[] = [];
   #ports: ReadonlyMap<string, MeshPort> = new Map();
+  #omitted = new Set<string>();
   #open = new Map<string, OpenMeshPort>();
   #limits: readonly Finding[] = [];
 
@@ -69,9 +71,15 @@ export class Mesh {
     return this.#restored.length > 0;
   }
 
-  /** Whether this published port of a container on the network is a mesh port. */
-  isMeshPort(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp'>): boolean {
-    return canBeMeshPort(port) && this.#networks.some(({ ids }) => ids.has(network));
+  /**
+   * Whether this published port of a container on the network is a mesh port. On a worker it is a local port,
+   * unless the network has that mesh port anyway and this host opens it.
+   */
+  isMeshPort(network: string, port: Pick<PublishedPort, 'protocol' | 'hostIp' | 'hostPort'>): boolean {
+    if (!canBeMeshPort(port)) return false;
+    if (this.#options.isWorker?.() !== true) return this.#networks.some(({ ids }) => ids.has(network));
+    const shared = this.#ports.get(keyOfPort(port));
+    return shared?.network.ids.has(network) === true && this.whyLeftOut(shared) === undefined;
   }
 
   /** The reason why the configuration of this host leaves a mesh port out. Undefined if it does not. */
@@ -81,23 +89,23 @@ export class Mesh {
     return ingressPorts()?.some((range) => rangeContains(range, port)) === false ? 'excluded' : undefined;
   }
 
-  /** Call it before `update`. */
+  /** Recomputes the table from the networks and their endpoints. Call it before `update`. */
   readNetworks(): void {
     this.#networks = this.#options.networks();
+    this.#omitted = new Set();
+    this.#ports = meshPorts(this.#networks, this.#omitted, this.#options.isWorker?.());
   }
 
-  /** Recomputes the table from the networks and their endpoints, and the ports that this host opens. */
+  /** Recomputes the ports that this host opens. */
   update(): void {
     const { setPorts, isIngress, occupied, file } = this.#options;
-    const omitted = new Set<string>();
-    this.#ports = meshPorts(this.#networks, omitted);
     if (!isIngress) return;
     if (monotonicMs() >= this.#restoredUntilMs) this.#restored = [];
     const all = [...this.#restored, ...Array.from(this.#ports.values(), openMeshPort)];
     const wanted = all.filter((port) => this.whyLeftOut(port) === undefined);
     this.#open = new Map(occupied.admit(wanted).map((port) => [keyOfPort(port), port]));
     const open = [...this.#ports.values()].filter((port) => this.#open.has(keyOfPort(port)));
-    this.#limits = meshLimits([...omitted], setPorts(open));
+    this.#limits = meshLimits([...this.#omitted], setPorts(open));
     file.write([...this.#open.values()]);
   }
 

@@ -80,11 +80,14 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
       return rows.leftOut;
     },
     isIngress,
+    isWorker: () => definitions.role.isWorker,
     ingressPorts: () => running.now.ingressPorts,
     occupied,
     file,
   });
   const ports = new PortsFeature({
+    self,
+    role: definitions.role,
     endpoints,
     egress,
     gateway,

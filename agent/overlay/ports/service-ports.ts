@@ -47,6 +47,16 @@ export class KeptServicePorts {
     return this.#ports.list();
   }
 
+  /** Describes the changes that this host has, and that no host announces. */
+  unannounced(): string[] {
+    return this.#ports
+      .unannounced()
+      .map(
+        ({ isClosed, hostPort, name }) =>
+          `${isClosed ? 'closed' : 'published'} port ${hostPort} of "${name}"`,
+      );
+  }
+
   /** Changes all ports or none. Throws OverlaydError. */
   change(ports: readonly Omit<ServicePortRecord, 'atMs' | 'by'>[]): void {
     try {

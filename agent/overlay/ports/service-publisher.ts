@@ -5,6 +5,9 @@
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
+import { quoted } from '../../platform/base/shell.ts';
+import { formatPorts, formatSpan, joinedPorts } from '../../platform/config/port-ranges.ts';
+import type { OwnRole } from '../networks/own-role.ts';
 import type { KeptServicePorts } from './service-ports.ts';
 import { MESH_PORTS_MAX, keyOfPort, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort, ServicePort } from './mesh-ports.ts';
@@ -13,6 +16,7 @@ import { portTaken } from './reserve.ts';
 
 export interface ServicePublisherOptions {
   readonly networks: () => readonly MeshNetwork[];
+  readonly role: Pick<OwnRole, 'isWorker' | 'checkAdministrator'>;
   readonly ports: () => ReadonlyMap<string, MeshPort>;
   /** Networks without `--opt mesh` that have containers of this name. */
   readonly othersWith: (name: string) => readonly string[];
@@ -39,6 +43,10 @@ export class ServicePublisher {
   async publish(service: ServiceName, given: readonly Port[]): Promise<Set<string>> {
     const ports = distinct(given);
     const name = service.name.toLowerCase();
+    if (this.#options.role.isWorker) {
+      this.#checkRepeat({ ...service, name }, ports);
+      return new Set();
+    }
     // The mesh networks follow a container's start only after a moment.
     await this.#options.publisher.sync();
     const network = this.#networkOf({ ...service, name });
@@ -68,7 +76,12 @@ export class ServicePublisher {
     ports: readonly Omit<Port, 'port'>[],
   ): Promise<void> {
     const name = given.toLowerCase();
-    const { networks, kept, publisher } = this.#options;
+    const { networks, kept, publisher, role } = this.#options;
+    if (kept.list().some((each) => each.name === name && each.hostPort === ports[0]?.hostPort))
+      role.checkAdministrator(
+        'close mesh ports',
+        commandOf('unpublish', { name, network }, formatPorts(ports)),
+      );
     await publisher.sync();
     const known = networks().filter((each) => network === undefined || isNamed(each, network));
     const published = kept.list();
@@ -85,6 +98,22 @@ export class ServicePublisher {
     });
     kept.change(closed);
     await publisher.sync();
+  }
+
+  /** Throws OverlaydError unless the ports are published already. */
+  #checkRepeat(service: ServiceName, ports: readonly Port[]): void {
+    const { networks, kept, role } = this.#options;
+    const named = networks().filter((each) => isNamed(each, service.network ?? ''));
+    const published = kept
+      .list()
+      .filter(({ name }) => name === service.name)
+      .filter(({ network }) => service.network === undefined || named.some(({ ids }) => ids.has(network)));
+    if (ports.every((port) => published.some((record) => isMapping(record, port)))) return;
+    const texts = joinedPorts(ports.map((port) => ({ ...port, count: 1 }))).map(
+      ({ hostPort, port, count, protocol }) =>
+        `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`,
+    );
+    role.checkAdministrator('open mesh ports', commandOf('publish', service, texts));
   }
 
   #networkOf({ name, network }: ServiceName): MeshNetwork {
@@ -150,6 +179,11 @@ function isMapping(record: ServicePortRecord, { protocol, hostPort, port }: Port
   return (
     record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort && record.port === port
   );
+}
+
+function commandOf(verb: string, { name, network }: ServiceName, ports: readonly string[]): string {
+  const flag = network === undefined ? [] : ['--network', network];
+  return ['overlayd', 'services', verb, name, ...ports, ...flag].map(quoted).join(' ');
 }
 
 function isNamed({ name, ids }: MeshNetwork, nameOrId: string): boolean {

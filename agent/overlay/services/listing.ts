@@ -15,8 +15,11 @@ import type { Service, ServiceBackend, ServicePorts } from './schemas.ts';
 export interface SharedPorts {
   /** The ports that `overlayd services publish` has opened for a name. */
   opened(name: string): readonly ServicePorts[];
-  /** Whether a published port is a mesh port, and which other network owns it in case of a conflict. */
-  sharing(port: ServicePorts): Pick<ServicePorts, 'everywhere' | 'conflict'>;
+  /**
+   * Whether a published port is a mesh port, and which other network owns it in case of a conflict. `host` is
+   * that of the port's container.
+   */
+  sharing(port: ServicePorts, host?: string): Pick<ServicePorts, 'everywhere' | 'conflict'>;
 }
 
 /** `known` tells which of the names are services. */
@@ -54,7 +57,9 @@ export function listServices(
 
 function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {
   const { container, host, state, addresses } = backendOf(endpoint);
-  const ports = (endpoint.ports ?? []).map(portsOf).map((port) => ({ ...port, ...shared?.sharing(port) }));
+  const ports = (endpoint.ports ?? [])
+    .map(portsOf)
+    .map((port) => ({ ...port, ...shared?.sharing(port, host) }));
   return { container, host, alive: state !== 'gone', state, addresses: [...addresses], ports };
 }
 

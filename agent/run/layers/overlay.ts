@@ -22,6 +22,7 @@ import { NamesFeature } from '../../overlay/names/feature.ts';
 import { NetworkAdmission } from '../../overlay/networks/admission.ts';
 import { ClusterSubnets } from '../../overlay/networks/cluster-subnets.ts';
 import { NetworksFeature } from '../../overlay/networks/feature.ts';
+import { UnsharedRecords } from '../../overlay/networks/unshared.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
@@ -293,6 +294,14 @@ async function openTraffic(
   features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
   features.add(new NeighbourLimitsFeature(config.raisesNeighbourLimits, log));
   features.add(new ProbeTuning(endpoints, log));
+  features.add(
+    new UnsharedRecords({
+      self: config.nodeName,
+      role: definitions.role,
+      state,
+      find: () => [...definitions.unannounced(), ...below.rules.unannounced(), ...servicePorts.unannounced()],
+    }),
+  );
   const admission = new NetworkAdmission({
     ...networks.open,
     self: config.nodeName,
@@ -302,6 +311,7 @@ async function openTraffic(
     yieldRules: (isShared) => below.rules.yieldTo(isShared),
     log,
   });
+  below.cluster.joined.watch(() => admission.handleJoined());
   return { gateway, ports, servicePorts, services, names, namesCache, admission };
 }
 

@@ -70,6 +70,7 @@ export async function openRuntimes(
     endpoints,
     view: below.forwarding.reconciler.view,
     joined: () => joined.list(),
+    checkUse: (name) => local.role.checkUse(name),
   });
   const docker = features.add(
     await openDocker({
@@ -112,6 +113,7 @@ export async function openRuntimes(
       gossip: below.gossip,
       identities: below.state.identities,
       knownHosts: () => [...cluster.node.members().keys(), ...below.downHosts.list().map(({ name }) => name)],
+      mayUse: (network, host) => local.role.mayUse(network, host),
       ports: () => below.servicePorts.list(),
       runtimes: [docker.stopped, ({ name }) => podman.stopped(name)],
       log,

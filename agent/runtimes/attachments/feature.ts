@@ -27,7 +27,7 @@ import { Sweeper } from './sweeper.ts';
 
 export interface AttachmentsOptions extends AttacherOptions {
   readonly addresses: AttacherOptions['addresses'] & Pick<AddressPools, 'findingsOf' | 'ranges' | 'pools'>;
-  readonly networks: Pick<LocalNetworks, 'find' | 'forContainer' | 'isGone' | 'create'>;
+  readonly networks: Pick<LocalNetworks, 'find' | 'forContainer' | 'isGone' | 'create' | 'role'>;
 }
 
 const SWEEP_SECONDS = 1;
@@ -148,6 +148,7 @@ export class AttachmentsFeature implements Attachments, Feature {
     const { networks, addresses } = this.#options;
     const network = networks.find(nameOrId);
     if (network === undefined) return `there is no network ${JSON.stringify(nameOrId)}`;
+    if (!networks.role.mayUse(network.name)) return `this worker may not use network "${network.name}"`;
     if ((network.subnet ?? network.subnet6) === undefined) return `network "${network.name}" has no subnet`;
     const pools = addresses.pools().filter((pool) => pool.network.id === network.id);
     const podCidrs = pools.filter((pool) => pool.podCidr !== undefined);
@@ -169,6 +170,7 @@ export class AttachmentsFeature implements Attachments, Feature {
 
   async ensureNetwork(spec: NetworkSpec): Promise<NetworkAddressing> {
     const network = await this.#options.networks.create(spec);
+    this.#options.networks.role.checkUse(network.name);
     const subnets = ([4, 6] as const).flatMap((family) => {
       const subnet = subnetOf(network, family);
       const gateway = hostGatewayOf(network, family) ?? gatewayOf(network, family);

@@ -10,6 +10,7 @@
  * a gateway that leads out of the network `--internal` is required; otherwise Docker invents a gateway and
  * sends the containers' default route there.
  */
+import { quoted } from '../../platform/base/shell.ts';
 
 interface DockerSubnet {
   readonly subnet: string;
@@ -80,8 +81,3 @@ export function macvlanLine(network: DockerNetwork): string {
 
 const ipv6Flag = (subnets: readonly string[]): string[] =>
   subnets.some((subnet) => subnet.includes(':')) ? ['--ipv6'] : [];
-
-/** Quotes one shell argument. */
-export function quoted(word: string): string {
-  return /^[\w.:/@%+=,-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;
-}

@@ -207,6 +207,7 @@ async function openDriver(
           driver: name,
           networks: options.networks,
           isEnabled: isMirroring,
+          mayUse: (network) => options.networks.role.mayUse(network),
           overlayOf: (id) => store.networks.get(id)?.overlay?.id,
           isAttached: (id) => options.joined.isAttachedByHand(id),
           log,

@@ -51,7 +51,9 @@ export interface MachinesOptions {
   readonly endpoints: Pick<Endpoints, 'list' | 'create' | 'remove'>;
   readonly view: Pick<ForwardingView, 'ipOwner'>;
   /** The networks that this host is attached to. */
-  readonly joined: () => readonly { readonly id: string; readonly vni: number }[];
+  readonly joined: () => readonly { readonly id: string; readonly name: string; readonly vni: number }[];
+  /** Throws OverlaydError unless this host may use the network of this name. */
+  readonly checkUse: (name: string) => void;
 }
 
 export class Machines {
@@ -108,9 +110,11 @@ export class Machines {
   #find(address: string): Pick<Row, 'network' | 'mac' | 'ip'> {
     const ip = canonicalIp(address);
     if (ip === undefined) throw usage(`${JSON.stringify(address)} is not an IP address`);
-    for (const { id, vni } of this.#options.joined()) {
+    for (const { id, name, vni } of this.#options.joined()) {
       const owner = this.#options.view.ipOwner(vni, ip);
-      if (owner?.owner === this.#options.self) return { network: id, mac: macText(owner.mac), ip };
+      if (owner?.owner !== this.#options.self) continue;
+      this.#options.checkUse(name);
+      return { network: id, mac: macText(owner.mac), ip };
     }
     throw new OverlaydError('OVL_SERVICE_MEMBERS', `no machine on this host has ${ip}`, {
       hint: 'Run this command on the host of the machine, after the machine has sent a packet. "overlayd fdb" lists the known addresses.',

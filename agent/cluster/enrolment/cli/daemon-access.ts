@@ -146,7 +146,7 @@ export async function withStoppedState(
   context: CliContext,
   place: DaemonPlace,
   absence: OverlaydError,
-  change: (stateDir: string) => void,
+  change: (stateDir: string) => void | Promise<void>,
 ): Promise<boolean> {
   let { stateDir } = place;
   if (stateDir === undefined) {
@@ -157,7 +157,7 @@ export async function withStoppedState(
   const unlock = await lock(stateDir);
   if (unlock === undefined) return false;
   try {
-    change(stateDir);
+    await change(stateDir);
     return true;
   } finally {
     unlock();

@@ -16,6 +16,7 @@ const POLL_MS = 100;
 
 interface LeaveOptions extends ClientOptions, DaemonPlace {
   readonly forget?: true;
+  readonly force?: true;
 }
 
 export function leaveCommand(context: CliContext): Command {
@@ -25,6 +26,7 @@ export function leaveCommand(context: CliContext): Command {
     'overlayd leave --forget',
   ])
     .option('--forget', 'also delete the membership and all keys; the host then needs a token or "init"')
+    .option('--force', 'with --forget: also on the last permanent administrator of a cluster with workers')
     .addOption(stateDirOption())
     .action(async (options: LeaveOptions) => {
       if (options.forget === true) await forget(context, options);
@@ -35,12 +37,17 @@ export function leaveCommand(context: CliContext): Command {
     });
 }
 
-async function forget(context: CliContext, place: DaemonPlace): Promise<void> {
+async function forget(context: CliContext, place: LeaveOptions): Promise<void> {
+  const forgetStopped = async (stateDir: string): Promise<void> => {
+    // Loaded on demand, because it needs the cryptography.
+    if (place.force !== true) await (await import('../last-administrator.ts')).checkStoppedHost(stateDir);
+    forgetCluster(stateDir);
+  };
   const client = new ApiClient(place.socket);
   const absence = await absenceOf(client);
-  if (absence !== undefined && (await withStoppedState(context, place, absence, forgetCluster))) return;
+  if (absence !== undefined && (await withStoppedState(context, place, absence, forgetStopped))) return;
   await untilAnswers(client);
-  await client.ask(clusterApi.forget);
+  await client.ask(clusterApi.forget, place.force && { query: { force: 'true' } });
   // The daemon restarts. The next command must reach the new run.
   while (await isRestartPending(client)) await sleep(POLL_MS);
   await untilAnswers(client);

@@ -5,6 +5,7 @@ import type { AddressHolder } from '../../../overlay/ipam/interface.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import type { Endpoints } from '../../../overlay/endpoints/endpoints.ts';
 import type { Networks } from '../../../overlay/networks/interface.ts';
+import type { OwnRole } from '../../../overlay/networks/own-role.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { DriverStore } from './driver-store.ts';
 
@@ -33,7 +34,7 @@ export interface DriverAddresses {
 export interface DriverDeps {
   readonly store: DriverStore;
   readonly endpoints: Endpoints;
-  readonly networks: Networks;
+  readonly networks: Networks & { readonly role: OwnRole };
   readonly addresses: DriverAddresses;
   /** Undefined if Docker's API is not available. */
   readonly docker: Pick<DockerApi, 'network' | 'networks' | 'existing' | 'container'> | undefined;

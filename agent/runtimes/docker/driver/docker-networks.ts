@@ -17,7 +17,6 @@ import { ADDRESS_SPACES, spaceOf } from './ipam-driver.ts';
 import type { IpamDriver } from './ipam-driver.ts';
 import type { PoolData } from './messages.ts';
 import { readOptions } from '../../../overlay/networks/given-options.ts';
-import { refuseDifferences } from './network-refusals.ts';
 import { DOCKER_LABEL } from './resolver.ts';
 import type { Resolver } from './resolver.ts';
 
@@ -111,7 +110,7 @@ export class DockerNetworks {
     const { store, networks, log } = this.#deps;
     const definition = networks.find(overlay);
     const isElsewhere = [...store.networks.values()].some((other) => other.overlay?.id === overlay);
-    if (definition?.labels[DOCKER_LABEL] !== 'true' || isElsewhere) return true;
+    if (definition?.labels[DOCKER_LABEL] !== 'true' || isElsewhere || networks.role.isWorker) return true;
     try {
       // Not removed while other hosts have endpoints on it. Hosts whose Docker has the network without
       // endpoints create it again when needed.
@@ -161,7 +160,7 @@ export class DockerNetworks {
 
   /** Errors that are certain before the network's name is known are reported at creation. */
   #preflight(record: NetworkRecord): void {
-    const { networks, scope } = this.#deps;
+    const { networks } = this.#deps;
     const encryptionProblem = this.#deps.encryptionProblem();
     if (record.options.encrypted === true && encryptionProblem !== undefined) {
       throw new OverlaydError(
@@ -177,7 +176,7 @@ export class DockerNetworks {
     const there =
       name === undefined ? networks.list().find((network) => network.vni === vni) : networks.find(name);
     // The VNI may belong to another network, which can be told apart only by name.
-    if (there !== undefined) refuseDifferences(record, there, scope);
+    if (there !== undefined) this.#resolver.checkUsable(record, there);
   }
 
   #unboundPool(data: PoolData): PoolRecord | undefined {

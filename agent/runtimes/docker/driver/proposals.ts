@@ -52,6 +52,7 @@ export function propose(
     const attached = new Set([...store.networks.values()].flatMap(({ overlay }) => overlay?.id ?? []));
     const missing = all
       .filter((network) => network.createdBy !== '' && !attached.has(network.id))
+      .filter((network) => networks.role.mayUse(network.name))
       .flatMap((network) => subnetOf(network, family) ?? [])
       .filter((cidr) => !here.has(cidr));
     if (missing.length === 1 && missing[0] !== undefined) return missing[0];

@@ -95,6 +95,18 @@ export class Resolver {
     }
   }
 
+  /** Throws OverlaydError unless the existing network can stand behind the Docker network. */
+  checkUsable(record: NetworkRecord, there: NetworkDefinition): void {
+    const {
+      networks: { role },
+      scope,
+    } = this.#deps;
+    role.checkUse(there.name);
+    const advice = (): string =>
+      `Or replace the network. ${role.replacementAdvice(this.#specOf(record, there.name))}`;
+    refuseDifferences(record, there, scope, role.isWorker ? advice : undefined);
+  }
+
   /** Stores changed options, so that a network that has to be created again gets its latest ones. */
   followUpdates(): void {
     const { store, networks } = this.#deps;
@@ -146,7 +158,7 @@ export class Resolver {
   }
 
   async #resolve(id: string, isCreating: boolean): Promise<NetworkDefinition> {
-    const { store, networks, scope } = this.#deps;
+    const { store, networks } = this.#deps;
     const stored = store.networks.get(id) ?? (await this.adopt(id));
     if (stored === undefined) throw unknown(id);
     if (!isCreating && (stored.awaitsLabels === true || nameOf(stored) === undefined))
@@ -155,11 +167,14 @@ export class Resolver {
     const record = store.networks.get(id);
     if (record === undefined) throw unknown(id);
     const known = record.overlay && networks.find(record.overlay.id);
-    if (known !== undefined) return known;
+    if (known !== undefined) {
+      networks.role.checkUse(known.name);
+      return known;
+    }
     const name = nameOf(record);
     if (name === undefined) throw nameless(id);
     const existing = networks.find(name);
-    if (existing !== undefined) refuseDifferences(record, existing, scope);
+    if (existing !== undefined) this.checkUsable(record, existing);
     const definition = existing ?? (await this.#create(record, name));
     this.#reportNotRouted(record, definition);
     // DeleteNetwork may have arrived meanwhile.
@@ -194,7 +209,7 @@ export class Resolver {
   }
 
   async #create(record: NetworkRecord, name: string): Promise<NetworkDefinition> {
-    const { networks, scope } = this.#deps;
+    const { networks } = this.#deps;
     checkHostGateway(name, record.options, record.internal);
     try {
       const created = await networks.create(this.#specOf(record, name));
@@ -204,7 +219,7 @@ export class Resolver {
       // Another host created it at the same time with different options.
       const there = networks.find(name);
       if (there === undefined) throw error;
-      refuseDifferences(record, there, scope);
+      this.checkUsable(record, there);
       return there;
     }
   }
@@ -213,7 +228,7 @@ export class Resolver {
    * Stores the network's name in Docker and the options among its labels, if Docker's API shows the network.
    */
   async #inspect({ id, options: given }: NetworkRecord): Promise<void> {
-    const { docker, store, networks, scope, log } = this.#deps;
+    const { docker, store, networks, log } = this.#deps;
     const found = await docker?.network(id).catch((error: unknown) => {
       if (isAbsent(error)) return undefined;
       if (given.name === undefined) throw error;
@@ -249,7 +264,7 @@ export class Resolver {
     if (overlay !== undefined && this.#provisional.delete(overlay.id) && hasMore)
       await networks.remove(overlay.id, { force: false }).catch(() => undefined);
     const there = overlay && networks.find(overlay.id);
-    if (there !== undefined && hasMore) refuseDifferences(record, there, scope);
+    if (there !== undefined && hasMore) this.checkUsable(record, there);
     if (store.networks.has(id))
       store.putNetwork(hasMore && there === undefined ? record : { ...record, ...(overlay && { overlay }) });
   }

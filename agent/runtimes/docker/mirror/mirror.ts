@@ -1,6 +1,6 @@
 /**
  * Creates a Docker network on this host for each network made by `overlayd networks create`, and removes it
- * when that network is removed from the cluster.
+ * when that network is removed from the cluster. A worker has only its granted networks.
  *
  * Only Docker networks with MANAGED_LABEL are ever removed. Networks that Docker or Compose created on
  * another host are not mirrored, because Compose refuses a network that lacks its own labels.
@@ -28,6 +28,8 @@ export interface MirrorOptions {
   readonly driver: string;
   readonly networks: Pick<Networks, 'list' | 'find' | 'isGone'>;
   readonly isEnabled: () => boolean;
+  /** Whether this host may use the network of this name. */
+  readonly mayUse: (name: string) => boolean;
   /** Returns the ID of the overlayd network behind a Docker network. */
   readonly overlayOf: (dockerId: string) => string | undefined;
   /** True if the operator attached a TAP to the network with this ID, in order to use macvlan on it. */
@@ -74,9 +76,9 @@ export class DockerMirror {
     await this.#pass(api!).catch((err: unknown) => log.debug({ err }, "Docker's networks cannot be read"));
   }
 
-  /** Whether `docker run --network NAME` works here. Undefined for a network from a configuration file. */
+  /** Whether `docker run --network NAME` works here. Undefined for a configured or denied network. */
   stateOf(network: NetworkDefinition): DockerState | undefined {
-    if (network.createdBy === '') return undefined;
+    if (network.createdBy === '' || !this.#options.mayUse(network.name)) return undefined;
     const exists = this.#found.some(({ Name, Driver }) => Name === network.name && this.#isOurs(Driver));
     const problem = this.#problems.get(network.name)?.what;
     const command = networkLine(this.#options.driver, network);
@@ -110,7 +112,7 @@ export class DockerMirror {
   }
 
   async #pass(api: Api): Promise<void> {
-    const { networks, isAttached, log } = this.#options;
+    const { networks, isAttached, mayUse, log } = this.#options;
     const problems = new Map<string, Finding>();
     let isChanged = false;
     const attempt = async (name: string, change: () => Promise<Finding | undefined>): Promise<void> => {
@@ -127,7 +129,7 @@ export class DockerMirror {
     const remaining = obsolete.length === 0 ? listed : await api.networks();
     const byName = new Map(remaining.map((found) => [found.Name, found]));
     for (const network of networks.list()) {
-      if (!isMirrored(network) || isAttached(network.id)) continue;
+      if (!isMirrored(network) || isAttached(network.id) || !mayUse(network.name)) continue;
       const existing = byName.get(network.name);
       if (existing === undefined) await attempt(network.name, () => this.#create(api, network));
       else if (!this.#isOurs(existing.Driver))
@@ -139,12 +141,12 @@ export class DockerMirror {
 
   /** A network that is merely unknown is kept, because this host may not have received its definition yet. */
   #isObsolete(found: DockerNetwork): boolean {
-    const { networks, overlayOf, isAttached } = this.#options;
+    const { networks, overlayOf, isAttached, mayUse } = this.#options;
     const id = this.#isManaged(found) ? overlayOf(found.Id) : undefined;
     if (id === undefined) return false;
     const network = networks.find(id);
     const hasLostName = network !== undefined && networks.find(network.name)?.id !== network.id;
-    return networks.isGone(id) || isAttached(id) || hasLostName;
+    return networks.isGone(id) || isAttached(id) || hasLostName || !mayUse(found.Name);
   }
 
   async #remove(api: Api, { Id, Name }: DockerNetwork): Promise<Finding | undefined> {
@@ -154,8 +156,7 @@ export class DockerMirror {
       if (networks.isGone(overlayOf(Id) ?? '')) {
         for (const container of await containersOn(api, Id)) await api.disconnect(Id, container);
       } else if ((await api.existing([Id, Name], AbortSignal.timeout(LISTING_MS))).length > 0) {
-        // The network only makes room for another network of its name, so stopped containers count as users,
-        // too.
+        // The network still exists in the cluster, so stopped containers count as users, too.
         return undefined;
       }
       if (await removeIfUnused(api, Id)) log.info({ network: Name }, 'removed a Docker network');

@@ -15,6 +15,7 @@ function cluster(self = 'a') {
     members: new Map(['a', 'b', 'e'].map((name) => [name, host(name)])),
     dropped: [] as object[],
     removals: [] as object[],
+    grants: new Map<string, object>(),
   };
   const revocation = {
     ...host('c'),
@@ -29,6 +30,7 @@ function cluster(self = 'a') {
     },
     members: () => world.members,
     droppedHosts: () => world.dropped,
+    grantOf: (keyHex: string) => world.grants.get(keyHex),
   };
   const state = {
     revocations: { version: 1, list: () => [revocation], ages: { isRecent: () => world.now < DAY_MS } },
@@ -64,6 +66,14 @@ void t.test('a host that has dropped out keeps its ranges for a day', async (tes
   world.dropped = [host('d')];
   test.equal(after(2 * DAY_MS), 'abde');
   test.equal(after(DAY_MS), 'abe');
+});
+
+void t.test('a revoked worker keeps only the ranges of its granted networks', async (test) => {
+  const { world, membership, after } = cluster();
+  world.grants.set(host('c').keyHex, { networks: ['blue'] });
+  test.equal(after(0), 'abce');
+  test.ok(membership.isMemberIn('blue', 'c'));
+  test.notOk(membership.isMemberIn('red', 'c'));
 });
 
 void t.test('pools use leases in an open cluster, and until its adoption is finished', async (test) => {

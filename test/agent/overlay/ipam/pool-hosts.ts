@@ -13,6 +13,7 @@ import { decodeRangeMessage } from '../../../../proto/ipam/ask.ts';
 import { fromHex, toHex } from '../../../../proto/bytes.ts';
 import type { StateChange, StateNode, Table } from '../../../../proto/state/interface.ts';
 import { recordingLog, type Line } from '../../recording-log.ts';
+import { NO_WORKERS } from '../networks/roles.ts';
 
 const STEP_MS = 100;
 const LEASE_MS = 86_400_000;
@@ -78,7 +79,7 @@ export class PoolHosts {
       state: { ...this.state(name), epoch: BigInt(session) },
       networks: this.known,
       isConfigured: () => this.isConfigured,
-      membership: { keys: () => this.members, roleIn: () => 'permanent' },
+      membership: { keys: () => this.members, roleIn: () => 'permanent', isMemberIn: () => true },
       alive: () => this.hosts.keys(),
       isSettled: () => true,
       send: (to, bytes) => this.#messages.push({ from: name, to, bytes }),
@@ -152,7 +153,8 @@ export class PoolHosts {
       this.#board.set(id, said);
       return said;
     };
-    const state: Pick<StateNode, 'put' | 'delete' | 'claims' | 'records'> = {
+    const state: Pick<StateNode, 'put' | 'delete' | 'claims' | 'records' | 'rights'> = {
+      rights: NO_WORKERS,
       put: (_now, _scope, table, key, value) => void change(table, toHex(key)).set(self, value),
       delete: (_now, _scope, table, key) => void change(table, toHex(key)).delete(self),
       claims: (_scope, table, keyHex) =>

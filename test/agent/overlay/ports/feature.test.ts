@@ -11,6 +11,7 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { MemoryEndpoints, containerEndpoint } from '../../endpoint-source.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { memoryOccupied } from './memory-occupied.ts';
+import { ADMINISTRATOR } from '../networks/roles.ts';
 
 const NETWORKS: Readonly<Record<string, { name: string; internal: boolean }>> = {
   blue: { name: 'blue', internal: false },
@@ -31,6 +32,8 @@ function setUp(
   const endpoints = new MemoryEndpoints();
   const { log, lines } = recordingLog();
   const feature = new PortsFeature({
+    self: 'a',
+    role: ADMINISTRATOR,
     endpoints,
     gateway: {
       showsBackends: () => true,

@@ -77,10 +77,28 @@ void t.test('a container gets the port that its network has, else a free one', a
 
 void t.test('which ports are those of all hosts', async (sub) => {
   const { mesh } = setUp();
-  sub.ok(mesh.isMeshPort('blue', { protocol: 'udp' }));
-  sub.notOk(mesh.isMeshPort('green', { protocol: 'udp' }), 'a network without the option');
-  sub.notOk(mesh.isMeshPort('blue', { protocol: 'tcp', hostIp: '192.0.2.1' }));
-  sub.notOk(mesh.isMeshPort('blue', { protocol: 'sctp' }));
+  sub.ok(mesh.isMeshPort('blue', { protocol: 'udp', hostPort: 80 }));
+  sub.notOk(mesh.isMeshPort('green', { protocol: 'udp', hostPort: 80 }), 'a network without the option');
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'tcp', hostPort: 80, hostIp: '192.0.2.1' }));
+  sub.notOk(mesh.isMeshPort('blue', { protocol: 'sctp', hostPort: 80 }));
+});
+
+void t.test("a worker's -p is a local port, unless its network has that mesh port", async (sub) => {
+  const ports = [8080, 8081, 8082].map((hostPort) => ({ protocol: 6, hostPort, port: 80, count: 1 }));
+  const own = { ips: ['10.1.0.3'], names: [], ports, isServing: true, isLocal: true } as const;
+  const networks = () => [{ ...blue, endpoints: [own, ...blue.endpoints] }, red];
+  const { mesh, changed } = setUp({ networks, isWorker: () => true });
+  sub.same(changed, [8080, 8081]);
+  sub.same(
+    ports.map(({ hostPort }) => mesh.isMeshPort('blue', { protocol: 'tcp', hostPort })),
+    [true, false, false],
+  );
+  sub.same(
+    [...mesh.ports.values()].map(({ backends }) => backends.size),
+    [2, 1],
+  );
+  const closed = setUp({ networks, isWorker: () => true, isIngress: false });
+  sub.notOk(closed.mesh.isMeshPort('blue', http));
 });
 
 void t.test('ports come and go, and those of the run before stay until the records are here', async (sub) => {

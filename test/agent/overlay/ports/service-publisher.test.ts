@@ -4,6 +4,7 @@ import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import { ServicePublisher } from '../../../../agent/overlay/ports/service-publisher.ts';
 import type { ServicePortRecord } from '../../../../proto/networks/service-ports.ts';
+import { ADMINISTRATOR } from '../networks/roles.ts';
 
 const http = { protocol: 'tcp', hostPort: 8080, port: 80 } as const;
 const range = { protocol: 6, hostPort: 81, port: 81, count: 1 };
@@ -25,6 +26,7 @@ function network(name: string, names: readonly string[]): MeshNetwork {
 function setUp(networks: readonly MeshNetwork[]) {
   const records: ServicePortRecord[] = [];
   const services = new ServicePublisher({
+    role: ADMINISTRATOR,
     networks: () => networks,
     ports: () => meshPorts(networks),
     othersWith: (name) => (name === 'inner' ? ['plain'] : []),

@@ -21,6 +21,7 @@ export function fakeClusterRoutes(): Route[] {
       info: () => CLUSTER,
       init: async () => unchanged,
       join: async () => unchanged,
+      checkForget: () => undefined,
       forget: async () => undefined,
     },
     {

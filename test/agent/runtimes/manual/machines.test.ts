@@ -24,7 +24,8 @@ function startRun(t: Test, stateDir: string, said: unknown[]): Machines {
       ipOwner: (_, ip) =>
         ip === '10.1.0.9' ? { owner: 'a', mac: MAC, held: false, sinceMs: 0, isAssigned: false } : undefined,
     },
-    joined: () => [{ id: 'n1', vni: 7 }],
+    joined: () => [{ id: 'n1', name: 'blue', vni: 7 }],
+    checkUse: () => undefined,
   });
 }
 

@@ -12,8 +12,10 @@ import type {
   NetworkSpec,
   Networks,
 } from '../../../../../agent/overlay/networks/interface.ts';
+import { ADMINISTRATOR } from '../../../overlay/networks/roles.ts';
 
 export class FakeNetworks extends FakeLinks implements Networks {
+  readonly role = ADMINISTRATOR;
   readonly definitions = new Map<string, NetworkDefinition>();
   /** Never fires, because only the driver changes these networks. */
   readonly changed = new Signal();

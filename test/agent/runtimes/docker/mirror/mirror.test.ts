@@ -40,6 +40,7 @@ function scene(definitions: NetworkDefinition[], existing: object[] = [], more: 
       isGone: (id) => state.gone.has(id),
     },
     isEnabled: () => state.isEnabled,
+    mayUse: () => true,
     overlayOf: (id) => `id-${id}`,
     isAttached: (id) => state.attached.has(id),
     log,

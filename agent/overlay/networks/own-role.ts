@@ -1,0 +1,96 @@
+/**
+ * Tells what this host may do with networks, and refuses the rest with the command for an administrator. The
+ * other hosts ignore what a worker may not write, so without these refusals it would differ from them.
+ */
+import { includesNetwork } from '../../../proto/state/grant.ts';
+import type { GrantedNetworks } from '../../../proto/state/grant.ts';
+import { quoted } from '../../platform/base/shell.ts';
+import {
+  checkAdministrator,
+  checkGranted,
+  grantCommand,
+  onAdministrator,
+} from '../../cluster/identity/worker-refusal.ts';
+import type { RoleParts } from '../../cluster/identity/worker-refusal.ts';
+import type { NetworkSpec } from './interface.ts';
+import { NETWORK_OPTIONS } from './options.ts';
+import type { NetworkUpdate } from './options.ts';
+
+export class OwnRole {
+  readonly #parts: RoleParts;
+
+  constructor(parts: RoleParts) {
+    this.#parts = parts;
+  }
+
+  get isWorker(): boolean {
+    return this.#parts.state.rights.isWorker(this.#parts.self);
+  }
+
+  /** Undefined for an administrator. */
+  get networks(): GrantedNetworks | undefined {
+    return this.#parts.state.rights.networksOf(this.#parts.self);
+  }
+
+  /** Whether this host, or the given one, may use the network of this name. */
+  mayUse(name: string, host = this.#parts.self): boolean {
+    return includesNetwork(this.#parts.state.rights.networksOf(host), name);
+  }
+
+  /** Throws OverlaydError unless this host may use the network of this name. */
+  checkUse(name: string): void {
+    checkGranted(this.#parts, name);
+  }
+
+  /** Throws OverlaydError on a worker. `what` follows "cannot". */
+  checkAdministrator(what: string, command: string): void {
+    checkAdministrator(this.#parts, what, command);
+  }
+
+  /** Throws OverlaydError on a worker. */
+  checkCreate(spec: NetworkSpec): void {
+    const grant = this.mayUse(spec.name) ? '' : ` && ${this.#grantCommand(spec.name)}`;
+    this.checkAdministrator(`create network "${spec.name}"`, createCommand(spec) + grant);
+  }
+
+  /** The sentence that tells how this worker gets the network. */
+  grantAdvice(name: string): string {
+    return onAdministrator(this.#parts, this.#grantCommand(name));
+  }
+
+  /** The sentence that tells how the network of this name gets other settings. */
+  replacementAdvice(spec: NetworkSpec): string {
+    return onAdministrator(this.#parts, `overlayd networks rm ${spec.name} && ${createCommand(spec)}`);
+  }
+
+  #grantCommand(name: string): string {
+    return grantCommand(this.#parts.self, this.networks, name);
+  }
+}
+
+/** The labels of Docker's driver stay, because Compose refuses a network that overlayd has mirrored. */
+function createCommand(spec: NetworkSpec): string {
+  const flag = (name: string, ...values: (string | number | undefined)[]): string[] =>
+    values.flatMap((value) => (value === undefined ? [] : `--${name} ${quoted(`${value}`)}`));
+  return [
+    `overlayd networks create ${spec.name}`,
+    ...flag('subnet', spec.subnet, spec.subnet6),
+    ...flag('gateway', spec.gateway, spec.gateway6),
+    ...flag('vni', spec.vni),
+    ...flag('mtu', spec.mtu),
+    ...(spec.encrypted === undefined ? [] : [spec.encrypted ? '--encrypted' : '--opt encrypted=false']),
+    ...(spec.internal === true ? ['--internal'] : []),
+    ...Object.entries(spec.labels ?? {}).flatMap(([key, value]) => {
+      const option = Object.values(NETWORK_OPTIONS).find(({ label }) => label === key);
+      return option?.cliValues ? flag('opt', `${option.name}=${value}`) : flag('label', `${key}=${value}`);
+    }),
+  ].join(' ');
+}
+
+export function updateCommand(name: string, update: NetworkUpdate): string {
+  const flags = Object.entries(update).flatMap(([key, value]) => {
+    if (value === undefined) return [];
+    return key in NETWORK_OPTIONS ? `--opt ${key}=${value}` : `--${key}`;
+  });
+  return ['overlayd networks update', name, ...flags].join(' ');
+}
