@@ -123,7 +123,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'One host is behind a home router, and the network is unencrypted (finding `router`).',
-        'Move the containers to an [encrypted network](networks.md#encrypt-a-network).',
+        'Run [`overlayd networks update NAME --encrypted`](networks.md#encrypt-a-network).',
       ],
       [
         'A firewall or security group blocks the data port (finding `data-port`).',

@@ -234,8 +234,8 @@ export const REASON_POLICY_SPOOFED: u32 = 59;
 
 // Hosts behind a router.
 /**
- * The network is not encrypted, and a port-translating router lies between the two hosts. Create the network
- * again with `--opt encrypted`.
+ * The network is not encrypted, and a port-translating router lies between the two hosts. Run `overlayd
+ * networks update NAME --encrypted`.
  */
 export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
 

@@ -1,24 +1,33 @@
 /**
- * Records in a network's removal which of its protections cannot be turned on later, such as encryption. The
- * next network of that name does not inherit them, so every host compares it with this record.
+ * Records in a network's removal which of its protections cannot be turned off, such as encryption. The next
+ * network of that name does not inherit them, so every host compares it with this record. Only encryption
+ * that an update has set is inherited, because no Compose file or script repeats that.
  *
  * The record uses labels, because 0.4.0 preserves those. Their names sort after all other labels of a
- * removal. A version that adds them therefore supersedes the other versions without a new revision.
+ * removal. A version that adds them therefore usually supersedes the other versions without a new revision.
  */
-import type { LastProtection } from '../state/values/network-gone.ts';
-import { LABELS_MAX } from '../state/values/network.ts';
+import type { MadeNetwork } from '../state/values/network.ts';
 import { onlyLabels } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { HOST_GATEWAY_LABEL } from './option-merge.ts';
+import { ENCRYPTED_LABEL, HOST_GATEWAY_LABEL } from './option-merge.ts';
 
 export const FIXED_PROTECTIONS = ['encrypted', 'internal', 'no-host-gateway'] as const;
 export type FixedProtection = (typeof FIXED_PROTECTIONS)[number];
 
 /** Lists the protections, separated by commas. */
 const WAS_LABEL = 'overlayd.was';
-/** An operator has confirmed that the successor may lack the protections. */
-export const CONFIRMED: Labels = { 'overlayd.was-confirmed': 'true' };
-const KEYS = [WAS_LABEL, ...Object.keys(CONFIRMED)];
+/** An update had encrypted the network. The host that removed it may have missed that. */
+const UPDATED_LABEL = 'overlayd.was-updated';
+const KEYS = [WAS_LABEL, UPDATED_LABEL].flatMap((key) => [key, confirmationOf(key)]);
+
+/** The label with which an operator has confirmed that the successor may lack what this one lists. */
+function confirmationOf(key: string): string {
+  return `${key}-confirmed`;
+}
+
+function listedIn(formers: readonly Labels[], key: string): string[] {
+  return formers.flatMap((labels) => (confirmationOf(key) in labels ? [] : (labels[key]?.split(',') ?? [])));
+}
 
 export function fixedProtectionsOf(
   { encrypted }: { readonly encrypted: boolean },
@@ -33,21 +42,36 @@ export function fixedLabels(protections: readonly FixedProtection[]): Labels {
   return listed.length === 0 ? {} : { [WAS_LABEL]: listed.join() };
 }
 
+/** The labels for the removal of this network. `expected` has the protections that it has lost itself. */
+export function fixedLabelsOf(network: MadeNetwork, expected: readonly FixedProtection[] = []): Labels {
+  const isUpdated = network.encrypted && ENCRYPTED_LABEL in network.made.labels;
+  return {
+    ...fixedLabels([...fixedProtectionsOf(network, network.made), ...expected]),
+    ...(isUpdated && { [UPDATED_LABEL]: 'encrypted' }),
+  };
+}
+
 /** The protections that these removals expect of a successor. */
 export function expectedProtections(formers: readonly Labels[]): FixedProtection[] {
-  const open = formers.filter((labels) => !Object.keys(CONFIRMED).some((key) => key in labels));
-  const listed = open.flatMap((labels) => labels[WAS_LABEL]?.split(',') ?? []);
+  const listed = [...listedIn(formers, WAS_LABEL), ...listedIn(formers, UPDATED_LABEL)];
   return FIXED_PROTECTIONS.filter((protection) => listed.includes(protection));
 }
 
-/** Adds those of the labels above that only `other` has. Returns `protection` itself if there are none. */
-export function withFixedLabels(protection: LastProtection, other: Labels): LastProtection {
-  const added = onlyLabels(
+/** Whether a successor of these removals inherits encryption. */
+export function passOnEncryption(formers: readonly Labels[]): boolean {
+  return listedIn(formers, UPDATED_LABEL).includes('encrypted');
+}
+
+/** The labels that confirm all losses of a removal. */
+export function confirmations(labels: Labels): Labels {
+  const keys = [WAS_LABEL, UPDATED_LABEL].filter((key) => key in labels);
+  return Object.fromEntries(keys.map((key) => [confirmationOf(key), 'true']));
+}
+
+/** Those of the labels above that only `other` has. */
+export function addedFixedLabels(own: Labels, other: Labels): Labels {
+  return onlyLabels(
     other,
-    KEYS.filter((key) => !(key in protection.labels)),
+    KEYS.filter((key) => !(key in own)),
   );
-  const labels = { ...protection.labels, ...added };
-  return Object.keys(added).length === 0 || Object.keys(labels).length > LABELS_MAX
-    ? protection
-    : { ...protection, labels };
 }

@@ -19,8 +19,8 @@ import type { Survey } from './admission.ts';
 import { TIMES_LABEL, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
-import { CONFIRMED, expectedProtections, withFixedLabels } from './fixed-protections.ts';
-import { protectionAtRemoval, supersedes } from './last-protection.ts';
+import { confirmations, expectedProtections } from './fixed-protections.ts';
+import { protectionAtRemoval, supersedes, withFixedLabels } from './last-protection.ts';
 import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
 import { NETWORKS_MAX, NetworkRegistry } from './registry.ts';
@@ -227,8 +227,10 @@ export class NetworkKeeper {
     const open = [...registry.gone].filter(
       ([, gone]) => gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0,
     );
-    for (const [id, gone] of open)
-      registry.reviseRemoval(id, { ...gone, protection: withFixedLabels(gone.protection!, CONFIRMED) });
+    for (const [id, gone] of open) {
+      const protection = withFixedLabels(gone.protection!, confirmations(gone.protection!.labels));
+      registry.reviseRemoval(id, { ...gone, protection });
+    }
     try {
       this.#keep();
     } catch (error) {
@@ -348,18 +350,18 @@ export class NetworkKeeper {
 
   /**
    * Hosts of 0.4.0 merge an alias only while the network has all of its labels. Returns new revisions of the
-   * aliases that have times, or any label that the network lacks.
+   * aliases that have times or any label that the network lacks, or that lack its encryption.
    */
-  #trimAliases(ids: readonly string[], { made: { labels } }: MadeNetwork): MadeNetwork[] {
+  #trimAliases(ids: readonly string[], { encrypted, mtu, made: { labels } }: MadeNetwork): MadeNetwork[] {
     return ids
       .flatMap((id) => this.#registry.made.get(id) ?? [])
       .flatMap((alias) => {
         const all = Object.entries(alias.made.labels);
         const shared = all.filter(([key, text]) => key !== TIMES_LABEL && labels[key] === text);
         const revision = Math.min(Math.max(alias.made.revision + 1, UNTIMED_REVISION), REVISION_MAX);
-        return shared.length === all.length
-          ? []
-          : { ...alias, made: { ...alias.made, revision, labels: Object.fromEntries(shared) } };
+        const made = { ...alias.made, revision, labels: Object.fromEntries(shared) };
+        if (encrypted && !alias.encrypted) return { ...alias, encrypted, mtu, made };
+        return shared.length === all.length ? [] : { ...alias, made };
       });
   }
 

@@ -4,19 +4,14 @@
  */
 import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
-import { labelsFit } from '../state/values/network.ts';
+import { LABELS_MAX, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import { TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import {
-  expectedProtections,
-  fixedLabels,
-  fixedProtectionsOf,
-  withFixedLabels,
-} from './fixed-protections.ts';
+import { addedFixedLabels, expectedProtections, fixedLabelsOf } from './fixed-protections.ts';
 import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
 
-/** The options that a successor inherits. The loss of others is only reported (fixed-protections.ts). */
+/** The options that a successor inherits. fixed-protections.ts covers the other protections. */
 export const PROTECTIVE_OPTIONS = ['policy', 'guard'] as const;
 
 /**
@@ -47,8 +42,15 @@ export function nextProtection(
 export function protectionAtRemoval(removals: readonly GoneNetwork[], network: MadeNetwork): LastProtection {
   const { name, made } = network;
   const expected = expectedProtections(lastProtections(removals, name).map(({ labels }) => labels));
-  const fixed = fixedLabels([...fixedProtectionsOf(network, made), ...expected]);
-  return withFixedLabels(nextProtection(removals, name, made), fixed);
+  return withFixedLabels(nextProtection(removals, name, made), fixedLabelsOf(network, expected));
+}
+
+/** Adds the fixed protections that only `other` has. Returns `protection` itself if there are none. */
+export function withFixedLabels(protection: LastProtection, other: Labels): LastProtection {
+  const added = addedFixedLabels(protection.labels, other);
+  const next = { ...protection, labels: { ...protection.labels, ...added } };
+  if (Object.keys(added).length === 0 || Object.keys(next.labels).length > LABELS_MAX) return protection;
+  return supersedes(next, protection) ? next : { ...next, revision: next.revision + 1 };
 }
 
 /** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */

@@ -4,6 +4,8 @@
  * The higher revision wins, then the lower bytes. The winner takes each option that the loser has changed
  * later, and then gets a new revision, which hosts of 0.4.0 accept as an ordinary update. The mark of the
  * stored rules merges without a new revision, so it never displaces an update by such a host.
+ *
+ * Encryption needs no time, because it can only be turned on: the result is encrypted if either version is.
  */
 import { firstAddress } from '../prefix.ts';
 import { REVISION_MAX, encodeNetwork, labelsFit } from '../state/values/network.ts';
@@ -37,6 +39,12 @@ export const BOTH_FAMILIES = 'true';
 
 export const HOST_GATEWAY_LABEL = 'overlayd.host-gateway';
 
+/**
+ * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs it too,
+ * because it rewrites its data path only when a label changes.
+ */
+export const ENCRYPTED_LABEL = 'overlayd.encrypted';
+
 export const OPTION_LABELS = {
   guard: ['overlayd.guard'],
   mesh: ['overlayd.mesh'],
@@ -47,6 +55,16 @@ export const OPTION_LABELS = {
 
 /** Returns `known` itself if the other version adds nothing. */
 export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
+  const merged = mergeOptions(known, other);
+  const source = [known, other].find(({ encrypted }) => encrypted);
+  if (source === undefined || merged.encrypted) return merged;
+  const next = { ...merged, encrypted: true, mtu: source.mtu };
+  const { labels } = merged.made;
+  const marked = { ...labels, ...onlyLabels(source.made.labels, [ENCRYPTED_LABEL]) };
+  return revised(next, marked) ?? revised(next, labels) ?? next;
+}
+
+function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
   const lead = other.made.revision - known.made.revision;
   const order = lead || compareBytes(unmarkedBytes(known), unmarkedBytes(other));
   if (order === 0 && known.made.labels[TIMES_LABEL] === other.made.labels[TIMES_LABEL]) return known;

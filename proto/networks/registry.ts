@@ -11,8 +11,8 @@ import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
-import { fixedLabels, fixedProtectionsOf, withFixedLabels } from './fixed-protections.ts';
-import { lastProtections, mergeProtections, nextProtection } from './last-protection.ts';
+import { fixedLabelsOf } from './fixed-protections.ts';
+import { lastProtections, mergeProtections, nextProtection, withFixedLabels } from './last-protection.ts';
 import { UNTIMED_REVISION, mergeVersions } from './option-merge.ts';
 
 export const NETWORKS_MAX = 4_096;
@@ -143,7 +143,7 @@ export class NetworkRegistry {
     const known = this.#made.get(id);
     if (known === undefined) return gone.protection;
     const options = this.#optionsOf(known.made, gone);
-    const labels = fixedLabels(fixedProtectionsOf(known, known.made));
+    const labels = fixedLabelsOf(known);
     if (options !== undefined || Object.keys(labels).length === 0)
       return options && withFixedLabels(options, labels);
     // The network may be an alias, so a new generation could displace the options of another removal.

@@ -86,6 +86,8 @@ export const CAPABILITY = {
   prefersLan: 524_288,
   /** Tells other hosts which mesh ports it does not open (proto/state/wire/rpc.ts). */
   meshPortCheck: 1_048_576,
+  /** Encrypts a network while it is attached, and confirms that (agent/overlay/policy/mode-change.ts). */
+  encryptsInPlace: 2_097_152,
   /** Tells other hosts the findings of its doctor (proto/state/wire/rpc.ts). */
   doctor: 4_194_304,
   /** Enforces the limits of workers (proto/enrolment/roles.ts). */

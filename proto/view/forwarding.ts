@@ -149,9 +149,14 @@ export class ForwardingView {
     for (const [vni, table] of this.#networks) {
       const next = wanted.get(vni);
       const { network, suppress, encrypted } = table.own;
-      if (next?.network !== network || next.suppress !== suppress || next.encrypted !== encrypted)
+      if (next?.network !== network || next.suppress !== suppress) {
         this.#removeNetwork(vni);
-      else table.setPassive(next.isPassive === true);
+        continue;
+      }
+      table.setPassive(next.isPassive === true);
+      if (next.encrypted === encrypted) continue;
+      table.setEncrypted(next.encrypted);
+      this.#changedKinds.add('peers');
     }
     for (const [vni, own] of wanted) if (!this.#networks.has(vni)) this.#addNetwork(now, vni, own);
     this.#placeStatics(this.#staticConfig);

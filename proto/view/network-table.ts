@@ -97,6 +97,12 @@ export class NetworkTable {
     for (const peer of this.#floodHolders.keys()) this.#emit({ op, network, peer });
   }
 
+  /** Changes only the network's own row, so its gateways, services and local MACs stay in the core. */
+  setEncrypted(encrypted: boolean): void {
+    this.#own = { ...this.#own, encrypted };
+    this.#emit(rowOf(this.#own));
+  }
+
   winner(mac: number): Winner | undefined {
     return this.#winners.get(mac);
   }

@@ -83,14 +83,21 @@ export class RuntimeHost {
    * Installs the plugins and starts overlayd, which is added to `daemons`. With `hasDocker`, it starts
    * dockerd too.
    */
-  static async start(host: Host, daemons: Daemon[], hasDocker = false): Promise<RuntimeHost> {
+  static async start(
+    host: Host,
+    daemons: Daemon[],
+    hasDocker = false,
+    args: readonly string[] = [],
+  ): Promise<RuntimeHost> {
     const engine = await Engine.hold(host);
     const mounts = join(host.scratch, 'mounts');
     mkdirSync(mounts);
     runNow(engine.inside(['sh', '-c', MOUNT_SCRIPT, 'sh', mounts]));
     const self = new RuntimeHost(engine, daemons);
+    self.#daemonArgs = args;
     if (hasDocker)
       self.#daemonArgs = [
+        ...args,
         '--docker-socket',
         engine.socket,
         '--docker-plugin',

@@ -38,6 +38,7 @@ export function generate(seed: number): string {
     (on) => [create(on), run(on)],
     (on) => [`update ${on} ${pick(UPDATES)}`],
     (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
+    (on) => [`encrypt ${on}`, ...times(1, () => [`down ${on}`, `rm ${on}`, `create ${on}`])],
     (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`, `project ${on}`])],
     (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on), `confirm ${on}`])],
   ];

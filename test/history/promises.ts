@@ -12,6 +12,7 @@ import type { Container, Network, Refusal, World } from './world.ts';
 export const PROMISES = {
   unique: 'no address has two holders',
   closed: 'nothing closed opens',
+  encrypted: 'encryption never ends in silence',
   connected: 'no running container loses its network',
   available: 'a healthy host can start a container',
   durable: 'no acknowledged change is lost',
@@ -36,6 +37,8 @@ const CONFLICT_CODES = ['OVL_NETWORK_AMBIGUOUS', 'OVL_VNI_TAKEN'];
 
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
 const rulesOn = ({ rules }: Daemon, name: string): string => rules.get(name)?.entries[0]?.allow ?? '';
+const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
+  [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
 
 export class Promises {
@@ -132,6 +135,24 @@ export class Promises {
     };
   }
 
+  /** Whether the host must know that an update has encrypted a network of this name. */
+  expectsEncryption(host: Host, name: string): boolean {
+    const { networks, confirmed } = this.#world;
+    const named = [...networks.values()].filter((network) => network.name === name);
+    return !confirmed.has(name) && named.some((network) => this.#knowsEncryption(host, network));
+  }
+
+  /** Call when `networks update --encrypted` has returned on the host. */
+  checkConfirmations(author: Host, network: Network, unconfirmed: readonly string[]): void {
+    const members = author.daemon?.cluster.node.members();
+    for (const { nodeName, name, daemon } of this.#world.hosts) {
+      if (members?.has(nodeName) !== true || unconfirmed.includes(nodeName)) continue;
+      const found = daemon?.networks.open.definitions.find(network.id);
+      if (found?.encrypted !== true || sendsUnencrypted(daemon!, found.vni))
+        throw new Broken('encrypted', `${author.name} claims that ${name} encrypts ${network.name}`);
+    }
+  }
+
   /** Call when the cluster has been whole for the deadline. */
   async checkAgreement(): Promise<void> {
     const { hosts, containers, exceptions } = this.#world;
@@ -146,6 +167,7 @@ export class Promises {
           `${host.name} has ${JSON.stringify(view)}, and not ${JSON.stringify(first)}`,
         );
     }
+    for (const host of hosts) await this.#checkLostEncryption(host);
     const connected = containers.filter(interfaceOf);
     for (const container of connected) {
       const { network, attachment } = container;
@@ -158,6 +180,20 @@ export class Promises {
         if (!rows!.some(({ ips }) => ips.includes(attachment!.ip)))
           throw new Broken('agreed', `${host.name} has no route to ${describe(container)}`);
       }
+    }
+  }
+
+  #knowsEncryption(host: Host, { encryptions = [] }: Network): boolean {
+    return encryptions.some((fact) => this.#world.knowledge.knows(host.name, fact));
+  }
+
+  async #checkLostEncryption(host: Host): Promise<void> {
+    for (const { name, encrypted } of host.daemon?.networks.open.definitions.all() ?? []) {
+      if (encrypted || !this.expectsEncryption(host, name)) continue;
+      const findings = await this.#world.read(host, ({ features }) => features.findings());
+      const report = new RegExp(`"${name}" is (not encrypted|encrypted on)`);
+      if (findings?.some(({ what }) => report.test(what)) === false)
+        throw new Broken('encrypted', `${name} is unencrypted, and the doctor of ${host.name} is silent`);
     }
   }
 
@@ -190,6 +226,10 @@ export class Promises {
       if (knowledge.knows(name, network) && this.#twinsOf(network).every(({ removal }) => !removal))
         expect(network.name, state, ['present']);
       if (found?.id !== network.id) continue;
+      const isShared = this.#twinsOf(network).length > 1;
+      const isOpen = !found.encrypted || (!isShared && sendsUnencrypted(daemon, found.vni));
+      if (isOpen && this.#knowsEncryption(host, network))
+        throw new Broken('encrypted', `${network.name} is unencrypted on ${name}`);
       for (const [key, value] of Object.entries(optionsIn(found)))
         expect(`${key} of ${network.name}`, value, [
           ...network.options[key]!.valuesOn(name),

@@ -9,7 +9,7 @@ import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import type { Daemon, Host } from './host.ts';
 import { SPREAD_MS, Setting } from './knowledge.ts';
-import { optionsIn } from './promises.ts';
+import { Broken, optionsIn } from './promises.ts';
 import type { Promises } from './promises.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
@@ -30,11 +30,14 @@ const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(networ
 
 const COMMANDS: Record<string, Step> = {
   /** `create HOST NETWORK [OPTION=VALUE ...]` */
-  async create({ world, host }, name, ...given) {
+  async create({ world, promises, host }, name, ...given) {
     const labels = Object.fromEntries(given.map((option) => `overlayd.${option}`.split('=')));
     const request = { name, subnets: [`${prefixOf(name)}.0/24`], labels };
+    const inherits = promises.expectsEncryption(host, name) && !given.includes('encrypted=false');
     const created = await world.command(host, (daemon) => daemon.api(networksApi.create, request));
     if (created instanceof Refusal) return created;
+    if (created.changed && inherits && !created.encrypted)
+      throw new Broken('encrypted', `${host.name} has created ${name} without encryption`);
     if (world.networks.has(created.id!)) return 'exists';
     const settings = Object.entries(optionsIn(created)).map(([key, value]) => [
       key,
@@ -59,6 +62,24 @@ const COMMANDS: Record<string, Step> = {
     );
   },
 
+  /** `encrypt HOST NETWORK` */
+  async encrypt(context, name) {
+    const { world, promises, host } = context;
+    const network = networkOn(context, name);
+    if (network === undefined) return 'no network';
+    const result = await world.command(host, (daemon) =>
+      daemon.api(networksApi.update, { encrypted: true }, network.id),
+    );
+    if (result instanceof Refusal) return result;
+    promises.checkConfirmations(host, network, result.unconfirmed!);
+    if (result.changed) {
+      const fact = {};
+      (network.encryptions ??= []).push(fact);
+      world.knowledge.learn(host.name, fact);
+    }
+    return [`changed=${result.changed}`, ...(result.warnings ?? [])].join(' ');
+  },
+
   /** `rm HOST NETWORK`, without --force. */
   async rm({ world, host }, name) {
     // The command first asks the other hosts, and twins may merge meanwhile.
@@ -78,6 +99,7 @@ const COMMANDS: Record<string, Step> = {
 
   /** `confirm HOST NETWORK` accepts that the network lacks a protection of a removed one. */
   async confirm({ world, host }, name) {
+    world.confirmed.add(name);
     const result = await world.command(host, (daemon) =>
       daemon.api(networksApi.update, { confirm: true }, name),
     );

@@ -11,6 +11,8 @@ export interface Network {
   readonly options: Record<string, Setting>;
   /** The fact of its removal. */
   removal?: object;
+  /** The facts of the updates that have encrypted it. */
+  encryptions?: object[];
 }
 
 export interface Container {
@@ -47,6 +49,8 @@ export class World {
   /** The sides of the partition. A host that is missing is on side 0. */
   readonly sides = new Map<Host, number>();
   readonly networks = new Map<string, Network>();
+  /** The names whose encryption an operator may have given up with `--confirm`. */
+  readonly confirmed = new Set<string>();
   containers: Container[] = [];
   /** The workers that an operator has removed, and that join again as newcomers. */
   readonly expelled = new Set<Host>();

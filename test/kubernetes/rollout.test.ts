@@ -116,6 +116,7 @@ async function checkNotes(t: Test, cluster: KubernetesCluster): Promise<void> {
   await cluster.send('PATCH', SECRET, { data: { network: btoa(network) } });
   const changed = await notesOf({ encrypted: true, podSubnet: '10.32.0.0/12' });
   t.match(changed, 'WARNING: encrypted=true has no effect. The existing pod network is NOT encrypted.');
+  t.match(changed, 'overlayd networks update pods --encrypted');
   t.match(
     changed,
     'WARNING: podSubnet=10.32.0.0/12 has no effect. The existing pod network has 10.244.0.0/16,',

@@ -1,5 +1,5 @@
 /** Records a host's underlay traffic at the bridge and lets tshark judge every frame of it. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, until } from '../../agent/demo/process.ts';
@@ -56,9 +56,12 @@ export class Capture {
    */
   static async start(host: Host, what: 'all' | 'frames' = 'all'): Promise<Capture> {
     const file = join(host.scratch, 'underlay.pcap');
+    // An earlier capture on this host would look like the start of this one.
+    const log = join(host.scratch, 'tcpdump.log');
+    for (const earlier of [file, log]) rmSync(earlier, { force: true });
     const options = ['-Z', 'root', '-U', '-s', '0', '-c', `${FRAMES_MAX}`, '-B', '16384', '-w', file];
     const argv = ['tcpdump', '-i', `p${host.number}`, ...options, ...(what === 'all' ? ALL : FRAMES)];
-    const process = new Background(host.testbed.inside(argv), join(host.scratch, 'tcpdump.log'));
+    const process = new Background(host.testbed.inside(argv), log);
     await until('tcpdump listens', 10_000, () => process.log().includes('listening on'));
     return new Capture(file, process);
   }

@@ -77,6 +77,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.roles |
     CAPABILITY.keeper |
     CAPABILITY.keepsContainers |
+    CAPABILITY.encryptsInPlace |
     (config.isKubernetes ? CAPABILITY.node : 0) |
     (supportsUplinks(config) ? CAPABILITY.uplinks : 0) |
     newer |

@@ -133,10 +133,10 @@ export class PeerLinks implements Feature {
     for (const driver of this.#drivers) driver.close();
   }
 
-  /** Sessions need the gossip keys, so no network can be encrypted while gossip is not. */
+  /** Sessions need the gossip keys, and a single worker. Without them, encrypted networks send nothing. */
   #openTunnels(): void {
     const { encryption, reconciler, running, staticKeys } = this.#options;
-    if (this.#tunnels !== undefined || encryption.mode === 'off') return;
+    if (this.#tunnels !== undefined || encryption.mode === 'off' || running.now.workers > 1) return;
     const { view } = reconciler;
     const hasRouters = supportsUplinks(running.now) && [...view.peerRows()].some((row) => row.isAcrossRouter);
     if (hasRouters || [...view.participants()].some(({ own }) => own.encrypted))

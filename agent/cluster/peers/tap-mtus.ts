@@ -116,6 +116,17 @@ export class TapMtus {
     if (!isRemembered && taps.current < taps.configured) this.#write();
   }
 
+  /**
+   * Call when a network has become encrypted, with its new MTU. If the TAPs keep a larger one, the packet
+   * core fits their packets to the path.
+   */
+  encrypt(index: number, mtu: number): void {
+    const before = this.#taps.get(index);
+    if (before === undefined) return;
+    const taps = this.#put(index, before.key, { name: before.network, mtu, encrypted: true }, before.current);
+    if (taps.current !== before.current) this.#apply(index, taps, taps.current);
+  }
+
   /** Call when a network has got a new id or name. */
   rename(index: number, id: string, name: string): void {
     const taps = this.#taps.get(index);
@@ -197,15 +208,7 @@ export class TapMtus {
     if (now - taps.sinceMs < (wanted < taps.current ? LOWER_AFTER_MS : RAISE_AFTER_MS)) return;
     const before = taps.current;
     taps.sinceMs = now;
-    try {
-      this.changing.emit({ network, mtu: wanted });
-    } catch (error) {
-      this.#options.log.warn(
-        { ...namesOf(taps), error: (error as Error).message },
-        `cannot set the MTU of a TAP to ${wanted}`,
-      );
-      return;
-    }
+    if (!this.#apply(network, taps, wanted)) return;
     taps.current = wanted;
     const words =
       wanted < before
@@ -213,6 +216,17 @@ export class TapMtus {
         : 'the MTU of a TAP was raised, because the path MTU has increased; containers on a macvlan keep theirs until they are restarted';
     this.#options.log.warn({ ...namesOf(taps), mtu: wanted, before }, words);
     this.#write();
+  }
+
+  #apply(network: number, taps: Taps, mtu: number): boolean {
+    try {
+      this.changing.emit({ network, mtu });
+      return true;
+    } catch (error) {
+      const fields = { ...namesOf(taps), error: (error as Error).message };
+      this.#options.log.warn(fields, `cannot set the MTU of a TAP to ${mtu}`);
+      return false;
+    }
   }
 
   #reason({ encrypted }: Taps, before: number): string {

@@ -269,7 +269,7 @@ export function ofDropReason(reason: string): Cause {
       cause: reason,
       detail:
         'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
-      fix: 'Create a network with --opt encrypted, and move the containers to it.',
+      fix: 'Run "overlayd networks update NETWORK --encrypted".',
     };
   return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
 }

@@ -7,6 +7,7 @@ import { listed } from '../../platform/base/limits.ts';
 import { NO_RELAY_FIX, NO_SERVER_FIX, routerPortFix } from '../../platform/base/routers.ts';
 import { isAcrossRouter } from './schemas.ts';
 import type { Peer } from './schemas.ts';
+import { encryptCommand } from '../../overlay/networks/options.ts';
 
 const NAMES_SHOWN = 8;
 
@@ -15,6 +16,8 @@ export interface UnencryptedNetwork {
   /** The hosts that have containers on the network. */
   readonly hosts: ReadonlySet<string>;
   readonly hasMeshPort: boolean;
+  /** No update can encrypt a network from the configuration. */
+  readonly isConfigured?: boolean;
 }
 
 /** The advice for a peer across a router that answers no echo. `all` has the echoes of all peers. */
@@ -49,7 +52,7 @@ export function checkUnencrypted(
   networks: readonly UnencryptedNetwork[],
 ): Finding[] {
   const across = peers.filter((peer) => isAcrossRouter(peer) && peer.state === 'alive');
-  return networks.flatMap(({ name, hosts, hasMeshPort }): Finding[] => {
+  return networks.flatMap(({ name, hosts, hasMeshPort, isConfigured }): Finding[] => {
     const cutOff = across
       .map((peer) => peer.name)
       .filter((peer) =>
@@ -61,7 +64,9 @@ export function checkUnencrypted(
         check: 'router',
         severity: 'error',
         what: `network "${name}" carries no traffic between this host and ${listed(cutOff.sort(), NAMES_SHOWN)}: it is not encrypted, and only encrypted traffic crosses a router (drop reason router-unencrypted)`,
-        cure: `Create a network with --opt encrypted, and move the containers of "${name}" to it.`,
+        cure: isConfigured
+          ? `Create a network with --opt encrypted, and move the containers of "${name}" to it.`
+          : `Run ${encryptCommand(name)}. Its containers keep running.`,
       },
     ];
   });

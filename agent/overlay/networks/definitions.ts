@@ -8,7 +8,7 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import type { Survey } from '../../../proto/networks/admission.ts';
 import { withoutTimes } from '../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../proto/networks/change-times.ts';
-import { expectedProtections } from '../../../proto/networks/fixed-protections.ts';
+import { expectedProtections, passOnEncryption } from '../../../proto/networks/fixed-protections.ts';
 import type { FixedProtection } from '../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../proto/networks/keeper.ts';
@@ -34,6 +34,7 @@ import { Signal } from '../../platform/base/signal.ts';
 import type { ProtectionFile } from './protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter, lostProtection, protectionOf } from './conflicts.ts';
+import { checkEncryption, encryptedMtu, withInheritedEncryption } from './encryption.ts';
 import { listSubnets, needsHostGateway } from './host-gateway.ts';
 import { inherit, inheritTimes } from './inheritance.ts';
 import type { OptionChange } from './inheritance.ts';
@@ -42,7 +43,7 @@ import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { onlyConfirms, optionOf } from './options.ts';
+import { UPDATABLE_KEYS, encryptCommand, onlyConfirms, optionOf } from './options.ts';
 import type { Labels, NetworkUpdate } from './options.ts';
 import { OwnRole, updateCommand } from './own-role.ts';
 import type { OwnSubnets } from './own-subnets.ts';
@@ -71,6 +72,9 @@ export interface DefinitionsOptions {
 
 const ID_BYTES = 16;
 const SHORT_ID_MIN = 8;
+const USE_CREATED = 'Use a network created with "overlayd networks create" or "docker network create".';
+const ENCRYPT_CONFIGURED =
+  'Add "encrypted" to the network in the configuration of each host and restart overlayd, or use a network from "overlayd networks create".';
 
 export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'changed'> {
   readonly role: OwnRole;
@@ -306,15 +310,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
       this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
     }
-    const { labels, changes } = this.#inherit(spec);
+    const { request, changes } = this.#inherit(spec);
     // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
     // check is repeated.
     const complete = {
-      ...spec,
-      labels,
-      encrypted: spec.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
+      ...request,
+      encrypted: request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
     };
-    checkSpec({ ...complete, labels: withoutTimes(labels) }, this.#options.limits);
+    checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
     try {
       const network = this.#newNetwork(complete);
       if (spec.isRestored !== true)
@@ -347,14 +350,17 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#options.ownSubnets?.add(subnets, () => this.all().flatMap(listSubnets));
   }
 
-  /** Changes options of a network on all hosts. Throws OverlaydError, and then nothing has changed. */
-  update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+  /**
+   * Changes options of a network on all hosts. `agreed` is a record that all hosts are known to have: if that
+   * has the values already, nothing is written. Throws OverlaydError, and then nothing has changed.
+   */
+  update(nameOrId: string, update: NetworkUpdate, agreed?: MadeNetwork): NetworkDefinition {
     this.#timer.step();
     this.checkUpdate(nameOrId, update);
     const network =
       onlyConfirms(update) || this.role.isWorker
         ? definitionOf(this.known(nameOrId))
-        : this.#update(nameOrId, update);
+        : this.#update(nameOrId, update, agreed);
     if (update.confirm === true) this.#confirmLosses(network.name);
     this.updated.emit({ network, update });
     return network;
@@ -386,8 +392,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       getOrInsert(removals, gone.name, () => []).push(gone);
     return new Map(
       this.resolution.networks.flatMap(({ value: { name } }) => {
-        const last = lastProtections(removals.get(name) ?? [], name).map(({ labels }) => labels);
-        const expected = expectedProtections([...last, ...this.#lostLabels(name)]);
+        // An update can encrypt a network while a host that is cut off removes it and its successors.
+        const all = (removals.get(name) ?? []).map(({ protection }) => protection?.labels ?? {});
+        const expected = expectedProtections([...all, ...this.#lostLabels(name)]);
         return expected.length === 0 ? [] : [[name, expected]];
       }),
     );
@@ -400,18 +407,26 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.afterCommand();
   }
 
-  #update(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+  #update(nameOrId: string, update: NetworkUpdate, agreed: MadeNetwork | undefined): NetworkDefinition {
     const network = this.known(nameOrId);
     const definition = definitionOf(network);
     if (network.made === undefined || network.definers.length > 0) {
       throw new OverlaydError(
         'OVL_NETWORK_CONFIGURED',
         `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, which does not support these options`,
-        { hint: 'Use a network created with "overlayd networks create" or "docker network create".' },
+        { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
       );
     }
+    const hasTimes = UPDATABLE_KEYS.some((key) => update[key] !== undefined);
+    if (!isChange(definition, update) && (!hasTimes || network.made === agreed)) return definition;
+    let record = network.made;
+    if (update.encrypted === true && !record.encrypted) {
+      const mtu = encryptedMtu(record.mtu, this.#options.limits.largestMtu(true));
+      checkEncryption(definition, mtu, update, this.routing);
+      record = { ...record, encrypted: true, mtu };
+    }
     const wallMs = this.#options.state.clock.read();
-    this.#keeper.revise(monotonicMs(), updatedRecord(definition, network.made, update, wallMs));
+    this.#keeper.revise(monotonicMs(), updatedRecord(definition, record, update, wallMs));
     this.#options.log.info({ network: definition.name }, 'the options of a network were set');
     this.#timer.afterCommand();
     return definitionOf(this.known(network.id));
@@ -489,13 +504,17 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return networks.filter(({ value }) => this.role.mayUse(value.name));
   }
 
-  #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
+  #inherit(spec: NetworkSpec): { readonly request: NetworkSpec; readonly changes: readonly OptionChange[] } {
     const removals = [...this.#keeper.registry.gone.values()].filter(({ name }) => name === spec.name);
     const lost = this.#lostLabels(spec.name);
     const last = lastProtections(removals, spec.name).map((former) => former.labels);
-    const { labels, changes } = inherit(spec, [...last, ...lost]);
     const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
-    return { labels: inheritTimes(spec, labels, all), changes };
+    const largest = this.#options.limits.largestMtu(true);
+    const request = passOnEncryption(all) ? withInheritedEncryption(spec, largest) : spec;
+    const { labels, changes } = inherit(request, [...last, ...lost]);
+    if (request.encrypted !== spec.encrypted)
+      changes.push({ key: 'encrypted', former: 'true', value: 'true' });
+    return { request: { ...request, labels: inheritTimes(spec, labels, all) }, changes };
   }
 
   #lostLabels(name: string): Labels[] {
@@ -593,7 +612,8 @@ function refuseDifferent(spec: NetworkSpec, standing: NetworkDefinition): void {
   const different = differences(spec, standing);
   if (different.length === 0) return;
   const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
+  const encrypt = spec.encrypted && !standing.encrypted ? ` ${encryptCommand(spec.name)} encrypts it.` : '';
   throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
-    hint: 'Use it as it is, remove it first, or choose another name.',
+    hint: `Use it as it is, remove it first, or choose another name.${encrypt}`,
   });
 }

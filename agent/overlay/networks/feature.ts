@@ -1,10 +1,8 @@
 /** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
-import { TIMES_LABEL } from '../../../proto/networks/change-times.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
-import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { macKeyHex, macText } from '../../../proto/state/values/mac.ts';
 import type { Route } from '../../platform/api/route.ts';
@@ -21,7 +19,6 @@ import { fdbRoutes, knownNetwork, networkRoutes } from './api.ts';
 import type { NetworkCommands } from './api.ts';
 import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting, checkUnread } from './checks.ts';
 import { FdbView } from './fdb-view.ts';
-import { InheritanceReport } from './inheritance-report.ts';
 import type { DockerState, NetworkDefinition } from './interface.ts';
 import { LostProtections } from './lost-protections.ts';
 import { networkMetrics } from './metrics.ts';
@@ -29,10 +26,12 @@ import { checkMtu } from './mtu-checks.ts';
 import { NetworkView } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
-import { onlyConfirms, optionOf } from './options.ts';
+import { optionOf } from './options.ts';
 import type { PassiveNetwork } from './passive.ts';
 import type { NetworkDetail, Stranded } from './schemas.ts';
 import { strandedWarnings, withStranded } from './stranded.ts';
+import { runUpdate } from './update-command.ts';
+import type { ModeChanges } from './update-command.ts';
 
 /** The doctor compares at most this many endpoints, so that it does not block the daemon. */
 const CLAIMS_MAX = 20_000;
@@ -40,9 +39,6 @@ const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
   'Remove unused networks.',
 );
-
-const NO_ROOM_FOR_TIMES =
-  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels.';
 
 export interface NetworksFeatureOptions extends NetworkParts {
   readonly clusterRecords: Watchable<unknown>;
@@ -54,17 +50,6 @@ interface DockerNetworks {
   stateOf(network: NetworkDefinition): DockerState | undefined;
 }
 
-/** The steps around a change of a network's policy mode. */
-export interface ModeChanges {
-  /** Rejects with OverlaydError if something on any host rules the mode out. */
-  check(nameOrId: string, mode: PolicyMode): Promise<void>;
-  /**
-   * Waits until the hosts have applied the network's mode, and resolves to those that have not confirmed it
-   * in time.
-   */
-  confirm(id: string): Promise<string[]>;
-}
-
 export class NetworksFeature implements Feature {
   readonly open: OpenNetworks;
   readonly view: NetworkView;
@@ -74,7 +59,6 @@ export class NetworksFeature implements Feature {
     { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
   ];
   readonly #options: NetworksFeatureOptions;
-  readonly #inheritance: InheritanceReport;
   readonly #losses: LostProtections;
   readonly #unwatch: Unwatch;
 
@@ -82,7 +66,6 @@ export class NetworksFeature implements Feature {
     this.#options = options;
     this.open = open;
     const { definitions, egress } = open;
-    this.#inheritance = new InheritanceReport(options.config.stateDir, definitions, options.log);
     this.#losses = new LostProtections(definitions, options.log);
     const sources = [options.clusterRecords, polled(() => definitions.role.networks)];
     this.#unwatch = unwatchAll(...sources.map((source) => source.watch(() => definitions.touch())));
@@ -107,33 +90,25 @@ export class NetworksFeature implements Feature {
     modes: ModeChanges,
     findStranded: (network: ResolvedNetwork) => Promise<Stranded>,
   ): Route[] {
-    const { definitions, local } = this.open;
+    const { definitions, inheritance, local } = this.open;
     /** Waits for Docker, so that the next command of a script finds the network there. */
     const changed = async (nameOrId: string): Promise<NetworkDetail> => {
       await docker?.sync();
       return knownNetwork(commands, nameOrId);
     };
-    const updated = async (id: string): Promise<NetworkDetail> => {
-      const hasTimes = TIMES_LABEL in definitions.known(id).made!.made.labels;
-      return withWarnings(await changed(id), hasTimes ? [] : [NO_ROOM_FOR_TIMES]);
-    };
     const commands: NetworkCommands = {
       list: () => this.view.list(),
       find: (nameOrId) => this.#detail(nameOrId, docker),
       create: async (spec) => {
+        definitions.refresh();
+        const before = definitions.find(spec.name);
         const { id } = await local.create(spec);
-        const notes = this.#inheritance.findings(id).map(warningOf);
-        return withWarnings(await changed(id), notes);
+        const notes = inheritance.findings(id).map(warningOf);
+        return withWarnings({ ...(await changed(id)), changed: id !== before?.id }, notes);
       },
       async update(nameOrId, update) {
-        definitions.checkUpdate(nameOrId, update);
-        if (onlyConfirms(update)) return changed(definitions.update(nameOrId, update).id);
-        if (update.policy === undefined) return updated(definitions.update(nameOrId, update).id);
-        definitions.refresh();
-        await modes.check(nameOrId, update.policy);
-        const { id } = definitions.update(nameOrId, update);
-        const unconfirmed = await modes.confirm(id);
-        return withUnconfirmed(await updated(id), unconfirmed);
+        const { id, warnings, ...outcome } = await runUpdate(definitions, modes, nameOrId, update);
+        return withWarnings({ ...(await changed(id)), ...outcome }, warnings);
       },
       remove: async (nameOrId, force) => {
         definitions.refresh();
@@ -187,7 +162,8 @@ export class NetworksFeature implements Feature {
     );
     return [
       ...checkDefinitions(conflicts, (id) => definitions.isInUse(id)),
-      ...this.#inheritance.findings(),
+      ...this.open.inheritance.findings(),
+      ...this.#checkEncryption(),
       ...this.#losses.findings(),
       ...checkRouting(definitions.routing.refused),
       ...checkRoutes(
@@ -227,6 +203,20 @@ export class NetworksFeature implements Feature {
     return detail && docker ? { ...detail, docker } : detail;
   }
 
+  /** A network can become encrypted while a host that cannot encrypt is absent. */
+  #checkEncryption(): Finding[] {
+    const { joined } = this.open;
+    return joined
+      .list()
+      .flatMap(({ name, encrypted }) => (encrypted ? (joined.encryptionError(name) ?? []) : []))
+      .map(({ message, hint }) => ({
+        check: 'network',
+        severity: 'error',
+        what: `${message}, so its containers on this host reach no other host`,
+        cure: hint ?? '',
+      }));
+  }
+
   #macsByName(): [string, number][] {
     const counts = this.fdb.countsByVni();
     return this.open.joined.list().map(({ name, vni }) => [name, counts.get(vni) ?? 0]);
@@ -261,12 +251,6 @@ export class NetworksFeature implements Feature {
     }
     return found;
   }
-}
-
-function withUnconfirmed(network: NetworkDetail, unconfirmed: string[]): NetworkDetail {
-  if (unconfirmed.length === 0) return { ...network, unconfirmed };
-  const warning = `the policy mode is stored, but ${unconfirmed.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`;
-  return withWarnings({ ...network, unconfirmed }, [warning]);
 }
 
 const warningOf = ({ what, cure }: Finding): string => `${what}. ${cure}`;

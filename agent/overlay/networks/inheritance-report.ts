@@ -5,9 +5,8 @@
  */
 import { z } from 'zod';
 import { TIMED_OPTIONS, timeOf } from '../../../proto/networks/change-times.ts';
-import type { TimedOption } from '../../../proto/networks/change-times.ts';
 import type { Merge } from '../../../proto/networks/keeper.ts';
-import { strictness } from '../../../proto/networks/option-merge.ts';
+import { ENCRYPTED_LABEL, strictness } from '../../../proto/networks/option-merge.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -15,12 +14,13 @@ import type { Log } from '../../platform/base/log.ts';
 import { StateFile, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { NetworkDefinitions } from './definitions.ts';
-import { optionOf } from './options.ts';
+import { encryptCommand, optionOf } from './options.ts';
 import type { Labels } from './options.ts';
 
+const KEYS = [...TIMED_OPTIONS, 'encrypted'] as const;
 const entrySchema = z.object({
   id: z.string(),
-  key: z.enum(TIMED_OPTIONS),
+  key: z.enum(KEYS),
   former: z.string(),
   value: z.string(),
   /** Absent for an option that the network got at its creation. `atMs` is the option's time. */
@@ -37,7 +37,7 @@ const CAUSES = {
 const FILE: StateFormat<readonly Entry[]> = {
   name: 'inherited-options.json',
   subject: 'the list of options that networks have inherited',
-  ...listUnder('options', z.array(entrySchema).max(NETWORKS_MAX * TIMED_OPTIONS.length)),
+  ...listUnder('options', z.array(entrySchema).max(NETWORKS_MAX * KEYS.length)),
   writing: 'best-effort',
   ifDamaged: 'ignore',
 };
@@ -85,11 +85,19 @@ export class InheritanceReport {
     );
   }
 
+  /** Whether a report about this network ends only when some host gives an option a new time. */
+  awaitsUpdate(id: string): boolean {
+    return this.#entries.some(
+      (entry) => entry.id === id && entry.merge !== undefined && this.#nameIfCurrent(entry) !== undefined,
+    );
+  }
+
   /** Undefined if the network was removed, or if any host has changed the option since. */
   #nameIfCurrent({ id, key, value, merge }: Entry): string | undefined {
     const network = this.#definitions.resolve(id)?.made;
     if (network === undefined || textOf(network.made.labels, key) !== value) return undefined;
-    return merge === undefined || merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
+    if (merge === undefined || key === 'encrypted') return network.name;
+    return merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
   }
 
   #store(entries: readonly Entry[]): void {
@@ -98,7 +106,9 @@ export class InheritanceReport {
   }
 }
 
-const textOf = (labels: Labels, key: TimedOption): string => `${optionOf({ labels }, key) ?? 'default'}`;
+function textOf(labels: Labels, key: Entry['key']): string {
+  return `${(key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key)) ?? 'default'}`;
+}
 
 /** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
 function entriesOf({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
@@ -111,6 +121,14 @@ function entriesOf({ kind, before: { made: before }, after: { made: after } }: M
 }
 
 function findingOf(name: string, { key, former, value, merge }: Entry): Finding {
+  if (key === 'encrypted') {
+    return {
+      check: 'network',
+      severity: 'info',
+      what: `network "${name}" has kept the encryption of the removed network of that name`,
+      cure: `If you do not want that, create it again with --opt encrypted=false. Otherwise ${encryptCommand(name)} on this host ends this note.`,
+    };
+  }
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${key}=${to}"`;
   const check = key === 'policy' || key === 'guard' ? key : 'network';
   if (merge !== undefined) {

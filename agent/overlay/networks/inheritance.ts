@@ -13,7 +13,7 @@ import type { Labels } from './options.ts';
 
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
 export interface OptionChange {
-  readonly key: (typeof PROTECTIVE_OPTIONS)[number];
+  readonly key: (typeof PROTECTIVE_OPTIONS)[number] | 'encrypted';
   /** The value of the removed network. */
   readonly former: string;
   /** The value of the new network. It equals `former` if the option was inherited. */

@@ -62,7 +62,7 @@ export interface JoinedOptions {
   readonly state: Pick<StateNode, 'put' | 'delete'>;
   readonly reconciler: Pick<Reconciler, 'setNetworks' | 'locals'>;
   /** Initially contains the configured networks. */
-  readonly tapMtus: Pick<TapMtus, 'add' | 'rename' | 'remove' | 'mtu'>;
+  readonly tapMtus: Pick<TapMtus, 'add' | 'encrypt' | 'rename' | 'remove' | 'mtu'>;
   /** Path MTU to the other hosts of a network, by index; undefined if not known yet. */
   readonly pathsOf: (index: number) => readonly (number | undefined)[];
   readonly largestMtu: (encrypted: boolean) => number;
@@ -256,7 +256,7 @@ export class JoinedNetworks {
     this.changed.emit();
   }
 
-  /** Applies a new ID, VNI or subnet. Returns true if the network's endpoints must be announced again. */
+  /** Applies a new ID, VNI, subnet or encryption. Returns true if the VNI has changed. */
   follow(index: number, definition: NetworkDefinition): boolean {
     const joined = this.#joined.get(index);
     if (joined === undefined || joined.isConfigured) return false;
@@ -266,8 +266,13 @@ export class JoinedNetworks {
     const isMoved = definition.vni !== vni && !others.some((other) => other.vni === definition.vni);
     // A network from the configurations of other hosts keeps its ID when their setting of encryption changes.
     const encrypted = joined.encrypted || definition.encrypted;
+    const isEncrypting = encrypted && !joined.encrypted;
     Object.assign(joined, factsOf(definition), { encrypted }, isMoved ? {} : { vni });
     this.#options.tapMtus.rename(index, joined.id, joined.name);
+    if (isEncrypting) {
+      this.#options.tapMtus.encrypt(index, Math.min(definition.mtu, this.#options.largestMtu(true)));
+      if (!isMoved) this.#setNetworks();
+    }
     if (!isMoved) return false;
     this.#options.state.delete(monotonicMs(), 0, TABLE.interest, interestKey(vni));
     this.#report();
@@ -329,16 +334,18 @@ export class JoinedNetworks {
     this.#unread = left;
     const vnis = new Set(joined.map(({ vni }) => vni));
     return read.filter(
-      ({ vni, encrypted, name }) => !vnis.has(vni) && (!encrypted || this.#canEncrypt(name)),
+      ({ vni, encrypted, name }) =>
+        !vnis.has(vni) && (!encrypted || this.encryptionError(name) === undefined),
     );
   }
 
-  #canEncrypt(network: string): boolean {
+  /** Why this host cannot carry the network of this name with encryption. */
+  encryptionError(network: string): OverlaydError | undefined {
     try {
       this.#options.prepareEncryption(network);
-      return true;
+      return undefined;
     } catch (error) {
-      if (error instanceof OverlaydError) return false;
+      if (error instanceof OverlaydError) return error;
       throw error;
     }
   }

@@ -10,12 +10,13 @@ import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import type { NetworkDefinition } from './interface.ts';
+import { encryptCommand } from './options.ts';
 
 /** Docker's driver replaces a new network when it has read the labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
 
-const TEXTS: Record<FixedProtection, { readonly what: string; readonly flag: string }> = {
-  encrypted: { what: 'is not encrypted, but a removed network of that name was', flag: '--opt encrypted' },
+const TEXTS: Record<FixedProtection, { readonly what: string; readonly flag?: string }> = {
+  encrypted: { what: 'is not encrypted, but a removed network of that name was' },
   internal: { what: 'is not internal, but a removed network of that name was', flag: '--internal' },
   'no-host-gateway': {
     what: 'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
@@ -79,10 +80,14 @@ export class LostProtections {
 
 function findingOf(name: string, lost: FixedProtection): Finding {
   const { what, flag } = TEXTS[lost];
+  const fix =
+    flag === undefined
+      ? `Run ${encryptCommand(name)}.`
+      : `Remove it and create it again with ${flag}, or with that setting in its Compose file or manifest.`;
   return {
     check: 'lost-protection',
     severity: 'warn',
     what: `network "${name}" ${what}`,
-    cure: `Remove it and create it again with ${flag}, or with that setting in its Compose file or manifest. If the change is intended, run "overlayd networks update ${name} --confirm".`,
+    cure: `${fix} If the change is intended, run "overlayd networks update ${name} --confirm".`,
   };
 }

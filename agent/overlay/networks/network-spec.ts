@@ -11,7 +11,7 @@ import { plainLabels, withLabelOptions } from './option-labels.ts';
 import { NETWORK_OPTIONS, optionsOf, refuseUnguardedPolicy, requestLabels } from './options.ts';
 
 /** IPv6 does not run on a link with a smaller MTU (RFC 8200 section 5). */
-const IPV6_MTU_MIN = 1_280;
+export const IPV6_MTU_MIN = 1_280;
 
 export interface SpecLimits {
   /** The largest MTU of a network that fits this host's underlay, in bytes. */

@@ -23,6 +23,7 @@ import { ConfiguredNetworks } from './configured-networks.ts';
 import { NetworkDefinitions } from './definitions.ts';
 import { EgressTable } from './egress.ts';
 import { HostPorts } from './host-ports.ts';
+import { InheritanceReport } from './inheritance-report.ts';
 import { JoinedNetworks } from './joined.ts';
 import { LocalNetworks } from './local-networks.ts';
 import { NETWORK_FILE } from './network-file.ts';
@@ -54,6 +55,7 @@ export interface NetworkParts {
 
 export interface OpenNetworks {
   readonly definitions: NetworkDefinitions;
+  readonly inheritance: InheritanceReport;
   readonly joined: JoinedNetworks;
   readonly local: LocalNetworks;
   readonly configured: ConfiguredNetworks;
@@ -152,6 +154,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const networkd = new Networkd({ taps: () => joined.list().flatMap(({ tap }) => tap ?? []), log });
   return {
     definitions,
+    inheritance: new InheritanceReport(config.stateDir, definitions, log),
     joined,
     local,
     configured,

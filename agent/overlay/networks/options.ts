@@ -127,17 +127,21 @@ export const networkUpdateSchema = z.strictObject({
   routed: z.boolean().optional(),
   guard: z.enum(['default', 'strict', 'off']).optional(),
   policy: z.enum(POLICY_MODES).optional(),
+  encrypted: z.literal(true).optional().describe('Encrypts the network. This cannot be undone'),
   confirm: z
     .literal(true)
     .optional()
     .describe('Ends the warnings that the network lacks a protection of a removed network of its name'),
 });
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
-export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['confirm']).options;
+export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['encrypted', 'confirm']).options;
 
-export function onlyConfirms(update: NetworkUpdate): boolean {
-  return update.confirm === true && UPDATABLE_KEYS.every((key) => update[key] === undefined);
+export function onlyConfirms({ confirm, ...rest }: NetworkUpdate): boolean {
+  return confirm === true && Object.values(rest).every((value) => value === undefined);
 }
+
+/** The command that encrypts a network, for the advice in messages. */
+export const encryptCommand = (name: string): string => `"overlayd networks update ${name} --encrypted"`;
 
 interface Labelled {
   readonly labels?: Labels | undefined;

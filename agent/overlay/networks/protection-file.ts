@@ -8,7 +8,7 @@ import type { Labels } from '../../../proto/networks/change-times.ts';
 import {
   expectedProtections,
   fixedLabels,
-  fixedProtectionsOf,
+  fixedLabelsOf,
 } from '../../../proto/networks/fixed-protections.ts';
 import { protectiveLabels } from '../../../proto/networks/last-protection.ts';
 import type { NetworkRegistry } from '../../../proto/networks/registry.ts';
@@ -53,10 +53,10 @@ export class ProtectionFile {
 
   follow(registry: Pick<NetworkRegistry, 'made' | 'isGone' | 'version'>): void {
     if (registry.version === this.#savedVersion) return;
-    const known = Array.from(registry.made, ([id, { name, encrypted, made }]) => ({
+    const known = Array.from(registry.made, ([id, network]) => ({
       id,
-      name,
-      labels: { ...protectiveLabels(made.labels), ...fixedLabels(fixedProtectionsOf({ encrypted }, made)) },
+      name: network.name,
+      labels: { ...protectiveLabels(network.made.labels), ...fixedLabelsOf(network) },
     }));
     const names = new Set(known.map(({ name }) => name));
     this.#lost = this.#lost

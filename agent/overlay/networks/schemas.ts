@@ -90,7 +90,11 @@ export const networkDetailSchema = networkSummarySchema.extend({
   unconfirmed: z
     .array(z.string())
     .optional()
-    .describe('Only after an update of `policy`: the hosts that have not confirmed that they apply the mode'),
+    .describe('Only after an update of `policy` or `encrypted`: the hosts that have not confirmed it'),
+  changed: z
+    .boolean()
+    .optional()
+    .describe('Only after `create` and `update`: whether the request has changed anything'),
   /** Addresses that Docker on this host may allocate. */
   ipRange: z.string().optional(),
   exits: z

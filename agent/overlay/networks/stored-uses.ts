@@ -96,6 +96,15 @@ export class StoredUses {
     return createdMs > this.#sinceMs ? [] : this.#others.members().filter(isUnknown);
   }
 
+  /** The other hosts of the cluster, each with whether its records are in force. */
+  hosts(): Map<string, boolean> {
+    const present = new Set(this.#others.present());
+    const all = [...present, ...this.#hosts.keys(), ...this.#others.members()];
+    return new Map(
+      all.filter((name) => !this.#others.hasLeft(name)).map((name) => [name, present.has(name)]),
+    );
+  }
+
   /** The capabilities that the host had last. */
   capabilitiesOf(host: string): number | undefined {
     return this.#hosts.get(host)?.capabilities;

@@ -1,6 +1,6 @@
 /** Validates a change of the options of an existing network, and computes the network's next revision. */
 import { timeOf, withTime, withoutLabels } from '../../../proto/networks/change-times.ts';
-import { OPTION_LABELS, revised } from '../../../proto/networks/option-merge.ts';
+import { ENCRYPTED_LABEL, OPTION_LABELS, revised } from '../../../proto/networks/option-merge.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -9,16 +9,19 @@ import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionLabels, optionOf, refuseUnguardedPolicy } from './options.ts';
 import type { NetworkUpdate, OptionKey } from './options.ts';
 
+type UpdatableKey = (typeof UPDATABLE_KEYS)[number];
+
 /** Whether the network lacks any value of the update. */
 export function isChange(network: NetworkDefinition, update: NetworkUpdate): boolean {
-  return UPDATABLE_KEYS.some(
-    (key) => ![undefined, optionOf(network, key) ?? 'default'].includes(update[key]),
-  );
+  const differs = (key: UpdatableKey): boolean =>
+    update[key] !== undefined && update[key] !== (optionOf(network, key) ?? 'default');
+  return UPDATABLE_KEYS.some(differs) || (update.encrypted === true && !network.encrypted);
 }
 
 /**
- * `record` is the record of `network`. An option gets a new time even if its value stays, so that it wins
- * against an earlier change which has not arrived yet. Throws OverlaydError.
+ * `record` is the record of `network`, with the encryption that the update asks for. An option gets a new
+ * time even if its value stays, so that it wins against an earlier change which has not arrived yet. Throws
+ * OverlaydError.
  */
 export function updatedRecord(
   network: NetworkDefinition,
@@ -27,6 +30,7 @@ export function updatedRecord(
   wallMs: number,
 ): MadeNetwork {
   let { labels } = record.made;
+  if (record.encrypted && !network.encrypted) labels = { ...labels, [ENCRYPTED_LABEL]: 'true' };
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
     const value = update[key] === 'default' ? undefined : update[key];
     labels = withTime(labels, key, Math.max(Math.floor(wallMs), timeOf(labels, key) + 1));

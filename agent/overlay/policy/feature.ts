@@ -51,7 +51,8 @@ export interface PolicyOptions {
   readonly stateDir: string;
   readonly policyNetworks: PolicyNetworks;
   readonly rules: Pick<KeptRules, 'get' | 'changed'>;
-  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'> & Partial<Pick<OpenNetworks, 'storedUses'>>;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'> &
+    Partial<Pick<OpenNetworks, 'storedUses' | 'inheritance'>>;
   readonly links: Pick<Links, 'onPort' | 'listOpen' | 'portChanged'>;
   readonly state: StateNode;
   readonly gossip: Gossip;
@@ -127,6 +128,10 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       rules: options.rules,
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
+      otherHosts: () => options.networks.storedUses?.hosts() ?? new Map(),
+      canEncrypt: (name) => joined.encryptionError(name) === undefined,
+      view: options.reconciler.view,
+      awaitsUpdate: (id) => options.networks.inheritance?.awaitsUpdate(id) ?? false,
       applied: () => this.applied(),
       log,
     });

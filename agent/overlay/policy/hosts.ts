@@ -18,7 +18,7 @@ export interface HostsOptions {
   readonly ownAddresses: () => readonly string[];
 }
 
-export type PolicyCapability = 'policy' | 'storedRules';
+export type PolicyCapability = 'policy' | 'storedRules' | 'encryptsInPlace';
 
 export class Hosts {
   readonly #options: HostsOptions;
@@ -49,7 +49,7 @@ export class Hosts {
     return host === this.#options.swim.self.name ? 'local' : this.#peers.get(host);
   }
 
-  /** True if the host is known to run a release without policy, or without stored rules. */
+  /** True if the host is known to run a release without this capability. */
   lacks(host: string, capability: PolicyCapability): boolean {
     const capabilities = this.#capabilities.get(host) ?? this.#options.storedUses?.capabilitiesOf(host);
     return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;

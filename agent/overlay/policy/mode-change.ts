@@ -1,6 +1,6 @@
 /**
- * Checks that a network can get a stricter mode or stored rules, and confirms that the hosts have applied
- * them.
+ * Checks that a network can get a stricter mode, stored rules or encryption, and confirms that the hosts have
+ * applied them.
  *
  * Policy believes source addresses because each port is bound to its container's. A TAP that machines share,
  * a static peer and a host that enforces nothing all break that.
@@ -11,7 +11,10 @@ import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import { isStricter } from '../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { Hash64 } from '../../../proto/state/records/hash.ts';
+import { encodeNetwork } from '../../../proto/state/values/network.ts';
 import { POLICY_MODE } from '../../../proto/state/wire/rpc.ts';
+import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -19,14 +22,15 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import { definitionOf } from '../networks/definitions.ts';
 import type { NetworkDefinitions } from '../networks/definitions.ts';
-import type { ModeChanges } from '../networks/feature.ts';
+import { encryptionObstacle } from '../networks/encryption.ts';
 import { optionOf } from '../networks/options.ts';
+import type { ModeChanges } from '../networks/update-command.ts';
 import type { PolicyCapability } from './hosts.ts';
 import type { KeptRules } from './rule-store.ts';
 
 export interface ModeChangeOptions {
   readonly self: string;
-  readonly definitions: Pick<NetworkDefinitions, 'find' | 'known' | 'usesOf' | 'strangersTo'>;
+  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'known' | 'usesOf' | 'strangersTo'>;
   readonly state: Pick<StateNode, 'interested'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** Whether a host is known to lack the capability. */
@@ -34,16 +38,32 @@ export interface ModeChangeOptions {
   readonly rules: Pick<KeptRules, 'get'>;
   /** The name of this host's TAP for the whole network with this ID. */
   readonly sharedTap: (network: string) => string | undefined;
+  /** The other hosts of the cluster, each with whether it is present. */
+  readonly otherHosts: () => ReadonlyMap<string, boolean>;
+  readonly canEncrypt: (name: string) => boolean;
+  readonly view: Pick<ForwardingView, 'participants'>;
+  /** Whether a finding about the network with this ID ends only with its next revision. */
+  readonly awaitsUpdate: (network: string) => boolean;
   readonly applied: () => Promise<void>;
   readonly log: Log;
 }
 
 const requestSchema = z.object({ network: z.string() });
 /**
- * The mode and the digest of the stored rules that the host's workers have applied. Both are absent if the
- * host does not know the network.
+ * The mode, the digest of the stored rules and the encryption that the host's workers have applied. All
+ * fields are absent if the host does not know the network.
  */
-const reportSchema = z.object({ mode: z.string(), rules: z.string(), tap: z.string() }).partial();
+const reportSchema = z
+  .object({
+    mode: z.string(),
+    rules: z.string(),
+    tap: z.string(),
+    encrypted: z.boolean(),
+    canEncrypt: z.boolean(),
+    /** The digest of the network's record. Absent if the host needs a new revision. */
+    version: z.string(),
+  })
+  .partial();
 type Report = z.infer<typeof reportSchema>;
 type ReportTest = (report: Report) => boolean;
 
@@ -140,6 +160,50 @@ export class ModeChange implements ModeChanges {
     );
   }
 
+  async checkEncryption(network: ResolvedNetwork): Promise<void> {
+    const { self, state, lacks } = this.#options;
+    const { name, vni, encrypted } = network.value;
+    // `NetworkDefinitions.update` refuses a configured network.
+    if (encrypted || network.definers.length > 0) return;
+    // Hosts that only route to the network, or open its mesh ports, also send its frames.
+    const hosts = [...new Set([self, ...this.attachedHosts(network), ...state.interested(vni)])].sort();
+    const old = hosts.filter((host) => lacks(host, 'encryptsInPlace'));
+    if (old.length > 0) {
+      const obstacle = `the release of overlayd on ${old.join(', ')} cannot encrypt a network that is in use`;
+      throw encryptionObstacle(name, obstacle, 'Upgrade overlayd there.');
+    }
+    const reports = await this.#askPresent(hosts, network.id, CHECK_ATTEMPTS);
+    const unable = hosts.filter((_, index) => reports[index]?.canEncrypt === false);
+    if (unable.length === 0) return;
+    throw encryptionObstacle(
+      name,
+      `overlayd on ${unable.join(', ')} has no keyring, or has several workers`,
+      'Close the cluster with "overlayd init --adopt", or start all hosts with --keyring FILE. Remove --workers.',
+    );
+  }
+
+  /** Every host must confirm, because one that is cut off can start its first container on the network. */
+  async confirmEncryption(id: string): Promise<string[]> {
+    const { self, otherHosts, lacks } = this.#options;
+    const hosts = [[self, true] as const, ...otherHosts()];
+    const results = await Promise.all(
+      hosts.map(
+        async ([host, isPresent]) =>
+          isPresent &&
+          !lacks(host, 'encryptsInPlace') &&
+          this.#confirms(host, id, (report) => report.encrypted === true),
+      ),
+    );
+    return hosts.flatMap(([host], index) => (results[index] ? [] : host));
+  }
+
+  async isAgreed(network: ResolvedNetwork): Promise<boolean> {
+    const { self, otherHosts } = this.#options;
+    const version = versionOf(network);
+    const reports = await this.#askPresent([self, ...otherHosts().keys()], network.id, 1);
+    return reports.every((report) => report?.version === version);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#rpc.close();
@@ -173,21 +237,42 @@ export class ModeChange implements ModeChanges {
     return false;
   }
 
+  #askPresent(hosts: readonly string[], network: string, attempts: number): Promise<(Report | undefined)[]> {
+    const isPresent = this.#options.otherHosts();
+    return Promise.all(
+      hosts.map(async (host) =>
+        isPresent.get(host) === false ? undefined : this.#ask(host, network, attempts),
+      ),
+    );
+  }
+
   async #ask(host: string, network: string, attempts: number): Promise<Report | undefined> {
     if (host === this.#options.self) return this.#report(network);
     return reportSchema.safeParse(await this.#rpc.call(host, { network }, CALL_MS, attempts)).data;
   }
 
   async #report(id: string): Promise<Report> {
-    const { definitions, sharedTap, applied } = this.#options;
-    const network = definitions.find(id);
-    if (network === undefined) return {};
+    const { definitions, sharedTap, view, awaitsUpdate, applied } = this.#options;
+    const resolved = definitions.resolve(id);
+    if (resolved === undefined) return {};
+    const network = definitionOf(resolved);
     const rules = this.#digestOf(network.name);
+    const canEncrypt = this.#options.canEncrypt(network.name);
+    const row = [...view.participants()].find(({ own }) => own.vni === network.vni)?.own;
+    const encrypted = network.encrypted && (row === undefined || (row.encrypted && canEncrypt));
+    const version = awaitsUpdate(network.id) ? undefined : versionOf(resolved);
     await applied();
-    return { mode: optionOf(network, 'policy'), rules, tap: sharedTap(id) };
+    return { mode: optionOf(network, 'policy'), rules, tap: sharedTap(id), encrypted, canEncrypt, version };
   }
 
   #digestOf(network: string): string | undefined {
     return this.#options.rules.get(network)?.digest.toString(16);
   }
+}
+
+function versionOf({ made, value }: ResolvedNetwork): string {
+  return new Hash64()
+    .bytes(encodeNetwork(made ?? value))
+    .finish()
+    .toString(16);
 }

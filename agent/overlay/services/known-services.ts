@@ -18,7 +18,6 @@ export interface AttachedNetwork {
   readonly index: number;
   readonly name: string;
   readonly vni: number;
-  readonly encrypted: boolean;
 }
 
 export interface KnownServicesOptions {
@@ -74,8 +73,7 @@ export class KnownServices {
     this.#known = new Map(
       networks().map((network) => {
         const known = before.get(network.vni);
-        const isSame =
-          known?.network.index === network.index && known.network.encrypted === network.encrypted;
+        const isSame = known?.network.index === network.index;
         // The packet core deleted the rows of a network when that network was recreated.
         if (!isSame) rows.forget(network.index);
         return [network.vni, this.#read(network, isSame ? known : undefined)];

@@ -173,7 +173,7 @@ export const CHECKS = {
   ],
   'lost-protection': [
     'A network is not encrypted, not internal or lacks `host-gateway=false`, unlike a removed network of its name.',
-    'Create the network again with that setting, or run `overlayd networks update NAME --confirm`.',
+    'Run `overlayd networks update NAME --encrypted`, or create the network again with the other setting. `--confirm` accepts the loss.',
   ],
   membership: [
     'A token has not admitted this host, a host has dropped out of a closed cluster, or two members apply different revocations.',
@@ -234,7 +234,7 @@ export const CHECKS = {
   ],
   router: [
     'Traffic cannot cross a port-translating router, because its network is not encrypted, or because no member relays between two routers.',
-    'Move the containers to a network with `--opt encrypted`, or run a member with a public address without `--relay off`.',
+    'Run `overlayd networks update NAME --encrypted`, or run a member with a public address without `--relay off`.',
   ],
   seed: [
     'A host given with `--join` accepts no connection, or refuses to let this host join.',
@@ -274,7 +274,7 @@ export const CHECKS = {
   ],
   'unencrypted-network': [
     'Podman created an unencrypted network in a cluster that has encrypted ones, perhaps through a misspelt name or a dropped option.',
-    'Confirm or remove the network as the finding says; see [Podman](../reference/podman.md#encrypted-networks).',
+    'Confirm, encrypt or remove the network as the finding says; see [Podman](../reference/podman.md#encrypted-networks).',
   ],
   unchecked: [
     '`overlayd doctor --all` lacks findings of a host, because the host is down, sent no response, runs 0.4.0 or earlier, or has too many. As a note: some checks cover only this host.',

@@ -182,7 +182,7 @@ function refuseUnknownKeys(config: Pick<CniConfig, 'ipam'>): void {
   throw cniError(
     'unsupportedField',
     `unsupported field ${name}: ${JSON.stringify(value).slice(0, SHOWN_MAX_CHARS)}${didYouMean(name, ['network', 'dns', 'capabilities'])}`,
-    'Remove it. Settings such as the subnet, the MTU and encryption belong to the network: give them to "overlayd networks create".',
+    'Remove it. Settings such as the subnet, the MTU and encryption belong to the network: give them to "overlayd networks create", or run "overlayd networks update NAME --encrypted".',
   );
 }
 

@@ -1,8 +1,9 @@
 /**
  * The network of the pods: its creation, and the comparison of its settings with those of the manifest.
  *
- * The subnet and the encryption of a network cannot change. The manifest's settings therefore apply when the
- * network is created, and the keeper creates it again after an operator has removed it.
+ * The manifest's settings apply when the network is created, and the keeper creates it again after an
+ * operator has removed it. A changed manifest does not encrypt the network, because a rollback could not undo
+ * that.
  */
 import {
   cidrWithin,
@@ -17,7 +18,7 @@ import {
 import type { Prefix } from '../../../proto/prefix.ts';
 import { RANGES_LABEL } from '../../overlay/ipam/pod-cidrs.ts';
 import type { Networks } from '../../overlay/networks/interface.ts';
-import { optionLabels, optionOf } from '../../overlay/networks/options.ts';
+import { encryptCommand, optionLabels, optionOf } from '../../overlay/networks/options.ts';
 import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -58,7 +59,7 @@ export class PodNetwork {
     return this.#parts.networks.find(POD_NETWORK) !== undefined;
   }
 
-  /** The settings that cannot change, as packaging/helm/templates/NOTES.txt reads them. */
+  /** The settings that the manifest cannot change, as packaging/helm/templates/NOTES.txt reads them. */
   get settings(): string | undefined {
     const network = this.#parts.networks.find(POD_NETWORK);
     return network && JSON.stringify({ encrypted: network.encrypted, subnets: this.#subnets() });
@@ -108,18 +109,35 @@ export class PodNetwork {
     const network = networks.find(POD_NETWORK);
     if (network === undefined) return [];
     const found: Finding[] = [];
-    const add = (severity: Finding['severity'], has: string, wants: string): number =>
+    const add = (severity: Finding['severity'], has: string, wants: string, cure: string): number =>
       found.push({
         check: 'kubernetes',
         severity,
         what: `network "${POD_NETWORK}" ${has}, but the manifest ${wants}`,
-        cure: `This setting applies only when the network is created. Restore the earlier value, or recreate the network. ${RECREATE_POD_NETWORK}`,
+        cure: `This setting applies only when the network is created. ${cure}`,
       });
-    if (isEncrypted === true && !network.encrypted) add('error', 'is NOT encrypted', 'turns encryption on');
-    if (isEncrypted === false && network.encrypted) add('warn', 'is encrypted', 'turns encryption off');
+    if (isEncrypted === true && !network.encrypted)
+      add(
+        'error',
+        'is NOT encrypted',
+        'turns encryption on',
+        `When the rollout has ended, run ${encryptCommand(POD_NETWORK)}. The pods keep running.`,
+      );
+    if (isEncrypted === false && network.encrypted)
+      add(
+        'warn',
+        'is encrypted',
+        'turns encryption off',
+        `Turn encryption on in the manifest, or recreate the network. ${RECREATE_POD_NETWORK}`,
+      );
     const subnets = this.#subnets();
     if (wanted !== undefined && wanted.toSorted().join() !== subnets.toSorted().join())
-      add('warn', `has the subnet ${subnets.join(', ')}`, `sets ${wanted.join(', ')}`);
+      add(
+        'warn',
+        `has the subnet ${subnets.join(', ')}`,
+        `sets ${wanted.join(', ')}`,
+        `Restore the earlier value, or recreate the network. ${RECREATE_POD_NETWORK}`,
+      );
     return found;
   }
 

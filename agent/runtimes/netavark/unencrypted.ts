@@ -6,6 +6,7 @@
 import { z } from 'zod';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
+import { encryptCommand } from '../../overlay/networks/options.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -56,8 +57,8 @@ export class UnencryptedNetworks {
   }
 
   findings(): Finding[] {
-    const names = this.#ids.flatMap((id) => this.#networks.find(id)?.name ?? []);
-    return limited(names.map((name) => this.#findingOf(name)));
+    const networks = this.#ids.flatMap((id) => this.#networks.find(id) ?? []);
+    return limited(networks.flatMap(({ name, encrypted }) => (encrypted ? [] : this.#findingOf(name))));
   }
 
   #store(ids: readonly string[]): void {
@@ -79,7 +80,7 @@ export class UnencryptedNetworks {
       what: `Podman created the new unencrypted network "${name}" in a cluster that has encrypted networks${guess}`,
       cure:
         `If that is intended, run "overlayd networks create ${name} --opt encrypted=false" on this host. ` +
-        `Otherwise remove it with "podman network rm ${name}" and "overlayd networks rm ${name}", and ${other}, or add the label overlayd.encrypted=true.`,
+        `Otherwise run ${encryptCommand(name)}, or remove it with "podman network rm ${name}" and "overlayd networks rm ${name}", and ${other}.`,
     };
   }
 }

@@ -51,7 +51,8 @@ spec:
           imagePullPolicy: {{ $image.pullPolicy | default $pullPolicy }}
           args: [run, --kubernetes]
           env:
-            # Encrypts the traffic between pods on different nodes. Set it before the first apply.
+            # Encrypts the traffic between pods on different nodes. After the first apply, also run
+            # "overlayd networks update pods --encrypted".
             - { name: OVERLAYD_ENCRYPTED, value: '{{ .Values.encrypted }}' }
             # The default is the /16 around the first Node's podCIDR. Set it to the clusterCIDR if that is larger.
             {{- with .Values.podSubnet }}

@@ -35,8 +35,8 @@ export const LISTING: Procedure = {
 };
 
 /**
- * Asks which policy mode a host has applied to a network (agent/overlay/policy/mode-change.ts). Each message
- * fits in one UDP packet. Hosts without the capability `policy` ignore it.
+ * Asks which mode and encryption a host has applied to a network (agent/overlay/policy/mode-change.ts). Each
+ * message fits in one UDP packet. Hosts without the capability `policy` ignore it.
  */
 export const POLICY_MODE: Procedure = {
   request: { kind: 26, maxBytes: 256 },

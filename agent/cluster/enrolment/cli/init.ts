@@ -66,7 +66,7 @@ async function init(context: CliContext, options: InitOptions): Promise<void> {
 
 function encryptionNote({ cluster, invitation }: InitResult, isAsked: boolean): string | undefined {
   if (cluster.encryptedByDefault === true) return undefined;
-  const fix = 'Create networks with --opt encrypted';
+  const fix = 'Create networks with --opt encrypted, or run "overlayd networks update NAME --encrypted"';
   if (isAsked) return `--encrypted has no effect on an existing cluster. ${fix}.`;
   const isPublic = invitation.addresses.some(
     (addr) => ipKind(parseHostPort(addr, 1)?.host ?? '') === 'unicast',

@@ -18,7 +18,9 @@ import type { NetworkUpdate } from '../options.ts';
 import { pairOf } from './networks-change.ts';
 
 const CHOICES =
-  'mesh=true|false, routed=true|false, guard=default|strict|off or policy=off|audit|labels|deny';
+  'encrypted, mesh=true|false, routed=true|false, guard=default|strict|off or policy=off|audit|labels|deny';
+const ENCRYPTION_NOTE =
+  'If a Compose file, script or manifest sets encrypted=false for this network, change it to true.\n';
 const BOOLEANS = new Map([
   ['', true],
   ['true', true],
@@ -28,6 +30,7 @@ const BOOLEANS = new Map([
 interface UpdateFlags {
   readonly opt?: readonly string[];
   readonly policy?: string;
+  readonly encrypted?: true;
   readonly confirm?: true;
 }
 
@@ -36,10 +39,12 @@ export function updateCommand(context: CliContext): Command {
     'overlayd networks update blue --opt mesh',
     'overlayd networks update blue --opt routed=false --opt guard=strict',
     'overlayd networks update blue --policy audit',
+    'overlayd networks update blue --encrypted',
   ])
     .argument('<NETWORK>', 'name or ID of the network')
     .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect))
     .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
+    .option('--encrypted', 'encrypt traffic between hosts from now on; this cannot be undone')
     .option('--confirm', 'accept that the network lacks a protection of a removed one, such as encryption')
     .action(async (name: string, _: unknown, command: Command) => {
       const options: ClientOptions & UpdateFlags = command.optsWithGlobals();
@@ -52,16 +57,19 @@ export function updateCommand(context: CliContext): Command {
       const values = UPDATABLE_KEYS.map(
         (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? 'default'}`,
       );
+      if (body.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
       context.out(`network ${printable(network.name)}: ${values.join(', ')}\n`);
+      if (body.encrypted && network.changed) context.err(ENCRYPTION_NOTE);
     });
 }
 
-function updateOf({ opt = [], policy, confirm }: UpdateFlags): NetworkUpdate {
+function updateOf({ opt = [], policy, encrypted, confirm }: UpdateFlags): NetworkUpdate {
   const updates = [...opt, ...(policy === undefined ? [] : [`policy=${policy}`])].map(readOption);
+  if (encrypted === true) updates.push({ encrypted });
   if (confirm === true) updates.push({ confirm });
   if (updates.length > 0) return Object.assign({}, ...updates);
   throw new OverlaydError('OVL_USAGE', 'no option to change was specified', {
-    hint: 'Use --opt KEY=VALUE, or --policy MODE.',
+    hint: 'Use --opt KEY=VALUE, --policy MODE or --encrypted.',
     exitCode: 2,
   });
 }
@@ -70,7 +78,7 @@ function readOption(text: string): NetworkUpdate {
   const [key, value] = pairOf(text.toLowerCase());
   if (key === 'policy') return { policy: parsePolicyMode(value) };
   const result = networkUpdateSchema.safeParse({ [key]: BOOLEANS.get(value) ?? value });
-  if (result.success && UPDATABLE_KEYS.some((each) => each === key)) return result.data;
+  if (result.success && key !== 'confirm') return result.data;
   throw new OverlaydError('OVL_USAGE', `--opt ${printable(text)} cannot be set on an existing network`, {
     hint: `Use ${CHOICES}. To change anything else, remove the network and create it again.`,
     exitCode: 2,

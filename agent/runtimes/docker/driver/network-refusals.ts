@@ -28,7 +28,8 @@ export function refuseDifferences(
   record: Pick<NetworkRecord, 'options' | 'plan4' | 'plan6' | 'overlay'>,
   there: NetworkDefinition,
   scope: DriverDeps['scope'],
-  advice = (): string => '"overlayd networks update" changes mesh, routed, guard and policy for all hosts.',
+  advice = (): string =>
+    '"overlayd networks update" changes mesh, routed, guard and policy for all hosts, and its flag --encrypted turns encryption on.',
 ): void {
   const { options, plan4, plan6 } = record;
   const differences: string[] = [];

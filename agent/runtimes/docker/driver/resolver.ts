@@ -115,8 +115,14 @@ export class Resolver {
       if (definition === undefined || record.overlay === undefined) continue;
       const { overlay } = record;
       const options = optionsOf(definition, UPDATABLE_KEYS);
-      if (UPDATABLE_KEYS.some((key) => options[key] !== (overlay[key] ?? NETWORK_OPTIONS[key].default)))
-        store.putNetwork({ ...record, overlay: { ...overlay, ...options, idleGateway: idleOf(definition) } });
+      const isSame = UPDATABLE_KEYS.every(
+        (key) => options[key] === (overlay[key] ?? NETWORK_OPTIONS[key].default),
+      );
+      const encryption = definition.encrypted &&
+        !overlay.encrypted && { encrypted: true, mtu: definition.mtu };
+      if (isSame && !encryption) continue;
+      const updated = { ...overlay, ...options, ...encryption, idleGateway: idleOf(definition) };
+      store.putNetwork({ ...record, overlay: updated });
     }
   }
 

@@ -213,6 +213,10 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     lacks: () => false,
     rules: { get: () => undefined },
     sharedTap: () => undefined,
+    otherHosts: () => new Map(),
+    canEncrypt: () => true,
+    view: { *participants() {} },
+    awaitsUpdate: () => false,
     applied: async () => {},
     log: recordingLog().log,
   });

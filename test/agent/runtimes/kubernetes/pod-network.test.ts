@@ -90,7 +90,7 @@ void tap.test('settings that the existing network does not have are findings', a
   const findingsWith = (more: Partial<PodNetworkParts>) => new PodNetwork({ ...parts, ...more }).findings();
   t.same(findingsWith({ subnets: ['10.200.0.0/16'] }), []);
   t.match(findingsWith({ isEncrypted: true }), [
-    { severity: 'error', what: /is NOT encrypted/, cure: /networks rm pods --force/ },
+    { severity: 'error', what: /is NOT encrypted/, cure: /networks update pods --encrypted/ },
   ]);
   t.match(findingsWith({ subnets: ['10.9.0.0/16'] }), [{ what: /but the manifest sets 10\.9\.0\.0\/16/ }]);
   t.match(findingsWith({ nodes: partsOf([['10.7.0.0/24']]).nodes }), [

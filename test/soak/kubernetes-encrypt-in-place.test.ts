@@ -1,0 +1,37 @@
+/** `networks update pods --encrypted` on a cluster whose pods have open connections. */
+import { PATIENCE, until } from '../../agent/demo/process.ts';
+import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
+import { kubernetesTest } from '../kubernetes/cluster.ts';
+import { statusOf } from '../kubernetes/daemon-set.ts';
+import { checkInstallation } from '../kubernetes/installation-steps.ts';
+import { STEP_MS } from '../kubernetes/node.ts';
+import { checkReachability } from '../kubernetes/service-steps.ts';
+import { at, checkBulkTraffic, startWorkload } from '../kubernetes/traffic-steps.ts';
+
+const SECRET = '/api/v1/namespaces/kube-system/secrets/overlayd';
+
+kubernetesTest('an update encrypts the pod network', { proxyMode: 'nftables' }, async (t, cluster) => {
+  await t.test('the installation', (sub) => checkInstallation(sub, cluster, {}));
+  const workload = await startWorkload(cluster);
+  const request = { ...at(workload.services.far), mebibytes: 32, timeoutMs: STEP_MS * PATIENCE };
+  await t.test('pods and Nodes reach pods', (sub) => checkReachability(sub, cluster, workload));
+  const before = await workload.pods.client.order('download', request);
+  t.equal(before.bytes, 32 << 20);
+
+  const update = ['networks', 'update', 'pods', '--encrypted', '-o', 'json'];
+  const network = JSON.parse(await cluster.overlayd(cluster.nodes[0], ...update)) as NetworkDetail;
+  t.match(network, { encrypted: true, changed: true, unconfirmed: { length: 0 } });
+  t.strictSame(await workload.pods.client.order('download', request), before, 'the connection survives');
+  for (const node of cluster.nodes) {
+    t.match(JSON.parse(await cluster.overlayd(node, 'peers', '-o', 'json')), [{ sealed: true }]);
+    t.match(JSON.stringify(await statusOf(cluster, node)), 'Turn encryption on in the manifest');
+  }
+  await until("the Secret tells Helm's notes of the encryption", STEP_MS, async () => {
+    const { data } = await cluster.get<{ data: { network: string } }>(SECRET);
+    return atob(data.network).includes('"encrypted":true');
+  });
+  await t.test('pods and Nodes still reach pods', (sub) => checkReachability(sub, cluster, workload));
+  await t.test('connections survive restarts', (sub) =>
+    checkBulkTraffic(sub, cluster, workload, { isEncrypted: true }),
+  );
+});
