@@ -6,6 +6,9 @@ import { SeededRng, below } from '../../proto/rng.ts';
 import { NETWORKS } from './steps.ts';
 
 const CLUSTERS = ['a b', 'a b', 'a b c', 'a b c', 'a b c e', 'a w', 'a b w', 'a b w x', 'a b c w'];
+/** Every third history has roles. */
+const WITH_WORKERS = ['a b', 'a b', 'a b c', 'a p', 'a b p', 'a y', 'a y b', 'a y b p'];
+const LISTS = ['red', 'red', 'blue', 'blue,red', '*', '-'];
 const UPDATES = [
   'policy=deny',
   'policy=deny',
@@ -25,7 +28,8 @@ export function generate(seed: number): string {
   const pick = <T>(choices: readonly T[]): T => choices[below(rng, choices.length)]!;
   const times = (most: number, make: () => string[]): string[] =>
     Array.from({ length: below(rng, most + 1) }, make).flat();
-  const hosts = pick(CLUSTERS).split(' ');
+  const hasRoles = seed % 3 === 2;
+  const hosts = pick(hasRoles ? WITH_WORKERS : CLUSTERS).split(' ');
   let count = 0;
 
   const create = (on: string): string =>
@@ -62,6 +66,21 @@ export function generate(seed: number): string {
       [`retire ${host} ${pick(hosts)}`],
     ]);
 
+  function changeRoles(): string[] {
+    if (!hasRoles) return [];
+    const other = pick(hosts);
+    const host = pick(hosts.filter((each) => each !== other && each < 'p').concat(hosts[1]!));
+    const demote = `demote ${host} ${other} ${pick(LISTS)}`;
+    return pick([
+      [demote],
+      [demote],
+      [demote, `restore ${pick(hosts)}`],
+      [`promote ${host} ${other}`],
+      [`join ${host} q ${pick(LISTS)}`, run('q red')],
+      [],
+    ]);
+  }
+
   function round(): string[] {
     const network = pick(['red', 'red', ...NETWORKS]);
     const apart = [...new Set([pick(hosts), ...times(1, () => [pick(hosts)])])];
@@ -77,8 +96,10 @@ export function generate(seed: number): string {
         `stop ${apart[0]}`,
       ]),
       `wait ${pick([0, 2, 15, 40, 110])}`,
+      ...changeRoles(),
       ...decide(apart[0]!),
       ...decide(other),
+      ...changeRoles(),
       ...times(2, () => [...disturb(disturbed), ...decide(disturbed)]),
       `wait ${pick([0, 2, 15])}`,
       'heal',
@@ -101,6 +122,8 @@ export function generate(seed: number): string {
     ]),
     ...(early === undefined ? [] : [`restart ${early}`, `clock ${early} 0`]),
     'wait 12',
+    ...changeRoles(),
+    ...(hasRoles ? pick([[], [], [], ['wait 12', `checkpoint ${pick(['a', 'b'])}`]]) : []),
     ...round(),
     ...times(1, () => [`wait ${pick([1, 10, 75])}`, ...round()]),
   ].join('; ');

@@ -3,6 +3,7 @@
  * (promises.ts). A history is text, with a step (steps.ts) on each line or after each semicolon:
  *
  *   cluster 7 a b w       the seed and the hosts. The first founds the cluster, and w to z are ephemeral.
+ *                         Hosts p, y and z join as workers with the network red.
  *   create a red
  *   wait 15               seconds
  *   cut b
@@ -21,7 +22,7 @@ import { Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
 import type { Program } from './program.ts';
 import { Promises } from './promises.ts';
-import { NETWORKS, STEPS, join, start } from './steps.ts';
+import { NETWORKS, STEPS, join, noteWorker, start } from './steps.ts';
 import { Refusal, World } from './world.ts';
 
 export interface RunOptions {
@@ -35,6 +36,9 @@ export interface RunOptions {
 
 /** The user needs this long to type the next command. */
 const PAUSE_MS = 100;
+/** The doctor waits this long before it reports a change that only workers have. */
+const STRAY_MS = 90_000;
+const WORKERS = ['p', 'y', 'z'];
 
 const linesOf = (history: string): string[] => history.split(/[;\n]/).flatMap((line) => line.trim() || []);
 
@@ -92,10 +96,15 @@ class Run {
     founder.environment = { OVERLAYD_INIT: 'true' };
     await start(world, founder);
     for (const host of others) {
-      const request = { reusable: host.isWorker, ephemeral: host.isWorker };
+      const request = {
+        reusable: host.isWorker,
+        ephemeral: host.isWorker,
+        ...(WORKERS.includes(host.name) && { worker: true, allowedNetworks: ['red'] }),
+      };
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
       if (invited instanceof Refusal) throw new Error(invited.message);
       await join(world, host, invited.token);
+      if (request.worker) noteWorker(world, host, 'red');
       await world.wait(1_000);
     }
     await world.wait(SPREAD_MS);
@@ -129,6 +138,7 @@ class Run {
     for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
     await world.wait(SPREAD_MS + 4_000);
     await this.#repeatLostRemovals();
+    await this.#rejoinStrayWorkers();
     await this.#promises.checkAgreement();
     await this.#options.inspect?.(world);
     for (const { name } of world.hosts)
@@ -148,8 +158,25 @@ class Run {
       const isLostOn = (host: Host): boolean =>
         !world.knowledge.knows(host.name, retired) && host.daemon?.cluster.node.members().has(name) === true;
       if (!world.hosts.every(isLostOn)) continue;
-      await world.command(world.hosts[0]!, (daemon) => daemon.api(removalApi.remove, { name }));
+      await world.command(
+        world.hosts.find((host) => world.roles.isAdmin(host))!,
+        (daemon) => daemon.api(removalApi.remove, { name }),
+      );
       await world.wait(CONTACT_MS);
+    }
+  }
+
+  /** A change that no administrator has stays on the workers. The doctor then tells them to join again. */
+  async #rejoinStrayWorkers(): Promise<void> {
+    const world = this.#world;
+    if (!world.exceptions.has('roles')) return;
+    await world.wait(STRAY_MS);
+    for (const host of world.hosts) {
+      const findings = await world.read(host, ({ features }) => features.findings());
+      if (!findings!.some(({ check, severity }) => check === 'roles' && severity !== 'info')) continue;
+      if (host.isWorker) await this.step(`replace ${host.name}`);
+      else await this.step(`reinstall ${host.name} anyway`);
+      await world.wait(CONTACT_MS + STRAY_MS);
     }
   }
 

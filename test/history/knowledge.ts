@@ -16,13 +16,13 @@ export class Knowledge {
   #contacts = new Map<string, number>();
   #now = 0;
 
-  /** Each group lists running members that can reach each other. */
-  advance(now: number, groups: readonly (readonly string[])[]): void {
+  /** Each group lists running members that can reach each other. A worker passes on nothing. */
+  advance(now: number, groups: readonly (readonly string[])[], isWorker: (host: string) => boolean): void {
     const pairs = groups.flatMap((group) => group.flatMap((a) => group.map((b) => [a, b] as const)));
     this.#now = now;
     this.#contacts = new Map(pairs.map((pair) => [pair.join(), this.#contacts.get(pair.join()) ?? now]));
     for (const [from, to] of pairs) {
-      if (!this.areInContact(from, to)) continue;
+      if (!this.areInContact(from, to) || isWorker(from)) continue;
       for (const [fact, sinceMs] of this.#of(from)) if (now - sinceMs >= SPREAD_MS) this.learn(to, fact);
     }
   }

@@ -4,6 +4,7 @@ import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
+import { includesNetwork } from '../../proto/state/grant.ts';
 import type { Line } from '../agent/recording-log.ts';
 import type { Daemon, Host } from './host.ts';
 import { SPREAD_MS } from './knowledge.ts';
@@ -16,6 +17,7 @@ export const PROMISES = {
   connected: 'no running container loses its network',
   available: 'a healthy host can start a container',
   durable: 'no acknowledged change is lost',
+  limited: 'a worker stays within its limits',
   agreed: 'all hosts agree in the end',
 } as const;
 
@@ -62,7 +64,11 @@ export class Promises {
     if (this.#broken !== undefined) throw this.#broken;
     this.checkAddresses();
     for (const container of this.#world.containers) await this.#checkInterface(container);
-    for (const host of this.#world.hosts) this.#checkChanges(host);
+    for (const host of this.#world.hosts) {
+      this.#checkChanges(host);
+      const fault = this.#world.roles.faultOn(host);
+      if (fault !== undefined) throw new Broken('limited', fault);
+    }
   }
 
   noteLog(host: Host, { message }: Line): void {
@@ -115,7 +121,7 @@ export class Promises {
 
   /** Call before a container starts. Returns the check for its refusal. */
   expectStart(container: Container): (refusal: Refusal) => void {
-    const { knowledge, exceptions, isWhole, hosts } = this.#world;
+    const { knowledge, exceptions, isWhole, hosts, roles } = this.#world;
     const { host, network, isFixed } = container;
     const hasTwin = this.#twinsOf(network).length > 1;
     const hasBlock = (other: Host): boolean =>
@@ -128,6 +134,7 @@ export class Promises {
     const hasSameOwners = [...exceptions].every((each) => each === 'damage');
     const isHealthy = isWhole || (reachesBlock && hasSameOwners);
     return ({ code, message }) => {
+      if (code === 'OVL_NOT_ADMIN' && roles.mayLack(host, network.name)) return;
       const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
       if (mayBeTaken || network.removal || code === undefined || (hasTwin && CONFLICT_CODES.includes(code)))
         return;
@@ -171,6 +178,13 @@ export class Promises {
     const connected = containers.filter(interfaceOf);
     for (const container of connected) {
       const { network, attachment } = container;
+      if (
+        !includesNetwork(
+          hosts[0]!.daemon!.cluster.node.members().get(container.host.nodeName)?.grant?.networks,
+          network.name,
+        )
+      )
+        throw new Broken('limited', `${describe(container)} is still attached to ${network.name}`);
       const mayHaveLostRules = exceptions.size > 0 && rulesOn(container.host.daemon!, network.name) === '';
       if (interfaceOf(container)!.policy?.isPending && !mayHaveLostRules)
         throw new Broken('connected', `${describe(container)} still waits for its rules`);
@@ -202,7 +216,9 @@ export class Promises {
     const link = interfaceOf(container);
     if (attachment === undefined || link?.port !== undefined) return;
     const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
-    const mayLose = container.mayLoseNetwork ?? this.#world.expelled.has(host);
+    const mayLose =
+      container.mayLoseNetwork ??
+      (this.#world.expelled.has(host) || this.#world.roles.mayLack(host, network.name));
     if (link === undefined && !mayLose) throw new Broken('connected', fault);
     if (host.daemon === undefined || !this.#hasLasted(fault, SPREAD_MS)) return;
     if (link !== undefined && !network.removal) throw new Broken('connected', fault);
@@ -270,6 +286,7 @@ function viewOf(daemon: Daemon): object {
   const { cluster, swim, networks } = daemon;
   return {
     members: [...cluster.node.members().keys()].sort(),
+    roles: Array.from(cluster.node.members().values(), ({ grant }) => grant?.networks),
     alive: swim
       .members()
       .flatMap(({ name, state }) => (state === 'alive' ? name : []))

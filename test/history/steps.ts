@@ -3,14 +3,17 @@
  * step that is impossible or refused changes nothing, so any selection of a history's lines is valid.
  */
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import type { InviteRequest, RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';
 import type { Daemon, Host } from './host.ts';
-import { SPREAD_MS, Setting } from './knowledge.ts';
+import { CONTACT_MS, SPREAD_MS, Setting } from './knowledge.ts';
 import { Broken, optionsIn } from './promises.ts';
 import type { Promises } from './promises.ts';
+import { listOf, namesIn } from './roles.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
 
@@ -183,16 +186,78 @@ const COMMANDS: Record<string, Step> = {
     }
   },
 
-  /** `join HOST NAME` adds a permanent host on this side of the partition. */
-  async join({ world, host, newHost }, name) {
-    if ([...world.hosts, ...world.retired].some((each) => each.name === name)) return 'impossible';
-    const invited = await world.command(host, (daemon) => daemon.api(clusterApi.invite, {}));
+  /** `join HOST NAME [NETWORKS]` adds a permanent host on this side of the partition, with a list as a worker. */
+  async join({ world, host, newHost }, name, networks) {
+    const isTaken = [...world.hosts, ...world.retired].some((each) => each.name === name);
+    if (isTaken || !world.roles.isAdmin(host)) return 'impossible';
+    const invited = await world.command(host, (daemon) =>
+      daemon.api(clusterApi.invite, inviteWith(networks)),
+    );
     if (invited instanceof Refusal) return invited;
     const newcomer = newHost(name);
     world.hosts.push(newcomer);
     if (world.sides.has(host)) world.sides.set(newcomer, world.sides.get(host)!);
     world.applySides();
-    return admit(world, newcomer, host, invited.token);
+    return admit(world, newcomer, host, invited.token, networks);
+  },
+
+  /** `demote HOST OTHER NETWORKS`, with names and commas, "*" or "-" for none. */
+  async demote({ world, host }, name, networks) {
+    const other = world.hosts.find((each) => each.name === name);
+    const member = host.daemon?.cluster.node.members().get(other?.nodeName ?? '');
+    if (other === undefined || member === undefined || other === host) return 'impossible';
+    const isFinal = member.grant === undefined;
+    if (!(isFinal ? mayDemote(world, host, other) : world.roles.isAdmin(host))) return 'impossible';
+    const role = world.roles.of(other, member.keyHex);
+    const request = { name: member.name, role: 'worker', allowedNetworks: namesIn(networks) } as const;
+    if (listOf(member.grant?.networks) === networks) return 'unchanged';
+    world.exceptions.add('roles');
+    if (networks !== '*') world.exceptions.add('removal');
+    const facts = [role.networks.begin(host.name, clockOf(world, host), networks)];
+    if (isFinal) role.demotions.push(facts[0]!);
+    return changeRole({ world, host }, request, facts);
+  },
+
+  /** `promote HOST OTHER` */
+  promote({ world, host }, name) {
+    const other = world.hosts.find((each) => each.name === name && !each.isWorker);
+    const member = host.daemon?.cluster.node.members().get(other?.nodeName ?? '');
+    if (other === undefined || member?.grant === undefined || !world.roles.isAdmin(host)) return 'impossible';
+    const { promotions, demotions } = world.roles.of(other, member.keyHex);
+    if (demotions.length === 0) promotions.push({});
+    return changeRole({ world, host }, { name: member.name, role: 'admin' }, promotions.slice(-1));
+  },
+
+  /** `checkpoint HOST` revokes enough unused keys, and lets a day pass for all revocations. */
+  async checkpoint({ world, host }) {
+    if (!world.isWhole || !world.roles.isAdmin(host) || world.exceptions.has('checkpoint'))
+      return 'impossible';
+    world.exceptions.add('checkpoint');
+    await world.command(host, ({ state }) => {
+      const unused = Array.from(
+        { length: 512 },
+        (_, i) =>
+          ({
+            action: 'forget',
+            name: `gone${i}`,
+            keyHex: i.toString(16).padStart(8, '0').padEnd(64, '0'),
+          }) as const,
+      );
+      state.revocations.trust(state.revocations.sign(unused));
+    });
+    const areAll = (holds: (daemon: Daemon) => boolean) => () =>
+      world.hosts.every(({ daemon }) => holds(daemon!));
+    await world.wait(
+      2 * CONTACT_MS,
+      areAll(({ state }) => state.revocations.list().length >= 512),
+    );
+    for (const { daemon } of world.hosts)
+      for (const each of daemon!.state.revocations.list())
+        daemon!.state.revocations.ages.note(each, RECENT_MS);
+    const isApplied = areAll(({ cluster }) => cluster.node.checkpoints > 0);
+    await world.wait(CONTACT_MS, isApplied);
+    if (!isApplied()) throw new Broken('agreed', 'the members have not agreed on a checkpoint');
+    return undefined;
   },
 
   /** `expel HOST WORKER` runs `peers rm` for a worker that keeps its disk and its token. */
@@ -206,7 +271,8 @@ const COMMANDS: Record<string, Step> = {
 
   /** `tidy HOST NAME` runs `peers rm` for a former name, once the host has learnt the new one. */
   tidy({ world, host }, name) {
-    if (host.daemon?.cluster.node.members().has(name) !== false) return 'impossible';
+    if (host.daemon?.cluster.node.members().has(name) !== false || !world.roles.isAdmin(host))
+      return 'impossible';
     return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
   },
 
@@ -270,6 +336,7 @@ const MISHAPS: Record<string, Step> = {
 
   /** `rename HOST NAME` restarts the host under another name. */
   rename({ world, host }, name) {
+    if (!world.roles.isAdmin(host)) return 'impossible';
     host.kill();
     host.nodeName = name;
     return start(world, host);
@@ -309,17 +376,31 @@ const MISHAPS: Record<string, Step> = {
   },
 
   /** `reinstall HOST` erases a permanent host, which then joins with a token from `invite --replace`. */
-  async reinstall({ world, host }) {
-    const issuer = world.besides(host).find((each) => each !== host && mayExclude(world, each, host));
+  async reinstall({ world, host }, anyway) {
+    const mayIssue = (each: Host): boolean =>
+      anyway ? world.roles.isAdmin(each) && !each.isWorker : mayExclude(world, each, host);
+    const issuer = world.besides(host).find((each) => each !== host && mayIssue(each));
     if (issuer === undefined || host.isWorker) return 'impossible';
+    const networks = listOf(issuer.daemon!.cluster.node.members().get(host.nodeName)?.grant?.networks);
     const invited = await world.command(issuer, (daemon) =>
-      daemon.api(clusterApi.invite, { replace: host.nodeName }),
+      daemon.api(clusterApi.invite, { replace: host.nodeName, ...inviteWith(networks) }),
     );
     if (invited instanceof Refusal) return invited;
     wipe(world, host, false);
     world.backups.delete(host);
-    await admit(world, host, issuer, invited.token);
+    await admit(world, host, issuer, invited.token, networks);
     return `admitted by ${issuer.name}`;
+  },
+
+  /** `replace HOST` erases an ephemeral host, which then joins with its token as a new instance. */
+  async replace({ world, host }) {
+    if (!host.isWorker) return 'impossible';
+    wipe(world, host, false);
+    world.backups.delete(host);
+    world.exceptions.add('removal');
+    world.knowledge.replace(host.name, []);
+    await start(world, host);
+    return world.wait(3 * CONTACT_MS, () => host.daemon?.cluster.control.isMember === true);
   },
 };
 
@@ -344,12 +425,20 @@ export async function join(world: World, host: Host, token: string): Promise<voi
 }
 
 /** A newcomer gets the issuer's networks with its admission, but neither their rules nor their containers. */
-async function admit(world: World, host: Host, issuer: Host, token: string): Promise<void> {
+async function admit(
+  world: World,
+  host: Host,
+  issuer: Host,
+  token: string,
+  networks?: string,
+): Promise<void> {
   const containers = new Set<object>(world.containers);
   const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
   world.exceptions.add('admission');
   world.knowledge.replace(host.name, []);
   await join(world, host, token);
+  world.roles.forget(host);
+  if (networks !== undefined) noteWorker(world, host, networks);
   const admission = {};
   world.admissions.push(admission);
   world.knowledge.learn(issuer.name, admission);
@@ -360,12 +449,43 @@ async function admit(world: World, host: Host, issuer: Host, token: string): Pro
  * Excluding a permanent host cancels the workers' token. It also excludes the hosts that it has admitted
  * unknown to the others, which then need a new token.
  */
-function mayExclude({ hosts, admissions, knowledge }: World, host: Host, other: Host): boolean {
-  if (host.isWorker || host.daemon === undefined) return false;
+function mayExclude({ hosts, admissions, knowledge, roles }: World, host: Host, other: Host): boolean {
+  if (host.isWorker || host.daemon === undefined || !roles.isAdmin(host)) return false;
   if (other.nodeName !== other.name && !host.daemon.cluster.node.members().has(other.nodeName)) return false;
   const areKnown = admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
   return other.isWorker || (areKnown && !hosts.some(({ isWorker }) => isWorker));
 }
+
+/** The same holds for a demotion, but a host that cannot issue the ephemeral token does not cancel it. */
+function mayDemote(world: World, host: Host, other: Host): boolean {
+  const isIssuer = host
+    .daemon!.cluster.node.invitations()
+    .some(({ isEphemeral, issuers }) => isEphemeral && issuers.includes(other.nodeName));
+  const permanent = { ...world, hosts: world.hosts.filter(({ isWorker }) => !isWorker) } as World;
+  return !other.isWorker && !isIssuer && other.nodeName === other.name && mayExclude(permanent, host, other);
+}
+
+/** A role is signed, so it counts like an admission: it is lost with its signer, unless the others know it. */
+async function changeRole(
+  { world, host }: Pick<Context, 'world' | 'host'>,
+  request: RoleRequest,
+  facts: readonly object[],
+): Promise<unknown> {
+  world.admissions.push(...facts);
+  const result = await world.command(host, (daemon) => daemon.api(clusterApi.setRole, request));
+  if (!(result instanceof Refusal)) for (const fact of facts) world.knowledge.learn(host.name, fact);
+  return result;
+}
+
+export function noteWorker(world: World, host: Host, networks: string): void {
+  world.exceptions.add('roles');
+  world.roles.of(host, host.daemon!.identities.keyHex, networks);
+}
+
+const inviteWith = (networks: string | undefined): InviteRequest =>
+  networks === undefined ? {} : { worker: true, allowedNetworks: namesIn(networks) };
+
+const clockOf = ({ scheduler }: World, { machine }: Host): number => scheduler.now + machine.clockErrorMs;
 
 function wipe(world: World, host: Host, isRestored: boolean): void {
   world.containers = world.containers.filter((each) => each.host !== host);
@@ -386,8 +506,7 @@ async function change(
   values: readonly [Setting, string][],
   command: (daemon: Daemon) => Promise<unknown>,
 ): Promise<Refusal | undefined> {
-  const clockMs = world.scheduler.now + host.machine.clockErrorMs;
-  const facts = values.map(([setting, value]) => setting.begin(host.name, clockMs, value));
+  const facts = values.map(([setting, value]) => setting.begin(host.name, clockOf(world, host), value));
   const result = await world.command(host, command);
   if (result instanceof Refusal) {
     if (result.code !== undefined) for (const [setting] of values) setting.cancel();

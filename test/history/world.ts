@@ -3,6 +3,7 @@ import { getOrInsert } from '../../proto/maps.ts';
 import type { Daemon, Host } from './host.ts';
 import { Knowledge, Setting } from './knowledge.ts';
 import { Scheduler } from './process.ts';
+import { Roles } from './roles.ts';
 
 export interface Network {
   readonly id: string;
@@ -44,6 +45,7 @@ const COMMAND_MAX_MS = 60_000;
 export class World {
   readonly scheduler: Scheduler;
   readonly knowledge = new Knowledge();
+  readonly roles = new Roles(this.knowledge);
   /** The hosts that no operator has removed. */
   hosts: Host[] = [];
   /** The sides of the partition. A host that is missing is on side 0. */
@@ -63,7 +65,7 @@ export class World {
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
   /** The kinds of events so far that the manual lists as exceptions to a promise. */
-  readonly exceptions = new Set<'restore' | 'removal' | 'admission' | 'damage'>();
+  readonly exceptions = new Set<'restore' | 'removal' | 'admission' | 'damage' | 'roles' | 'checkpoint'>();
   check = async (): Promise<void> => {};
   readonly #rules = new Map<string, { readonly content: Setting; readonly exist: Setting }>();
 
@@ -141,6 +143,7 @@ export class World {
     this.knowledge.advance(
       this.scheduler.now,
       groups.map((group) => group.map(({ name }) => name)),
+      (name) => this.roles.wasWorker(name),
     );
     // Such a host discards its own changes when it joins again.
     for (const { name } of this.expelled) this.knowledge.replace(name, []);
