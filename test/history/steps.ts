@@ -186,7 +186,9 @@ const COMMANDS: Record<string, Step> = {
     }
   },
 
-  /** `join HOST NAME [NETWORKS]` adds a permanent host on this side of the partition, with a list as a worker. */
+  /**
+   * `join HOST NAME [NETWORKS]` adds a permanent host on this side of the partition, with a list as a worker.
+   */
   async join({ world, host, newHost }, name, networks) {
     const isTaken = [...world.hosts, ...world.retired].some((each) => each.name === name);
     if (isTaken || !world.roles.isAdmin(host)) return 'impossible';
@@ -465,7 +467,9 @@ function mayDemote(world: World, host: Host, other: Host): boolean {
   return !other.isWorker && !isIssuer && other.nodeName === other.name && mayExclude(permanent, host, other);
 }
 
-/** A role is signed, so it counts like an admission: it is lost with its signer, unless the others know it. */
+/**
+ * A role is signed, so it counts like an admission: it is lost with its signer, unless the others know it.
+ */
 async function changeRole(
   { world, host }: Pick<Context, 'world' | 'host'>,
   request: RoleRequest,
