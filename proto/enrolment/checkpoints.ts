@@ -2,8 +2,8 @@
  * Makes the members agree on a checkpoint (checkpoint.ts), so that the stored history does not grow forever.
  *
  * Each host computes the next checkpoint itself, and publishes its vote as a record. A host applies the
- * checkpoint when it has the votes of all members, or when an administrator has applied the same one. No member
- * therefore loses a decision that the others lack, and an absent or older member pauses the clean-up.
+ * checkpoint when it has the votes of all members, or when an administrator has applied the same one. No
+ * member therefore loses a decision that the others lack, and an absent or older member pauses the clean-up.
  *
  * A SYNC carries the checkpoint to a host that missed the votes, or whose disk was restored. That host
  * accepts only a checkpoint that it has computed or signed itself, so a misled member cannot forward a forged

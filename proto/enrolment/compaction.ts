@@ -3,7 +3,8 @@
  *
  * All members must compute the same checkpoint while hosts join and are removed. It therefore depends on no
  * clock, covers only the older half of the revocations, and grows in steps. It keeps a key that was revoked
- * after its stamp, so that a new revocation does not change it. Applying it changes no host's membership or role.
+ * after its stamp, so that a new revocation does not change it. Applying it changes no host's membership or
+ * role.
  */
 import { NO_NETWORKS } from '../state/grant.ts';
 import { canonicalHex, excludes } from '../state/trust/revocation.ts';

@@ -2,7 +2,8 @@
  * Ends the disputes that honest hosts can get into. A revocation counts only if it arrives before that of its
  * signer, so two members can differ for good. A member then signs it again, in two cases:
  *
- * - This host has revoked or demoted the signer, and one of the two hosts had accepted the revocation before that. The
+ * - This host has revoked or demoted the signer, and one of the two hosts had accepted the revocation before
+ * that. The
  *   signer was therefore still a member when it decided.
  * - The revocation is that of an ephemeral host that is down. Such a host joins again if it returns.
  *

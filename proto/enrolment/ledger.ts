@@ -29,7 +29,9 @@ export interface Ledger {
   readonly addresses: ReadonlyMap<string, Address>;
   /** The keys of the members whose version does not support checkpoints, as far as this host has seen. */
   readonly older: ReadonlySet<string>;
-  /** Until the cluster has a worker: the keys of the members that this host last saw with support for roles. */
+  /**
+   * Until the cluster has a worker: the keys of the members that this host last saw with support for roles.
+   */
   readonly upgraded: ReadonlySet<string>;
 }
 
@@ -87,8 +89,8 @@ export function withoutOldInvitations(
 
 /**
  * Adds invitations, except those that expired long ago. A known invitation changes only by being closed, or
- * by gaining its secret, its networks or the flag "ephemeral". A closed one expires within 90 days, so that it is dropped
- * some day. Returns the same ledger if nothing changes.
+ * by gaining its secret, its networks or the flag "ephemeral". A closed one expires within 90 days, so that
+ * it is dropped some day. Returns the same ledger if nothing changes.
  */
 export function withInvitations(ledger: Ledger, added: readonly Invitation[], wallMs: number): Ledger {
   const invitations = new Map(ledger.invitations);

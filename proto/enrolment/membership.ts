@@ -112,9 +112,10 @@ export function membershipOf(
 }
 
 /**
- * The members that a host must admit again before it issues the planned revocations, because a revoked or demoted key
- * admitted them. Replacing a revocation may also remove its signer as a start of the chains of trust. The
- * founder and all signers are then admitted again too. The roots of a checkpoint depend on no other key.
+ * The members that a host must admit again before it issues the planned revocations, because a revoked or
+ * demoted key admitted them. Replacing a revocation may also remove its signer as a start of the chains of
+ * trust. The founder and all signers are then admitted again too. The roots of a checkpoint depend on no
+ * other key.
  */
 export function toAdmitAgain(
   start: Start,

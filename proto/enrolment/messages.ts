@@ -50,7 +50,10 @@ export type Message =
   | { readonly type: 'forwarder'; readonly keyHex: string }
   /** See uplink-channels.ts. */
   | { readonly type: 'uplink-request'; readonly port: number }
-  /** The secret of a reusable token and its invitation, for another issuer. Older versions ignore a `worker-secret`, with which they would admit administrators. */
+  /**
+   * The secret of a reusable token and its invitation, for another issuer. Older versions ignore a
+   * `worker-secret`, with which they would admit administrators.
+   */
   | { readonly type: 'secret' | 'worker-secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
 
 /** The type byte is the position in this list, counted from 1. */

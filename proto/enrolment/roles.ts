@@ -31,7 +31,9 @@ export function membersWithoutRoles({ swim }: EnrolmentDeps, { view, ledger, sel
 export const obstaclesToRoles = (deps: EnrolmentDeps, roster: Roster): AdmittedHost[] =>
   roster.view.membership.hasRoles ? [] : membersWithoutRoles(deps, roster);
 
-/** Throws EnrolmentError unless the cluster may have a worker, once that has replaced the member `replaced`. */
+/**
+ * Throws EnrolmentError unless the cluster may have a worker, once that has replaced the member `replaced`.
+ */
 export function checkRolesSupported(deps: EnrolmentDeps, roster: Roster, replaced?: string): void {
   if (roster.ledger.isAdopting)
     throw new EnrolmentError('bad-request', 'the cluster cannot have workers before its adoption has ended');

@@ -167,7 +167,10 @@ export class Roster {
     }
   }
 
-  /** Takes another member's admissions, and then those of its revocations whose signers are administrators here. */
+  /**
+   * Takes another member's admissions, and then those of its revocations whose signers are administrators
+   * here.
+   */
   merge(now: number, lists: Lists): void {
     const { state, wall } = this.#deps;
     const { admissions, revocations, invitations } = lists;
@@ -220,7 +223,10 @@ export class Roster {
     this.#deps.state.put(now, 0, TABLE.invitation, fromHex(invitation.id), encodeInvitation(invitation));
   }
 
-  /** Revokes or demotes a key, and admits `successor` in the same write. If storing throws, nothing has changed. */
+  /**
+   * Revokes or demotes a key, and admits `successor` in the same write. If storing throws, nothing has
+   * changed.
+   */
   revoke(
     now: number,
     content: Omit<RevocationContent, 'stamp'>,
@@ -289,8 +295,8 @@ export class Roster {
   }
 
   /**
-   * Adds admissions from other hosts. Once the table is half full, only those signed by administrators are added, so
-   * that a revoked host cannot fill it. A worker can never add those that it has signed itself.
+   * Adds admissions from other hosts. Once the table is half full, only those signed by administrators are
+   * added, so that a revoked host cannot fill it. A worker can never add those that it has signed itself.
    */
   #withForeign(admissions: readonly Admission[], isFromWorker = false): Ledger {
     const ledger = this.#ledger;
@@ -368,7 +374,10 @@ export class Roster {
     }
   }
 
-  /** Closes the invitations whose secret a revoked or demoted host knows. They stay closed if the host is restored. */
+  /**
+   * Closes the invitations whose secret a revoked or demoted host knows. They stay closed if the host is
+   * restored.
+   */
   #closeCompromised(): void {
     const view = this.#view;
     const closed = [...this.#ledger.invitations.values()]

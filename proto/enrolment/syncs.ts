@@ -240,7 +240,8 @@ export class Syncs {
       if (outcome.type === 'agreed') {
         const name = this.#roster.view.nameOf(keyHex);
         this.#noteAnswer(later, keyHex, addr);
-        // Rejoin the gossip of a member that was down, unless this host has left: joining would undo the leave.
+        // Rejoin the gossip of a member that was down, unless this host has left: joining would undo the
+        // leave.
         if (swim.member(name)?.state !== 'alive' && isUp(swim.self)) swim.join(later, [addr]);
       }
       onDone(later, outcome);

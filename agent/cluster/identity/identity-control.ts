@@ -199,7 +199,9 @@ export class IdentityControl {
     return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
   }
 
-  /** Throws OverlaydError if a removal would leave only ephemeral hosts and workers, which can admit nobody. */
+  /**
+   * Throws OverlaydError if a removal would leave only ephemeral hosts and workers, which can admit nobody.
+   */
   checkKeepsPermanentHost(node: string, andInvited: boolean): void {
     const { enrolment, self } = this.#options;
     const members = enrolment.members();

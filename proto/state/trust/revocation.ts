@@ -3,7 +3,8 @@
  * or demoted. Any host can forward it.
  *
  *   u8 version 1 · u8 action (1 revoke, 2 restore, 3 forget, 4 demote) · 32 bytes key · name · stamp u64 ·
- *   32 bytes signer's key · signer's name · u8 0|4|16 · IP · port u16 · a demotion's grant · 64-byte signature
+ *   32 bytes signer's key · signer's name · u8 0|4|16 · IP · port u16 · a demotion's grant ·
+ *   64-byte signature
  *
  * The signature covers "overlayd revocation 1" 0 and everything before it. The stamp starts from the date in
  * ms, and is higher than in all earlier revocations of this key; the latest one is in force. It is no age
