@@ -451,20 +451,23 @@ async function admit(
  * Excluding a permanent host cancels the workers' token. It also excludes the hosts that it has admitted
  * unknown to the others, which then need a new token.
  */
-function mayExclude({ hosts, admissions, knowledge, roles }: World, host: Host, other: Host): boolean {
+function mayExclude(world: World, host: Host, other: Host): boolean {
+  const { hosts, roles } = world;
   if (host.isWorker || host.daemon === undefined || !roles.isAdmin(host)) return false;
   if (other.nodeName !== other.name && !host.daemon.cluster.node.members().has(other.nodeName)) return false;
-  const areKnown = admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
-  return other.isWorker || (areKnown && !hosts.some(({ isWorker }) => isWorker));
+  return other.isWorker || (areAdmissionsKnown(world) && !hosts.some(({ isWorker }) => isWorker));
 }
+
+const areAdmissionsKnown = ({ hosts, admissions, knowledge }: World): boolean =>
+  admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
 
 /** The same holds for a demotion, but a host that cannot issue the ephemeral token does not cancel it. */
 function mayDemote(world: World, host: Host, other: Host): boolean {
   const isIssuer = host
     .daemon!.cluster.node.invitations()
     .some(({ isEphemeral, issuers }) => isEphemeral && issuers.includes(other.nodeName));
-  const permanent = { ...world, hosts: world.hosts.filter(({ isWorker }) => !isWorker) } as World;
-  return !other.isWorker && !isIssuer && other.nodeName === other.name && mayExclude(permanent, host, other);
+  const isFit = !other.isWorker && !isIssuer && other.nodeName === other.name;
+  return isFit && !host.isWorker && world.roles.isAdmin(host) && areAdmissionsKnown(world);
 }
 
 /**
