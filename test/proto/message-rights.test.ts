@@ -69,9 +69,9 @@ for (const [protocol, types] of Object.entries(TYPES)) {
 
 for (const [table, right] of Object.entries(TABLE_RIGHTS)) {
   const row = rows.find(({ protocol, types }) => protocol === 'Tables' && types.includes(Number(table)));
-  const declared = /^an admin/.test(row!.right)
+  const declared = row!.right.startsWith('an admin')
     ? 'admin'
-    : /^a host that may/.test(row!.right)
+    : row!.right.startsWith('a host that may')
       ? 'granted'
       : 'member';
   t.equal(right, declared, `the filter applies the declared right of table ${table}`);

@@ -59,7 +59,7 @@ function age(hosts: readonly ClosedHost[]): void {
 }
 
 /** Each returns whether the input has had its effect. */
-const INPUTS: Record<string, (scene: Scene) => boolean> = {
+const INPUTS: Record<string, (all: Scene) => boolean> = {
   'an admission through a JOIN'({ fleet, a, m, sync }) {
     const guest = fleet.start('guest');
     fleet.join(guest, m.invite().token);
@@ -100,10 +100,10 @@ const INPUTS: Record<string, (scene: Scene) => boolean> = {
     return a.state.clock.read() > before + YEAR_MS;
   },
 
-  'the end of a vote while an administrator is absent'(scene) {
-    const { fleet, a, b, m, sync } = scene;
+  'the end of a vote while an administrator is absent'(all) {
+    const { fleet, a, b, m, sync } = all;
     b.node.crash();
-    dueCheckpoint(scene, [a, m]);
+    dueCheckpoint(all, [a, m]);
     age([a, m]);
     const voteOfA = () => [...m.state.records(0, TABLE.checkpointVote)].find(({ owner }) => owner === a.name);
     fleet.until(() => voteOfA() !== undefined && m.enrolment.awaitedMembers().length === 1, 90_000);
@@ -111,7 +111,7 @@ const INPUTS: Record<string, (scene: Scene) => boolean> = {
     const own = voteRecord({ number: 1, hash: toHex(vote.value.subarray(0, 32)) }, m.signer, true);
     m.do((_enrolment, now) => {
       m.state.put(now, 0, TABLE.checkpointVote, ...own);
-      m.state.put(now, 0, TABLE.checkpointVote, vote.key, vote.value.with(-1, 1));
+      m.state.put(now, 0, TABLE.checkpointVote, vote.key, vote.value.with(vote.value.length - 1, 1));
     });
     if (!fleet.until(() => m.enrolment.checkpoints > 0, 5_000))
       throw new Error('m has no checkpoint to send');
