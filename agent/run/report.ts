@@ -8,7 +8,8 @@ import { fastPathText } from '../datapath/fast-path/summary.ts';
 import { renderTable } from '../platform/cli/output.ts';
 
 export function renderReport(report: StartupReport): string {
-  const { networks } = report;
+  const { allowedNetworks: allowed = ['*'] } = report.cluster;
+  const networks = report.networks.filter(({ name }) => allowed.includes('*') || allowed.includes(name));
   const lines = [
     `overlayd ${report.version} is up`,
     `  node        ${report.node}`,

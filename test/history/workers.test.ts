@@ -1,4 +1,5 @@
 /** What a worker may do with networks, addresses and rules, and what the other hosts ignore. */
+import { readdirSync } from 'node:fs';
 import t from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
@@ -165,6 +166,8 @@ for (const absence of ['none', 'down', 'restored'] as const) {
       [],
     );
     test.equal(await user.owners(a, 'blue'), 'a');
+    const { id } = await user.ask(b, networksApi.show, undefined, 'blue');
+    test.notMatch(readdirSync(`${b.daemon!.config.stateDir}/ranges`).join(), id!);
     test.same(
       (await rangesInRed()).map(({ cidrs }) => cidrs),
       before.map(({ cidrs }) => cidrs),
@@ -209,6 +212,21 @@ await t.test('a worker that was down while it lacked a network keeps no duplicat
     [false, true],
   );
   test.ok(a.machine.interfaceIn(fixed.netns));
+});
+
+await t.test('a worker tracks only its granted mesh and routed networks', async (test) => {
+  const { user, a, b } = await Roles.start(test);
+  const tracked = (): string[] =>
+    b.daemon!.networks.open.joined.passive().map(({ definition }) => definition.name);
+  await user.ask(a, networksApi.create, { name: 'green', labels: { 'overlayd.mesh': 'true' } });
+  for (const name of ['red', 'blue']) await user.ask(a, networksApi.update, { routed: true }, name);
+  await user.start(b, 'red');
+  await user.wait(5);
+  test.same(tracked(), ['green', 'blue']);
+  await user.grant(a, b, 'red');
+  test.same(tracked(), []);
+  await user.grant(a, b, 'red', 'blue');
+  test.same(tracked(), ['blue']);
 });
 
 await t.test("a worker's configuration defines no network", async (test) => {

@@ -40,7 +40,7 @@ import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
 import { findBlockingRule } from './blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
-import { keyOfPort, portKey } from './mesh-ports.ts';
+import { canBeMeshPort, keyOfPort, portKey } from './mesh-ports.ts';
 import { isForwarded } from './rules.ts';
 import type { ServicePublisherOptions } from './service-publisher.ts';
 import { ServicePublisher } from './service-publisher.ts';
@@ -161,7 +161,14 @@ export class PortsFeature implements Feature {
     // The survey may have to wait for a sync of many ports, and the requester does not wait that long.
     void this.publisher.survey();
     const closureOf = this.publisher.closures(this.publisher.foreignPorts());
-    return groupClosed(ports, closureOf).flatMap(({ closure: { reason }, ranges }) =>
+    const { mesh, role } = this.#options;
+    // A worker's own port gives way to the mesh port, whose record may arrive after this question.
+    const yielding = (role.isWorker ? this.publisher.endpoints() : [])
+      .filter(({ network }) => mesh.networks.some(({ ids }) => ids.has(network)))
+      .flatMap(({ published }) => published.filter(canBeMeshPort).map(keyOfPort))
+      .filter((key) => !mesh.ports.has(key));
+    const known = ports.filter((port) => !yielding.includes(keyOfPort(port)) || mesh.whyLeftOut(port));
+    return groupClosed(known, closureOf).flatMap(({ closure: { reason }, ranges }) =>
       ranges.map((range) => ({ ports: range, reason })),
     );
   }

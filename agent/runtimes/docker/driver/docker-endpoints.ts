@@ -14,6 +14,7 @@ import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
 import { RemoteInterfaces } from '../../../platform/io/remote-interfaces.ts';
 import { SocketSource } from '../../../platform/io/socket-source.ts';
 import { containerInterfaceOf, macFor } from '../../../overlay/endpoints/endpoint.ts';
+import { NETWORK_DENIED } from '../../../overlay/endpoints/losses.ts';
 import type { Endpoint, PortRequest } from '../../../overlay/endpoints/endpoint.ts';
 import type { AttachRequest } from '../../../overlay/endpoints/endpoints.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
@@ -41,6 +42,8 @@ export class DockerEndpoints {
   readonly #resolver: Resolver;
   /** Serializes CreateEndpoint and DeleteEndpoint of an endpoint. */
   readonly #queue = new KeyedQueue();
+  /** The Docker networks whose lost containers release addresses that later containers may have. */
+  readonly #onceDenied = new Set<string>();
 
   constructor(deps: DriverDeps, resolver: Resolver) {
     this.#deps = deps;
@@ -148,6 +151,8 @@ export class DockerEndpoints {
       await this.revoke(request);
       const endpoint = endpoints.get(request.EndpointID);
       if (endpoint !== undefined) await this.discard(endpoint);
+      if (endpoints.losses.get(request.EndpointID)?.cause === NETWORK_DENIED)
+        this.#onceDenied.add(request.NetworkID);
       // The mirror, and not the user, disconnects the containers of a removed network.
       const overlay = store.networks.get(request.NetworkID)?.overlay;
       if (overlay === undefined || !networks.isGone(overlay.id)) endpoints.losses.delete(request.EndpointID);
@@ -168,7 +173,7 @@ export class DockerEndpoints {
   async giveUp(network: string, ip: string): Promise<boolean> {
     const endpoint = this.withIp(network, ip);
     if (endpoint === undefined) return true;
-    if (endpoint.isRestored !== true) return false;
+    if (endpoint.isRestored !== true || this.#onceDenied.has(network)) return false;
     await this.discard(endpoint);
     return true;
   }

@@ -132,3 +132,15 @@ void t.test(
     test.strictSame(await names(), ['blue']);
   },
 );
+
+void t.test('a lost network leaves Docker with its last container', async (test) => {
+  const granted = new Set(['blue']);
+  const mayUse = (name: string): boolean => granted.has(name);
+  const { state, names } = scene([definition('blue'), definition('red')], [], { mayUse });
+  test.strictSame(await names(), ['blue']);
+  granted.clear();
+  state.stopped = true;
+  test.strictSame(await names(), ['blue']);
+  state.stopped = false;
+  test.strictSame(await names(), []);
+});
