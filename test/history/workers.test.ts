@@ -101,6 +101,9 @@ await t.test('a worker refuses changes, and names the command for an administrat
   await refuses('networks update red --opt policy=deny', (daemon) =>
     daemon.api(networksApi.update, { policy: 'deny' }, 'red'),
   );
+  await refuses('networks update red --encrypted', (daemon) =>
+    daemon.api(networksApi.update, { encrypted: true }, 'red'),
+  );
   await refuses('networks rm red', (daemon) => daemon.api(networksApi.remove, undefined, 'red'));
   await refuses('policy rm red', ({ ruleCommands }) => ruleCommands.remove('red', false));
   await refuses('policy apply blue FILE', ({ ruleCommands }) => ruleCommands.apply('blue', RULES));
@@ -144,6 +147,7 @@ await t.test('no pool and no command waits for a worker without the network', as
   test.same((await user.ask(a, ipamApi.ranges, undefined, 'blue')).ranges[0]!.cidrs, BLUE.subnets);
   test.same((await user.ask(a, networksApi.update, { policy: 'deny' }, 'blue')).unconfirmed, []);
   test.same((await user.on(a, ({ ruleCommands }) => ruleCommands.apply('blue', RULES))).unconfirmed, []);
+  test.same((await user.ask(a, networksApi.update, { encrypted: true }, 'blue')).unconfirmed, []);
   test.same((await user.ask(a, networksApi.remove, undefined, 'blue')).warnings, []);
 });
 

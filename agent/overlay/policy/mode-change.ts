@@ -30,7 +30,7 @@ import type { KeptRules } from './rule-store.ts';
 
 export interface ModeChangeOptions {
   readonly self: string;
-  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'known' | 'usesOf' | 'strangersTo'>;
+  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'known' | 'usesOf' | 'strangersTo' | 'role'>;
   readonly state: Pick<StateNode, 'interested'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** Whether a host is known to lack the capability. */
@@ -184,8 +184,8 @@ export class ModeChange implements ModeChanges {
 
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
-    const { self, otherHosts, lacks } = this.#options;
-    const hosts = [[self, true] as const, ...otherHosts()];
+    const { self, definitions, lacks } = this.#options;
+    const hosts = [[self, true] as const, ...this.#othersOn(definitions.known(id))];
     const results = await Promise.all(
       hosts.map(
         async ([host, isPresent]) =>
@@ -198,9 +198,9 @@ export class ModeChange implements ModeChanges {
   }
 
   async isAgreed(network: ResolvedNetwork): Promise<boolean> {
-    const { self, otherHosts } = this.#options;
     const version = versionOf(network);
-    const reports = await this.#askPresent([self, ...otherHosts().keys()], network.id, 1);
+    const hosts = [this.#options.self, ...this.#othersOn(network).keys()];
+    const reports = await this.#askPresent(hosts, network.id, 1);
     return reports.every((report) => report?.version === version);
   }
 
@@ -235,6 +235,12 @@ export class ModeChange implements ModeChanges {
       await sleep(REPEAT_MS);
     }
     return false;
+  }
+
+  /** The other hosts that may use the network, each with whether it is present. */
+  #othersOn({ value: { name } }: ResolvedNetwork): Map<string, boolean> {
+    const { definitions, otherHosts } = this.#options;
+    return new Map([...otherHosts()].filter(([host]) => definitions.role.mayUse(name, host)));
   }
 
   #askPresent(hosts: readonly string[], network: string, attempts: number): Promise<(Report | undefined)[]> {
