@@ -44,10 +44,13 @@ async function checkUnencrypted(t: Test, server: Daemon, a: Daemon, b: Daemon): 
       return ((await daemon.status()).drops['router-unencrypted'] ?? 0) > 0;
     });
     await until(`the doctor of ${daemon.host.name} names the network`, WAIT_MS, async () =>
-      (await problemsOf(daemon)).some(({ what }) => what.includes('"plain"')),
+      (await problemsOf(daemon)).some(({ cure }) => cure?.includes('networks update plain --encrypted')),
     );
   }
   t.pass('both sides of the router drop its frames, and their doctors name it');
+  t.match(await a.client('networks', 'update', 'plain', '--encrypted'), { stdout: 'encrypted=true' });
+  await untilAllReach([here!, neighbour!, there]);
+  t.pass('its running containers reach each other once it is encrypted');
 }
 
 netnsTest('hosts behind routers are full members', [...HOME_PROGRAMS, 'dig'], async (t) => {

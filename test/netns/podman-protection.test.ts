@@ -60,6 +60,10 @@ netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
   await api.ask(networksApi.create, { body: { name: 'bleu', encrypted: false } });
   await api.ask(networksApi.remove, { parameters: { name: 'systemd-blue' }, query: {} });
   t.strictSame(await reported(), [], 'one is confirmed, and the other is removed');
+  await create('late');
+  t.match(await reported(), [/"late"/]);
+  await api.ask(networksApi.update, { parameters: { name: 'late' }, body: { encrypted: true } });
+  t.strictSame(await reported(), [], 'a third is encrypted');
 
   const inner = await create('inner', { internal: true });
   for (const [name, { output: network }, lost] of [

@@ -63,6 +63,11 @@ export class OwnRole {
     return onAdministrator(this.#parts, `overlayd networks rm ${spec.name} && ${createCommand(spec)}`);
   }
 
+  /** The sentence that tells how the network of this name gets encrypted. */
+  encryptionAdvice(name: string): string {
+    return onAdministrator(this.#parts, updateCommand(name, { encrypted: true }));
+  }
+
   #grantCommand(name: string): string {
     return grantCommand(this.#parts.self, this.networks, name);
   }

@@ -103,7 +103,9 @@ export class Resolver {
     } = this.#deps;
     role.checkUse(there.name);
     const advice = (): string =>
-      `Or replace the network. ${role.replacementAdvice(this.#specOf(record, there.name))}`;
+      record.options.encrypted === true && !there.encrypted
+        ? `Or encrypt the network. ${role.encryptionAdvice(there.name)}`
+        : `Or replace the network. ${role.replacementAdvice(this.#specOf(record, there.name))}`;
     refuseDifferences(record, there, scope, role.isWorker ? advice : undefined);
   }
 
