@@ -24,7 +24,10 @@ tap.setTimeout(600_000);
 const MESH_PORT = 8080;
 /** Packets around the new MTU, and of the old one. */
 const SIZES = [1_280, 1_418, 1_419, 1_423, 1_450];
-/** Like the systemd service, such a daemon cannot change the MTU of a running container. */
+/**
+ * Like the systemd service, such a daemon cannot change the MTU of a running container. Without the fast
+ * path, it could not reopen the container's TAP either.
+ */
 const RESTRICTED = ['setpriv', '--bounding-set', '-sys_admin', '--inh-caps', '-sys_admin', '--'];
 
 const sweepsTo = (...to: Parameters<typeof connectionsTo>) =>
@@ -56,7 +59,7 @@ for (const mode of withSoak(['on'], ['off'])) {
     const server = await attach(second, 'server', 'blue', { service: 'web', ...echoPublishedAs(MESH_PORT) });
     await startEcho(server.place);
     await second.stop();
-    const restricted = await start(far, RESTRICTED);
+    const restricted = await start(far, mode === 'on' ? RESTRICTED : []);
     for (const host of [near, far, ingress])
       await until(`${host.name} has opened the mesh port`, PATIENCE_MS, async () =>
         (await host.exec(['iptables', '-w', '-t', 'nat', '-S'])).stdout.includes(`--dport ${MESH_PORT}`),
@@ -83,7 +86,7 @@ for (const mode of withSoak(['on'], ['off'])) {
     t.notOk(await showsUnencrypted(far, vni), 'it shows none once the command has returned');
     t.same(await connections.stalled(), []);
     t.match(client.place.ip('link', 'show', 'eth0'), 'mtu 1418');
-    t.match(server.place.ip('link', 'show', 'eth0'), 'mtu 1450');
+    t.match(server.place.ip('link', 'show', 'eth0'), mode === 'on' ? 'mtu 1450' : 'mtu 1418');
     for (const daemon of [first, restricted, third])
       t.notMatch(JSON.stringify(await problemsOf(daemon)), /blue|mtu/i);
 

@@ -99,10 +99,9 @@ export class StoredUses {
   /** The other hosts of the cluster, each with whether its records are in force. */
   hosts(): Map<string, boolean> {
     const present = new Set(this.#others.present());
-    const all = [...present, ...this.#hosts.keys(), ...this.#others.members()];
-    return new Map(
-      all.filter((name) => !this.#others.hasLeft(name)).map((name) => [name, present.has(name)]),
-    );
+    // A member that has left can start again, and then acts on its old records.
+    const others = [...present, ...this.#hosts.keys()].filter((name) => !this.#others.hasLeft(name));
+    return new Map([...others, ...this.#others.members()].map((name) => [name, present.has(name)]));
   }
 
   /** The capabilities that the host had last. */
