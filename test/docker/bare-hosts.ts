@@ -21,6 +21,12 @@ export type HostName = 'a' | 'b';
 const BUILD_PACKAGE = fileURLToPath(new URL('packaging/deb.sh', PROGRAM_ROOT));
 const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp ${findProgram('busybox')} bin &&
   for name in httpd mkdir ping sh sleep wget; do ln -s busybox bin/$name; done && tar -c bin | docker import - busybox`;
+/** Like the official image, this one runs nginx in the foreground with the files of conf.d. */
+export const IMPORT_NGINX = `cd "$(mktemp -d)" && mkdir -p etc/nginx/conf.d run var/lib/nginx var/log/nginx &&
+  cp -L --parents /etc/passwd /etc/group /usr/sbin/nginx $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') . &&
+  echo 'daemon off; events {} http { include /etc/nginx/conf.d/*.conf; }' >etc/nginx/nginx.conf &&
+  echo 'server { listen 80; return 200 "Hello"; }' >etc/nginx/conf.d/default.conf &&
+  chmod 755 . && tar -c . | docker import -c 'CMD ["/usr/sbin/nginx"]' - nginx`;
 /**
  * A host's disk begins as a copy of this machine's. A container image forbids packages to start services,
  * which a real host does not. The package lists and the index of manual pages would only cost time.
@@ -49,10 +55,19 @@ export async function startBareHosts(
   t: Test,
   provide = buildPackage,
 ): Promise<Record<HostName, SystemdHost>> {
+  const start = await bareHostStarter(t, provide);
+  return { a: await start('a'), b: await start('b') };
+}
+
+/** Returns a function that starts a host with this host name. All its hosts share one test bed. */
+export async function bareHostStarter(
+  t: Test,
+  provide = buildPackage,
+): Promise<(name: string) => Promise<SystemdHost>> {
   const { testbed } = testbedFor(t);
   const packages = t.testdir();
   await provide(packages);
-  const start = async (name: HostName): Promise<SystemdHost> => {
+  return async (name) => {
     const units = { 'network-online.target': '', 'docker.service': dockerUnit() };
     const host = await SystemdHost.start(testbed.addHost(), () => units, true);
     t.teardown(() => host.close());
@@ -61,7 +76,6 @@ export async function startBareHosts(
     await shell(host, `nsenter -t 1 -u hostname ${name} && systemctl start docker && ${IMPORT_BUSYBOX}`);
     return host;
   };
-  return { a: await start('a'), b: await start('b') };
 }
 
 /**

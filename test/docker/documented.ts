@@ -20,7 +20,20 @@ export class DocumentedCommands {
 
   /** The text of all code blocks in this language. */
   code(language: string): string {
-    return this.#blocks.flatMap((block) => (block.language === language ? block.text : [])).join('');
+    return this.blocks(language).join('');
+  }
+
+  /** The code blocks in this language, one by one. */
+  blocks(language: string): string[] {
+    return this.#blocks.flatMap((block) => (block.language === language ? block.text : []));
+  }
+
+  /** The lines with a prompt such as `home#`, each with the name of its host. */
+  prompted(): (readonly [host: string, line: string])[] {
+    return Array.from(this.code('').matchAll(/^(\w+)[#$] (.*)/gm), ([, host = '', line = '']) => [
+      host,
+      line,
+    ]);
   }
 
   /** Returns the first remaining command that contains `part`. */

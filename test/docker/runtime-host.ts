@@ -15,6 +15,8 @@ import { signalDaemon } from '../netns/cluster.ts';
 import { findProgram } from '../programs.ts';
 import { DOCKER, Engine, imageArchive } from './engine.ts';
 
+type Runtime = 'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived' | 'openssh' | 'wireguard';
+
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 /** The images that the documents name. A container of them serves its host name over HTTP. */
 const IMAGE_NAMES = ['my-server:latest', 'my-server:1', 'busybox:latest'].map(
@@ -39,14 +41,12 @@ sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 `;
 
 /** The directory into which the test runner has unpacked a runtime (test/runner/tools.ts). */
-export function runtimeDirectory(name: 'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived'): string {
+export function runtimeDirectory(name: Runtime): string {
   return join(ROOT, '.cache', name, 'bin');
 }
 
 /** Why the runtime cannot run; undefined if it can. */
-export function runtimeProblem(
-  name: 'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived',
-): string | undefined {
+export function runtimeProblem(name: Runtime): string | undefined {
   if (existsSync(runtimeDirectory(name))) return undefined;
   const isToolMissing = (name === 'nomad' || name === 'podman3') && findProgram('micromamba') === undefined;
   return isToolMissing

@@ -9,11 +9,13 @@ import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { bareHostsProblem, shell, startBareHosts } from '../docker/bare-hosts.ts';
+import { IMPORT_NGINX, bareHostsProblem, shell, startBareHosts } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
+import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { nft } from '../netns/gateway-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf } from '../netns/homes.ts';
+import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 
 tap.setTimeout(1_200_000);
@@ -22,17 +24,27 @@ const PAGE = 'docs/guides/home.md';
 const TEXT = readFileSync(new URL(PAGE, PROGRAM_ROOT), 'utf8');
 const SERVER_IP = '203.0.113.1';
 const [SERVER_IPV6, CLIENT_IPV6] = ['2001:db8::1', '2001:db8::2'];
-const COMMANDS = Array.from(
-  TEXT.matchAll(/^(server|home|client)[#$] (.*)/gm),
-  ([, name, line = '']) => [name as 'server' | 'home' | 'client', line] as const,
-);
-const PROBLEM = bareHostsProblem() ?? missing([...HOME_PROGRAMS, 'curl', 'nginx', 'openssl']);
+const commandsOf = (heading: string) => new DocumentedCommands(PAGE, heading).prompted();
+const COMMANDS = ['Connect the hosts', 'Create a network', 'Start the application'].flatMap(commandsOf);
+const PHONES = 'Connect phones and laptops';
+const PROBLEM =
+  bareHostsProblem() ??
+  missing([...HOME_PROGRAMS, 'curl', 'dig', 'nginx', 'openssl']) ??
+  runtimeProblem('wireguard');
 
-/** Like the official image, this one runs nginx in the foreground with the files of conf.d. */
-const IMPORT_NGINX = `cd "$(mktemp -d)" && mkdir -p etc/nginx run var/lib/nginx var/log/nginx &&
-  cp -L --parents /etc/passwd /etc/group /usr/sbin/nginx $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') . &&
-  echo 'daemon off; events {} http { include /etc/nginx/conf.d/*.conf; }' >etc/nginx/nginx.conf &&
-  chmod 755 . && tar -c . | docker import -c 'CMD ["/usr/sbin/nginx"]' - nginx`;
+/**
+ * Tests have no registry, so the base image of the guide's Dockerfile is made here. It has the programs of
+ * the packages already, and an apt-get that does nothing.
+ */
+const IMPORT_DEBIAN = `cd "$(mktemp -d)" && mkdir -p bin usr/bin run tmp var && ln -s /run var/run &&
+  unpacked=${runtimeDirectory('wireguard')}/../unpacked && libraries=$(echo $unpacked/usr/lib/*-linux-gnu) &&
+  cp -L $unpacked/usr/bin/wg $unpacked/usr/bin/wg-quick $unpacked/usr/bin/wireguard-go $unpacked/usr/sbin/dnsmasq \\
+    $(command -v bash) $(command -v busybox) $(command -v ip) $(command -v iptables) bin &&
+  for library in $(for each in bin/*; do LD_LIBRARY_PATH=$libraries ldd $each; done 2>&1 | grep -o '/[^ ]*\\.so[^ ]*' | sort -u); do
+    install -D $library .\${library#$unpacked}; done &&
+  cp -rL --parents /etc/passwd /etc/group /usr/lib/*-linux-gnu/xtables . &&
+  for name in $(busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done &&
+  printf '#!/bin/sh\\n' >bin/apt-get && chmod 755 . bin/apt-get && tar -c . | docker import - debian:stable-slim`;
 
 rootTest('a server with Docker and a public address', PROBLEM, (t) => followGuide(t, false));
 rootTest('a server without Docker behind 1:1 NAT', PROBLEM, (t) => followGuide(t, true));
@@ -42,7 +54,7 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   const { testbed } = server.host;
   const house = await Home.create(testbed, { hasRandomPorts: true });
   house.plugIn(home.host, 10);
-  const serverIp = isInCloud ? await placeInCloud(server.host) : publicIpOf(makePublic(server.host));
+  let serverIp = isInCloud ? await placeInCloud(server.host) : publicIpOf(makePublic(server.host));
   if (isInCloud) await shell(server, 'systemctl stop docker && rm -f /run/docker.sock');
   await openOnlyDocumentedPorts(server.host);
   const client = await addServer(testbed);
@@ -51,7 +63,7 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   const config = new DocumentedCommands(PAGE, 'Start the application').code('nginx');
   writeFileSync(join(home.directory, 'site/default.conf'), config);
 
-  const hosts = { server, home };
+  const hosts: Record<string, SystemdHost> = { server, home };
   const visit = async (address = serverIp): Promise<string> => {
     const line = COMMANDS.find(([name]) => name === 'client')![1].replace(SERVER_IP, address);
     return (await client.exec(['sh', '-c', `${line} -s -m 3`])).stdout;
@@ -65,7 +77,7 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
     const isInit = line.startsWith('overlayd init');
     const command = isInit && isInCloud ? inlineCommand('init --encrypted --advertise-addr') : line;
     const filled = command.replace('ovd1.…', token).replace(SERVER_IP, serverIp);
-    const output = await shell(hosts[name], `{ ${filled}; } 2>&1`);
+    const output = await shell(hosts[name]!, `{ ${filled}; } 2>&1`);
     if (isInit) token = tokenIn(output);
     if (line.startsWith('overlayd')) t.comment(`${name}# ${command}\n${output}`);
   }
@@ -86,6 +98,23 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
     t.match(output, /exit code 0$/m, `the doctor finds no error on the host ${name}`);
   }
 
+  await connectPhone(t, home, client, serverIp);
+  if (!isInCloud) {
+    const resolveTo = (ip: string): Promise<string> =>
+      shell(home, `echo '${ip} srv.example.org' >/etc/hosts`);
+    await shell(server, `echo '${serverIp} srv.example.org' >/etc/hosts`);
+    const printed = await shell(server, inlineCommand('invite --addr'));
+    await resolveTo(serverIp);
+    for (const [name, line] of commandsOf('Give the server a DNS name')) await shell(hosts[name]!, line);
+    const configured = await shell(home, 'tail -n 1 /etc/overlayd/overlayd.yaml');
+    t.match(printed, `  ${configured}`, 'invite prints the line of the guide');
+    serverIp = '198.51.100.201';
+    makePublic(server.host, serverIp);
+    await resolveTo(serverIp);
+    await until('the home follows the name', 3 * WAIT_MS, async () => (await visit()).startsWith('Hello'));
+    t.pass('the application answers at the new address of the server');
+  }
+
   await house.changePublicIp('198.51.100.200');
   await untilGreeted('the application answers after the home has got another address');
   t.pass('the application answers after the home has got another address');
@@ -93,6 +122,53 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   await shell(home, inlineCommand('services unpublish'));
   await until('the port is closed', WAIT_MS, async () => (await visit()) === '');
   t.pass('the port is closed again');
+}
+
+/** The phone is a host of the internet that runs wireguard-go with the guide's file. */
+async function connectPhone(t: Test, home: SystemdHost, phone: Host, serverIp: string): Promise<void> {
+  const section = new DocumentedCommands(PAGE, PHONES);
+  let [ofContainer = '', ofPhone = ''] = section.blocks('ini');
+  await shell(home, `mkdir vpn && ${IMPORT_DEBIAN}`);
+  writeFileSync(join(home.directory, 'vpn/Dockerfile'), section.code('dockerfile'));
+  for (const [, line] of section.prompted()) {
+    const output = await shell(home, line);
+    for (const [, name = '', secret, key] of output.matchAll(/^(vpn|phone) (\S+) (\S+)$/gm)) {
+      const fill = (text: string): string =>
+        text
+          .replace(`${name.toUpperCase()}-PRIVATE-KEY`, secret!)
+          .replace(`${name.toUpperCase()}-PUBLIC-KEY`, key!);
+      [ofContainer, ofPhone] = [fill(ofContainer), fill(ofPhone)];
+      writeFileSync(join(home.directory, 'vpn/wg0.conf'), ofContainer, { mode: 0o600 });
+    }
+  }
+  const file = join(phone.scratch, 'wg0.conf');
+  writeFileSync(file, ofPhone.replace(SERVER_IP, serverIp), { mode: 0o600 });
+  const valueOf = (key: string): string => new RegExp(`^${key} = (.*)`, 'm').exec(ofPhone)![1]!;
+  // wg-quick would change this machine's resolver, and wireguard-go keeps its socket in /run.
+  const script = `set -e; PATH=${runtimeDirectory('wireguard')}:$PATH; mount -t tmpfs tmpfs /run
+    wireguard-go -f wg0 & until [ -S /run/wireguard/wg0.sock ]; do sleep 0.1; done
+    wg-quick strip ${file} | wg setconf wg0 /dev/stdin
+    ip address add ${valueOf('Address')} dev wg0; ip link set wg0 up mtu ${valueOf('MTU')}
+    for subnet in ${valueOf('AllowedIPs').replaceAll(',', '')}; do ip route add $subnet dev wg0; done; wait`;
+  const app = phone.spawn(['unshare', '--mount', '--pid', '--fork', '--kill-child', 'sh', '-c', script]);
+  t.teardown(() => app.stop('SIGKILL'));
+
+  const open = async (name: string, pattern: RegExp): Promise<void> => {
+    let seen = '';
+    const lookup = `dig +short +time=2 +tries=1 @${valueOf('DNS')} ${name}`;
+    const visit = `ip=$(${lookup}); echo $ip; curl -ks -m 3 --resolve ${name}:443:$ip https://${name}/`;
+    await until(`the phone opens ${name}`, WAIT_MS, async () =>
+      pattern.test((seen = (await phone.exec(['sh', '-c', visit])).stdout)),
+    ).catch(async () => t.comment(app.log(), await shell(home, 'docker logs vpn 2>&1')));
+    t.match(seen, pattern, `the phone opens ${name}`);
+  };
+  await open(/`https:\/\/(\w+\.web)\/`/.exec(TEXT)![1]!, /^10\.80\.\S+\nHello, 10\.80\./);
+  await shell(
+    home,
+    'docker run -d --network web -l overlayd.service=shop -v "$PWD/site:/etc/nginx/conf.d:ro" nginx',
+  );
+  await open('shop.web', /^2[45]\d\.\S+\nHello, 10\.80\./);
+  await open('tasks.shop.web', /^10\.80\.\S+\nHello, 10\.80\./);
 }
 
 /** A command that the guide gives in its text. */
@@ -112,9 +188,9 @@ async function placeInCloud(host: Host): Promise<string> {
 
 /** Like a security group, the rules also apply to forwarded packets. */
 async function openOnlyDocumentedPorts(host: Host): Promise<void> {
-  const sentence = /^In the server's firewall.*/m.exec(TEXT)?.[0] ?? '';
+  const sentences = TEXT.match(/^.*in the server's firewall[ ,].*/gim) ?? [];
   const rules = Array.from(
-    sentence.matchAll(/(TCP|UDP) (\d+)/g),
+    sentences.join().matchAll(/(TCP|UDP) (\d+)/g),
     ([, protocol = '', port]) => `${protocol.toLowerCase()} dport ${port} accept;`,
   );
   await nft(

@@ -5,7 +5,7 @@
 import type { UplinkStatus } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { isUp } from '../../../proto/swim/peer.ts';
+import { isSameAddress, isUp } from '../../../proto/swim/peer.ts';
 import { SourcePortSearch } from '../../../proto/tunnel/source-port.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { CUT_OFF, hostDown, uplinkUnsteady } from '../../platform/base/causes.ts';
@@ -28,6 +28,8 @@ import type { Problem } from './public-address.ts';
 
 /** The time that `join` gives the first uplink and the first encrypted session. */
 const CONNECT_MS = 15_000;
+/** Gossip keeps a name at its former address until the host there has been dead for 30 s. */
+const MOVE_MS = 60_000;
 /** The doctor reports an uplink that was lost this often in a row. */
 const LOSSES_MIN = 2;
 /** The interval at which a host without a server looks for one at the addresses of its seeds. */
@@ -71,6 +73,10 @@ export class HomeRouter implements Feature {
       (gossip.addressMap.isMutual(addr.ip) &&
         links.echo.status().some(({ peer, state }) => peer === host && state === 'open'));
     const works = (): boolean => open().some(answers);
+    const hasMoved = ({ host, addr }: UplinkStatus): boolean =>
+      !isSameAddress(gossip.swim.member(host)?.addr ?? addr, addr);
+    if (cluster.node.uplinks().some(hasMoved))
+      await waitUntil(MOVE_MS, () => works() || open().some(({ host }) => isUp(gossip.swim.member(host))));
     await waitUntil(CONNECT_MS, works);
     if (works()) return this.#unsteady(LOSSES_MIN)[0];
     const [unsteady] = this.#unsteady(1);
