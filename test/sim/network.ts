@@ -231,8 +231,8 @@ export class SimNetwork {
     to: Address,
   ): { source: Address; to: Address; translation?: Translation } {
     if (this.#routers.size === 0) return { source: from, to };
-    const end = protocol === 'tcp' ? this.forwardedPorts.get(`${to.ip} ${to.port}`) : undefined;
-    if (end !== undefined) return { source: { ...from, ip: splitInside(end.ip).ip }, to: end };
+    const target = protocol === 'tcp' ? this.forwardedPorts.get(`${to.ip} ${to.port}`) : undefined;
+    if (target !== undefined) return { source: { ...from, ip: splitInside(target.ip).ip }, to: target };
     const own = splitInside(from.ip);
     const router = this.#routers.get(own.router ?? '');
     if (router !== undefined && this.#listeners.has(router.inside(to.ip)))

@@ -123,7 +123,7 @@ export class HomeRouter implements Feature {
     this.#unwatch();
   }
 
-  /** Gossip alone does not find a server that has another name too, or the outdated gossip key of a backup. */
+  /** Gossip alone does not find a server that has a new name too, or the old gossip key of a backup. */
   async #seek(addresses: readonly Address[]): Promise<void> {
     const { node } = this.#parts.cluster;
     await Promise.all(

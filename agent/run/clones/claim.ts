@@ -28,7 +28,7 @@ import { stateDirectoryError, syncDirectory } from '../../platform/store/disk.ts
 import { StateFile } from '../../platform/store/state-file.ts';
 import { UnderlayFile } from '../../platform/store/underlay-file.ts';
 import { HOST_FILES, SHARED_FILES } from './copied-state.ts';
-import { ORIGIN_FILE, machineOf, readOrigin } from './origin-file.ts';
+import { ORIGIN_FILE, isSameMachine, machineOf, readOrigin } from './origin-file.ts';
 
 export function claimStateCommand(context: CliContext): Command {
   return clientVerb('claim-state', 'let this machine replace the one that wrote the state directory', [
@@ -61,8 +61,8 @@ export function claimStateCommand(context: CliContext): Command {
 }
 
 /** Call while no daemon uses the directory. Returns the name of the replaced host. Throws OverlaydError. */
-export function claimState(stateDir: string, advertiseOption?: string): string {
-  const copy = new ClusterFile(stateDir).read()?.membership ? undefined : copiedMembership(stateDir);
+export function claimState(stateDir: string, option?: string): string {
+  const copy = hasOwnCluster(stateDir) ? undefined : copiedMembership(stateDir);
   const source = copy?.path ?? stateDir;
   const origin = readOrigin(source);
   if (origin === undefined || !existsSync(join(source, 'identity')))
@@ -72,8 +72,8 @@ export function claimState(stateDir: string, advertiseOption?: string): string {
   try {
     if (copy !== undefined) putBack(copy.path, stateDir);
     new StateFile(stateDir, ORIGIN_FILE).write({ ...origin, machine: machineOf(stateDir), isClaimed: true });
-    if (advertiseOption !== undefined) {
-      new AddressFile(stateDir).write({ option: advertiseOption });
+    if (option !== undefined) {
+      new AddressFile(stateDir).write({ option });
       new UnderlayFile(stateDir).remove();
     }
     if (copy === undefined) return origin.node;
@@ -86,7 +86,21 @@ export function claimState(stateDir: string, advertiseOption?: string): string {
   }
 }
 
+/** A cluster that began on this machine and has no other host may come from a copied `init: true`. */
+function hasOwnCluster(stateDir: string): boolean {
+  const membership = new ClusterFile(stateDir).read()?.membership;
+  if (membership === undefined) return false;
+  if (membership.admissions.length > 1 || membership.checkpoint !== undefined) return true;
+  const origin = readOrigin(stateDir);
+  return (
+    origin === undefined || origin.isClaimed === true || !isSameMachine(origin.machine, machineOf(stateDir))
+  );
+}
+
 function putBack(aside: string, stateDir: string): void {
+  // The members send the gossip keys again.
+  new ClusterFile(stateDir).write({});
+  rmSync(join(stateDir, 'cluster-keys.json'), { force: true });
   for (const name of [...SHARED_FILES, ...HOST_FILES]) {
     const [from, to] = [join(aside, name), join(stateDir, name)];
     rmSync(to, { recursive: true, force: true });

@@ -102,7 +102,7 @@ function priorityLine({ priority }: Status): string[] {
 }
 
 /**
- * Why the host is not ready. A revoked host has a separate line, and so have the fixes for a Node and for a router.
+ * Why the host is not ready. A revocation, a Node's problem and a lost server have their own lines.
  */
 function notReadyLine({ ready, notReady, kubernetes, cluster, advice }: Status): string[] {
   if (ready || notReady === undefined || notReady === 'revoked') return [];

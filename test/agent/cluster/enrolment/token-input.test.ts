@@ -200,7 +200,7 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
 });
 
 /** The output of `invite` on the host "a". `serverState` is that of the only member with a public address. */
-async function printed(
+async function invited(
   ip: string,
   issuers: string[],
   serverState = 'alive',
@@ -227,19 +227,19 @@ async function printed(
 }
 
 void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
-  t.match(await printed('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);
-  t.notMatch(await printed('127.130.0.1', ['a', 'server']), 'LAN');
-  t.notMatch(await printed('192.0.2.1', ['a']), 'LAN');
+  t.match(await invited('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);
+  t.notMatch(await invited('127.130.0.1', ['a', 'server']), 'LAN');
+  t.notMatch(await invited('192.0.2.1', ['a']), 'LAN');
 });
 
 void tap.test(
   'invite names the procedure for a lost server, and for a state that was set aside',
   async (t) => {
     t.match(
-      await printed('127.130.0.1', ['a'], 'dead'),
+      await invited('127.130.0.1', ['a'], 'dead'),
       /"Replace the only server".*Do not .*"leave --forget"/,
     );
-    await t.rejects(printed('192.0.2.1', [], 'alive', 'server'), {
+    await t.rejects(invited('192.0.2.1', [], 'alive', 'server'), {
       code: 'OVL_NOT_MEMBER',
       hint: /replaces "server".*claim-state/,
     });

@@ -8,6 +8,8 @@ import { explainAbsence } from '../../../../agent/inspect/doctor/absent-daemon.t
 import { examine } from '../../../../agent/inspect/doctor/examine.ts';
 import { judgeUnits } from '../../../../agent/inspect/doctor/unit-checks.ts';
 import { checkPeers } from '../../../../agent/inspect/status/peer-checks.ts';
+import type { PeerFacts } from '../../../../agent/inspect/status/peer-checks.ts';
+import type { Peer } from '../../../../agent/inspect/status/schemas.ts';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import { CAUSE, fold, foldWorstFirst, withCauses } from '../../../../agent/platform/base/causes.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
@@ -54,16 +56,21 @@ void tap.test('a finding folds under the first of its possible causes that is re
   t.equal(fold([a, ...limited([...many, named('other')])]).length, 2);
 });
 
-function peersDown(...names: string[]): Finding[] {
+const deadPeer = (name: string): Peer => ({
+  name,
+  addr: '192.0.2.2',
+  state: 'dead',
+  sealed: false,
+  networks: [],
+  downSince: 'noon',
+});
+
+const peersDown = (...names: string[]): Finding[] => findingsOf(names.map(deadPeer));
+
+function findingsOf(peers: readonly Peer[], router?: PeerFacts['router']): Finding[] {
   return checkPeers({
-    peers: names.map((name) => ({
-      name,
-      addr: '192.0.2.2',
-      state: 'dead',
-      sealed: false,
-      networks: [],
-      downSince: 'noon',
-    })),
+    peers,
+    router,
     echoes: [],
     tcpOnly: [],
     encrypted: new Set(),
@@ -85,6 +92,23 @@ void tap.test('a host that reaches none of several peers is not told to remove t
     [CAUSE.alone],
   );
   t.notMatch(JSON.stringify(withCauses(all)), /peers rm/);
+});
+
+void tap.test('each side of a router names the procedure for a moved or lost server', async (t) => {
+  const fixes = (peers: readonly Peer[], router?: PeerFacts['router']): string =>
+    fold([notReadyFinding('alone'), ...findingsOf(peers, router)])
+      .map(({ cause }) => cause.cure)
+      .join('\n');
+  const [server, home] = [deadPeer('server'), { ...deadPeer('home'), behindRouter: true }];
+  const atHome = { hasRelay: false };
+  const lost =
+    /^If the server is only down.*"overlayd join ADDRESS".*"Replace the only server".*"leave --forget".*$/;
+  t.match(fixes([server, home], atHome), lost);
+  t.match(fixes([home], atHome), lost, 'a server that has left is not listed');
+  t.notMatch(fixes([server, { ...deadPeer('second'), state: 'alive' }], atHome), 'only server');
+  t.match(fixes([home]), /^If this host has a new address.*"Move a host".*$/);
+  t.match(fixes([home, { ...home, name: 'cabin' }]), /Remove no host.*"Move a host"/);
+  t.notMatch(fixes([home, { ...home, name: 'cabin', state: 'alive' }]), 'Move a host');
 });
 
 void tap.test('the doctor prints and counts a cause once, and JSON keeps every finding', async (t) => {

@@ -237,6 +237,17 @@ void t.test('a claim brings back the state of a member that was set aside', asyn
   test.ok(existsSync(join(dir, 'ranges', 'a.json')));
   test.notOk(existsSync(join(dir, 'copied-from-a')));
   test.match(readFileSync(join(dir, 'address.json'), 'utf8'), '192.0.2.2');
+
+  for (const admissions of [['founder'], ['founder', 'other']]) {
+    const clone = copied(test, original);
+    const own = await start(clone, 'b');
+    new ClusterFile(clone).write({ membership: { ...membership, id: 'cd', admissions } });
+    const moved = copied(test, clone);
+    test.equal(claimState(moved), 'b', 'a clone with a cluster of its own can move too');
+    claimState(clone);
+    const expected = admissions.length === 1 ? key : own;
+    test.equal(await start(clone, 'b'), expected, 'only a cluster without other hosts gives way');
+  }
 });
 
 void t.test('state of earlier versions, which does not name its machine', async (test) => {
