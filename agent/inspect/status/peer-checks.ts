@@ -114,7 +114,7 @@ function checkAlone(facts: PeerFacts, separation: string | undefined): Finding[]
 
 const NO_SERVER: Finding = {
   check: 'router',
-  id: CAUSE.anyHostDown,
+  id: CAUSE.noServer,
   severity: 'warn',
   what: 'this host is behind a router, and no member with a public address is up',
   cure: NO_SERVER_FIX,

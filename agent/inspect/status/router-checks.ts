@@ -90,7 +90,7 @@ export function checkMissingRelay(peers: readonly Peer[]): Finding[] {
       check: 'router',
       severity: 'error',
       id: CAUSE.noRelay,
-      possibleCauses: [...CUT_OFF, ...reachable.map(({ name }) => hostDown(name))],
+      possibleCauses: [...CUT_OFF, CAUSE.noServer, ...reachable.map(({ name }) => hostDown(name))],
       what: `no member relays between this host and the hosts behind other routers (${listed(names.sort(), NAMES_SHOWN)}), so no traffic passes`,
       cure: NO_RELAY_FIX,
     },

@@ -32,6 +32,8 @@ export const CAUSE = {
   anyDataPort: 'data-port',
   /** As a possible cause, this matches every ID from `hostDown`. */
   anyHostDown: 'host-down',
+  /** This host is behind a router, and lists no member with a public address. It matches `anyHostDown`. */
+  noServer: 'host-down/',
   /** No daemon runs, and neither `init` nor `join` has been run. */
   newHost: 'new-host',
   /** The configuration is invalid, or a port is taken. */
