@@ -280,6 +280,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         "Open that member's TCP 7946 and UDP 4789 to all sources.",
       ],
       [
+        'The only server of hosts at home has moved, or is lost.',
+        '[Move](cluster.md#move-a-host) or [replace](cluster.md#replace-the-only-server) it. Do not create a new cluster.',
+      ],
+      [
         'The connection from a host at home opens, but is lost within seconds (finding `address`).',
         "Lower the MTU of the host's interface, or turn on MSS clamping in the router.",
       ],
