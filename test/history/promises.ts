@@ -154,6 +154,8 @@ export class Promises {
     const members = author.daemon?.cluster.node.members();
     for (const { nodeName, name, daemon } of this.#world.hosts) {
       if (members?.has(nodeName) !== true || unconfirmed.includes(nodeName)) continue;
+      // The command waits for no worker that may not use the network.
+      if (!author.daemon!.networks.open.definitions.role.mayUse(network.name, nodeName)) continue;
       const found = daemon?.networks.open.definitions.find(network.id);
       if (found?.encrypted !== true || sendsUnencrypted(daemon!, found.vni))
         throw new Broken('encrypted', `${author.name} claims that ${name} encrypts ${network.name}`);
