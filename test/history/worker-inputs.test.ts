@@ -14,6 +14,7 @@ import { TABLE } from '../../proto/state/interface.ts';
 import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
 import { encodeInterest, interestKey } from '../../proto/state/values/interest.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { ignoreOwnRole } from '../lax-worker.ts';
 import type { Daemon, Host } from './host.ts';
 import { Operator } from './operator.ts';
 import { current } from './process.ts';
@@ -130,9 +131,7 @@ async function scene(test: Test, isWorker: boolean) {
   const sender = await add('m', isWorker);
   const { id: tokenId } = await operator.ask(a, clusterApi.invite, {});
   await operator.wait(5);
-  const { identities } = sender.daemon!.state;
-  const networksOf = identities.networksOf.bind(identities);
-  identities.networksOf = (name) => (name === 'm' ? undefined : networksOf(name));
+  ignoreOwnRole('m', sender.daemon!.state.identities);
   return { operator, a, sender, tokenId };
 }
 

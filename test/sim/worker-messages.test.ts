@@ -8,16 +8,12 @@ import { voteRecord } from '../../proto/enrolment/checkpoints.ts';
 import { toHex } from '../../proto/bytes.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';
+import { ignoreOwnRole } from '../lax-worker.ts';
 import type { ClosedHost } from './closed-host.ts';
 import { EphemeralFleet } from './ephemeral-fleet.ts';
 import { withRemovedHosts } from './old-history.ts';
 
 const YEAR_MS = 365 * 24 * 3_600_000;
-
-function ignoreOwnRole({ state: { identities }, name }: ClosedHost): void {
-  const networksOf = identities.networksOf.bind(identities);
-  identities.networksOf = (host) => (host === name ? undefined : networksOf(host));
-}
 
 /** The administrators a and b, and the sender m. */
 function scene(isWorker: boolean) {
@@ -30,7 +26,7 @@ function scene(isWorker: boolean) {
   };
   const m = add('m');
   if (!fleet.together([a, b, m])) throw new Error('the cluster did not form');
-  ignoreOwnRole(m);
+  ignoreOwnRole(m.name, m.state.identities);
   const sync = (from: ClosedHost, { name }: ClosedHost): void => {
     fleet.sim.run(1_500);
     from.do((enrolment, now) => enrolment.sync(now, { name }));

@@ -83,7 +83,7 @@ export function describeJoin(
     invitation: tokenId,
     code: 'OVL_ISSUER_UNREACHABLE',
     error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
-    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral.' : ''}`,
+    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral --worker.' : ''}`,
   };
 }
 

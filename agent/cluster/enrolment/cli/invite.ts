@@ -37,9 +37,9 @@ export function inviteCommand(context: CliContext): Command {
   const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
     'overlayd invite                         for one host, within an hour',
     'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
-    'overlayd invite --reusable --ephemeral  for an autoscaling group',
     'overlayd invite --replace host-c        for a host that was reinstalled',
     'overlayd invite --worker --networks web for a host that cannot change the cluster',
+    'overlayd invite --worker --reusable --ephemeral    for an autoscaling group',
     'overlayd invite ls',
   ])
     .option('--ttl <TIME>', 'how long the token is valid, at most 90d (default: 1h)', parseDuration)
