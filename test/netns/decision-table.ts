@@ -9,6 +9,7 @@ import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
+import { statusApi } from '../../agent/inspect/status/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
@@ -132,6 +133,24 @@ const invitationIs =
       (each) => each.id === memoryOf(bed)['id'] && each.state === state,
     );
 
+/** Adds a host with the other role first. */
+const roleChange = (name: string, role: 'admin' | 'worker'): Decision => ({
+  command: role === 'worker' ? 'peers demote' : 'peers promote',
+  route: clusterApi.setRole,
+  prepare: async (bed) => {
+    const body = { worker: role === 'admin' };
+    const { token } = await apiOf(bed.others[0]!).ask(clusterApi.invite, { body });
+    await bed.add('--node-name', name, '--join', token);
+    await bed.eventually('the subject knows the host', async () => roleOf(apiOf(bed.subject), name));
+  },
+  run: (api) => api.ask(clusterApi.setRole, { body: { name, role } }),
+  holds: async (api) => (await roleOf(api, name)) === role,
+});
+
+async function roleOf(api: ApiClient, host: string): Promise<string | undefined> {
+  return (await api.ask(statusApi.peers)).find(({ name }) => name === host)?.role;
+}
+
 export const MEMBERSHIP: readonly Decision[] = [
   {
     command: 'init',
@@ -184,6 +203,8 @@ export const MEMBERSHIP: readonly Decision[] = [
       ),
     needsPeers: true,
   },
+  roleChange('server', 'worker'),
+  roleChange('instance', 'admin'),
 ];
 
 const keyOf = (seed: string): string => createHash('sha256').update(seed).digest('base64');
