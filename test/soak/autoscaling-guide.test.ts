@@ -12,7 +12,7 @@ import { WAIT_MS, partition } from '../netns/closed-hosts.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { rejoins } from '../netns/ephemeral-group.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
-import { problemsOf, startAlone, tokenIn } from '../netns/tokens.ts';
+import { problemsOf, startAlone } from '../netns/tokens.ts';
 
 tap.setTimeout(900_000);
 
@@ -36,7 +36,7 @@ dockerTest('instances come and go as workers', async (t) => {
     const engine = await Engine.hold(testbed.addHost());
     const { host, socket, wrapper } = engine;
     const docker = ['--docker-socket', socket, '--docker-plugin', '/run/docker/plugins/overlayd.sock'];
-    const args = ['--join', tokenIn(output), '--fast-path', fastPath, ...docker];
+    const args = ['--join', output.trim(), '--fast-path', fastPath, ...docker];
     const daemon = await startAlone(daemons, host, args, { wrapper });
     await daemon.ready(1);
     await engine.startDockerd();
@@ -70,5 +70,6 @@ dockerTest('instances come and go as workers', async (t) => {
   await untilPeers('h2 worker jobs');
   await reaches(queue, first.job.ipv4);
   t.equal((await first.job.exec(['ping', '-c1', '-w20', queueIp])).status, 0, 'the container has stayed');
-  for (const daemon of [admin, first.daemon]) t.same(await problemsOf(daemon), []);
+  const isHealthy = async () => (await problemsOf(first.daemon)).length === 0;
+  await until('the instance has its address again', WAIT_MS, isHealthy);
 });

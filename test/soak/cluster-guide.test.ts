@@ -66,6 +66,7 @@ class Cluster {
     await shell(homes[0], IMPORT_NGINX);
     await cluster.onceReady(homes[0], 'docker run -d --name site --network web nginx');
     await shell(homes[0], 'overlayd services publish site 80:80');
+    await shell(homes[0], 'overlayd peers demote server --networks web');
     return cluster;
   }
 
@@ -204,27 +205,32 @@ rootTest('the procedures of the guide keep a cluster with hosts at home working'
     (line.startsWith('overlayd join') ? homes : home);
   await cluster.check('at the start', 'server');
 
-  await cluster.reinstall(cluster.server, 'new');
-  await cluster.reinstall(cluster.spare, 'server');
-  await cluster.untilSays(
-    home,
-    ['doctor', 'status', 'invite'],
-    /"Replace the only server".*"leave --forget"/,
-  );
-  await cluster.follow('Replace the only server', byPrompt);
-  cluster.swapServers();
-  await cluster.check('after the replacement', 'server');
+  // A worker keeps its name when it moves. The last server stays an administrator, which can rename itself.
+  for (const role of ['worker', 'administrator']) {
+    const isWorker = role === 'worker';
+    await cluster.reinstall(cluster.server, 'new');
+    await cluster.reinstall(cluster.spare, 'server');
+    const advice = /"Replace the only server".*"leave --forget"/;
+    await cluster.untilSays(home, ['doctor', 'status', 'invite'], advice);
+    await cluster.follow('Replace the only server', (prompt, line) =>
+      line.includes('demote') && !isWorker ? [] : byPrompt(prompt, line),
+    );
+    cluster.swapServers();
+    await cluster.check(`after the replacement with the ${role}`, 'server');
 
-  await cluster.follow('Back up a host', byPrompt);
-  const backup = readFileSync(join(cluster.server.directory, 'overlayd.tgz'));
-  await shell(cluster.server, 'docker ps -q | xargs docker rm -f');
-  await cluster.follow('Restore a host', byPrompt);
-  await cluster.check('after the restore', 'server');
+    await cluster.follow('Back up a host', byPrompt);
+    await shell(cluster.server, 'docker ps -q | xargs docker rm -f');
+    await cluster.follow('Restore a host', byPrompt);
+    await cluster.check(`after the restore of the ${role}`, 'server');
 
-  await shell(cluster.server, 'docker ps -q | xargs docker rm -f');
-  await cluster.follow('Move a host', byPrompt);
-  cluster.swapServers();
-  await cluster.check('after the move under another name', 'new');
+    await shell(cluster.server, 'docker ps -q | xargs docker rm -f');
+    if (isWorker) await shell(cluster.server, "echo 'node-name: server' >>/etc/overlayd/overlayd.yaml");
+    await cluster.follow('Move a host', byPrompt);
+    cluster.swapServers();
+    await cluster.check(`after the move of the ${role}`, isWorker ? 'server' : 'new');
+    t.equal(/is a worker/.test(await outputOf(cluster.server, 'overlayd status')), isWorker);
+  }
+  const backup = readFileSync(join(cluster.spare.directory, 'overlayd.tgz'));
 
   await cluster.follow('Rename a host', byPrompt);
   await cluster.check('after the renaming', 'gate');

@@ -9,7 +9,7 @@ import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { IMPORT_NGINX, bareHostsProblem, shell, startBareHosts } from '../docker/bare-hosts.ts';
+import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, shell } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
 import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { nft } from '../netns/gateway-host.ts';
@@ -27,9 +27,21 @@ const [SERVER_IPV6, CLIENT_IPV6] = ['2001:db8::1', '2001:db8::2'];
 const commandsOf = (heading: string) => new DocumentedCommands(PAGE, heading).prompted();
 const COMMANDS = ['Connect the hosts', 'Create a network', 'Start the application'].flatMap(commandsOf);
 const PHONES = 'Connect phones and laptops';
+const DATABASE = `services:
+  db:
+    image: busybox
+    command: sh -c 'echo rows >index.html && exec httpd -f'
+    networks: [data]
+  client:
+    image: busybox
+    command: busybox timeout 3 wget -qO- http://db/
+    networks: [data]
+networks:
+  data: { name: data, driver: overlayd, ipam: { driver: overlayd } }
+`;
 const PROBLEM =
   bareHostsProblem() ??
-  missing([...HOME_PROGRAMS, 'curl', 'dig', 'nginx', 'openssl']) ??
+  missing([...HOME_PROGRAMS, 'curl', 'dig', 'docker-compose', 'nginx', 'openssl']) ??
   runtimeProblem('wireguard');
 
 /**
@@ -50,10 +62,12 @@ rootTest('a server with Docker and a public address', PROBLEM, (t) => followGuid
 rootTest('a server without Docker behind 1:1 NAT', PROBLEM, (t) => followGuide(t, true));
 
 async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
-  const { a: server, b: home } = await startBareHosts(t);
+  const start = await bareHostStarter(t);
+  const [server, home, cabin] = [await start('server'), await start('home'), await start('cabin')];
   const { testbed } = server.host;
   const house = await Home.create(testbed, { hasRandomPorts: true });
   house.plugIn(home.host, 10);
+  (await Home.create(testbed, { hasRandomPorts: true })).plugIn(cabin.host, 10);
   let serverIp = isInCloud ? await placeInCloud(server.host) : publicIpOf(makePublic(server.host));
   if (isInCloud) await shell(server, 'systemctl stop docker && rm -f /run/docker.sock');
   await openOnlyDocumentedPorts(server.host);
@@ -63,7 +77,7 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   const config = new DocumentedCommands(PAGE, 'Start the application').code('nginx');
   writeFileSync(join(home.directory, 'site/default.conf'), config);
 
-  const hosts: Record<string, SystemdHost> = { server, home };
+  const hosts: Record<string, SystemdHost> = { server, home, cabin };
   const visit = async (address = serverIp): Promise<string> => {
     const line = COMMANDS.find(([name]) => name === 'client')![1].replace(SERVER_IP, address);
     return (await client.exec(['sh', '-c', `${line} -s -m 3`])).stdout;
@@ -71,16 +85,20 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   const untilGreeted = (what: string): Promise<unknown> =>
     until(what, WAIT_MS, async () => (await visit()) === `Hello, ${publicIpOf(client)}\n`);
 
-  let token = '';
-  for (const [name, line] of COMMANDS) {
-    if (name === 'client') continue;
-    const isInit = line.startsWith('overlayd init');
-    const command = isInit && isInCloud ? inlineCommand('init --encrypted --advertise-addr') : line;
-    const filled = command.replace('ovd1.…', token).replace(SERVER_IP, serverIp);
-    const output = await shell(hosts[name]!, `{ ${filled}; } 2>&1`);
-    if (isInit) token = tokenIn(output);
-    if (line.startsWith('overlayd')) t.comment(`${name}# ${command}\n${output}`);
-  }
+  const follow = async (commands: typeof COMMANDS): Promise<void> => {
+    let token = '';
+    for (const [name, line] of commands) {
+      if (name === 'client') continue;
+      const isInit = line.startsWith('overlayd init');
+      const command = isInit && isInCloud ? inlineCommand('init --encrypted --advertise-addr') : line;
+      const filled = command.replace('ovd1.…', token).replace(SERVER_IP, serverIp);
+      const output = await shell(hosts[name]!, `{ ${filled}; } 2>&1`);
+      if (line.includes('demote')) t.notMatch(output, /warning/, 'the unused default network is no risk');
+      if (output.includes('ovd1.')) token = tokenIn(output);
+      if (line.startsWith('overlayd')) t.comment(`${name}# ${command}\n${output}`);
+    }
+  };
+  await follow(COMMANDS);
   await untilGreeted('the application sees the address of the client');
   t.pass('the application answers on port 443 of the server, and sees the address of the client');
   if (!isInCloud) {
@@ -92,6 +110,17 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
     await until('the application answers an IPv6 client', WAIT_MS, isGreeted);
     t.pass('the application sees the address of an IPv6 client, although the home has no IPv6');
   }
+
+  await shell(cabin, 'apt install ./overlayd_*.deb');
+  const visits: string[] = [];
+  let isLimited = false;
+  const limiting = follow(commandsOf('Limit the server')).finally(() => (isLimited = true));
+  await Promise.all([
+    limiting,
+    until('the server is a worker', 3 * WAIT_MS, async () => visits.push(await visit()) > 0 && isLimited),
+  ]);
+  t.same([...new Set(visits)], [`Hello, ${publicIpOf(client)}\n`], 'the port stays open during the demotion');
+  await checkLimits(t, server, home, cabin);
   for (const [name, host] of Object.entries(hosts)) {
     const output = await shell(host, 'overlayd peers; overlayd doctor; echo "exit code $?"');
     t.comment(output);
@@ -102,9 +131,8 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   if (!isInCloud) {
     const resolveTo = (ip: string): Promise<string> =>
       shell(home, `echo '${ip} srv.example.org' >/etc/hosts`);
-    await shell(server, `echo '${serverIp} srv.example.org' >/etc/hosts`);
-    const printed = await shell(server, inlineCommand('invite --addr'));
     await resolveTo(serverIp);
+    const printed = await shell(home, inlineCommand('invite --addr'));
     for (const [name, line] of commandsOf('Give the server a DNS name')) await shell(hosts[name]!, line);
     const configured = await shell(home, 'tail -n 1 /etc/overlayd/overlayd.yaml');
     t.match(printed, `  ${configured}`, 'invite prints the line of the guide');
@@ -122,6 +150,26 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
   await shell(home, inlineCommand('services unpublish'));
   await until('the port is closed', WAIT_MS, async () => (await visit()) === '');
   t.pass('the port is closed again');
+}
+
+/** Compose starts a database in the second home, on a network that the server only relays. */
+async function checkLimits(
+  t: Test,
+  server: SystemdHost,
+  home: SystemdHost,
+  cabin: SystemdHost,
+): Promise<void> {
+  const outputOf = (host: SystemdHost, line: string): Promise<string> =>
+    shell(host, `{ ${line}; } 2>&1 || true`);
+  for (const line of ['invite', 'peers rm home', 'networks rm web --force'])
+    t.match(await outputOf(server, `overlayd ${line}`), /on an administrator: cabin.* home/, line);
+  for (const { directory } of [home, cabin]) writeFileSync(join(directory, 'compose.yaml'), DATABASE);
+  await shell(cabin, 'docker compose -p shop up -d db');
+  const fetch = 'docker compose -p shop run --rm -T client';
+  await until('the homes share the network', WAIT_MS, async () =>
+    /^rows$/m.test(await outputOf(home, fetch)),
+  );
+  t.match(await outputOf(server, 'overlayd networks attach data'), /may not use network "data"/);
 }
 
 /** The phone is a host of the internet that runs wireguard-go with the guide's file. */

@@ -60,10 +60,11 @@ export class NetworkAdmission implements NetworkPort {
 
   /** Most clusters have a configured network that they never use. */
   grantable(): GrantableNetwork[] {
-    const { definitions, joined } = this.#parts;
-    return definitions.list().map(({ name, vni, encrypted, createdBy }) => ({
+    const { definitions, addresses } = this.#parts;
+    const used = addresses.pools().flatMap((pool) => (this.#isInUse(pool) ? pool.network.id : []));
+    return definitions.list().map(({ id, name, encrypted, createdBy }) => ({
       name,
-      isExposed: !encrypted && (createdBy !== '' || joined.endpointCount(vni) > 0),
+      isExposed: !encrypted && (createdBy !== '' || used.includes(id)),
     }));
   }
 
