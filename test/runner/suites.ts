@@ -37,7 +37,7 @@ const NOT_QUICK = [
   /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
   /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|limited-sessions|return-path|services-members|services-udp|short-connections)\./,
   /^test\/property\/(handshakes|network-policy|policy-model|route-fuzz|services)\./,
-  /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/flood)\./,
+  /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/(flood|mappings))\./,
   /^test\/proto\/state\/(bounds|log\/tree|revocation-costs|transfer)\./,
 ];
 const DOCKER = /^test\/(docker\/|soak\/docker-)/;
