@@ -514,11 +514,12 @@ async function change(
   command: (daemon: Daemon) => Promise<unknown>,
 ): Promise<Refusal | undefined> {
   const facts = values.map(([setting, value]) => setting.begin(host.name, clockOf(world, host), value));
+  const isWorker = host.daemon?.networks.open.definitions.role.isWorker === true;
   const result = await world.command(host, command);
-  if (result instanceof Refusal) {
-    if (result.code !== undefined) for (const [setting] of values) setting.cancel();
-    return result;
-  }
+  const refusal = result instanceof Refusal ? result : undefined;
+  // A worker's command succeeds only if it changes nothing.
+  if (isWorker || refusal?.code !== undefined) for (const [setting] of values) setting.cancel();
+  if (isWorker || refusal !== undefined) return refusal;
   for (const fact of facts) world.knowledge.learn(host.name, fact);
   return undefined;
 }
