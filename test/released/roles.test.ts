@@ -58,10 +58,13 @@ async function gate(t: Test): Promise<void> {
   member = await startAlone(daemons, second);
   await together([admin, member, worker]);
   t.match(await clusterOf(worker), { role: 'worker', allowedNetworks: ['*'] });
-  t.match(await apiOf(admin).ask(clusterApi.setRole, { body: { name: 'h2', role: 'worker', allowedNetworks: [] } }), {
-    changed: true,
-    unconfirmed: { length: 0 },
-  });
+  t.match(
+    await apiOf(admin).ask(clusterApi.setRole, { body: { name: 'h2', role: 'worker', allowedNetworks: [] } }),
+    {
+      changed: true,
+      unconfirmed: { length: 0 },
+    },
+  );
 
   const newcomer = await startAlone(daemons, fourth, ['--join', (await invite(admin)).token], released);
   await joinError(newcomer, /UPGRADE-OVERLAYD.*0\.5\.0/);
