@@ -514,7 +514,8 @@ async function change(
   command: (daemon: Daemon) => Promise<unknown>,
 ): Promise<Refusal | undefined> {
   const facts = values.map(([setting, value]) => setting.begin(host.name, clockOf(world, host), value));
-  const isWorker = host.daemon?.networks.open.definitions.role.isWorker === true;
+  // Release 0.4.0 has no roles.
+  const isWorker = host.daemon?.networks.open.definitions.role?.isWorker === true;
   const result = await world.command(host, command);
   const refusal = result instanceof Refusal ? result : undefined;
   // A worker's command succeeds only if it changes nothing.
