@@ -3,8 +3,9 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { runNow, until } from '../../agent/demo/process.ts';
+import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { AttachClient, interfacesOf } from './attached.ts';
-import { WAIT_MS, finding, partition, stateOf } from './closed-hosts.ts';
+import { WAIT_MS, apiOf, finding, partition, stateOf } from './closed-hosts.ts';
 import { metricsOf } from './cluster.ts';
 import { EphemeralGroup, hasLosses, rejoins } from './ephemeral-group.ts';
 import { netnsTest } from './guard.ts';
@@ -107,6 +108,11 @@ netnsTest(
     await until('the worker knows the first name', WAIT_MS, async () =>
       /^h1 .* pinned/m.test((await worker.client('identities')).stdout),
     );
+    // The admission alone lists a host as pinned. Only a signed record makes its name outlast a renaming.
+    await until('the worker has a record of h1', WAIT_MS, async () => {
+      const listing = apiOf(worker).ask(ipamApi.ranges, { parameters: { name: 'blue' } });
+      return (await listing.catch(() => undefined))?.ranges.some(({ host }) => host === 'h1') === true;
+    });
     await group.permanent.stop('SIGKILL');
     await group.start(['--node-name', 'server'], { host: group.permanent.host });
     await until('the worker knows the new name', WAIT_MS, async () =>
