@@ -3,8 +3,7 @@
  * signer, so two members can differ for good. A member then signs it again, in two cases:
  *
  * - This host has revoked or demoted the signer, and one of the two hosts had accepted the revocation before
- * that. The
- *   signer was therefore still a member when it decided.
+ *   that. The signer was therefore still a member when it decided.
  * - The revocation is that of an ephemeral host that is down. Such a host joins again if it returns.
  *
  * Any other revocation may be the work of a host that was revoked already, so it is left to the operator.

@@ -12,7 +12,7 @@
  *   newcomer.
  * - Ephemeral host: a host that is removed automatically when it is gone. All other members are permanent.
  * - Worker: a member that cannot change the cluster, and may use only the networks of its grant. All other
- * members are administrators.
+ *   members are administrators.
  * - Ledger: the admissions and invitations that a host has stored.
  * - Checkpoint: the members at one time, which replace the admissions and revocations up to that time.
  * - Dropping out: losing membership without being revoked, as when the signer of the admission is revoked.

@@ -58,7 +58,7 @@ export function expectedProtections(formers: readonly Labels[]): FixedProtection
 }
 
 /** Whether a successor of these removals inherits encryption. */
-export function passOnEncryption(formers: readonly Labels[]): boolean {
+export function inheritsEncryption(formers: readonly Labels[]): boolean {
   return listedIn(formers, UPDATED_LABEL).includes('encrypted');
 }
 

@@ -218,15 +218,20 @@ export class NetworkKeeper {
     this.step(now);
   }
 
+  /** The removals, each with its ID, that still expect a fixed protection of the network of this name. */
+  unconfirmedRemovals(name: string): [string, GoneNetwork][] {
+    return [...this.#registry.gone].filter(
+      ([, gone]) => gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0,
+    );
+  }
+
   /**
    * Records for all hosts that the network of this name may lack the fixed protections of the removed ones.
    * If `keep` throws, nothing has changed.
    */
   confirmLosses(now: number, name: string): void {
     const registry = this.#registry;
-    const open = [...registry.gone].filter(
-      ([, gone]) => gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0,
-    );
+    const open = this.unconfirmedRemovals(name);
     for (const [id, gone] of open) {
       const protection = withFixedLabels(gone.protection!, confirmations(gone.protection!.labels));
       registry.reviseRemoval(id, { ...gone, protection });

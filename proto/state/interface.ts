@@ -88,7 +88,8 @@ export interface MemberRights {
   isWorker(host: string): boolean;
   /** undefined unless the host is a worker. */
   networksOf(host: string): GrantedNetworks | undefined;
-  /** The VNIs of these networks, sorted. undefined if the host may use all networks. */
+  mayUseNetwork(host: string, name: string): boolean;
+  /** The VNIs of a worker's networks, sorted. undefined if the host may use all networks. */
   vnisOf(host: string): readonly number[] | undefined;
   mayUseVni(host: string, vni: number): boolean;
   /** Includes those that are down. */

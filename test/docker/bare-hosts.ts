@@ -89,6 +89,11 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
   return stdout;
 }
 
+/** The output of a command line that may fail, including its standard error. */
+export function outputOf(host: SystemdHost, line: string): Promise<string> {
+  return shell(host, `{ ${line}; } 2>&1 || true`);
+}
+
 export function promptedCommands(document: string): (readonly [host: HostName, line: string])[] {
   const text = readFileSync(new URL(document, PROGRAM_ROOT), 'utf8');
   return Array.from(text.matchAll(/^([ab])# (.*)/gm), ([, name, line = '']) => [name as HostName, line]);

@@ -3,10 +3,10 @@ import { fileURLToPath } from 'node:url';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { run, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import { doctorApi } from '../../agent/inspect/doctor/api.ts';
-import { WAIT_MS, apiOf, finding } from '../netns/closed-hosts.ts';
+import { WAIT_MS, finding } from '../netns/closed-hosts.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing } from '../netns/guard.ts';
+import { problemsOf } from '../netns/tokens.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine, IMAGE } from './engine.ts';
 
@@ -15,11 +15,6 @@ const FILE = fileURLToPath(new URL('../../../examples/services.yaml', import.met
 function compose({ socket }: Engine, ...words: string[]): Promise<Finished> {
   const environment = [`DOCKER_HOST=unix://${socket}`, 'COMPOSE_PROJECT_NAME=example'];
   return run(['env', ...environment, 'docker-compose', '-f', FILE, ...words], WAIT_MS);
-}
-
-async function problemsOf(daemon: Daemon): Promise<string[]> {
-  const findings = await apiOf(daemon).ask(doctorApi.findings);
-  return findings.flatMap(({ severity, what }) => (severity === 'info' ? [] : what));
 }
 
 dockerTest('Compose on a worker', async (t) => {

@@ -128,7 +128,7 @@ for (const [title, steps] of Object.entries({
   'merged twins are encrypted together': `${TWINS}; encrypt b red; restart a`,
   'a twin that has missed the encryption is reported': 'cut b; create a red; create b red; encrypt b red',
   'successors that have missed the encryption are reported': `${CUT}; rm b red; create b red; rm b red; create b red`,
-  'a removal that has missed the encryption passes it on': `${CUT}; rm b red; heal; wait 75; create b red`,
+  'a successor inherits encryption that the removal has missed': `${CUT}; rm b red; heal; wait 75; create b red`,
   'a member that has stopped is unconfirmed': 'create a red; wait 12; stop b; wait 15; encrypt a red',
   'encryption outlives a damaged file': `${CUT}; damage a networks.json; create a red`,
 }))

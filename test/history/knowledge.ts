@@ -16,7 +16,7 @@ export class Knowledge {
   #contacts = new Map<string, number>();
   #now = 0;
 
-  /** Each group lists running members that can reach each other. A worker passes on nothing. */
+  /** Each group lists running members that can reach each other. A worker forwards no fact. */
   advance(now: number, groups: readonly (readonly string[])[], isWorker: (host: string) => boolean): void {
     const pairs = groups.flatMap((group) => group.flatMap((a) => group.map((b) => [a, b] as const)));
     this.#now = now;

@@ -8,6 +8,7 @@ import { clusterText } from '../../agent/cluster/enrolment/summary.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { ignoreOwnRole } from '../lax-worker.ts';
 import type { Host } from './host.ts';
 import { Operator } from './operator.ts';
 import { join } from './steps.ts';
@@ -76,13 +77,6 @@ class Roles extends Operator {
   }
 }
 
-/** Makes the worker act as an administrator, until it restarts. */
-function ignoreOwnRole({ daemon, nodeName }: Host): void {
-  const { rights } = daemon!.state;
-  const networksOf = rights.networksOf.bind(rights);
-  rights.networksOf = (host) => (host === nodeName ? undefined : networksOf(host));
-}
-
 await t.test('a worker refuses changes, and names the command for an administrator', async (test) => {
   const { user, a, b } = await Roles.start(test, ['red']);
   await user.on(a, ({ ruleCommands }) => ruleCommands.apply('red', RULES));
@@ -129,7 +123,7 @@ await t.test('a worker that ignores its role gets no addresses, and changes noth
   for (const environment of [{}, { OVERLAYD_RANGE_LEASE: '2m' }]) {
     const { user, a, b } = await Roles.start(test, ['red']);
     for (const host of [a, b]) await user.restart(Object.assign(host, { environment }));
-    ignoreOwnRole(b);
+    ignoreOwnRole(b.nodeName, b.daemon!.state.identities);
     await user.wait(15);
     await test.rejects(user.start(b, 'blue'), { code: 'OVL_ADDRESSES_NONE' });
     test.equal(await user.owners(a, 'blue'), 'a');

@@ -12,7 +12,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { Peer } from '../../agent/inspect/status/schemas.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { findToken } from '../../agent/platform/config/token.ts';
-import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, shell } from '../docker/bare-hosts.ts';
+import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, outputOf, shell } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
 import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
@@ -29,9 +29,6 @@ const NEW_IP = '203.0.113.2';
 const TOOLS = runtimeDirectory('openssh');
 
 const ipOf = ({ host }: SystemdHost): string => publicIpOf(host);
-/** The output of a command that may fail. */
-const outputOf = (host: SystemdHost, line: string): Promise<string> =>
-  shell(host, `{ ${line}; } 2>&1 || true`);
 
 class Cluster {
   server: SystemdHost;

@@ -63,18 +63,21 @@ rootTest('encryption beside a host of 0.4.0', problem, async (t) => {
     });
   });
 
-  await t.test('its removal passes encryption on, and its own successor is reported', async (sub) => {
-    const removeOnOld = async (): Promise<void> => {
-      await untilShows(old, 'red', (network) => network?.encrypted);
-      await old.json('networks', 'rm', 'red');
-      await untilShows(current, 'red', (network) => network === undefined);
-    };
-    await removeOnOld();
-    sub.has(await create(current, 'red'), { encrypted: true });
-    await removeOnOld();
-    sub.has(await create(old, 'red'), { encrypted: false });
-    sub.match(await finding(current, /"red" is not encrypted/), { cure: /update red --encrypted/ });
-  });
+  await t.test(
+    'encryption is inherited after its removal, and its own successor is reported',
+    async (sub) => {
+      const removeOnOld = async (): Promise<void> => {
+        await untilShows(old, 'red', (network) => network?.encrypted);
+        await old.json('networks', 'rm', 'red');
+        await untilShows(current, 'red', (network) => network === undefined);
+      };
+      await removeOnOld();
+      sub.has(await create(current, 'red'), { encrypted: true });
+      await removeOnOld();
+      sub.has(await create(old, 'red'), { encrypted: false });
+      sub.match(await finding(current, /"red" is not encrypted/), { cure: /update red --encrypted/ });
+    },
+  );
 
   await t.test('it encrypts a network that it has joined and updated during a partition', async (sub) => {
     const { vni } = await create(old, 'blue');

@@ -9,7 +9,7 @@ import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, shell } from '../docker/bare-hosts.ts';
+import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, outputOf, shell } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
 import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { nft } from '../netns/gateway-host.ts';
@@ -159,8 +159,6 @@ async function checkLimits(
   home: SystemdHost,
   cabin: SystemdHost,
 ): Promise<void> {
-  const outputOf = (host: SystemdHost, line: string): Promise<string> =>
-    shell(host, `{ ${line}; } 2>&1 || true`);
   for (const line of ['invite', 'peers rm home', 'networks rm web --force'])
     t.match(await outputOf(server, `overlayd ${line}`), /on an administrator: cabin.* home/, line);
   for (const { directory } of [home, cabin]) writeFileSync(join(directory, 'compose.yaml'), DATABASE);

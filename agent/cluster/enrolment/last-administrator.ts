@@ -8,13 +8,12 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { verifier } from '../../platform/crypto/ed25519.ts';
 import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import { soleAdministrator } from '../identity/administrators.ts';
 import { loadIdentity } from '../identity/identity-file.ts';
 
 /** Throws OverlaydError. */
 export function checkNotLastAdministrator(members: ReadonlyMap<string, AdmittedHost>, keyHex: string): void {
-  const all = [...members.values()];
-  const [only, other] = all.filter(({ grant, isEphemeral }) => grant === undefined && !isEphemeral);
-  if (only?.keyHex !== keyHex || other !== undefined || all.every(({ grant }) => grant === undefined)) return;
+  if (soleAdministrator(members)?.keyHex !== keyHex) return;
   throw new OverlaydError(
     'OVL_LAST_PERMANENT',
     'this host is the last permanent administrator: without its key, the workers keep running, but no host can join or be promoted again',

@@ -13,6 +13,7 @@ import type { Confirmations } from './confirmations.ts';
 import { enrolmentCommand } from './refusals.ts';
 import { roleOf } from './schemas.ts';
 import type { RoleChange, RoleRequest } from './schemas.ts';
+import { soleAdministrator } from '../identity/administrators.ts';
 
 export interface GrantableNetwork {
   readonly name: string;
@@ -82,11 +83,9 @@ export class Roles {
   findings(): Finding[] {
     const { self, node, isSeen } = this.#parts;
     if (!node.hasRoles || node.phase !== 'member') return [];
-    const members = [...node.members().values()];
-    const admins = members.filter(({ grant, isEphemeral }) => grant === undefined && !isEphemeral);
     const older = node.membersWithoutRoles().flatMap(({ name }) => (isSeen(name) ? name : []));
     const findings: Finding[] = [];
-    if (admins.length === 1 && admins[0]!.name === self && members.some(({ grant }) => grant !== undefined))
+    if (soleAdministrator(node.members())?.name === self)
       findings.push({
         check: 'roles',
         severity: 'info',

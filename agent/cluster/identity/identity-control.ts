@@ -23,6 +23,7 @@ import { hexOf, identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
 import { checkAdministrator } from './worker-refusal.ts';
+import { permanentAdministrators } from './administrators.ts';
 
 /**
  * Manages host keys for the operator: lists, commands, persistence and log. proto/state decides which
@@ -214,9 +215,7 @@ export class IdentityControl {
           .map(hexOf);
     const invited = andInvited ? named.flatMap((keyHex) => enrolment.invitedBy(keyHex)) : [];
     const removed = new Set([...named, ...invited.map(({ keyHex }) => keyHex)]);
-    const permanent = [...members.values()].filter(
-      ({ isEphemeral, grant }) => !isEphemeral && grant === undefined,
-    );
+    const permanent = permanentAdministrators(members);
     if (permanent.length === 0 || permanent.some(({ keyHex }) => !removed.has(keyHex))) return;
     throw new OverlaydError(
       'OVL_LAST_PERMANENT',

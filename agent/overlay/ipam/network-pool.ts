@@ -3,7 +3,6 @@
  */
 import { WireError, fromHex } from '../../../proto/bytes.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
-import { includesNetwork } from '../../../proto/state/grant.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { lacksRecord } from '../../../proto/ipam/ask.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
@@ -188,7 +187,7 @@ export class NetworkPool {
 
   /** A pool with leases has no list of members, so the grant is checked here. */
   #isGranted(host: string): boolean {
-    return includesNetwork(this.#deps.state.rights.networksOf(host), this.network.name);
+    return this.#deps.state.rights.mayUseNetwork(host, this.network.name);
   }
 
   /** Sets an address's container; saved with the next change. */

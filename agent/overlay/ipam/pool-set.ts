@@ -5,7 +5,6 @@
 import { toHex } from '../../../proto/bytes.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
-import { includesNetwork } from '../../../proto/state/grant.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
 import { parseSubnet } from '../../../proto/prefix.ts';
@@ -142,7 +141,7 @@ export class PoolSet {
     for (const network of this.#options.networks.list()) {
       for (const next of this.#poolNetworksOf(network)) {
         const key = NetworkPool.keyOf(network.id, parseSubnet(next.subnet)!.family);
-        if (!includesNetwork(state.rights.networksOf(self), network.name)) {
+        if (!state.rights.mayUseNetwork(self, network.name)) {
           denied.set(key, next);
           if (!this.#denied.has(key)) this.#giveUp(now, key, next);
           continue;

@@ -8,7 +8,7 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import type { Survey } from '../../../proto/networks/admission.ts';
 import { withoutTimes } from '../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../proto/networks/change-times.ts';
-import { expectedProtections, passOnEncryption } from '../../../proto/networks/fixed-protections.ts';
+import { expectedProtections, inheritsEncryption } from '../../../proto/networks/fixed-protections.ts';
 import type { FixedProtection } from '../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../proto/networks/keeper.ts';
@@ -43,7 +43,7 @@ import { networkNotFound } from './not-found.ts';
 import { logOverlaps, overlapText } from './route-overlaps.ts';
 import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
-import { UPDATABLE_KEYS, encryptCommand, onlyConfirms, optionOf } from './options.ts';
+import { encryptCommand, onlyConfirms, optionOf, setsOptions } from './options.ts';
 import type { Labels, NetworkUpdate } from './options.ts';
 import { OwnRole, updateCommand } from './own-role.ts';
 import type { OwnSubnets } from './own-subnets.ts';
@@ -371,9 +371,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     if (!this.role.isWorker) return;
     const network = definitionOf(this.known(nameOrId));
     const { name } = network;
-    const isOpen = (gone: GoneNetwork): boolean =>
-      gone.name === name && expectedProtections([gone.protection?.labels ?? {}]).length > 0;
-    const confirms = update.confirm === true && [...this.#keeper.registry.gone.values()].some(isOpen);
+    const confirms = update.confirm === true && this.#keeper.unconfirmedRemovals(name).length > 0;
     if (confirms || network.createdBy === '' || isChange(network, update))
       this.role.checkAdministrator(`change network "${name}"`, updateCommand(name, update));
   }
@@ -417,8 +415,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
       );
     }
-    const hasTimes = UPDATABLE_KEYS.some((key) => update[key] !== undefined);
-    if (!isChange(definition, update) && (!hasTimes || network.made === agreed)) return definition;
+    if (!isChange(definition, update) && (!setsOptions(update) || network.made === agreed)) return definition;
     let record = network.made;
     if (update.encrypted === true && !record.encrypted) {
       const mtu = encryptedMtu(record.mtu, this.#options.limits.largestMtu(true));
@@ -510,7 +507,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const last = lastProtections(removals, spec.name).map((former) => former.labels);
     const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
     const largest = this.#options.limits.largestMtu(true);
-    const request = passOnEncryption(all) ? withInheritedEncryption(spec, largest) : spec;
+    const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largest) : spec;
     const { labels, changes } = inherit(request, [...last, ...lost]);
     if (request.encrypted !== spec.encrypted)
       changes.push({ key: 'encrypted', former: 'true', value: 'true' });

@@ -1,4 +1,4 @@
-/** Decides whether an existing network can be encrypted, and passes that encryption on to its successor. */
+/** Decides whether an existing network can be encrypted, and lets its successor inherit the encryption. */
 import { ENCRYPTED_LABEL } from '../../../proto/networks/option-merge.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { ENCRYPTION_BYTES } from '../../platform/config/underlay.ts';

@@ -136,6 +136,11 @@ export const networkUpdateSchema = z.strictObject({
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
 export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['encrypted', 'confirm']).options;
 
+/** Whether the update sets an option that has a time. Encryption has none. */
+export function setsOptions(update: NetworkUpdate): boolean {
+  return UPDATABLE_KEYS.some((key) => update[key] !== undefined);
+}
+
 export function onlyConfirms({ confirm, ...rest }: NetworkUpdate): boolean {
   return confirm === true && Object.values(rest).every((value) => value === undefined);
 }

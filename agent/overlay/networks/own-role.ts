@@ -2,7 +2,6 @@
  * Tells what this host may do with networks, and refuses the rest with the command for an administrator. The
  * other hosts ignore what a worker may not write, so without these refusals it would differ from them.
  */
-import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import { quoted } from '../../platform/base/shell.ts';
 import {
@@ -34,7 +33,7 @@ export class OwnRole {
 
   /** Whether this host, or the given one, may use the network of this name. */
   mayUse(name: string, host = this.#parts.self): boolean {
-    return includesNetwork(this.#parts.state.rights.networksOf(host), name);
+    return this.#parts.state.rights.mayUseNetwork(host, name);
   }
 
   /** Throws OverlaydError unless this host may use the network of this name. */

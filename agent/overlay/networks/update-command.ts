@@ -6,7 +6,7 @@ import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { definitionOf } from './definitions.ts';
 import type { NetworkDefinitions } from './definitions.ts';
-import { UPDATABLE_KEYS } from './options.ts';
+import { setsOptions } from './options.ts';
 import type { NetworkUpdate } from './options.ts';
 import { isChange } from './update.ts';
 
@@ -46,7 +46,7 @@ export async function runUpdate(
   definitions.refresh();
   definitions.checkUpdate(nameOrId, update);
   const asked = definitions.known(nameOrId);
-  const hasOptions = UPDATABLE_KEYS.some((key) => update[key] !== undefined);
+  const hasOptions = setsOptions(update);
   if (update.policy !== undefined) await modes.check(asked.id, update.policy);
   if (update.encrypted === true) await modes.checkEncryption(asked);
   const isRepeat = hasOptions && !isChange(definitionOf(asked), update) && (await modes.isAgreed(asked));

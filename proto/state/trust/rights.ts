@@ -59,6 +59,10 @@ export class Rights implements MemberRights {
     return this.networksOf(host) !== undefined;
   }
 
+  mayUseNetwork(host: string, name: string): boolean {
+    return includesNetwork(this.networksOf(host), name);
+  }
+
   vnisOf(host: string): readonly number[] | undefined {
     const names = this.networksOf(host);
     if (names === undefined || names === 'all') return undefined;
