@@ -12,7 +12,7 @@
  */
 import { closeSync, fdatasyncSync, ftruncateSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { makeDirectory, readIfAny, replaceFileDurably, stateDirectoryError } from './disk.ts';
+import { makeDirectory, readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
 
 const SLACK_LINES = 256;
 
@@ -24,11 +24,18 @@ type Line = readonly [kind: string, key: string, value: unknown];
  */
 type Append = (fd: number, text: string) => void;
 
+export interface JournalOptions {
+  readonly write?: Append;
+  /** False for a table that ends with the boot, and so need not survive a power failure. */
+  readonly isDurable?: boolean;
+}
+
 export class Journal {
   /** A line could not be read at the start, so an entry may be missing or outdated. */
   readonly isDamaged: boolean;
   readonly #path: string;
   readonly #write: Append;
+  readonly #isDurable: boolean;
   readonly #subject: string;
   readonly #live = new Map<string, Line>();
   #lines = 0;
@@ -40,10 +47,15 @@ export class Journal {
   /**
    * `subject` names the content in messages. Throws OverlaydError when the file cannot be read or written.
    */
-  constructor(path: string, subject: string, write: Append = writeFileSync) {
+  constructor(
+    path: string,
+    subject: string,
+    { write = writeFileSync, isDurable = true }: JournalOptions = {},
+  ) {
     this.#subject = subject;
     this.#path = path;
     this.#write = write;
+    this.#isDurable = isDurable;
     try {
       makeDirectory(dirname(path));
       const texts = textsOf(path);
@@ -95,7 +107,7 @@ export class Journal {
       // The file was replaced, and the new one could not be opened then.
       if (this.#fd < 0) this.#fd = openSync(this.#path, 'a', 0o600);
       this.#write(this.#fd, text);
-      if (!this.#live.has(`${line[0]} ${line[1]}`)) fdatasyncSync(this.#fd);
+      if (this.#isDurable && !this.#live.has(`${line[0]} ${line[1]}`)) fdatasyncSync(this.#fd);
     } catch (error) {
       this.#takeBack();
       throw stateDirectoryError(this.#subject, error);
@@ -134,7 +146,7 @@ export class Journal {
     const text = [...this.#live.values()].map((line) => `${JSON.stringify(line)}\n`).join('');
     // A failure may come after the file was replaced, so the next append opens it again.
     this.#release();
-    replaceFileDurably(this.#path, text);
+    (this.#isDurable ? replaceFileDurably : replaceFile)(this.#path, text);
     this.#lines = this.#live.size;
     this.#rewriteAt = 2 * this.#lines + SLACK_LINES;
     this.#sizeBytes = Buffer.byteLength(text);

@@ -23,9 +23,11 @@ function found(path: string): string[] {
 void tap.test('of a line that did not fit nothing stays, and the next one is read again', (t) => {
   const path = fileOf(t);
   let room = 1000;
-  const journal = new Journal(path, 'the endpoints of this host', (fd, text) => {
-    writeFileSync(fd, text.slice(0, room));
-    if (text.length > room) throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+  const journal = new Journal(path, 'the endpoints of this host', {
+    write(fd, text) {
+      writeFileSync(fd, text.slice(0, room));
+      if (text.length > room) throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+    },
   });
   journal.put('pool', 'a', 1);
   room = 5;
