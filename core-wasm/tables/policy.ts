@@ -43,6 +43,8 @@ export const POLICY_AUDIT: u32 = 8;
 export const POLICY_REFUSES_OLD_HOSTS: u32 = 16;
 /** The port is pending under audit, and its rules are about to arrive. Its SYNs may wait for them. */
 export const POLICY_DELAYS_SYN: u32 = 32;
+/** A connection to the host link that the egress rules deny gets a reset or an ICMP error. */
+export const POLICY_REJECTS: u32 = 64;
 const POLICY_USED: u32 = 0x8000;
 const RESTRICTIONS: u32 = POLICY_INGRESS | POLICY_EGRESS | POLICY_PENDING | POLICY_REFUSES_OLD_HOSTS;
 
@@ -181,7 +183,7 @@ export function policyPut(port: u32, flags: u32, generation: u32, endpoint: u32)
   freeRules(at + FIRST_RULE);
   store<u32>(at, load<u32>(STATE_RULE_STAGED), FIRST_RULE);
   store<u32>(STATE_RULE_STAGED, 0);
-  store<u32>(at, (flags & (RESTRICTIONS | POLICY_AUDIT | POLICY_DELAYS_SYN)) | POLICY_USED);
+  store<u32>(at, (flags & (RESTRICTIONS | POLICY_AUDIT | POLICY_DELAYS_SYN | POLICY_REJECTS)) | POLICY_USED);
   store<u32>(at, 0, DELAY_END);
   store<u32>(at, endpoint, ENDPOINT);
   return policyRenew(port, generation);

@@ -1,8 +1,7 @@
 /** Checks the DNS messages that overlayd exchanges with the host's DNS servers for a container. */
 import { viewOf } from '../bytes.ts';
-import { FLAG, HEADER_BYTES, RCODE, TYPE, readQuestion } from './message.ts';
+import { FLAG, HEADER_BYTES, RCODE, RCODE_MASK, TYPE, readQuestion } from './message.ts';
 
-const RCODE_MASK = 0xf;
 const SERVER_FAILURES: readonly number[] = [RCODE.serverFailure, RCODE.notImplemented, RCODE.refused];
 
 /**

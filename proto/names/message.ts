@@ -1,8 +1,9 @@
 /**
- * Reads DNS queries and writes responses: RFC 1035, section 4, and EDNS, RFC 6891.
+ * Reads DNS queries, and reads and writes responses: RFC 1035, section 4, and EDNS, RFC 6891.
  *
  * The input comes from containers, so nothing here throws, whatever the bytes are.
  */
+import { bytesToIp } from '../address.ts';
 import { encodeText, viewOf } from '../bytes.ts';
 
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41, ixfr: 251, axfr: 252 } as const;
@@ -36,10 +37,12 @@ export const FLAG = {
   recursionAvailable: 0x0080,
   checkingDisabled: 0x0010,
 } as const;
+export const RCODE_MASK = 0xf;
 const ECHOED_FLAGS = FLAG.opcode | FLAG.recursionDesired | FLAG.checkingDisabled;
 const DNSSEC_OK = 0x8000;
 /** The first byte of a compressed name has these bits (section 4.1.4). */
 const POINTER = 0xc0;
+const ADDRESS_BYTES: Readonly<Record<number, number>> = { [TYPE.a]: 4, [TYPE.aaaa]: 16 };
 const DOT = 0x2e;
 
 export type Transport = keyof typeof MAX_BYTES;
@@ -57,6 +60,11 @@ export interface Question {
   /** The offset of the first byte after the question. */
   readonly end: number;
   readonly edns?: Edns;
+}
+
+export interface AddressRecord {
+  readonly ip: string;
+  readonly ttlSeconds: number;
 }
 
 export interface Response {
@@ -113,6 +121,31 @@ function readEdns(view: DataView, start: number): Edns | 'other' | undefined {
   return edns;
 }
 
+/**
+ * The A and AAAA records in the answer section of a successful response, whichever name they have. A record
+ * that is cut short ends the list, because a client may use the beginning of a truncated response.
+ */
+export function readAddresses(response: Uint8Array): AddressRecord[] {
+  const view = viewOf(response);
+  if (response.length < HEADER_BYTES || view.getUint16(4) !== 1) return [];
+  if ((view.getUint16(2) & (FLAG.response | FLAG.opcode | RCODE_MASK)) !== FLAG.response) return [];
+  const records: AddressRecord[] = [];
+  let at = skipName(view, HEADER_BYTES) + 4;
+  for (let left = view.getUint16(6); left > 0; left--) {
+    const fields = skipName(view, at);
+    const data = fields + RECORD_FIELDS_BYTES;
+    if (data > response.length) break;
+    at = data + view.getUint16(fields + 8);
+    if (at > response.length) break;
+    if (view.getUint16(fields + 2) !== CLASS_IN || at - data !== ADDRESS_BYTES[view.getUint16(fields)])
+      continue;
+    // A TTL with the highest bit counts as 0 (RFC 2181, section 8).
+    const ttlSeconds = Math.max(view.getInt32(fields + 4), 0);
+    records.push({ ip: bytesToIp(response.subarray(data, at))!, ttlSeconds });
+  }
+  return records;
+}
+
 /** Returns the offset after a name, which may be beyond the end of the message. Pointers are not followed. */
 function skipName(view: DataView, start: number): number {
   let at = start;
@@ -150,7 +183,13 @@ export function writeResponse(
   }
   const response = new Uint8Array(bytes);
   response.set(query.subarray(0, end));
-  putWords(response, 2, [flags | (rcode & 0xf), Number(end > HEADER_BYTES), fitting.length, 0, edns ? 1 : 0]);
+  putWords(response, 2, [
+    flags | (rcode & RCODE_MASK),
+    Number(end > HEADER_BYTES),
+    fitting.length,
+    0,
+    edns ? 1 : 0,
+  ]);
   let at = end;
   for (const data of fitting) {
     at = putWords(response, at, [(POINTER << 8) | HEADER_BYTES, type, CLASS_IN, 0, ttlSeconds, data.length]);

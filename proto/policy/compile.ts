@@ -34,6 +34,8 @@ export interface Placement {
   readonly stored?: StoredRules | undefined;
   /** The network has stored rules, and this host lacks them. */
   readonly areRulesMissing?: boolean;
+  /** The ID of the endpoint. The sets of `dns:` rules belong to one endpoint. */
+  readonly endpoint?: string;
 }
 
 /** A rule as its author wrote it. */
@@ -54,6 +56,14 @@ export interface DescribedRule {
   readonly problem?: string | undefined;
 }
 
+/** What the egress rules of a container on one network say about DNS names. */
+interface DnsRules {
+  /** The key of the address set of each pattern. A pattern is a name in lower case, or `*.` and a name. */
+  readonly sets: ReadonlyMap<string, string>;
+  /** A rule for `internet` or `outside` needs every name. */
+  readonly allowsAllNames: boolean;
+}
+
 export interface CompiledPolicy {
   /**
    * - `off`: the network has no mode.
@@ -72,6 +82,8 @@ export interface CompiledPolicy {
   readonly lists: SummedLists;
   /** Empty unless the state is `active`. */
   readonly rules: readonly DescribedRule[];
+  /** Present if the state is `active`, and the container has written egress rules. */
+  readonly dns?: DnsRules | undefined;
   /** The policy for the data path. Undefined if the state is `off`. */
   readonly rows: PortPolicy | undefined;
 }
@@ -79,6 +91,8 @@ export interface CompiledPolicy {
 /** A set that written rules name. `network` is an ID. */
 export type BuiltInSet =
   | { readonly kind: 'name'; readonly network: string; readonly name: string }
+  /** `name` is the rule's pattern. */
+  | { readonly kind: 'dns'; readonly network: string; readonly name: string; readonly endpoint: string }
   | { readonly kind: 'any' | 'host' | 'outside' | 'internet'; readonly network: string };
 
 export const TOO_MANY_RULES = `the container has more than ${RULES_MAX} rules, its own and the stored ones together`;
@@ -87,13 +101,15 @@ const KEY_PREFIX = 'overlayd';
 const DNS_RULE = { direction: 'out', id: 0, text: 'DNS queries to the gateway', sets: [] } as const;
 
 export function setKey(set: BuiltInSet): string {
-  return [KEY_PREFIX, set.kind, set.network, ...(set.kind === 'name' ? [set.name] : [])].join(' ');
+  const rest = set.kind === 'dns' ? [set.name, set.endpoint] : set.kind === 'name' ? [set.name] : [];
+  return [KEY_PREFIX, set.kind, set.network, ...rest].join(' ');
 }
 
 /** Returns undefined for a key that `setKey` has not made. */
 export function builtInSetOf(key: string): BuiltInSet | undefined {
-  const [prefix, kind, network, name] = key.split(' ');
-  return prefix === KEY_PREFIX && network !== undefined ? ({ kind, network, name } as BuiltInSet) : undefined;
+  const [prefix, kind, network, name, ...endpoint] = key.split(' ');
+  if (prefix !== KEY_PREFIX || network === undefined) return undefined;
+  return { kind, network, name, ...(kind === 'dns' && { endpoint: endpoint.join(' ') }) } as BuiltInSet;
 }
 
 export function isEnforcing(mode: PolicyMode): boolean {
@@ -152,8 +168,22 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
   }
   const ingress = compileList('in', lists.in ?? (mode === 'labels' ? undefined : []), placement);
   const egress = compileList('out', lists.out, placement);
-  const rows = { ingress: ingress.rows, egress: egress.rows, ...flags };
-  return { ...known, state: 'active', rules: [...ingress.rules, ...egress.rules], rows };
+  const rejects = isEnforcing(mode) &&
+    lists.out?.some(({ peer }) => peer.kind === 'dns') && { rejects: true };
+  const rows = { ingress: ingress.rows, egress: egress.rows, ...flags, ...rejects };
+  const dns = lists.out && { dns: dnsRulesOf(lists.out, egress.rules) };
+  return { ...known, state: 'active', rules: [...ingress.rules, ...egress.rules], ...dns, rows };
+}
+
+function dnsRulesOf(list: readonly SourcedRule[], described: readonly DescribedRule[]): DnsRules {
+  const sets = new Map<string, string>();
+  let allowsAllNames = false;
+  for (const [index, { peer }] of list.entries()) {
+    const [set] = described[index]!.sets;
+    if (set !== undefined && peer.kind === 'dns') sets.set(peer.pattern, set);
+    if (set !== undefined && (peer.kind === 'internet' || peer.kind === 'outside')) allowsAllNames = true;
+  }
+  return { sets, allowsAllNames };
 }
 
 function compileList(
@@ -188,8 +218,11 @@ function dnsRows({ gateways }: PolicyNetwork): PolicyRule[] {
   );
 }
 
-function peerOf(peer: Peer, { network: own, reached }: Placement): PolicyRule['peer'] | { problem: string } {
+function peerOf(peer: Peer, placement: Placement): PolicyRule['peer'] | { problem: string } {
+  const { network: own, reached, endpoint = '' } = placement;
   if (peer.kind === 'prefix') return { prefix: peer.prefix };
+  if (peer.kind === 'dns')
+    return { set: setKey({ kind: 'dns', network: own.id, name: peer.pattern, endpoint }) };
   if (peer.kind !== 'name' && peer.kind !== 'any')
     return { set: setKey({ kind: peer.kind, network: own.id }) };
   const network = peer.network === undefined ? own : networkNamed(peer.network, reached);

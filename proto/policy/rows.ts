@@ -70,6 +70,8 @@ export interface PortPolicy {
   readonly delaysSyn?: boolean;
   /** Connections that arrive from a host which enforces no policy are denied, whatever the rules say. */
   readonly refusesOldHosts?: boolean;
+  /** A denied connection to the host link gets a reset or an ICMP error, so that it fails at once. */
+  readonly rejects?: boolean;
 }
 
 /**

@@ -31,6 +31,11 @@ const NAME = /^\w[\w.-]*$/;
 const NETWORK = /^[A-Za-z0-9][\w.-]{0,62}$/;
 /** A mistyped address or a port, which must not be taken for a name. */
 const NUMERIC = /^[\d.-]+$/;
+const DNS_PREFIX = 'dns:';
+/** A port has no dot and no further colon, so `dns:53/udp` is a rule for the container `dns`. */
+const DNS_RULE = /^dns:[^:]*[.:]/i;
+const DNS_NAME = /^([\w-]{1,63}\.)+[\w-]{1,63}$/;
+const DNS_NAME_MAX = 253;
 const QUOTE_MAX = 60;
 
 export type Peer =
@@ -39,6 +44,8 @@ export type Peer =
    * because two networks may differ only in case.
    */
   | { readonly kind: 'name'; readonly name: string; readonly network?: string }
+  /** `pattern` is a DNS name in lower case and without a final dot, which may follow `*.`. */
+  | { readonly kind: 'dns'; readonly pattern: string }
   /** `*` or `*@NET`. */
   | { readonly kind: 'any'; readonly network?: string }
   | { readonly kind: (typeof CLASSES)[number] }
@@ -113,7 +120,7 @@ export function parsePolicy(
 ):
   | { readonly value: ParsedPolicy; readonly error?: undefined }
   | { readonly value?: undefined; readonly error: PolicyError } {
-  const allow = text.allow === undefined ? undefined : parseRules(text.allow);
+  const allow = text.allow === undefined ? undefined : parseRules(text.allow, RULES_MAX, 'allow');
   if (allow?.error !== undefined) return { error: { ...allow.error, list: 'allow' } };
   const room = RULES_MAX - (allow?.value.length ?? 0);
   const allowOut = text.allowOut === undefined ? undefined : parseRules(text.allowOut, room);
@@ -124,8 +131,14 @@ export function parsePolicy(
 }
 
 /** Returns the rules in the order of the text, including repeated ones. An empty text has no rules. */
-export function parseRules(text: string, room = RULES_MAX): Parsed<Rule[]> {
+export function parseRules(
+  text: string,
+  room = RULES_MAX,
+  list: 'allow' | 'allowOut' = 'allowOut',
+): Parsed<Rule[]> {
   return parseList(text, 'rule', (item, index) => {
+    if (list === 'allow' && DNS_RULE.test(item))
+      throw new Mistake(0, 'a DNS name cannot identify a client', 'Move the rule to allow-out.');
     if (index < room) return parseRule(item);
     throw new Mistake(
       0,
@@ -152,6 +165,11 @@ export function parseGroups(text: string): Parsed<string[]> {
  */
 export function policyName(text: string): string | undefined {
   return nameMistake(text) === undefined ? text.toLowerCase() : undefined;
+}
+
+/** True for a DNS name that a rule can contain. It has a dot, and its last label is no number. */
+export function isDnsName(text: string): boolean {
+  return text.length <= DNS_NAME_MAX && DNS_NAME.test(text) && !/\.\d+$/.test(text);
 }
 
 /** The form in which rules refer to a Compose project. Undefined if no rule can contain it. */
@@ -192,6 +210,7 @@ export function formatPeer(peer: Peer): string {
     const { prefix } = peer;
     return prefix.includes(':') ? `[${prefix.replace(/\/128$/, '')}]` : prefix.replace(/\/32$/, '');
   }
+  if (peer.kind === 'dns') return DNS_PREFIX + peer.pattern;
   if (peer.kind !== 'name' && peer.kind !== 'any') return peer.kind;
   const name = peer.kind === 'any' ? '*' : peer.name;
   return peer.network === undefined ? name : `${name}@${peer.network}`;
@@ -217,6 +236,7 @@ function parseList<T>(text: string, noun: string, parse: (item: string, index: n
 }
 
 function parseRule(text: string): Rule {
+  if (DNS_RULE.test(text)) return parseDnsRule(text);
   const isBracketed = text.startsWith('[');
   if (isBracketed && !text.includes(']')) {
     throw new Mistake(0, 'the bracket is not closed', 'Write an IPv6 prefix as in "[2001:db8::/32]:80".');
@@ -235,6 +255,23 @@ function parseRule(text: string): Rule {
     throw new Mistake(end, 'only a port may follow the bracket', 'Write it as in "[2001:db8::/32]:80".');
   }
   return { text, peer, ...parsePorts(text.slice(end + 1), end + 1) };
+}
+
+function parseDnsRule(text: string): Rule {
+  const start = DNS_PREFIX.length;
+  const end = `${text}:`.indexOf(':', start);
+  const pattern = text.slice(start, end).replace(/\.$/, '');
+  if (!isDnsName(pattern.replace(/^\*\./, '')))
+    throw new Mistake(start, `${quote(pattern)} is not a DNS name with a dot`, dnsNameFix(pattern));
+  const peer = { kind: 'dns', pattern: pattern.toLowerCase() } as const;
+  return end === text.length ? { text, peer } : { text, peer, ...parsePorts(text.slice(end + 1), end + 1) };
+}
+
+function dnsNameFix(pattern: string): string {
+  if (pattern === '*') return 'Write "internet:443" for all names.';
+  if (isAddress(pattern)) return 'Write an address without "dns:".';
+  if (/[^ -~]/.test(pattern)) return 'Write an international name in its ASCII form, which contains "xn--".';
+  return 'Write it as in "dns:example.com:443" or "dns:*.example.com:443", without a scheme or a path.';
 }
 
 function isAddress(text: string): boolean {

@@ -72,6 +72,12 @@ export class StoredRules {
     }
   }
 
+  get hasDnsRules(): boolean {
+    return [...this.#entries.values()].some(({ allowOut }) =>
+      allowOut?.some(({ peer }) => peer.kind === 'dns'),
+    );
+  }
+
   /** The rules of one entry. */
   rulesOf(name: string, direction: Direction): readonly Rule[] | undefined {
     return this.#entries.get(name)?.[LIST_OF[direction]];

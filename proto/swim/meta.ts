@@ -92,6 +92,8 @@ export const CAPABILITY = {
   doctor: 4_194_304,
   /** Enforces the limits of workers (proto/enrolment/roles.ts). */
   roles: 8_388_608,
+  /** Applies rules for DNS names. An older host empties both lists of a stored entry that has one. */
+  dnsRules: 16_777_216,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -9,6 +9,7 @@ import { recordingLog } from '../agent/recording-log.ts';
 import { ANSWER_MS } from './answers.ts';
 import { netnsPath } from './endpoints.ts';
 import { missing, rootTest } from './guard.ts';
+import { NO_POLICY } from './no-policy.ts';
 
 /** Responds to every UDP query with the address 192.0.2.1. */
 const UPSTREAM = `
@@ -39,6 +40,7 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
       watch: (listener) => changes.watch((change) => void listener(change)),
     },
     networks: { find: () => ({ name: 'blue' }) },
+    policy: NO_POLICY,
     services: {
       resolve: (_network, name, vni) => (name === 'db' ? [vni === 7 ? '240.8.0.1' : '10.0.0.2'] : undefined),
       reverse: () => undefined,

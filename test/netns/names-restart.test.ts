@@ -16,6 +16,7 @@ import { testbedFor } from './cluster.ts';
 import { netnsPath } from './endpoints.ts';
 import { TRANSPORTS, dig, startDnsServer } from './gateway-dns.ts';
 import { netnsTest } from './guard.ts';
+import { NO_POLICY } from './no-policy.ts';
 
 const PROGRAMS = ['dig', 'nft', 'ss'];
 /**
@@ -71,6 +72,7 @@ class Scene {
       },
       arrivalOf: () => arrival,
       networks: { find: () => ({ name: 'blue' }) },
+      policy: NO_POLICY,
       services: { resolve, reverse: () => undefined },
       descriptors,
       log: recordingLog().log,

@@ -53,11 +53,11 @@ const DEPENDS_ON_NODE = [
 const REAL_DAEMONS = /^test\/(docker|kubernetes|netns|soak)\//;
 /** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
 const ALSO_WITHOUT_FAST_PATH =
-  /^test\/(docker\/(driver|driver-restart|guard|names|services)|netns\/(attach-(leaks|systemd)|endpoints|floating|host-link|mesh|node|policy-readme|published-ports))\./;
+  /^test\/(docker\/(driver|driver-restart|guard|names|services)|netns\/(attach-(leaks|systemd)|dns-rules|endpoints|floating|host-link|mesh|node|policy-readme|published-ports))\./;
 /** The repeats in the full suite, besides those on Node.js 24. */
 const GATING_REPEATS = [
   /^test\/docker\/(driver|names)\..*\(docker-debian\)$/,
-  /^test\/(docker\/driver|netns\/(endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
+  /^test\/(docker\/driver|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
 ];
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;

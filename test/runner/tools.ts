@@ -103,6 +103,13 @@ const RUNTIMES = [
     script: 'unpack-packages.sh',
     args: ['wireguard-go', 'wireguard-tools', 'dnsmasq-base'],
   },
+  {
+    name: 'dnsmasq',
+    what: 'dnsmasq',
+    files: /^test\/\w+\/(docker-)?dns-rules\b/,
+    script: 'unpack-packages.sh',
+    args: ['dnsmasq-base'],
+  },
   { name: 'cni-tools', what: 'cnitool', files: /^test\/soak\/cnitool\./, script: 'cni-tools.sh', args: [] },
   {
     name: 'kubernetes',

@@ -73,6 +73,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.prefersLan |
     CAPABILITY.policy |
     CAPABILITY.storedRules |
+    CAPABILITY.dnsRules |
     CAPABILITY.checkpoints |
     CAPABILITY.roles |
     CAPABILITY.keeper |

@@ -97,8 +97,8 @@ function fdbRowsIn({ constants }: Core, words: Uint32Array): FdbRow[] {
   return rows;
 }
 
-/** Byte offsets in a row of the connection table (core-wasm/tables/balanced.ts). */
-const ROW = { vni: 36, backend: 40, state: 60 } as const;
+/** Byte offsets in a row of the connection tables (core-wasm/tables/balanced.ts, policy-connection.ts). */
+const ROW = { remote: 16, vni: 36, backend: 40, endpoint: 40, state: 60 } as const;
 
 /**
  * Counts the established connections to each backend, keyed by "VNI ADDRESS". All workers share one
@@ -120,6 +120,22 @@ export function readBackendConnections([core]: readonly Core[]): Map<string, num
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
   return counts;
+}
+
+/** The other ends of the live connections in the policy table, for each of these endpoint numbers. */
+export function readRemoteAddresses(core: Core, endpoints: readonly number[]): Map<number, Set<string>> {
+  const { constants, exports, memory, view } = core;
+  const found = new Map(endpoints.map((endpoint) => [endpoint, new Set<string>()]));
+  const size = constant(constants, 'CONNECTION_ROW_SIZE');
+  const end = found.size === 0 ? 0 : constant(constants, 'POLICY_CONNECTION_END');
+  let row = constant(constants, 'POLICY_CONNECTION_BASE') + constant(constants, 'CONNECTION_HEADER_SIZE');
+  for (; row < end; row += size) {
+    if (view.getUint32(row + ROW.state, true) === 0) continue;
+    const addresses = found.get(view.getUint32(row + ROW.endpoint, true));
+    if (addresses !== undefined && exports.connectionIsAlive(row) !== 0)
+      addresses.add(bytesToIp(new Uint8Array(memory.buffer, row + ROW.remote, 16))!);
+  }
+  return found;
 }
 
 /** Reads the host link's port index, network index and MACs from the core's constants. */

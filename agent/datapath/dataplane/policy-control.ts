@@ -7,9 +7,10 @@ import type { PortPolicy, SetMember } from '../../../proto/policy/rows.ts';
 import { Signal } from '../../platform/base/signal.ts';
 import type { Command } from './command.ts';
 import type { Core } from './core.ts';
+import { readRemoteAddresses } from './core-reader.ts';
 import type { CoreConstants } from './core-exports.ts';
 import type { TapSpec } from './dataplane.ts';
-import { PolicyTables } from './policy-tables.ts';
+import { PolicyTables, endpointNumber } from './policy-tables.ts';
 import type { Policy, PolicyProblem, VerdictBatch, VerdictRecord } from './policy.ts';
 import type { Ports } from './ports.ts';
 import { drainVerdicts } from './verdicts.ts';
@@ -38,6 +39,20 @@ export class PolicyControl implements Policy {
 
   setMembers(set: string, members: readonly SetMember[]): void {
     this.#workers.broadcast(this.#tables.setMembers(set, members));
+  }
+
+  addMembers(set: string, addresses: readonly string[]): void {
+    this.#workers.broadcast(this.#tables.addMembers(set, addresses));
+  }
+
+  remoteAddresses(ports: readonly number[]): ReadonlyMap<number, readonly string[]> | undefined {
+    const [core] = this.#workers.cores();
+    const specs = ports.flatMap((port) => this.#ports.get(port)?.spec ?? []);
+    // A port whose TAP is being recreated keeps its connections.
+    if (core === undefined || ports.some((port) => this.#interrupted.has(port))) return undefined;
+    const numbers = specs.map((spec) => endpointNumber(endpointOf(spec)));
+    const found = readRemoteAddresses(core, numbers);
+    return new Map(specs.map(({ port }, index) => [port, [...found.get(numbers[index]!)!]]));
   }
 
   setOldHosts(peers: readonly number[]): void {

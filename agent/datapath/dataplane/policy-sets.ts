@@ -53,12 +53,12 @@ interface AddressSet {
    * The given members by their key, and the parsed prefixes by their text, which the next version mostly
    * repeats.
    */
-  wanted: Members;
+  wanted: Map<string, Member>;
   parsed: ReadonlyMap<string, EncodedPrefix>;
   isValid: boolean;
   /** True if the set has only single addresses. Any part of such a set allows less than the whole. */
   isPlain: boolean;
-  /** The members that the core has. */
+  /** The members that the core has. If it has all, this is the same object as `wanted`. */
   loaded: Members;
   /** The index in the core, while `users` is not 0. */
   index: number;
@@ -104,6 +104,23 @@ export class PolicySets {
     }
     Object.assign(set, { wanted, parsed });
     this.#load(key, set, changes);
+  }
+
+  /** Adds single addresses to a set that has no others. Text that is no address is ignored. */
+  add(key: string, addresses: readonly string[], changes: SetChanges): void {
+    const set = this.#get(key);
+    const isWhole = set.loaded === set.wanted && this.#loadedMembers + addresses.length <= HOST_MEMBERS_MAX;
+    if (!isWhole) set.wanted = new Map(set.wanted);
+    for (const address of addresses) {
+      const prefix = encodePrefix(address);
+      if (prefix?.bits !== 128 || set.wanted.has(prefix.key)) continue;
+      const member = { prefix, owner: this.#code('OWNER_ANY') };
+      set.wanted.set(prefix.key, member);
+      if (!isWhole) continue;
+      this.#loadedMembers++;
+      changes.commands.push(this.#command(set, member));
+    }
+    if (!isWhole) this.#load(key, set, changes);
   }
 
   /** Returns the set's index in the core, and loads the set for its first user. */

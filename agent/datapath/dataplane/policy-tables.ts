@@ -71,6 +71,12 @@ export class PolicyTables {
     return this.#change((changes) => this.#sets.put(set, members, changes));
   }
 
+  addMembers(set: string, addresses: readonly string[]): Command[] {
+    const changes: SetChanges = { commands: [], narrowed: new Set() };
+    this.#sets.add(set, addresses, changes);
+    return changes.commands;
+  }
+
   setOldHosts(peers: readonly number[]): Command[] {
     const [before, after] = [this.#oldHosts, new Set(peers)];
     this.#oldHosts = after;
@@ -160,9 +166,10 @@ export class PolicyTables {
       flag(policy.egress !== 'open', 'POLICY_EGRESS') |
       flag(policy.isPending === true || problem !== undefined, 'POLICY_PENDING') |
       flag(policy.isAudit, 'POLICY_AUDIT') |
+      flag(policy.rejects, 'POLICY_REJECTS') |
       flag(policy.delaysSyn, 'POLICY_DELAYS_SYN') |
       flag(policy.refusesOldHosts, 'POLICY_REFUSES_OLD_HOSTS');
-    const c = createHash('sha256').update(endpoint).digest().readUInt32LE();
+    const c = endpointNumber(endpoint);
     return [...rules, { op: this.#code('OP_POLICY_PUT'), flags, a: port, b: generation, c }];
   }
 
@@ -185,6 +192,11 @@ export class PolicyTables {
   #oldHost(peer: number, isOld: boolean): Command {
     return { op: this.#code('OP_OLD_HOST'), a: peer, b: Number(isOld) };
   }
+}
+
+/** The number that identifies an endpoint in the rows of its connections. */
+export function endpointNumber(endpoint: string): number {
+  return createHash('sha256').update(endpoint).digest().readUInt32LE();
 }
 
 /** The name that rules have for an IP protocol, or else its number. */

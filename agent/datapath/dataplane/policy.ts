@@ -90,6 +90,13 @@ export interface Policy {
    * again.
    */
   setMembers(set: string, members: readonly SetMember[]): void;
+  /** Adds single addresses to a set, at a cost that does not depend on its size. */
+  addMembers(set: string, addresses: readonly string[]): void;
+  /**
+   * The other ends of the live connections of each of these ports. It reads the whole connection table.
+   * Returns undefined while no worker runs.
+   */
+  remoteAddresses(ports: readonly number[]): ReadonlyMap<number, readonly string[]> | undefined;
   /** Sets the indexes of the peers that enforce no policy, for `PortPolicy.refusesOldHosts`. */
   setOldHosts(peers: readonly number[]): void;
   /**

@@ -2,7 +2,7 @@
  * Manages the worker threads: starts one in each slot, terminates workers that hang, and restarts workers
  * that have died.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Command } from './command.ts';
@@ -28,6 +28,8 @@ export interface WorkersOptions {
  */
 const HANG_MS = 5000;
 const APPLIED_CHECK_MS = 1;
+/** A worker usually applies a command within this time, and a DNS response may be waiting for that. */
+const APPLIED_SOON_MS = 0.3;
 const RESTART_FIRST_MS = 10;
 const RESTART_MAX_MS = 1_000;
 /** The delay of a restart is reset once no worker has died for this long. */
@@ -102,7 +104,8 @@ export class Workers {
   async applied(): Promise<void> {
     // A replacement gets the current tables as its first commands.
     const last = new Map<WorkerThread, number>();
-    for (; this.#ended === undefined; await sleep(APPLIED_CHECK_MS)) {
+    const soonMs = performance.now() + APPLIED_SOON_MS;
+    for (; this.#ended === undefined; await (performance.now() < soonMs ? turn() : sleep(APPLIED_CHECK_MS))) {
       const workers = this.live();
       for (const worker of workers) if (!last.has(worker)) last.set(worker, worker.commands.last);
       const done = workers.filter((worker) => worker.commands.hasTaken(last.get(worker)!));

@@ -89,11 +89,11 @@ export class RuleCommands {
   /** Rejects with OverlaydError, and then changes nothing. */
   async apply(nameOrId: string, request: RulesRequest): Promise<RulesChange> {
     const { definitions, modeChanges, evidenceOf } = this.#options;
-    const hasEntries = validEntries(request.entries).length > 0;
+    const entries = validEntries(request.entries);
     definitions.refresh();
     const network = definitions.known(nameOrId);
     refuseConfigured(network);
-    if (hasEntries) modeChanges.checkStoredRules(network);
+    if (entries.length > 0) modeChanges.checkStoredRules(network, new StoredRules(entries));
     const { name } = network.value;
     const evidence = await evidenceOf(name);
     const leftOut = await this.#leftOut(name, request, evidence);

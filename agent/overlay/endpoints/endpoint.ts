@@ -137,6 +137,8 @@ export interface Container {
    * name.
    */
   readonly searchOrder?: readonly SearchedNetwork[];
+  /** The DNS servers that replace the host's, without those on the container's loopback interface. */
+  readonly dnsServers?: readonly string[];
   /** Some of the networks, or the names on them, are still being read from the runtime. */
   readonly isIncomplete?: boolean;
 }

@@ -7,10 +7,11 @@ import type { Socket } from 'node:net';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import { RCODE, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import { QueryGate } from './query-gate.ts';
 import { TcpConnections } from './tcp-connections.ts';
 
-export type Outcome = 'answered' | 'forwarded' | 'malformed' | 'flood';
+export type Outcome = 'answered' | 'forwarded' | 'denied' | 'malformed' | 'flood';
 
 export interface QueryOptions {
   readonly answer: (query: Uint8Array, transport: Transport) => Verdict;
@@ -24,24 +25,31 @@ export interface QueryOptions {
   readonly count: (outcome: Outcome) => void;
 }
 
+/** The response to a query that must not leave, or a promise after which the query is handled again. */
+export type Screening = Uint8Array | Promise<void> | undefined;
+/** Charges extra work against the container's rate limit, measured in queries. */
+export type Charge = (queries: number) => void;
+
 /** Gets the queries for names that overlayd does not know. */
 export interface Upstream {
   /** A query that the upstream resolver must not get is refused. */
   accepts(query: Uint8Array): boolean;
+  /** The last step before a query is forwarded. `sinceMs` is the time of its first handling. */
+  screen?(query: Uint8Array, sinceMs: number): Screening;
   /**
    * Calls `respond` at most once. Returns false, and drops the query, if too many queries wait for a
    * response.
    */
-  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void): boolean;
+  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, charge: Charge): boolean;
   /** Must settle after `signal` is aborted. */
-  forwardTcp(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
+  forwardTcp(query: Uint8Array, signal: AbortSignal, charge: Charge): Promise<Uint8Array>;
 }
 
 /** For the rate limit, every 512 bytes of a response count as one further query. */
 const BYTES_PER_QUERY = 512;
 /** Forwarding over TCP opens a connection, which costs as much as this number of queries. */
 const TCP_FORWARD_QUERIES = 10;
-/** The limit on UDP queries that wait for `pendingNames`. */
+/** The limit on UDP queries that wait for names or rules. */
 const DEFERRED_MAX = 1_024;
 
 export class ContainerQueries {
@@ -49,12 +57,14 @@ export class ContainerQueries {
   readonly #upstream: Upstream;
   readonly #gate: QueryGate;
   readonly #connections: TcpConnections;
+  readonly #charge: Charge = (queries) => this.#gate.charge(queries);
+  readonly #closing = new AbortController();
   #deferredCount = 0;
-  #isClosed = false;
 
-  constructor(options: QueryOptions, upstream: Upstream) {
+  /** The signal for `upstreamOf` is aborted by `close`. */
+  constructor(options: QueryOptions, upstreamOf: (closed: AbortSignal) => Upstream) {
     this.#options = options;
-    this.#upstream = upstream;
+    this.#upstream = upstreamOf(this.#closing.signal);
     this.#gate = new QueryGate(options.isReady);
     this.#connections = new TcpConnections({
       gate: this.#gate,
@@ -62,6 +72,10 @@ export class ContainerQueries {
       forward: (query, signal) => this.#forwardTcp(query, signal),
       count: options.count,
     });
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
   }
 
   /** The response is sent through `socket`, which must stay open until `close`. */
@@ -85,30 +99,33 @@ export class ContainerQueries {
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#connections.close();
     this.#gate.close();
   }
 
-  #handleUdp(query: Uint8Array, respond: (response: Uint8Array) => void): void {
+  #handleUdp(query: Uint8Array, respond: (response: Uint8Array) => void, sinceMs = monotonicMs()): void {
     if (this.#isClosed) return;
-    const { count, pendingNames } = this.#options;
+    const { count } = this.#options;
     const verdict = this.#answer(query, 'udp');
     if (verdict === 'malformed') return;
     if (verdict !== 'unknown') return respond(verdict);
-    const pending = pendingNames?.();
+    const pending = this.#screen(query, sinceMs);
+    if (pending instanceof Uint8Array) return respond(pending);
     if (pending === undefined)
-      return count(this.#upstream.forwardUdp(query, respond) ? 'forwarded' : 'flood');
+      return count(this.#upstream.forwardUdp(query, respond, this.#charge) ? 'forwarded' : 'flood');
     if (this.#deferredCount >= DEFERRED_MAX) return count('flood');
     this.#deferredCount++;
     void pending.then(() => {
       this.#deferredCount--;
-      this.#handleUdp(query, respond);
+      this.#handleUdp(query, respond, sinceMs);
     });
   }
 
   async #forwardTcp(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    for (let pending; (pending = this.#options.pendingNames?.()) !== undefined;) {
+    const sinceMs = monotonicMs();
+    for (let pending; (pending = this.#screen(query, sinceMs)) !== undefined;) {
+      if (pending instanceof Uint8Array) return pending;
       await pending;
       if (this.#isClosed) throw new Error('the resolver was closed');
       const verdict = this.#answer(query, 'tcp');
@@ -116,7 +133,13 @@ export class ContainerQueries {
     }
     this.#options.count('forwarded');
     this.#gate.charge(TCP_FORWARD_QUERIES);
-    return this.#upstream.forwardTcp(query, signal);
+    return this.#upstream.forwardTcp(query, signal, this.#charge);
+  }
+
+  #screen(query: Uint8Array, sinceMs: number): Screening {
+    const screening = this.#options.pendingNames?.() ?? this.#upstream.screen?.(query, sinceMs);
+    if (screening instanceof Uint8Array) this.#options.count('denied');
+    return screening;
   }
 
   /** Returns `unknown` for a query that the caller must forward and count. */

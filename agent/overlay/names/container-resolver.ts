@@ -14,7 +14,7 @@ import { close } from '../../platform/io/libc.ts';
 import { closeAll } from '../../platform/io/passed-descriptors.ts';
 import type { NamespaceSockets } from '../../platform/io/socket-source.ts';
 import { ContainerQueries } from './container-queries.ts';
-import type { QueryOptions } from './container-queries.ts';
+import type { QueryOptions, Upstream } from './container-queries.ts';
 import { DnsListener, udpSocketOn } from './dns-listener.ts';
 import { bindToFreePort, bypassRedirect } from './dns-sockets.ts';
 import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
@@ -25,6 +25,10 @@ export interface ResolverOptions extends QueryOptions {
   readonly intercept: string;
   /** The IPv4 address of the resolver for all other names, as seen from the container. */
   readonly upstream?: string;
+  /** Returns an upstream resolver that applies network policy in front of the given one. */
+  readonly police?: (upstream: Upstream, closed: AbortSignal) => Upstream;
+  /** The first value of `confine`. */
+  readonly isConfined?: boolean;
   /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
   readonly openTcpSocket: () => Promise<number>;
   /** A socket failed. The resolver must be closed and opened again. */
@@ -63,6 +67,7 @@ export class ContainerResolver {
   /** The netlink socket serves one conntrack dump at a time. */
   readonly #sweeps = new SerialQueue();
   #isSuspended = false;
+  #isConfined: boolean;
 
   private constructor(options: ResolverOptions, sockets: Sockets, descriptors: ResolverSockets) {
     const { listener, forward } = sockets;
@@ -71,12 +76,14 @@ export class ContainerResolver {
     const forwarder = new TcpForwarder(options.openTcpSocket);
     this.#options = options;
     this.#sockets = sockets;
+    this.#isConfined = options.isConfined === true;
     this.#redirect = { address: options.intercept, port: DNS_PORT, toPort: listener.ports.udp };
-    this.#queries = new ContainerQueries(options, {
+    const upstream: Upstream = {
       accepts: () => options.upstream !== undefined,
       forwardUdp: (query, respond) => this.#forwardUdp(query, respond),
       forwardTcp: (query, signal) => forwarder.forward(query, options.upstream!, signal),
-    });
+    };
+    this.#queries = new ContainerQueries(options, (closed) => options.police?.(upstream, closed) ?? upstream);
     udp.on('message', (query, from) => this.#queries.handleDatagram(udp, query, from));
     tcp.on('connection', (socket) => this.#queries.handleConnection(socket));
     forward.on('message', (response, from) => {
@@ -99,7 +106,7 @@ export class ContainerResolver {
     let resolver: ContainerResolver;
     try {
       const [listener, forward] = await Promise.all(opening);
-      const failure = redirectQueries(netlink, options.intercept, listener.ports);
+      const failure = redirectQueries(netlink, options.intercept, listener.ports, options.isConfined);
       if (failure !== undefined) throw refusedRule(failure);
       resolver = new ContainerResolver(options, { listener, forward, netlink }, descriptors);
     } catch (error) {
@@ -111,6 +118,15 @@ export class ContainerResolver {
     }
     await resolver.deleteStaleEntries();
     return resolver;
+  }
+
+  /** Closes or opens the other ports of the intercepted address, where Docker's resolver listens. */
+  confine(isConfined: boolean): void {
+    if (isConfined === this.#isConfined || this.#isSuspended) return;
+    this.#isConfined = isConfined;
+    const { netlink, listener } = this.#sockets;
+    const failure = redirectQueries(netlink, this.#options.intercept, listener.ports, isConfined);
+    if (failure !== undefined) this.#options.onFailure(refusedRule(failure));
   }
 
   /**

@@ -12,8 +12,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { answerQuery } from '../../../proto/names/answer.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
+import { lookUpName } from '../../../proto/names/lookup.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import type { Transport } from '../../../proto/names/message.ts';
+import { judgeName } from '../../../proto/policy/dns-rules.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { findingOf, limited } from '../../platform/base/finding.ts';
@@ -21,7 +23,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import { limitFinding } from '../../platform/base/limits.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { unwatchAll } from '../../platform/base/signal.ts';
+import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type {
   Container,
@@ -34,11 +36,14 @@ import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { SocketSource } from '../../platform/io/socket-source.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import type { Outcome } from './container-queries.ts';
+import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
+import type { Outcome, Upstream } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
+import { HostForwarder } from './host-forwarder.ts';
 import { KeptSockets } from './kept-sockets.ts';
 import { namesMetrics } from './metrics.ts';
+import { PolicedUpstream } from './policed-upstream.ts';
 
 export interface NamesOptions {
   readonly endpoints: Pick<EndpointSource, 'get' | 'list' | 'watch'>;
@@ -53,6 +58,7 @@ export interface NamesOptions {
    * arriving.
    */
   readonly arrivalOf?: (network: string) => Promise<void> | undefined;
+  readonly policy: Pick<PolicyEnforcer, 'get' | 'changed' | 'lookups' | 'lookupsApplied'>;
   readonly descriptors: DescriptorStore;
   readonly log: Log;
 }
@@ -65,6 +71,12 @@ export interface RuntimeNames {
   readonly domain: string;
   /** The DNS servers that replace the host's, unless the list is empty. */
   readonly upstream: readonly string[];
+}
+
+/** A query for a name that the `dns:` rules of a container do not allow. */
+export interface DeniedQuery {
+  readonly endpoint: PolicedEndpoint;
+  readonly name: string;
 }
 
 const FLOOD = limitFinding(
@@ -112,6 +124,7 @@ type Occasion = 'restart' | 'attach' | 'change';
 
 export class NamesFeature implements Feature {
   readonly metrics: readonly Metric[];
+  readonly denied = new Signal<DeniedQuery>();
   /** The gateway tells this resolver where to listen, and which endpoints can reach it. */
   readonly gatewayResolver: GatewayResolver;
   /** Resolves when the containers of the earlier run have their resolvers, or after a short time. */
@@ -119,6 +132,7 @@ export class NamesFeature implements Feature {
   readonly #options: NamesOptions;
   readonly #kept: KeptSockets;
   readonly #sockets = new SocketSource();
+  readonly #forwarder = new HostForwarder();
   /**
    * The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list.
    */
@@ -127,6 +141,7 @@ export class NamesFeature implements Feature {
   readonly #counts = new Map<Outcome, number>([
     ['answered', 0],
     ['forwarded', 0],
+    ['denied', 0],
     ['malformed', 0],
     ['flood', 0],
   ]);
@@ -153,7 +168,11 @@ export class NamesFeature implements Feature {
       this.#pendingNames = new Promise((resolve) => (this.#releaseQueries = resolve));
     this.gatewayResolver = new GatewayResolver({
       answer: (id, query, transport) => this.#answerAtGateway(id, query, transport),
-      serversOf: (id) => this.#runtimeNamesOf(id)?.upstream,
+      upstreamOf: (id, closed) => {
+        const fromHost = this.#forwarder.upstream(() => this.#runtimeNamesOf(id)?.upstream, closed);
+        const netns = (): string | undefined => options.endpoints.get(id)?.netns;
+        return this.#policed(netns, () => this.#networksAtGateway(id), fromHost);
+      },
       count: (outcome) => this.#count(outcome),
       pendingNames: (id) => this.#pendingNamesIn(options.endpoints.get(id)?.netns),
       descriptors: options.descriptors,
@@ -165,6 +184,9 @@ export class NamesFeature implements Feature {
     );
     this.#unwatch = unwatchAll(
       options.endpoints.watch((change) => this.#handleChange(change)),
+      options.policy.changed.watch(() => {
+        for (const { netns, resolver } of this.#all()) resolver?.confine(this.#isConfined(netns));
+      }),
       everySeconds(RETRY_SECONDS, () => this.#retryAndExpire()),
     );
   }
@@ -355,6 +377,16 @@ export class NamesFeature implements Feature {
         isReady: () => isReady(interception) && !(isProvisional(interception) && this.isWaitingForSync),
         pendingNames: () => this.#pendingNamesIn(netns),
         count: (outcome) => this.#count(outcome),
+        isConfined: this.#isConfined(netns),
+        police: (usual, closed) => {
+          const fromHost = this.#forwarder.upstream(() => interception.container?.dnsServers, closed);
+          return this.#policed(
+            () => netns,
+            () => this.#networksOf(interception),
+            fromHost,
+            usual,
+          );
+        },
         onFailure: (err) => {
           log.warn({ err, container: name() }, 'a DNS socket in a container failed and will be reopened');
           if (this.#isCurrent(interception)) this.#kept.drop(netns);
@@ -374,6 +406,7 @@ export class NamesFeature implements Feature {
       else {
         interception.resolver = resolver;
         this.#kept.keep(netns, resolver.descriptors);
+        resolver.confine(this.#isConfined(netns));
       }
     } catch (error) {
       if (this.#isCurrent(interception)) this.#kept.drop(netns);
@@ -383,9 +416,40 @@ export class NamesFeature implements Feature {
     }
   }
 
+  #policed(
+    netns: () => string | undefined,
+    networks: () => NamedNetwork[],
+    fromHost: Upstream,
+    usual = fromHost,
+  ): Upstream {
+    return new PolicedUpstream({
+      policy: this.#options.policy,
+      endpoints: () => this.#policedIn(netns()),
+      match: (name) => lookUpName(name, networks()),
+      fromHost,
+      usual,
+      onDenied: (endpoint, name) => this.denied.emit({ endpoint, name }),
+    });
+  }
+
+  /** The endpoints of a namespace whose networks have a policy mode. */
+  #policedIn(netns = ''): PolicedEndpoint[] {
+    const all = this.#endpoints.get(netns)?.flatMap(({ id }) => this.#options.policy.get(id) ?? []) ?? [];
+    return all.filter(({ mode }) => mode !== 'off');
+  }
+
+  /** Whether policy keeps some of the namespace's queries from leaving the host. */
+  #isConfined(netns: string): boolean {
+    return judgeName(this.#policedIn(netns), '') !== 'open';
+  }
+
+  #networksAtGateway(id: string, runtime = this.#runtimeNamesOf(id)): NamedNetwork[] {
+    return [...this.#networksOfEndpoint(id), ...(runtime?.networks ?? [])].sort(byName);
+  }
+
   #answerAtGateway(id: string, query: Uint8Array, transport: Transport): Verdict {
     const runtime = this.#runtimeNamesOf(id);
-    const networks = [...this.#networksOfEndpoint(id), ...(runtime?.networks ?? [])].sort(byName);
+    const networks = this.#networksAtGateway(id, runtime);
     const isComplete = this.#pendingNamesIn(this.#options.endpoints.get(id)?.netns) === undefined;
     const domain = runtime && { name: runtime.domain, isComplete };
     return answerQuery(query, networks, Math.random(), transport, domain);

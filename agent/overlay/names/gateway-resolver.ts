@@ -10,13 +10,10 @@
  * The descriptor store keeps the sockets, so their ports stay the same over a restart. Queries wait in them,
  * or in the TAP of their container if they were sent while no packet core ran.
  */
-import { setMaxListeners } from 'node:events';
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
-import { isStandardQuery } from '../../../proto/names/forwarding.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { hasFreeSlot } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
@@ -29,37 +26,23 @@ import { ContainerQueries } from './container-queries.ts';
 import type { QueryOptions, Upstream } from './container-queries.ts';
 import { DnsListener } from './dns-listener.ts';
 import { bindToFreePort } from './dns-sockets.ts';
-import { HostForwarder } from './host-forwarder.ts';
 import type { Ports } from './redirection.ts';
 
 export interface GatewayResolverOptions extends Pick<QueryOptions, 'count'> {
   /** `endpoint` is the ID of the endpoint that sent the query. */
   readonly answer: (endpoint: string, query: Uint8Array, transport: Transport) => Verdict;
   readonly pendingNames: (endpoint: string) => Promise<void> | undefined;
-  /** The DNS servers that replace the host's for this endpoint. */
-  readonly serversOf?: (endpoint: string) => readonly string[] | undefined;
+  /** `closed` is aborted when the endpoint is no client any more. */
+  readonly upstreamOf: (endpoint: string, closed: AbortSignal) => Upstream;
   readonly descriptors: Pick<DescriptorStore, 'take' | 'keep' | 'drop'>;
   readonly log: Log;
 }
 
-interface Client {
-  readonly queries: ContainerQueries;
-  /** Ends the endpoint's forwarded UDP queries. */
-  readonly closing: AbortController;
-}
-
-/**
- * Each forwarded UDP query occupies a socket until its response arrives. These limits are per endpoint and
- * per host.
- */
-const FORWARDS_MAX = 256;
-const ALL_FORWARDS_MAX = 4_096;
 /** All endpoints share the UDP socket. The kernel limits the size to net.core.rmem_max. */
 const RECEIVE_BUFFER_BYTES = 4 << 20;
 
 export class GatewayResolver {
   readonly #options: GatewayResolverOptions;
-  readonly #forwarder = new HostForwarder();
   readonly #listeners = new Map<4 | 6, DnsListener>();
   readonly #failures = new Map<4 | 6, Error>();
   /** For each address family, maps the addresses of the clients to the IDs of their endpoints. */
@@ -67,8 +50,7 @@ export class GatewayResolver {
   /** The number of these addresses that each endpoint has. */
   readonly #addressCounts = new Map<string, number>();
   /** The endpoints that have sent a query, by ID. */
-  readonly #clients = new Map<string, Client>();
-  #forwardCount = 0;
+  readonly #clients = new Map<string, ContainerQueries>();
   #isStarted = false;
   #isClosed = false;
 
@@ -186,52 +168,25 @@ export class GatewayResolver {
 
   #queriesOf(source: string): ContainerQueries | undefined {
     const id = this.#addresses[ipFamily(source)].get(canonicalIp(source) ?? '');
-    return id === undefined ? undefined : getOrInsert(this.#clients, id, () => this.#openClient(id)).queries;
+    return id === undefined ? undefined : getOrInsert(this.#clients, id, () => this.#openClient(id));
   }
 
-  #openClient(id: string): Client {
-    const { answer, pendingNames, count } = this.#options;
-    const closing = new AbortController();
-    setMaxListeners(FORWARDS_MAX, closing.signal);
-    const queries = new ContainerQueries(
+  #openClient(id: string): ContainerQueries {
+    const { answer, pendingNames, count, upstreamOf } = this.#options;
+    return new ContainerQueries(
       {
         answer: (query, transport) => answer(id, query, transport),
         isReady: () => this.#isStarted,
         pendingNames: () => pendingNames(id),
         count,
       },
-      this.#upstream(id, closing.signal),
+      (closed) => upstreamOf(id, closed),
     );
-    return { queries, closing };
-  }
-
-  /** The upstream resolver of one endpoint. The limits on connections bound its forwarded TCP queries. */
-  #upstream(id: string, closed: AbortSignal): Upstream {
-    const { serversOf } = this.#options;
-    let forwardCount = 0;
-    return {
-      accepts: isStandardQuery,
-      forwardTcp: (query, signal) => this.#forwarder.forward(query, 'tcp', signal, serversOf?.(id)),
-      forwardUdp: (query, respond) => {
-        if (forwardCount >= FORWARDS_MAX || !hasFreeSlot(forwardCount, this.#forwardCount, ALL_FORWARDS_MAX))
-          return false;
-        forwardCount++;
-        this.#forwardCount++;
-        void this.#forwarder.forward(query, 'udp', closed, serversOf?.(id)).then((response) => {
-          forwardCount--;
-          this.#forwardCount--;
-          respond(response);
-        });
-        return true;
-      },
-    };
   }
 
   #closeClient(id: string): void {
-    const client = this.#clients.get(id);
+    this.#clients.get(id)?.close();
     this.#clients.delete(id);
-    client?.queries.close();
-    client?.closing.abort();
   }
 }
 

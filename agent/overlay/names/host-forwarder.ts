@@ -8,17 +8,19 @@
  */
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import { on, once } from 'node:events';
+import { on, once, setMaxListeners } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import { viewOf } from '../../../proto/bytes.ts';
-import { isResponseTo, isServerFailure } from '../../../proto/names/forwarding.ts';
+import { isResponseTo, isServerFailure, isStandardQuery } from '../../../proto/names/forwarding.ts';
 import { writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
+import { hasFreeSlot } from '../../platform/base/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
+import type { Upstream } from './container-queries.ts';
 import { DNS_PORT } from './redirection.ts';
 import { exchangeOverTcp } from './tcp-forwarder.ts';
 
@@ -33,16 +35,48 @@ const REREAD_MS = 1_000;
  */
 const NEXT_SERVER_MS = 2_000;
 const LAST_SERVER_MS = 5_000;
+/**
+ * Each forwarded UDP query occupies a socket until its response arrives. These limits are per container and
+ * per host.
+ */
+const FORWARDS_MAX = 256;
+const ALL_FORWARDS_MAX = 4_096;
 
 export class HostForwarder {
   #servers: readonly string[] = [];
   #readMs = -Infinity;
+  #forwardCount = 0;
+
+  /**
+   * The upstream resolver of one container. `closed` ends its UDP queries, and the limits on connections
+   * bound its TCP queries.
+   */
+  upstream(ownServers: () => readonly string[] | undefined, closed: AbortSignal): Upstream {
+    let forwardCount = 0;
+    setMaxListeners(FORWARDS_MAX, closed);
+    return {
+      accepts: isStandardQuery,
+      forwardTcp: (query, signal) => this.#forward(query, 'tcp', signal, ownServers()),
+      forwardUdp: (query, respond) => {
+        if (forwardCount >= FORWARDS_MAX || !hasFreeSlot(forwardCount, this.#forwardCount, ALL_FORWARDS_MAX))
+          return false;
+        forwardCount++;
+        this.#forwardCount++;
+        void this.#forward(query, 'udp', closed, ownServers()).then((response) => {
+          forwardCount--;
+          this.#forwardCount--;
+          respond(response);
+        });
+        return true;
+      },
+    };
+  }
 
   /**
    * Resolves to the response of a server, or to SERVFAIL if none responds or `signal` is aborted. Never
    * rejects. The container's `ownServers`, if it has any, replace the host's.
    */
-  async forward(
+  async #forward(
     query: Uint8Array,
     transport: Transport,
     signal: AbortSignal,

@@ -12,7 +12,7 @@ export function namesMetrics(source: Source): Metric[] {
   return [
     counter(
       'names_questions_total',
-      'DNS queries of containers over UDP and TCP: `answered`, `forwarded` to the upstream resolver, or dropped as `malformed` or `flood`.',
+      'DNS queries of containers over UDP and TCP: `answered`, `forwarded` to the upstream resolver, `denied` by network policy, or dropped as `malformed` or `flood`.',
       ['outcome'],
       () => by('outcome', source.counts),
     ),

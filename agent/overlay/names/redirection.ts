@@ -74,10 +74,19 @@ const LOOPBACK = '127.0.0.1';
  * Redirects the queries for the IPv4 address `intercept`. The rules of an earlier run on the same socket are
  * replaced atomically. Returns the name of the kernel's error if it fails.
  */
-export function redirectQueries(netlink: number, intercept: string, ports: Ports): string | undefined {
+export function redirectQueries(
+  netlink: number,
+  intercept: string,
+  ports: Ports,
+  isConfined = false,
+): string | undefined {
   const write = (all: readonly NewChain[]): string | undefined =>
     nftCommitOn(netlink, [...tableRemoval(TABLE), ...newOwnedTable(TABLE, all)]);
-  const chains = [redirectChain(intercept, ports), floodChain(ports)];
+  const chains = [
+    redirectChain(intercept, ports),
+    floodChain(ports),
+    ...(isConfined ? [confiningChain(intercept)] : []),
+  ];
   // A kernel without CONFIG_NF_CONNTRACK_ZONES refuses the first transaction as a whole.
   return write([...chains, zoneChain(intercept, ports.udp)]) === undefined ? undefined : write(chains);
 }
@@ -121,6 +130,21 @@ function floodChain({ udp, tcp }: Ports): NewChain {
   };
 }
 
+/**
+ * Docker's resolver listens on a random port of the intercepted address, and may forward queries from the
+ * host's namespace, where no policy sees them. This chain runs before Docker's NAT, and leaves only port 53.
+ */
+function confiningChain(intercept: string): NewChain {
+  return {
+    name: 'confine',
+    base: { type: 'filter', hook: NFT_HOOK.output, priority: BEFORE_CONNTRACK },
+    rules: (['udp', 'tcp'] as const).map((transport) => [
+      ...packet(transport, DESTINATION, intercept, DNS_PORT, differs),
+      verdict(NFT_VERDICT.drop),
+    ]),
+  };
+}
+
 function dropAbove(packetsPerSecond: number): Uint8Array[] {
   return [expression('limit', rateLimit(packetsPerSecond, 'above')), verdict(NFT_VERDICT.drop)];
 }
@@ -152,13 +176,19 @@ function clientQuery(transport: Transport, intercept: string): Uint8Array[] {
   ];
 }
 
-function packet(transport: Transport, side: typeof SOURCE, address: string, port: number): Uint8Array[] {
+function packet(
+  transport: Transport,
+  side: typeof SOURCE,
+  address: string,
+  port: number,
+  comparePort = equals,
+): Uint8Array[] {
   return [
     payload(NETWORK_HEADER, side.addressOffset, 4),
     equals(ipToBytes(address)!),
     meta(META.l4proto),
     equals(Uint8Array.of(PROTOCOL_NUMBERS[transport])),
     payload(TRANSPORT_HEADER, side.portOffset, 2),
-    equals(portBytes(port)),
+    comparePort(portBytes(port)),
   ];
 }

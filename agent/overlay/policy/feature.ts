@@ -14,6 +14,9 @@ import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { LimitCounter } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
@@ -39,6 +42,8 @@ import type {
   PolicedEndpoint,
   SetDefinition,
 } from './interface.ts';
+import { LookupJournal } from './lookup-journal.ts';
+import { Lookups } from './lookups.ts';
 import { ModeChange } from './mode-change.ts';
 import type { PolicyNetworks } from './networks.ts';
 import { POLICY_FILE } from './policy-file.ts';
@@ -49,6 +54,8 @@ import { Sets } from './sets.ts';
 
 export interface PolicyOptions {
   readonly stateDir: string;
+  /** The path of the journal of DNS lookups. */
+  readonly lookupsFile: string;
   readonly policyNetworks: PolicyNetworks;
   readonly rules: Pick<KeptRules, 'get' | 'changed'>;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'> &
@@ -65,6 +72,7 @@ export interface PolicyOptions {
 }
 
 const SAVE_MS = 500;
+const SWEEP_SECONDS = 60;
 /** Each veth pair and TAP may bring an address, and reading all of them takes time. */
 const OWN_ADDRESSES_MS = 200;
 
@@ -74,12 +82,15 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   readonly tightened = new Signal();
   readonly modeChanges: ModeChange;
   readonly settled: EarlyVerdicts;
+  readonly lookups: Lookups;
+  readonly limitCounters: readonly LimitCounter[];
   readonly #options: PolicyOptions;
   readonly #file: StateFile<SavedPolicy>;
   readonly #definitions: Map<string, SetDefinition>;
   readonly #hosts: Hosts;
   readonly #index: NameIndex;
   readonly #sets: Sets;
+  readonly #journal: LookupJournal;
   readonly #ports: PolicedPorts;
   readonly #saving = new CoalescedTask(() => this.#save(), { delayMs: SAVE_MS });
   readonly #addressReading = new CoalescedTask(() => this.#readOwnAddresses(), { delayMs: OWN_ADDRESSES_MS });
@@ -115,10 +126,25 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       hostGateways: (network) => this.#hostGateways(network),
       linkAddresses,
       definitions: this.#definitions,
+      lookedUp: (id, pattern) => {
+        const endpoint = this.get(id);
+        return endpoint === undefined ? [] : this.lookups.members(endpoint, pattern);
+      },
       dataplane,
       onChange: () => this.changed.emit(),
     });
     this.#ports = new PolicedPorts({ links, networks, sets: this.#sets, state, dataplane, log });
+    this.#journal = new LookupJournal(options.lookupsFile, log);
+    this.lookups = new Lookups({
+      endpoints: () => this.list(),
+      networks,
+      hosts: this.#hosts,
+      sets: this.#sets,
+      dataplane,
+      journal: this.#journal,
+      now: monotonicMs,
+    });
+    this.limitCounters = [this.lookups.failures];
     this.modeChanges = new ModeChange({
       self: gossip.swim.self.name,
       definitions,
@@ -138,6 +164,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.settled = new EarlyVerdicts({ dataplane, policy: this, flushSets: () => this.#sets.flush() });
     this.#followNetworks();
     this.#unwatch = unwatchAll(
+      everySeconds(SWEEP_SECONDS, () => this.lookups.sweep()),
       definitions.changed.watch(() => this.#followNetworks()),
       options.rules.changed.watch(() => this.#followRules()),
       joined.changed.watch(() => this.#closeSharedTaps()),
@@ -214,6 +241,12 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     return entries.length === 0 ? [] : this.#attachedWithout(nameOrId, 'storedRules');
   }
 
+  hostsWithoutDnsRules(nameOrId: string): string[] {
+    const { policyNetworks, rules } = this.#options;
+    const stored = rules.get(policyNetworks.find(nameOrId)?.network.name ?? '')?.rules;
+    return stored?.hasDnsRules === true ? this.#attachedWithout(nameOrId, 'dnsRules') : [];
+  }
+
   closedTaps(): readonly ClosedTap[] {
     return this.#closedTaps;
   }
@@ -235,11 +268,16 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     return this.#options.dataplane.policy.applied();
   }
 
+  lookupsApplied(): Promise<void> {
+    return this.#options.dataplane.policy.applied();
+  }
+
   async close(): Promise<void> {
     this.#unwatch();
     this.#unwatchCluster?.();
     this.modeChanges.close();
     this.settled.close();
+    this.#journal.close();
     await Promise.all([this.#sets.close(), this.#saving.close(), this.#addressReading.close()]);
     this.#save();
   }

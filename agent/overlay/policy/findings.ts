@@ -25,7 +25,15 @@ import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
 export interface PolicyReportOptions {
   readonly policy: Pick<
     PolicyEnforcer,
-    'changed' | 'list' | 'get' | 'onPort' | 'oldHosts' | 'hostsIgnoringRules' | 'projectsWith' | 'closedTaps'
+    | 'changed'
+    | 'list'
+    | 'get'
+    | 'onPort'
+    | 'oldHosts'
+    | 'hostsIgnoringRules'
+    | 'hostsWithoutDnsRules'
+    | 'projectsWith'
+    | 'closedTaps'
   >;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   /** The networks of the cluster that have a mode. */
@@ -196,12 +204,16 @@ export class PolicyReport implements Feature {
         ),
     );
     for (const { id, name, mode } of all) {
-      const old = policy.oldHosts(id);
-      for (const host of policy.hostsIgnoringRules(id).filter((each) => !old.includes(each)))
+      const [old, ignoring] = [policy.oldHosts(id), policy.hostsIgnoringRules(id)];
+      for (const host of new Set(
+        [...ignoring, ...policy.hostsWithoutDnsRules(id)].filter((each) => !old.includes(each)),
+      ))
         findings.push(
           finding(
             isEnforcing(mode) ? 'error' : 'warn',
-            `host "${host}" runs a version that ignores the stored rules of network "${name}", so its containers have only their own rules`,
+            ignoring.includes(host)
+              ? `host "${host}" runs a version that ignores the stored rules of network "${name}", so its containers have only their own rules`
+              : `host "${host}" runs a version that cannot read the stored dns: rules of network "${name}", so the entries with such a rule allow nothing there`,
             `Upgrade overlayd on "${host}".`,
           ),
         );

@@ -2,8 +2,10 @@
  * The interface of network policy to the features above it: the flow log, `explain`, the doctor, ports and
  * Kubernetes.
  */
+import type { AddressRecord } from '../../../proto/names/message.ts';
 import type { CompiledPolicy, DescribedRule } from '../../../proto/policy/compile.ts';
 import type { EndpointPolicy, PolicyMode, PolicyNames } from '../../../proto/policy/declared.ts';
+import type { Lookup } from '../../../proto/policy/lookup-table.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
@@ -59,9 +61,27 @@ export interface ClosedTap {
   readonly tap: string;
 }
 
+/** The addresses that local containers have received for DNS names. */
+export interface ContainerLookups {
+  /**
+   * Records a response for the container with these endpoints, and sends its addresses to the data path.
+   * Returns the number of new lookups, or undefined if there is no room for an address that a rule allows.
+   */
+  learn(
+    endpoints: readonly [PolicedEndpoint, ...PolicedEndpoint[]],
+    name: string,
+    records: readonly AddressRecord[],
+  ): number | undefined;
+  /** The lookups of the endpoint's container. The oldest comes first. */
+  of(endpoint: PolicedEndpoint): Lookup[];
+  /** The names for which the endpoint's container has received the address. The latest comes first. */
+  namesOf(endpoint: PolicedEndpoint, ip: string): string[];
+}
+
 export interface PolicyEnforcer {
   /** A local endpoint's policy, or a set that a local rule names, has changed. */
   readonly changed: Watchable;
+  readonly lookups: ContainerLookups;
   list(): PolicedEndpoint[];
   get(endpointId: string): PolicedEndpoint | undefined;
   /** Also returns an endpoint whose port is being closed, so that its last verdicts have a name. */
@@ -78,6 +98,8 @@ export interface PolicyEnforcer {
   oldHosts(network: string): string[];
   /** The hosts that are attached to the network, and would ignore its stored rules. Empty if it has none. */
   hostsIgnoringRules(network: string): string[];
+  /** The hosts that are attached to the network, and cannot read the `dns:` rules that are stored with it. */
+  hostsWithoutDnsRules(network: string): string[];
   closedTaps(): readonly ClosedTap[];
   /**
    * Defines, replaces or removes a set for `CompiledRules`, and stores the definition for the next run. Keys
@@ -87,4 +109,6 @@ export interface PolicyEnforcer {
   definedSets(): string[];
   /** Resolves when the data path has applied all changes so far. */
   applied(): Promise<void>;
+  /** Like `applied`, but it leaves out the sets that wait to be computed, which no lookup needs. */
+  lookupsApplied(): Promise<void>;
 }

@@ -10,6 +10,7 @@ import { z } from 'zod';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import { isStricter } from '../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
+import type { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { Hash64 } from '../../../proto/state/records/hash.ts';
 import { encodeNetwork } from '../../../proto/state/values/network.ts';
@@ -115,7 +116,8 @@ export class ModeChange implements ModeChanges {
       const obstacle = `the release of overlayd on ${old.join(', ')} enforces no policy`;
       throw refusal(obstacle, 'Upgrade overlayd there, or stop the containers that use the network there.');
     }
-    if ((rules.get(network.name)?.entries.length ?? 0) > 0) this.checkStoredRules(resolved);
+    const stored = rules.get(network.name);
+    if (stored !== undefined && stored.entries.length > 0) this.checkStoredRules(resolved, stored.rules);
     // The records do not show the TAPs of `--join-all`, and a host that is down cannot be asked.
     const uses = definitions.usesOf(resolved);
     const taps = await Promise.all(
@@ -132,15 +134,19 @@ export class ModeChange implements ModeChanges {
     );
   }
 
-  /** Throws OverlaydError if a host on the network would ignore stored rules. */
-  checkStoredRules(network: ResolvedNetwork): void {
-    const old = this.attachedHosts(network).filter((host) => this.#options.lacks(host, 'storedRules'));
-    if (old.length === 0) return;
-    throw new OverlaydError(
-      'OVL_POLICY_OBSTACLE',
-      `the release of overlayd on ${old.join(', ')} would ignore the stored rules of network "${network.value.name}"`,
-      { hint: 'Upgrade overlayd there, or stop the containers that use the network there, or use labels.' },
-    );
+  /** Throws OverlaydError if a host on the network would ignore or misread these stored rules. */
+  checkStoredRules(network: ResolvedNetwork, { hasDnsRules }: Pick<StoredRules, 'hasDnsRules'>): void {
+    const demand = (capability: PolicyCapability, fault: string): void => {
+      const old = this.attachedHosts(network).filter((host) => this.#options.lacks(host, capability));
+      if (old.length === 0) return;
+      throw new OverlaydError(
+        'OVL_POLICY_OBSTACLE',
+        `the release of overlayd on ${old.join(', ')} ${fault} of network "${network.value.name}"`,
+        { hint: 'Upgrade overlayd there, or stop the containers that use the network there, or use labels.' },
+      );
+    };
+    demand('storedRules', 'would ignore the stored rules');
+    if (hasDnsRules) demand('dnsRules', 'cannot read the stored dns: rules');
   }
 
   confirm(id: string): Promise<string[]> {

@@ -62,6 +62,7 @@ export class PolicyNetworks {
     const { name } = placed.network;
     return compilePolicy(policyOf(endpoint), {
       ...placed,
+      endpoint: endpoint.id,
       stored: this.#rules.get(name)?.rules,
       areRulesMissing: this.#rules.gapOf(name) === 'missing',
       hasGatewayDns: endpoint.hasGatewayDns,

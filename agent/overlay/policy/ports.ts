@@ -17,13 +17,14 @@ import type { Policy } from '../../datapath/dataplane/policy.ts';
 import { nameOf, policyOf } from '../endpoints/endpoint.ts';
 import type { Links, OpenLink } from '../endpoints/links.ts';
 import type { PolicedEndpoint } from './interface.ts';
+import { containerOf } from './lookups.ts';
 import type { PolicyNetworks } from './networks.ts';
 import type { Sets } from './sets.ts';
 
 export interface PortsOptions {
   readonly links: Pick<Links, 'onPort' | 'listOpen'>;
   readonly networks: Pick<PolicyNetworks, 'find' | 'compile'>;
-  readonly sets: Pick<Sets, 'acquire' | 'release'>;
+  readonly sets: Pick<Sets, 'acquire' | 'release' | 'renew'>;
   readonly state: Pick<StateNode, 'put' | 'delete'>;
   readonly dataplane: Pick<Policy, 'setPort'>;
   readonly log: Log;
@@ -101,6 +102,11 @@ export class PolicedPorts {
       before?.policed.mode === mode &&
       isDeepStrictEqual(before.policed.declared, declared);
     const policed = { ...(isKept ? before.policed : compiled), endpoint, network, port, mode, declared };
+    // The sets of `dns:` rules follow from the endpoint, and from the lookups of its container.
+    this.#open.set(port, { policed, record: before?.record });
+    this.#ports.set(endpoint.id, port);
+    if (before !== undefined && containerOf(before.policed) !== containerOf(policed))
+      sets.renew([...(policed.dns?.sets.values() ?? [])]);
     sets.acquire(setsOf(policed.rows));
     dataplane.setPort(port, policed.rows);
     sets.release(setsOf(before?.policed.rows));
@@ -113,7 +119,6 @@ export class PolicedPorts {
     }
     this.#open.set(port, { policed, record });
     this.#last.set(port, policed);
-    this.#ports.set(endpoint.id, port);
   }
 
   /** Returns undefined if the replicated state has no room for the record. The next change tries again. */

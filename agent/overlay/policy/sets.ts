@@ -28,7 +28,9 @@ export interface SetsOptions {
   readonly hostGateways: (network: PolicyNetwork) => string[];
   readonly linkAddresses: readonly string[];
   readonly definitions: ReadonlyMap<string, SetDefinition>;
-  readonly dataplane: Pick<Policy, 'setMembers'>;
+  /** The addresses that a `dns:` rule with this pattern allows the endpoint with this ID. */
+  readonly lookedUp: (endpoint: string, pattern: string) => readonly string[];
+  readonly dataplane: Pick<Policy, 'setMembers' | 'addMembers'>;
   readonly onChange: () => void;
 }
 
@@ -78,6 +80,19 @@ export class Sets {
       this.#used.delete(key);
       this.#options.dataplane.setMembers(key, []);
     }
+  }
+
+  /** Adds addresses to the set of a `dns:` rule at once, without computing the whole set. */
+  add(key: string, addresses: readonly string[]): void {
+    const set = this.#used.get(key);
+    if (set === undefined || addresses.length === 0) return;
+    set.members = set.members.concat(addresses.map((prefix) => ({ prefix })));
+    this.#options.dataplane.addMembers(key, addresses);
+  }
+
+  /** Computes these sets at once, and no others. */
+  renew(keys: readonly string[]): void {
+    for (const key of keys) if (this.#used.has(key)) this.#refresh(key, this.#used.get(key)!);
   }
 
   members(key: string): readonly SetMember[] {
@@ -176,6 +191,8 @@ export class Sets {
     if (placed === undefined) return { fixed: [] };
     const { network, reached } = placed;
     if (set.kind === 'name') return { named: { vni: network.vni, keys: new Set([set.name]) }, fixed: [] };
+    if (set.kind === 'dns')
+      return { fixed: this.#options.lookedUp(set.endpoint, set.name).map((prefix) => ({ prefix })) };
     if (set.kind === 'any') return { fixed: subnetMembers(network, hostGateways(network)) };
     const facts = {
       reached,

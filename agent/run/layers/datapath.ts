@@ -49,6 +49,11 @@ export async function openDatapath(below: PlatformLayer, isClosedCluster: boolea
   return { ...below, dataplane, fastPath, interfaces, kernelTunnel, tapFilter, tapMtus };
 }
 
+/** The path of a file that outlives the daemon, but not the boot. */
+export function besideSocket({ socket }: RunConfig, extension: string): string {
+  return `${socket.replace(/\.sock$/, '')}.${extension}`;
+}
+
 // Derives the options of the data path from the configuration.
 
 function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions {
@@ -57,7 +62,7 @@ function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions
     workers: config.workers,
     dataPathAddr: bindAddress(config, config.dataPathAddr),
     dataPort: config.dataPort,
-    connectionFile: `${config.socket.replace(/\.sock$/, '')}.flows`,
+    connectionFile: besideSocket(config, 'flows'),
     taps: config.networks.map(({ tap, encrypted }, index) => {
       const encryptionBytes = encrypted ? ENCRYPTION_BYTES : 0;
       const mtu = tapMtus.mtu(index);

@@ -42,6 +42,7 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
 import { waitForNetwork, waitForRules } from '../first-sync.ts';
 import type { ClusterLayer } from './cluster.ts';
+import { besideSocket } from './datapath.ts';
 
 /** The state of the earlier run. */
 export interface RecoveredEndpoints {
@@ -205,6 +206,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   const policy = features.add(
     new PolicyFeature({
       stateDir: config.stateDir,
+      lookupsFile: besideSocket(config, 'lookups'),
       policyNetworks,
       rules,
       networks: networks.open,
@@ -278,7 +280,15 @@ async function openTraffic(
     return network && waitForNetwork(state, network.vni);
   };
   const names = features.add(
-    new NamesFeature({ endpoints, networks: local, services, arrivalOf, descriptors, log }),
+    new NamesFeature({
+      endpoints,
+      networks: local,
+      services,
+      arrivalOf,
+      policy: below.policy,
+      descriptors,
+      log,
+    }),
   );
   gateway.setResolver(names.gatewayResolver);
   // The gateway removes the rules of ports that are not reserved, which would reset their connections.

@@ -144,6 +144,7 @@ export const containerSchema = z.object({
       Privileged: z.boolean().nullish(),
       CapAdd: z.array(z.string()).nullish(),
       CapDrop: z.array(z.string()).nullish(),
+      Dns: z.array(z.string()).nullish(),
     })
     .nullish()
     .transform((value) => ({
@@ -151,6 +152,7 @@ export const containerSchema = z.object({
       Privileged: value?.Privileged ?? false,
       CapAdd: value?.CapAdd ?? [],
       CapDrop: value?.CapDrop ?? [],
+      Dns: value?.Dns ?? [],
     })),
   /** By the name of the network. */
   NetworkSettings: z.object({

@@ -1,23 +1,25 @@
 /**
  * The policy stage: the last step of `decide`. It judges a frame at the port that sends it and at the port
  * that receives it, if they have a policy. Flooded copies are judged one by one. A denied frame is dropped
- * without a reset or an ICMP error.
+ * without a reset or an ICMP error, unless its sender's policy has POLICY_REJECTS.
  *
  * A host trusts no other host's verdict. It believes a source address because the sender's port is bound to
  * it, because the frame comes from the host that owns the address, and because the host link must not use the
  * addresses of containers. The exception is a hairpin flow (hairpin/track.ts), whose request is judged again
  * as its client's, now with the real backend.
  */
-import { REASON_NONE, REASON_POLICY_PENDING } from '../../memory/reason';
+import { PROTOCOL_TCP } from '../../formats/tcp';
+import { HOST_PORT } from '../../memory/layout';
+import { REASON_NONE, REASON_POLICY_OUT, REASON_POLICY_PENDING } from '../../memory/reason';
 import { policyConnectionHas } from '../../tables/policy-connection';
 import { connectionForget } from '../../tables/connection';
 import { CONNECTION_ANSWERED } from '../../tables/connection-state';
-import { POLICY_PENDING, policyDrops, policyHas, portHasPolicy } from '../../tables/policy';
+import { POLICY_PENDING, POLICY_REJECTS, policyDrops, policyHas, portHasPolicy } from '../../tables/policy';
 import { PORT_REFLECT, portHas } from '../../tables/port';
 import { Action, EXTRA_ICMP_ERROR, EXTRA_REJECT, OUTPUT_FLOOD, OUTPUT_PEER, OUTPUT_PORT } from '../action';
 import { NO_PORT, Packet, READ_HAIRPIN } from '../parse/packet';
 import { admit } from './admit';
-import { SUBJECT, classify, isDiscovery } from './classify';
+import { KIND_CONNECTION, SUBJECT, classify, isDiscovery } from './classify';
 
 /** Sets the action's drop reason if a policy denies the frame. */
 export function police(packet: Packet, action: Action): void {
@@ -56,9 +58,20 @@ function policeForwarded(
   }
   if (!reason) return;
   action.reason = reason;
+  if (reason == REASON_POLICY_OUT && isRejected(action, sender)) action.extras |= EXTRA_REJECT;
   // The earlier steps have tracked the frame, but a scan must not fill their tables.
   if (action.connections) forgetIfUnanswered(action.connection);
   if (action.senderConnection) forgetIfUnanswered(action.senderConnection);
+}
+
+/**
+ * A denial between containers stays silent, because the other's names may only be late. So does one in
+ * mid-stream, where the direction of the connection may have been guessed wrongly.
+ */
+function isRejected(action: Action, sender: u32): bool {
+  if (!policyHas(sender, POLICY_REJECTS) || action.output != OUTPUT_PORT || action.target != HOST_PORT)
+    return false;
+  return SUBJECT.kind == KIND_CONNECTION && (SUBJECT.isOpening || SUBJECT.tuple.protocol != PROTOCOL_TCP);
 }
 
 function forgetIfUnanswered(row: usize): void {

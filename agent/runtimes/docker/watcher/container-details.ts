@@ -12,6 +12,7 @@ import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint
 import type { Finding } from '../../../platform/base/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';
+import { ipKind } from '../../../platform/config/address.ts';
 import type { Container, SearchedNetwork, Workload } from '../../../overlay/endpoints/endpoint.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../../engine-api/schemas.ts';
@@ -318,6 +319,7 @@ export class ContainerDetails {
         pid: details.pid,
         hasOtherNetworks: details.networks.length > networks.length,
         resolverGeneration: run,
+        ...(details.dnsServers && { dnsServers: details.dnsServers }),
         searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
         isIncomplete: otherNetworksOf(watched).some(
           (network) => !attached.has(network) || !namesOn(network).isComplete,
@@ -341,7 +343,10 @@ export class ContainerDetails {
   }
 }
 
-function detailsOf({ State, Config, NetworkSettings }: DockerContainer, labels: SortedLabels): Details {
+function detailsOf(
+  { State, Config, HostConfig, NetworkSettings }: DockerContainer,
+  labels: SortedLabels,
+): Details {
   const networks = Object.entries(NetworkSettings.Networks).map(
     ([name, { NetworkID, Aliases, DNSNames, Links, GwPriority, Gateway, IPv6Gateway }]) => ({
       id: NetworkID,
@@ -353,7 +358,11 @@ function detailsOf({ State, Config, NetworkSettings }: DockerContainer, labels: 
     }),
   );
   const namespace = NetworkSettings.SandboxKey;
-  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...labels, networks };
+  const dnsServers = HostConfig.Dns.filter(
+    (ip) => !['loopback', 'unspecified', 'invalid'].includes(ipKind(ip)),
+  );
+  const servers = dnsServers.length > 0 && { dnsServers };
+  return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...servers, ...labels, networks };
 }
 
 function isOnOverlay({ attached }: Watched): boolean {

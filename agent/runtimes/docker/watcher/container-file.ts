@@ -20,6 +20,8 @@ const detailsSchema = z.object({
   /** Path of the network namespace. */
   namespace: z.string(),
   stopSignal: z.string(),
+  /** The servers of `--dns`. */
+  dnsServers: textsSchema.exactOptional(),
   /** The overlayd labels, and the label of the Compose service, that apply to the container. */
   labels: z.record(z.string(), z.string()).readonly(),
   /** Those of these labels that the image set. */

@@ -9,6 +9,7 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { setKey } from '../../../../proto/policy/compile.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../../proto/policy/rows.ts';
+import { NO_STORED_RULES, StoredRules } from '../../../../proto/policy/stored-rules.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { directoryOf, localHost } from '../networks/local-host.ts';
@@ -22,6 +23,7 @@ async function start(test: Test) {
   const members = new Map<string, readonly SetMember[]>();
   const policy = {
     setMembers: (key: string, list: readonly SetMember[]) => void members.set(key, list),
+    addMembers: () => undefined,
     setPort: () => undefined,
     setOldHosts: () => undefined,
     applied: async () => undefined,
@@ -38,11 +40,12 @@ async function start(test: Test) {
   };
   const changed = { records: new Signal(), members: new Signal() };
   const policyNetworks = new PolicyNetworks(definitions, { get: () => undefined, gapOf: () => undefined });
-  const stored = { entries: [] as object[] };
+  const stored = { entries: [] as object[], rules: NO_STORED_RULES };
   host.state.interested = () => ['b'];
   const feature = new PolicyFeature({
     ...host,
     stateDir,
+    lookupsFile: `${stateDir}/overlayd.lookups`,
     policyNetworks,
     rules: { get: () => stored, changed: new Signal() },
     networks: host,
@@ -89,6 +92,7 @@ void t.test('a member of a named set counts only from the host that owns it', as
     hostGateways: () => [],
     linkAddresses: [],
     definitions: new Map(),
+    lookedUp: () => [],
     dataplane: policy,
     onChange: () => undefined,
   });
@@ -121,7 +125,7 @@ void t.test('a network gets no mode while an attached host enforces no policy', 
 void t.test('a host that would ignore the stored rules is an obstacle', async (test) => {
   const { feature, definitions, b, stored } = await start(test);
   const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b would ignore the stored rules/ };
-  test.throws(() => feature.modeChanges.checkStoredRules(definitions.known('shop')), obstacle);
+  test.throws(() => feature.modeChanges.checkStoredRules(definitions.known('shop'), stored.rules), obstacle);
   test.strictSame(feature.hostsIgnoringRules('shop'), [], 'the network has no rules yet');
 
   stored.entries.push({ name: 'db', allow: '' });
@@ -130,4 +134,23 @@ void t.test('a host that would ignore the stored rules is an obstacle', async (t
 
   b.capabilities |= CAPABILITY.storedRules;
   await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
+});
+
+void t.test('a host that cannot read stored dns: rules is an obstacle', async (test) => {
+  const { feature, definitions, b, stored } = await start(test);
+  const check = () => feature.modeChanges.checkStoredRules(definitions.known('shop'), stored.rules);
+  const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b cannot read the stored dns: rules/ };
+  b.capabilities |= CAPABILITY.storedRules;
+  stored.entries.push({ name: 'job' });
+  stored.rules = new StoredRules([{ name: 'job', allowOut: 'dns:53/udp' }]);
+  test.doesNotThrow(check, 'the rule names a container');
+  test.strictSame(feature.hostsWithoutDnsRules('shop'), []);
+
+  stored.rules = new StoredRules([{ name: 'job', allowOut: 'db:5432, dns:git.example.com:22' }]);
+  test.throws(check, obstacle);
+  await test.rejects(feature.modeChanges.check('shop', 'deny'), obstacle);
+  test.strictSame(feature.hostsWithoutDnsRules('shop'), ['b']);
+
+  b.capabilities |= CAPABILITY.dnsRules;
+  test.doesNotThrow(check, 'the host was upgraded');
 });

@@ -44,6 +44,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
       get: (id) => list().find(({ endpoint }) => endpoint.id === id),
       onPort: (port) => list()[port],
       hostsIgnoringRules: () => [],
+      hostsWithoutDnsRules: () => [],
       projectsWith: (_, name) => (name === 'api' ? ['blog', 'shop'] : ['shop']),
       oldHosts: () => oldHosts,
       closedTaps: () => [],

@@ -1,0 +1,143 @@
+/**
+ * Applies network policy to the DNS queries that a container sends to outside servers. It refuses the names
+ * that the container's `dns:` rules do not allow, and gives the addresses of all responses to policy before
+ * the container gets them. They count for the queried name, so the target of a CNAME needs no rule.
+ *
+ * Docker's resolver must not supply addresses for a rule. Its responses cross the container's own loopback
+ * interface, where a raw socket can forge them. Queries that match a rule therefore leave from the host.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isStandardQuery } from '../../../proto/names/forwarding.ts';
+import type { Match } from '../../../proto/names/lookup.ts';
+import { RCODE, TYPE, readAddresses, readQuestion, writeFailure } from '../../../proto/names/message.ts';
+import { isConfined, judgeName } from '../../../proto/policy/dns-rules.ts';
+import { isDnsName } from '../../../proto/policy/rules.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
+import type { Charge, Screening, Upstream } from './container-queries.ts';
+
+export interface PolicedUpstreamOptions {
+  readonly policy: Pick<PolicyEnforcer, 'lookups' | 'lookupsApplied'>;
+  /** The container's endpoints on networks with a mode. */
+  readonly endpoints: () => readonly PolicedEndpoint[];
+  /** Looks a name up on the container's networks. */
+  readonly match: (name: string) => Match | undefined;
+  /** Gets the queries that match a rule. */
+  readonly fromHost: Upstream;
+  /** Gets all others that may leave. */
+  readonly usual: Upstream;
+  readonly onDenied: (endpoint: PolicedEndpoint, name: string) => void;
+}
+
+interface Route {
+  readonly upstream: Upstream;
+  /** The name for which the addresses of the response count, if any. */
+  readonly name?: string | undefined;
+}
+
+/** The queries of a pending container wait this long. Most DNS clients give up after 5 s. */
+const PENDING_MS = 4_000;
+const PENDING_CHECK_MS = 10;
+const PENDING_CHECKS = 25;
+/** Docker's resolver answers these types for the containers on its bridges, and forwards all others. */
+const BRIDGE_TYPES: readonly number[] = [TYPE.a, TYPE.aaaa, TYPE.mx];
+const RECENT_DENIALS = 8;
+
+export class PolicedUpstream implements Upstream {
+  readonly #options: PolicedUpstreamOptions;
+  #waiting: Promise<void> | undefined;
+  #denied: readonly string[] = [];
+
+  constructor(options: PolicedUpstreamOptions) {
+    this.#options = options;
+  }
+
+  accepts(query: Uint8Array): boolean {
+    return this.#options.usual.accepts(query);
+  }
+
+  screen(query: Uint8Array, sinceMs: number): Screening {
+    const endpoints = this.#options.endpoints();
+    if (endpoints.length === 0) return undefined;
+    const { name, type, match } = this.#read(query);
+    if (match === 'upstream' && BRIDGE_TYPES.includes(type)) return undefined;
+    const verdict = judgeName(endpoints, name);
+    if (verdict === 'named' || verdict === 'open') return undefined;
+    if (verdict === 'pending' && monotonicMs() < sinceMs + PENDING_MS)
+      return (this.#waiting ??= this.#waitForRules());
+    if (verdict !== 'denied') return writeFailure(query);
+    // NXDOMAIN would deny the addresses of a container's name too.
+    if (match !== undefined) return writeFailure(query, RCODE.noError);
+    this.#report(endpoints, name);
+    // REFUSED would make musl give up before it has tried all search domains.
+    return writeFailure(query, RCODE.nameError);
+  }
+
+  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, charge: Charge): boolean {
+    const { upstream, name } = this.#routeOf(query);
+    if (name === undefined) return upstream.forwardUdp(query, respond, charge);
+    // Forwarding may overwrite the query's ID.
+    const failure = writeFailure(query);
+    const learn = async (response: Uint8Array): Promise<void> =>
+      respond((await this.#learn(name, response, charge)) ? response : failure);
+    return upstream.forwardUdp(query, (response) => void learn(response), charge);
+  }
+
+  async forwardTcp(query: Uint8Array, signal: AbortSignal, charge: Charge): Promise<Uint8Array> {
+    const { upstream, name } = this.#routeOf(query);
+    const response = await upstream.forwardTcp(query, signal, charge);
+    return name === undefined || (await this.#learn(name, response, charge)) ? response : writeFailure(query);
+  }
+
+  /** `name` is empty if no rule can contain it, or if the query is more than a lookup. */
+  #read(query: Uint8Array): { name: string; type: number; match: Match | undefined } {
+    const question = readQuestion(query);
+    if (typeof question === 'string' || !isStandardQuery(query))
+      return { name: '', type: 0, match: undefined };
+    const name = question.name.toLowerCase();
+    return {
+      name: isDnsName(name) ? name : '',
+      type: question.type,
+      match: this.#options.match(question.name),
+    };
+  }
+
+  #routeOf(query: Uint8Array): Route {
+    const { usual, fromHost } = this.#options;
+    const endpoints = this.#options.endpoints();
+    if (endpoints.length === 0) return { upstream: usual };
+    const { name, type, match } = this.#read(query);
+    if (name === '' || (match === 'upstream' && BRIDGE_TYPES.includes(type))) return { upstream: usual };
+    return { upstream: judgeName(endpoints, name) === 'named' ? fromHost : usual, name };
+  }
+
+  /** Resolves to false if the container could not reach an address of the response that its rules allow. */
+  async #learn(name: string, response: Uint8Array, charge: Charge): Promise<boolean> {
+    const { policy, endpoints } = this.#options;
+    const [first, ...others] = endpoints();
+    const records = readAddresses(response);
+    if (first === undefined || records.length === 0) return true;
+    const added = policy.lookups.learn([first, ...others], name, records);
+    charge(added ?? records.length);
+    // A known address may be on its way too, because another query has just added it.
+    if (judgeName([first, ...others], name) === 'named') await policy.lookupsApplied();
+    return added !== undefined;
+  }
+
+  /** Resolves soon after the rules have arrived, and in any case after a short time. */
+  async #waitForRules(): Promise<void> {
+    for (let checks = 0; checks < PENDING_CHECKS; checks++) {
+      await sleep(PENDING_CHECK_MS, undefined, { ref: false });
+      if (judgeName(this.#options.endpoints(), '') !== 'pending') break;
+    }
+    this.#waiting = undefined;
+  }
+
+  /** Leaves out reverse lookups, and the repetitions of a query with a search domain appended. */
+  #report(endpoints: readonly PolicedEndpoint[], name: string): void {
+    if (name === '' || /\.(in-addr|ip6)\.arpa$/.test(name)) return;
+    if (this.#denied.some((earlier) => name.startsWith(`${earlier}.`))) return;
+    this.#denied = [name, ...this.#denied.filter((earlier) => earlier !== name)].slice(0, RECENT_DENIALS);
+    this.#options.onDenied(endpoints.find(isConfined)!, name);
+  }
+}

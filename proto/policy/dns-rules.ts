@@ -1,0 +1,57 @@
+/**
+ * What the rules `dns:NAME` and `dns:*.NAME` mean: which names a container may resolve, and which of the
+ * addresses in a response it may then reach.
+ */
+import { classOf, isInAny } from './classes.ts';
+import type { CompiledPolicy } from './compile.ts';
+
+/**
+ * No name opens these ranges. They lead to the host itself, to virtual IPs or to a cloud's metadata service.
+ */
+const NEVER = ['0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '240.0.0.0/4', '::1/128'];
+
+type NamePolicy = Pick<CompiledPolicy, 'state' | 'rows' | 'dns'>;
+
+/** Which rules can allow an address: all, only those without a wildcard, or none. */
+export type AddressScope = 'public' | 'private' | 'never';
+
+export function isWildcard(pattern: string): boolean {
+  return pattern.startsWith('*.');
+}
+
+/** `name` is in lower case. A wildcard matches at any depth, but not the domain itself. */
+export function matchesName(pattern: string, name: string): boolean {
+  return isWildcard(pattern) ? name.endsWith(pattern.slice(1)) : name === pattern;
+}
+
+/**
+ * What happens to a query for an outside name. `policies` are those of the container on all its networks.
+ *
+ * - `named`: a rule has the name.
+ * - `open`: the container may resolve it anyway.
+ * - `denied`: the container has `dns:` rules, and may resolve only their names.
+ * - `pending`, `invalid`: the container's rules are not known, or do not parse.
+ */
+export function judgeName(
+  policies: readonly NamePolicy[],
+  name: string,
+): 'named' | 'open' | 'denied' | 'pending' | 'invalid' {
+  for (const { dns } of policies)
+    for (const pattern of dns?.sets.keys() ?? []) if (matchesName(pattern, name)) return 'named';
+  const enforced = policies.filter(({ rows }) => rows?.isAudit !== true);
+  if (enforced.some(({ state }) => state === 'pending')) return 'pending';
+  if (enforced.some(({ state }) => state === 'invalid')) return 'invalid';
+  return policies.some(isConfined) && !policies.some(({ dns }) => dns?.allowsAllNames) ? 'denied' : 'open';
+}
+
+/** True if the policy has a `dns:` rule, and is enforced. */
+export function isConfined({ rows }: NamePolicy): boolean {
+  return rows?.rejects === true;
+}
+
+/** Anybody may be able to create a name below a wildcard, and to give it any address. */
+export function scopeOf(ip: string): AddressScope {
+  const kind = classOf(ip);
+  if (kind === 'internet') return 'public';
+  return kind === 'link' || isInAny(NEVER, ip) ? 'never' : 'private';
+}
