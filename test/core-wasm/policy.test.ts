@@ -4,8 +4,9 @@
  */
 import t from 'tap';
 import type { Test } from 'tap';
+import { readRemoteAddresses } from '../../agent/datapath/dataplane/core-reader.ts';
 import { DryRunCore } from '../../agent/datapath/dataplane/dry-run.ts';
-import { isOpaque } from '../../agent/datapath/dataplane/policy-tables.ts';
+import { endpointNumber, isOpaque } from '../../agent/datapath/dataplane/policy-tables.ts';
 import {
   HOST_LINK_FORBIDDEN,
   HOST_MEMBERS_MAX,
@@ -105,6 +106,34 @@ for (const { version, own, next, gateway, outside, host, tooBig, echo } of FAMIL
       'kernel',
       'other ports keep pair entries',
     );
+  });
+
+  test('a port that rejects answers only new connections to the outside', (sub, core) => {
+    core.setPort(0, { ...CLOSED, rejects: true });
+    sub.equal(core.outcome(0, syn(outbound)), 'policy-out,port 0');
+    sub.equal(core.outcome(0, udpFrame(outbound)), 'policy-out,port 0');
+    for (const frame of [data(outbound), syn(local), syn(toRemote(version))])
+      sub.equal(core.outcome(0, frame), 'policy-out');
+    sub.equal(core.outcome(core.hostPort, syn({ ...fromHost, destination: own })), 'policy-in');
+    core.setPort(0, CLOSED);
+    sub.equal(core.outcome(0, syn(outbound)), 'policy-out', 'other ports stay silent');
+  });
+
+  test('an address that is added to a set opens at once, and can be seen in use', (sub, core) => {
+    core.setPort(0, { ingress: [], egress: [{ id: 1, peer: { set: 'names' } }] });
+    const inUse = (port: number): string[] => {
+      const endpoint = endpointNumber(`port ${port}`);
+      return [...readRemoteAddresses(core.h.core, [endpoint]).get(endpoint)!];
+    };
+    sub.same([core.outcome(0, syn(outbound)), inUse(0)], ['policy-out', []]);
+    const commands = core.tables.addMembers('names', [outside, outside]);
+    sub.equal(commands.length, 1, 'the port gets no new generation');
+    runCommands(core.h, commands);
+    sub.same([core.outcome(0, udpFrame(outbound)), inUse(0), inUse(1)], ['host', [outside], []]);
+    core.h.pass(600_000);
+    sub.same(inUse(0), [], 'the flow has ended');
+    core.setMembers('names', []);
+    sub.equal(core.outcome(0, syn(outbound)), 'policy-out');
   });
 
   test('a connection that only the kernel forwards keeps its rows at both ports', (sub, core) => {
@@ -626,6 +655,8 @@ void t.test('the sets of a host can be full', async (sub) => {
   core.setPort(1, SERVER);
   sub.same([from(0), from(HOST_MEMBERS_MAX - 1), from(HOST_MEMBERS_MAX)], ['port 1', 'port 1', 'policy-in']);
   sub.same(core.tables.problems(), [{ set: 'clients', cause: 'host-full', missing: 1 }]);
+  sub.same(core.tables.addMembers('clients', ['12.0.0.1']), [], 'an added address has no room either');
+  sub.match(core.tables.problems(), [{ missing: 2 }]);
   core.setMembers(
     'clients',
     members.filter((_, i) => i % 4 !== 1),

@@ -2,11 +2,12 @@
  * Plain network namespaces that are attached to networks through the attach API, and what tests observe about
  * them.
  */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import { Container } from '../../agent/demo/hosts.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
+import { withNameServer } from '../../agent/demo/resolv-conf.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
@@ -16,16 +17,12 @@ import { ANSWER_MS } from './answers.ts';
 /** The port of `serve` (outside.ts), published on the same port of the host. */
 export const PORT = { protocol: 'tcp', port: 8099, hostPort: 8099 } as const;
 
-const OWN_RESOLV_CONF = 'mount --bind "$1" /etc/resolv.conf && shift && exec "$@"';
-
 /**
  * Starts a daemon on a host that forwards packets. Its upstream DNS server is the host's loopback address.
  */
 export async function startHost(host: Host, options: DaemonOptions = {}): Promise<Daemon> {
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
-  const file = join(host.scratch, 'resolv.conf');
-  writeFileSync(file, 'nameserver 127.0.0.1\n');
-  const unshare = ['unshare', '--mount', '--propagation', 'slave', 'sh', '-c', OWN_RESOLV_CONF, 'sh', file];
+  const unshare = withNameServer(host.scratch, '127.0.0.1');
   return host.startDaemon({ ...options, wrapper: [...unshare, ...(options.wrapper ?? [])] });
 }
 

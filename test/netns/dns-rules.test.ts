@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
+import { withNameServer } from '../../agent/demo/resolv-conf.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { LOOKUPS_MAX } from '../../proto/policy/lookup-table.ts';
 import { addNamespace } from './attached.ts';
@@ -34,10 +35,7 @@ const RULES = [
 ].join();
 
 async function client<T>(place: Container, ...args: string[]): Promise<T> {
-  const file = join(place.scratch, 'resolv.conf');
-  writeFileSync(file, `nameserver ${GATEWAY}\n`);
-  const script = 'mount --bind "$1" /etc/resolv.conf && shift && exec "$@"';
-  const unshare = ['unshare', '--mount', '--propagation', 'slave', 'sh', '-c', script, 'sh', file];
+  const unshare = withNameServer(place.scratch, GATEWAY);
   return JSON.parse((await place.exec([...unshare, process.execPath, CHILD, ...args], 120_000)).stdout) as T;
 }
 

@@ -33,6 +33,7 @@ const QUICK = [
 const NOT_QUICK = [
   /^test\/agent\/cluster\/peers\/session-limits\./,
   /^test\/agent\/inspect\/doctor\/other-hosts\./,
+  /^test\/agent\/overlay\/policy\/lookups\./,
   /^test\/agent\/platform\/cli\/(completion|verbs)\./,
   /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
   /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|limited-sessions|return-path|services-members|services-udp|short-connections)\./,

@@ -37,6 +37,9 @@ void t.test('each form of a rule has its documented meaning', (test) => {
     ['outside', { peer: { kind: 'outside' } }],
     ['internet', { peer: { kind: 'internet' } }],
     ['db:5432', { peer: { kind: 'name', name: 'db' }, protocol: 'tcp', ports: [5432, 5432] }],
+    ['DNS:Api.Example.com.', { peer: { kind: 'dns', pattern: 'api.example.com' } }],
+    ['dns:*.example.org:icmp', { peer: { kind: 'dns', pattern: '*.example.org' }, protocol: 'icmp' }],
+    ['dns:53/udp', { peer: { kind: 'name', name: 'dns' }, protocol: 'udp', ports: [53, 53] }],
     ['3scale', { peer: { kind: 'name', name: '3scale' } }],
     ['192.0.2.7', { peer: { kind: 'prefix', prefix: '192.0.2.7/32' } }],
     ['0.0.0.0/0:53/udp', { peer: { kind: 'prefix', prefix: '0.0.0.0/0' }, protocol: 'udp', ports: [53, 53] }],
@@ -79,6 +82,18 @@ void t.test('an error quotes the rule and gives the position of the mistake', (t
     ['web@', 5, /not the name of a network/],
     ['@front', 1, /the name is missing/],
     ['host@front', 1, /a class of addresses/],
+    ...[
+      'localhost:80',
+      '*:443',
+      '*.com',
+      'a.*.com',
+      'a..com',
+      '192.0.2.7',
+      'https://a.com',
+      'b\u00fc.de',
+      '\u212a.de',
+    ].map((name): [string, number, RegExp] => [`dns:${name}`, 5, /is not a DNS name with a dot/]),
+    ['dns:example.com:https', 17, /not a port/],
     ['10.0.0.256', 1, /not an IP address/],
     ['10.0.0/8', 1, /not an IP address/],
     ['10.0.0.0/33', 10, /not a prefix length/],
@@ -93,6 +108,11 @@ void t.test('an error quotes the rule and gives the position of the mistake', (t
   for (const [text, position, message] of cases)
     test.match(parseRules(text).error, { position, message }, text);
   test.end();
+});
+
+void t.test('a DNS name is a mistake in a list of ingress rules', async (test) => {
+  const error = { list: 'allow', position: 9, fix: 'Move the rule to allow-out.' };
+  test.match(parsePolicy({ allow: 'web:80, dns:example.com' }).error, error);
 });
 
 void t.test('groups are distinct names in lower case', (test) => {
@@ -140,6 +160,10 @@ const peers = fc.oneof<fc.Arbitrary<Peer>[]>(
   ),
   fc.record({ kind: fc.constant('any'), network: networks }, { requiredKeys: ['kind'], ...plain }),
   fc.record({ kind: fc.constantFrom('host', 'outside', 'internet') }, plain),
+  fc.record(
+    { kind: fc.constant('dns'), pattern: fc.stringMatching(/^(\*\.)?([a-z0-9_-]{1,9}\.){1,3}[a-z]{2}$/) },
+    plain,
+  ),
   fc.record({ kind: fc.constant('prefix'), prefix: prefixes }, plain),
 );
 const port = fc.integer({ min: 1, max: 65_535 });

@@ -1,0 +1,116 @@
+/** Which DNS queries of a container leave the host, by which way, and when their responses arrive. */
+import { setImmediate as turn } from 'node:timers/promises';
+import t from 'tap';
+import type { Upstream } from '../../../../agent/overlay/names/container-queries.ts';
+import { PolicedUpstream } from '../../../../agent/overlay/names/policed-upstream.ts';
+import type { PolicedEndpoint } from '../../../../agent/overlay/policy/interface.ts';
+import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
+import { RCODE, readQuestion, writeResponse } from '../../../../proto/names/message.ts';
+import type { Question } from '../../../../proto/names/message.ts';
+import { compilePolicy } from '../../../../proto/policy/compile.ts';
+import type { EndpointPolicy, PolicyMode } from '../../../../proto/policy/declared.ts';
+import { query, readResponse } from '../../../proto/names/dns-messages.ts';
+import type { TYPES } from '../../../proto/names/dns-messages.ts';
+
+const CONFINED = { allowOut: 'dns:api.example.com:443, dns:*.example.org:443' };
+
+function endpointWith(policy: Partial<EndpointPolicy>, mode: PolicyMode = 'labels'): PolicedEndpoint {
+  const network = { id: 'n', name: 'blue', vni: 1, mode, subnets: [], gateways: [] };
+  return compilePolicy({ names: {}, ...policy }, { network, reached: [network] }) as PolicedEndpoint;
+}
+
+function containerWith(...endpoints: PolicedEndpoint[]) {
+  const seen = { ways: [] as string[], learnt: [] as string[], denied: [] as string[], charged: 0 };
+  const state = { endpoints, hasRoom: true, applied: Promise.resolve() };
+  const server = (way: string): Upstream => {
+    const answer = (bytes: Uint8Array): Uint8Array => {
+      seen.ways.push(way);
+      return writeResponse(bytes, readQuestion(bytes) as Question, 'udp', {
+        records: [Uint8Array.of(192, 0, 2, 7)],
+      });
+    };
+    return {
+      accepts: () => true,
+      forwardTcp: async (bytes) => answer(bytes),
+      forwardUdp: (bytes, respond) => (respond(answer(bytes)), true),
+    };
+  };
+  const learn = (_: unknown, name: string) => (state.hasRoom ? seen.learnt.push(name) && 1 : undefined);
+  const upstream = new PolicedUpstream({
+    policy: { lookups: { learn, of: () => [], namesOf: () => [] }, lookupsApplied: () => state.applied },
+    endpoints: () => state.endpoints,
+    match: (name) => ({ 'bridged.example.org': 'upstream' as const, db: ['10.88.0.2'] })[name],
+    fromHost: server('host'),
+    usual: server('docker'),
+    onDenied: (_, name) => seen.denied.push(name),
+  });
+  const charge = (queries: number): void => void (seen.charged += queries);
+  const forward = (bytes: Uint8Array) =>
+    new Promise<Uint8Array>((resolve) => void upstream.forwardUdp(bytes, resolve, charge));
+  /** Resolves to the way that the query has taken, or else to the code of its response. */
+  const ask = async (name: string, type: keyof typeof TYPES = 'A', sinceMs = monotonicMs()) => {
+    const screening = upstream.screen(query(name, type), sinceMs);
+    if (screening instanceof Promise) return 'waits';
+    if (screening !== undefined) return readResponse(screening).rcode;
+    return readResponse(await forward(query(name, type))).rcode || seen.ways.at(-1);
+  };
+  return { upstream, seen, state, ask, charge };
+}
+
+void t.test("only the host's queries supply addresses for a rule", async (test) => {
+  const { ask, seen } = containerWith(endpointWith({ allowOut: `${CONFINED.allowOut}, internet:80` }));
+  test.equal(await ask('API.example.com'), 'host');
+  test.equal(await ask('other.example.com'), 'docker', 'the rule for the internet turns the filter off');
+  test.equal(await ask('bridged.example.org'), 'docker', 'a name on a bridge wins, and is not recorded');
+  test.strictSame(seen.learnt, ['api.example.com', 'other.example.com']);
+  test.equal(seen.charged, 2, 'each new lookup counts against the rate limit');
+});
+
+void t.test('a confined container resolves no other name', async (test) => {
+  const { ask, seen, upstream } = containerWith(endpointWith(CONFINED));
+  const names = ['evil.test', 'evil.test.corp.example', '7.2.0.192.in-addr.arpa', 'word', 'a b.example.org'];
+  for (const name of names) test.equal(await ask(name), RCODE.nameError, name);
+  test.strictSame(seen.denied, ['evil.test'], 'only a name that a rule could allow is reported, and once');
+  test.equal(await ask('db', 'TXT'), RCODE.noError);
+  const [update, twoQuestions] = [query('api.example.com', 'SOA'), query('api.example.com', 'A')];
+  update.writeUInt16BE(0x2800, 2);
+  twoQuestions.writeUInt16BE(2, 4);
+  for (const bytes of [update, twoQuestions]) test.type(upstream.screen(bytes, 0), Uint8Array);
+  test.strictSame(seen.ways, []);
+});
+
+void t.test('the rules of all networks decide, and only an enforced dns: rule filters', async (test) => {
+  const cases: [string, PolicedEndpoint[], string | number][] = [
+    ['no mode', [], 'docker'],
+    ['audit', [endpointWith(CONFINED, 'audit')], 'docker'],
+    ['no dns: rule', [endpointWith({ allowOut: 'db:5432' })], 'docker'],
+    ['a rule on another network', [endpointWith(CONFINED), endpointWith({ allowOut: 'dns:b.test' })], 'host'],
+    ['outside on another network', [endpointWith(CONFINED), endpointWith({ allowOut: 'outside' })], 'docker'],
+    ['open egress on another network', [endpointWith(CONFINED), endpointWith({})], RCODE.nameError],
+    ['a misspelt rule', [endpointWith({ allowOut: 'dns:b.test:https' })], RCODE.serverFailure],
+    ['pending under audit', [endpointWith({ pending: 'late' }, 'audit')], 'docker'],
+  ];
+  for (const [title, endpoints, expected] of cases)
+    test.equal(await containerWith(...endpoints).ask('b.test'), expected, title);
+});
+
+void t.test('the queries of a pending container wait for its rules, and then fail', async (test) => {
+  const { ask, state } = containerWith(endpointWith({ pending: 'late' }));
+  test.equal(await ask('api.example.com'), 'waits');
+  test.equal(await ask('api.example.com', 'A', monotonicMs() - 4_000), RCODE.serverFailure);
+  state.endpoints = [endpointWith(CONFINED)];
+  test.equal(await ask('api.example.com'), 'host');
+});
+
+void t.test('a response waits until the data path has its addresses', async (test) => {
+  const { ask, state, upstream, charge } = containerWith(endpointWith(CONFINED));
+  let apply = (): void => undefined;
+  state.applied = new Promise((resolve) => (apply = resolve));
+  const overTcp = upstream.forwardTcp(query('a.example.org', 'A'), new AbortController().signal, charge);
+  const responses = [ask('api.example.com'), overTcp];
+  test.equal(await Promise.race([...responses, turn('none')]), 'none');
+  apply();
+  await Promise.all(responses);
+  state.hasRoom = false;
+  test.equal(await ask('api.example.com'), RCODE.serverFailure, 'the container could not reach the address');
+});
