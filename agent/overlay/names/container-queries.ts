@@ -27,8 +27,8 @@ export interface QueryOptions {
 
 /** The response to a query that must not leave, or a promise after which the query is handled again. */
 export type Screening = Uint8Array | Promise<void> | undefined;
-/** Charges extra work against the container's rate limit, measured in queries. */
-export type Charge = (queries: number) => void;
+/** The container's rate limit, which also covers the work on its responses. */
+export type Gate = Pick<QueryGate, 'admit' | 'charge'>;
 
 /** Gets the queries for names that overlayd does not know. */
 export interface Upstream {
@@ -40,9 +40,9 @@ export interface Upstream {
    * Calls `respond` at most once. Returns false, and drops the query, if too many queries wait for a
    * response.
    */
-  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, charge: Charge): boolean;
+  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, gate: Gate): boolean;
   /** Must settle after `signal` is aborted. */
-  forwardTcp(query: Uint8Array, signal: AbortSignal, charge: Charge): Promise<Uint8Array>;
+  forwardTcp(query: Uint8Array, signal: AbortSignal, gate: Gate): Promise<Uint8Array>;
 }
 
 /** For the rate limit, every 512 bytes of a response count as one further query. */
@@ -57,7 +57,6 @@ export class ContainerQueries {
   readonly #upstream: Upstream;
   readonly #gate: QueryGate;
   readonly #connections: TcpConnections;
-  readonly #charge: Charge = (queries) => this.#gate.charge(queries);
   readonly #closing = new AbortController();
   #deferredCount = 0;
 
@@ -113,7 +112,7 @@ export class ContainerQueries {
     const pending = this.#screen(query, sinceMs);
     if (pending instanceof Uint8Array) return respond(pending);
     if (pending === undefined)
-      return count(this.#upstream.forwardUdp(query, respond, this.#charge) ? 'forwarded' : 'flood');
+      return count(this.#upstream.forwardUdp(query, respond, this.#gate) ? 'forwarded' : 'flood');
     if (this.#deferredCount >= DEFERRED_MAX) return count('flood');
     this.#deferredCount++;
     void pending.then(() => {
@@ -133,7 +132,7 @@ export class ContainerQueries {
     }
     this.#options.count('forwarded');
     this.#gate.charge(TCP_FORWARD_QUERIES);
-    return this.#upstream.forwardTcp(query, signal, this.#charge);
+    return this.#upstream.forwardTcp(query, signal, this.#gate);
   }
 
   #screen(query: Uint8Array, sinceMs: number): Screening {

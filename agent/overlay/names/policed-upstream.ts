@@ -14,7 +14,7 @@ import { isConfined, judgeName } from '../../../proto/policy/dns-rules.ts';
 import { isDnsName } from '../../../proto/policy/rules.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
-import type { Charge, Screening, Upstream } from './container-queries.ts';
+import type { Gate, Screening, Upstream } from './container-queries.ts';
 
 export interface PolicedUpstreamOptions {
   readonly policy: Pick<PolicyEnforcer, 'lookups' | 'lookupsApplied'>;
@@ -42,6 +42,9 @@ const PENDING_CHECKS = 25;
 /** Docker's resolver answers these types for the containers on its bridges, and forwards all others. */
 const BRIDGE_TYPES: readonly number[] = [TYPE.a, TYPE.aaaa, TYPE.mx];
 const RECENT_DENIALS = 8;
+/** A larger response waits for the rate limit, and each further two addresses count as a query. */
+const SMALL_RESPONSE_BYTES = 256;
+const BYTES_PER_QUERY = 32;
 
 export class PolicedUpstream implements Upstream {
   readonly #options: PolicedUpstreamOptions;
@@ -73,20 +76,20 @@ export class PolicedUpstream implements Upstream {
     return writeFailure(query, RCODE.nameError);
   }
 
-  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, charge: Charge): boolean {
+  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, gate: Gate): boolean {
     const { upstream, name } = this.#routeOf(query);
-    if (name === undefined) return upstream.forwardUdp(query, respond, charge);
+    if (name === undefined) return upstream.forwardUdp(query, respond, gate);
     // Forwarding may overwrite the query's ID.
     const failure = writeFailure(query);
     const learn = async (response: Uint8Array): Promise<void> =>
-      respond((await this.#learn(name, response, charge)) ? response : failure);
-    return upstream.forwardUdp(query, (response) => void learn(response), charge);
+      respond((await this.#learn(name, response, gate)) ? response : failure);
+    return upstream.forwardUdp(query, (response) => void learn(response), gate);
   }
 
-  async forwardTcp(query: Uint8Array, signal: AbortSignal, charge: Charge): Promise<Uint8Array> {
+  async forwardTcp(query: Uint8Array, signal: AbortSignal, gate: Gate): Promise<Uint8Array> {
     const { upstream, name } = this.#routeOf(query);
-    const response = await upstream.forwardTcp(query, signal, charge);
-    return name === undefined || (await this.#learn(name, response, charge)) ? response : writeFailure(query);
+    const response = await upstream.forwardTcp(query, signal, gate);
+    return name === undefined || (await this.#learn(name, response, gate)) ? response : writeFailure(query);
   }
 
   /** `name` is empty if no rule can contain it, or if the query is more than a lookup. */
@@ -112,13 +115,14 @@ export class PolicedUpstream implements Upstream {
   }
 
   /** Resolves to false if the container could not reach an address of the response that its rules allow. */
-  async #learn(name: string, response: Uint8Array, charge: Charge): Promise<boolean> {
+  async #learn(name: string, response: Uint8Array, gate: Gate): Promise<boolean> {
     const { policy, endpoints } = this.#options;
+    if (response.length > SMALL_RESPONSE_BYTES && !(await turnFor(response, gate))) return false;
     const [first, ...others] = endpoints();
     const records = readAddresses(response);
     if (first === undefined || records.length === 0) return true;
     const added = policy.lookups.learn([first, ...others], name, records);
-    charge(added ?? records.length);
+    gate.charge(added ?? records.length);
     // A known address may be on its way too, because another query has just added it.
     if (judgeName([first, ...others], name) === 'named') await policy.lookupsApplied();
     return added !== undefined;
@@ -140,4 +144,18 @@ export class PolicedUpstream implements Upstream {
     this.#denied = [name, ...this.#denied.filter((earlier) => earlier !== name)].slice(0, RECENT_DENIALS);
     this.#options.onDenied(endpoints.find(isConfined)!, name);
   }
+}
+
+/**
+ * Hundreds of responses with thousands of addresses each can arrive at once, and would stall the main thread.
+ * Resolves to false if the container's queue is full.
+ */
+function turnFor(response: Uint8Array, gate: Gate): Promise<boolean> {
+  return new Promise((resolve) => {
+    const isAdmitted = gate.admit(() => {
+      gate.charge(Math.floor((response.length - SMALL_RESPONSE_BYTES) / BYTES_PER_QUERY));
+      resolve(true);
+    });
+    if (!isAdmitted) resolve(false);
+  });
 }

@@ -21,12 +21,12 @@ function endpointWith(policy: Partial<EndpointPolicy>, mode: PolicyMode = 'label
 
 function containerWith(...endpoints: PolicedEndpoint[]) {
   const seen = { ways: [] as string[], learnt: [] as string[], denied: [] as string[], charged: 0 };
-  const state = { endpoints, hasRoom: true, applied: Promise.resolve() };
+  const state = { endpoints, hasRoom: true, addresses: 1, applied: Promise.resolve() };
   const server = (way: string): Upstream => {
     const answer = (bytes: Uint8Array): Uint8Array => {
       seen.ways.push(way);
-      return writeResponse(bytes, readQuestion(bytes) as Question, 'udp', {
-        records: [Uint8Array.of(192, 0, 2, 7)],
+      return writeResponse(bytes, readQuestion(bytes) as Question, 'tcp', {
+        records: Array.from({ length: state.addresses }, () => Uint8Array.of(192, 0, 2, 7)),
       });
     };
     return {
@@ -44,9 +44,13 @@ function containerWith(...endpoints: PolicedEndpoint[]) {
     usual: server('docker'),
     onDenied: (_, name) => seen.denied.push(name),
   });
-  const charge = (queries: number): void => void (seen.charged += queries);
+  const waiting: (() => void)[] = [];
+  const gate = {
+    admit: (handle: () => void) => waiting.length < 2 && waiting.push(handle) > 0,
+    charge: (queries: number) => void (seen.charged += queries),
+  };
   const forward = (bytes: Uint8Array) =>
-    new Promise<Uint8Array>((resolve) => void upstream.forwardUdp(bytes, resolve, charge));
+    new Promise<Uint8Array>((resolve) => void upstream.forwardUdp(bytes, resolve, gate));
   /** Resolves to the way that the query has taken, or else to the code of its response. */
   const ask = async (name: string, type: keyof typeof TYPES = 'A', sinceMs = monotonicMs()) => {
     const screening = upstream.screen(query(name, type), sinceMs);
@@ -54,7 +58,7 @@ function containerWith(...endpoints: PolicedEndpoint[]) {
     if (screening !== undefined) return readResponse(screening).rcode;
     return readResponse(await forward(query(name, type))).rcode || seen.ways.at(-1);
   };
-  return { upstream, seen, state, ask, charge };
+  return { upstream, seen, state, ask, gate, waiting };
 }
 
 void t.test("only the host's queries supply addresses for a rule", async (test) => {
@@ -103,14 +107,25 @@ void t.test('the queries of a pending container wait for its rules, and then fai
 });
 
 void t.test('a response waits until the data path has its addresses', async (test) => {
-  const { ask, state, upstream, charge } = containerWith(endpointWith(CONFINED));
+  const { ask, state, upstream, gate } = containerWith(endpointWith(CONFINED));
   let apply = (): void => undefined;
   state.applied = new Promise((resolve) => (apply = resolve));
-  const overTcp = upstream.forwardTcp(query('a.example.org', 'A'), new AbortController().signal, charge);
+  const overTcp = upstream.forwardTcp(query('a.example.org', 'A'), new AbortController().signal, gate);
   const responses = [ask('api.example.com'), overTcp];
   test.equal(await Promise.race([...responses, turn('none')]), 'none');
   apply();
   await Promise.all(responses);
   state.hasRoom = false;
   test.equal(await ask('api.example.com'), RCODE.serverFailure, 'the container could not reach the address');
+});
+
+void t.test("large responses wait for their container's rate limit", async (test) => {
+  const { ask, state, seen, waiting } = containerWith(endpointWith(CONFINED));
+  state.addresses = 4_000;
+  const [first, , third] = [1, 2, 3].map(() => ask('api.example.com'));
+  test.equal(await third, RCODE.serverFailure, 'the queue is full');
+  test.strictSame(seen.learnt, []);
+  waiting[0]!();
+  test.equal(await first, 'host');
+  test.strictSame([seen.learnt.length, seen.charged > 1_900], [1, true]);
 });
