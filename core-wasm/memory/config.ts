@@ -1,4 +1,4 @@
-/** The settings that the control thread can change at run time (OP_CONFIG), and the core's clock. */
+/** The settings that the main thread can change at run time (OP_CONFIG), and the core's clock. */
 import { STATE_CONFIG, STATE_NOW_MS, STATE_NOW_SECONDS } from './layout';
 
 /** Ageing time: a learnt MAC is removed after it has been silent for this many seconds. */
@@ -9,7 +9,7 @@ export const CONFIG_UNKNOWN_PPS: u32 = 2;
 export const CONFIG_LEARN_PPS: u32 = 3;
 /** If not 0, unknown unicast from a port with PORT_REFLECT is also flooded back to that port. */
 export const CONFIG_REFLECT_UNKNOWN: u32 = 4;
-/** Limit of handshake messages that are passed to the control thread per second. */
+/** Limit of handshake messages that are passed to the main thread per second. */
 export const CONFIG_PUNT_PPS: u32 = 5;
 /** Limit of broadcast and multicast frames that one port may flood per second. */
 export const CONFIG_BROADCAST_PPS: u32 = 6;
@@ -17,7 +17,7 @@ export const CONFIG_BROADCAST_PPS: u32 = 6;
  * Limit of ICMP errors, such as "packet too big", and TCP resets that the core generates per port and second.
  */
 export const CONFIG_TOO_BIG_PPS: u32 = 7;
-/** Limit of path probes and probe replies that are passed to the control thread per second. */
+/** Limit of path probes and probe replies that are passed to the main thread per second. */
 export const CONFIG_PROBE_PPS: u32 = 8;
 /** Limit of datagrams that this host relays per second. 0 disables relaying. */
 export const CONFIG_RELAY_PPS: u32 = 9;

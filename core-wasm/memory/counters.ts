@@ -20,11 +20,11 @@ export const COUNTER_FROM_TUNNEL_BYTES: u32 = 5;
 export const COUNTER_TO_TUNNEL: u32 = 6;
 export const COUNTER_TO_TUNNEL_BYTES: u32 = 7;
 
-// Verdicts: sent to a peer, delivered to a port, answered by the core, or passed to the control thread.
+// Verdicts: sent to a peer, delivered to a port, answered by the core, or passed to the main thread.
 export const COUNTER_SENT: u32 = 8;
 export const COUNTER_DELIVERED: u32 = 9;
 export const COUNTER_ANSWERED: u32 = 10;
-/** Handshake messages, keepalives and probes that were passed to the control thread. */
+/** Handshake messages, keepalives and probes that were passed to the main thread. */
 export const COUNTER_PUNTED: u32 = 11;
 
 // Events in the stages.

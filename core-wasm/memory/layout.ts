@@ -300,7 +300,7 @@ export const ENCRYPT_TABLE: u32 = WINDOW_BASE + SESSION_MAX * (WINDOW_BITS / 8);
 export const ENCRYPT_JOBS: u32 = 16384;
 export const DECRYPT_TABLE: u32 = ENCRYPT_TABLE + ENCRYPT_JOBS * JOB_SIZE;
 export const DECRYPT_JOBS: u32 = RX_VLEN * RX_MESSAGE_DATAGRAMS;
-/** The ring of handshake messages and probes for the control thread (rings/punt.ts). */
+/** The ring of handshake messages and probes for the main thread (rings/punt.ts). */
 export const PUNT_RING: u32 = DECRYPT_TABLE + DECRYPT_JOBS * JOB_SIZE;
 export const PUNT_SLOTS: u32 = 256;
 export const PUNT_SIZE: u32 = 320;

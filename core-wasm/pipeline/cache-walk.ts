@@ -103,7 +103,7 @@ export function tickCache(): bool {
 }
 
 /**
- * The control thread ends the lease by setting a flag and then clearing the lease. The flags are read again
+ * The main thread ends the lease by setting a flag and then clearing the lease. The flags are read again
  * after the renewal, so the lease stays cleared in any order of the two threads.
  */
 export function renewLease(): void {

@@ -1,6 +1,6 @@
 /**
  * The entry point for a held frame (tables/held.ts). The frame was counted as dropped, and now counts as
- * received again. It passes `decide` like any other, so the control thread cannot make it bypass a rule.
+ * received again. It passes `decide` like any other, so the main thread cannot make it bypass a rule.
  */
 import { VNET_SIZE, setPartial } from '../formats/vnet';
 import { count, drop } from '../memory/count';

@@ -1,6 +1,6 @@
 /**
  * The packet capture ring: passes the start of each received frame, unmodified and with its drop reason, to
- * the control thread. It has one producer and one consumer. Frames are lost when the consumer is too slow.
+ * the main thread. It has one producer and one consumer. Frames are lost when the consumer is too slow.
  *
  *   u32 time in milliseconds @0 · u32 frame length @4 · u16 captured length @8 · u16 drop reason or 0 @10 ·
  *   u16 network @12 u8 1 if the frame came from another host @14 · frame @16

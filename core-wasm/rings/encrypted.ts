@@ -60,7 +60,7 @@ import { isInBacklog } from './backlog';
 
 export const TYPE_ENCRYPTED: u32 = 4;
 /**
- * The other types from 1 to 7 go to the control thread: handshake initiation, response and cookie reply,
+ * The other types from 1 to 7 go to the main thread: handshake initiation, response and cookie reply,
  * keepalive, path probe and probe reply.
  */
 export const TYPE_FIRST: u32 = 1;
@@ -68,7 +68,7 @@ export const TYPE_RESPONSE: u32 = 2;
 export const TYPE_KEEPALIVE: u32 = 5;
 export const TYPE_PROBE: u32 = 6;
 export const TYPE_LAST: u32 = 7;
-/** Echo request (16) and reply (17) also go to the control thread. Neither value has VXLAN's I flag set. */
+/** Echo request (16) and reply (17) also go to the main thread. Neither value has VXLAN's I flag set. */
 export const TYPE_ECHO: u32 = 16;
 /** Sizes of the header before the ciphertext, of the authentication tag after it, and of both together. */
 export const ENCRYPTED_HEADER_SIZE: u32 = 16;

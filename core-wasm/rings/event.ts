@@ -1,8 +1,8 @@
 /**
- * The event ring: passes 64-byte records from the core to the control thread. It has one producer and one
+ * The event ring: passes 64-byte records from the core to the main thread. It has one producer and one
  * consumer.
  *
- * When the ring is full, the event is dropped and counted in EVENTS_LOST, and the control thread rescans the
+ * When the ring is full, the event is dropped and counted in EVENTS_LOST, and the main thread rescans the
  * tables instead. The head is stored atomically after the record, so a reader that sees the new head also
  * sees the record.
  */

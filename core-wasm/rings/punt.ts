@@ -1,5 +1,5 @@
 /**
- * The punt ring: passes handshake messages and path probes to the control thread. It has one producer and one
+ * The punt ring: passes handshake messages and path probes to the main thread. It has one producer and one
  * consumer.
  *
  *   u16 copied length @0 · u16 sockaddr length @2 · sockaddr @4 (28 used) · message @32 · u16 datagram
@@ -32,7 +32,7 @@ const PROBE_HEAD: u32 = 64;
 const STRANGERS_PER_SECOND: u32 = 2000;
 
 /**
- * Passes a datagram and its sender's sockaddr to the control thread. `relay` is the relaying peer + 1, or 0.
+ * Passes a datagram and its sender's sockaddr to the main thread. `relay` is the relaying peer + 1, or 0.
  */
 export function punt(at: usize, length: u32, name: usize, nameLength: u32, relay: u32): u32 {
   return enqueue(at, length, length, name, nameLength, relay, STATE_PUNT_BUCKET, config(CONFIG_PUNT_PPS));

@@ -1,11 +1,11 @@
 /**
- * The verdict ring: passes the verdicts of network policy to the control thread. It has one producer and one
+ * The verdict ring: passes the verdicts of network policy to the main thread. It has one producer and one
  * consumer.
  *
- * A record is a connection's key (tables/connection.ts) and its VerdictFields. The control thread reads the
+ * A record is a connection's key (tables/connection.ts) and its VerdictFields. The main thread reads the
  * ring once per second, and is woken only when it is half full.
  *
- * Naming a record costs the control thread about 50 microseconds, so records are rate-limited. A verdict
+ * Naming a record costs the main thread about 50 microseconds, so records are rate-limited. A verdict
  * above a limit is not lost, but waits in a sum (tables/verdict-sums.ts).
  */
 import { fillBucket, takeToken } from '../memory/bucket';

@@ -1,5 +1,5 @@
 /**
- * Applies the control thread's commands between packets. The commands are idempotent and arrive in a ring
+ * Applies the main thread's commands between packets. The commands are idempotent and arrive in a ring
  * with one producer and one consumer.
  *
  * Each table has a section below with its op codes and their handler. A command that cannot be applied (index
@@ -297,7 +297,7 @@ function dropPort(port: u32): bool {
   return true;
 }
 
-/** The port's last sums go to the control thread while it still knows the container. */
+/** The port's last sums go to the main thread while it still knows the container. */
 function dropPolicy(port: u32): void {
   if (!portHasPolicy(port)) return;
   policyForget(port);

@@ -41,7 +41,7 @@ const MEMBERS: usize = 32;
 const KEY: usize = 16;
 const OWNER: usize = 20;
 const IPV4_CODE: u32 = 192;
-/** The control thread keeps the table half empty, except during a change. */
+/** The main thread keeps the table half empty, except during a change. */
 const MEMBER_LIMIT: u32 = (MEMBER_SLOTS / 4) * 3;
 
 function setAt(set: u32): usize {

@@ -31,7 +31,7 @@ export const LEASE_SECONDS: u32 = 30;
 /** u64: the last stamp that the core used. The programs do not read it. */
 export const HEADER_LAST_STAMP: u32 = 64;
 /**
- * u32: the control thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
+ * u32: the main thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
  */
 export const HEADER_LEASE_ENDED: u32 = 72;
 

@@ -6,7 +6,7 @@
  *   the other bytes.
  *
  * All hosts use the same router MAC (an anycast gateway), so a container keeps its gateway wherever it runs.
- * The control thread must ensure that subnets with egress do not overlap each other, and that routed subnets
+ * The main thread must ensure that subnets with egress do not overlap each other, and that routed subnets
  * do not overlap each other.
  */
 import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';

@@ -1,7 +1,7 @@
 /**
  * Keeps copies of the first packets that policy has denied or delayed most recently.
  *
- * A container may send before its rules or its names have reached this core. Only the control thread can tell
+ * A container may send before its rules or its names have reached this core. Only the main thread can tell
  * such a denial from a final one. It gets the copy's ticket with the verdict, and has the packet decided
  * again when the rules allow it (pipeline/retry.ts). The core never sends a copy by itself.
  */

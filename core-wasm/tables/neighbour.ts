@@ -5,9 +5,9 @@
  *   u8[16] IP @0 (IPv4-mapped) · u64 network << 48 | MAC @16 · u16 flags @24 · u16 port @26 · u32 time of the
  *   last report @28
  *
- * The hash table works like the FDB. The control thread installs remote entries for the addresses on other
+ * The hash table works like the FDB. The main thread installs remote entries for the addresses on other
  * hosts. Local entries are snooped on this host's ports and never override a remote entry: the conflict is
- * reported to the control thread instead. A local entry lives as long as its MAC is local.
+ * reported to the main thread instead. A local entry lives as long as its MAC is local.
  */
 import { NEIGHBOUR_BASE, NEIGHBOUR_SIZE, NEIGHBOUR_SLOTS, STATE_NEIGHBOUR_COUNT } from '../memory/layout';
 import { hash, hashMore } from '../memory/bytes';

@@ -141,7 +141,7 @@ export function policyConnectionPut(row: usize, endpoint: u32, outcome: u32, per
   if (!row) row = claim(setOfKey(), (state & CONNECTION_INBOUND) != 0);
   if (!row) return 0;
   connectionWrite(row, (endpoint as u64) | ((outcome as u64) << 32), permit, state);
-  // This tells the control thread that the file is in use.
+  // This tells the main thread that the file is in use.
   store<u32>(POLICY_CONNECTION_BASE + CONNECTION_LAST_SEEN, 1);
   return row;
 }

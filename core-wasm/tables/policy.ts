@@ -9,7 +9,7 @@
  *
  * A policy is replaced atomically: its rules are staged one by one, and `policyPut` activates them together.
  *
- * The generation changes whenever a verdict may have become stricter. The control thread chooses it, so that
+ * The generation changes whenever a verdict may have become stricter. The main thread chooses it, so that
  * it is the same in all workers and differs from those of the daemon's earlier runs. The endpoint number
  * tells a container from its predecessor.
  */
@@ -197,7 +197,7 @@ export function policyRenew(port: u32, generation: u32): bool {
   return true;
 }
 
-/** Removes the port's policy. Its counts of lost verdicts stay until the control thread has read them. */
+/** Removes the port's policy. Its counts of lost verdicts stay until the main thread has read them. */
 export function policyForget(port: u32): void {
   if (!portHasPolicy(port)) return;
   invalidate(portTag(port));

@@ -76,7 +76,7 @@ export function portNetwork(port: u32): u32 {
 }
 
 /**
- * Rate limit for reporting guard drops to the control thread: true once per second for each port and `kind`
+ * Rate limit for reporting guard drops to the main thread: true once per second for each port and `kind`
  * (0 to 3).
  */
 export function portMayReport(port: u32, kind: u32): bool {

@@ -142,7 +142,7 @@ export function acceptCounter(session: u32, counter: u64): bool {
 /**
  * Marks the session as having received a datagram. Returns true only on the first call.
  *
- * If the peer has no session for sending, it gets this one at once. The control thread's command would come
+ * If the peer has no session for sending, it gets this one at once. The main thread's command would come
  * too late for the container's answer, and a lost ARP request is repeated only after a second.
  */
 export function markFirstReceived(session: u32): bool {

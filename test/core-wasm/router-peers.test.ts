@@ -36,7 +36,7 @@ function sentTo(h: Harness): string[] {
   return sent;
 }
 
-/** Empties the ring of messages for the control thread. */
+/** Empties the ring of messages for the main thread. */
 function drainPunts(h: Harness): void {
   const { view } = h.core;
   view.setUint32(h.constant('PUNT_TAIL'), view.getUint32(h.constant('PUNT_HEAD'), true), true);
@@ -185,7 +185,7 @@ for (const build of ['release', 'debug'] as const) {
   );
 
   void t.test(
-    `${build}: of a stranger's datagrams only handshakes and keepalives with a known index reach the control thread`,
+    `${build}: of a stranger's datagrams only handshakes and keepalives with a known index reach the main thread`,
     async (t) => {
       const { b } = encryptedPair(build);
       const punted = (): number[] =>
@@ -227,7 +227,7 @@ for (const build of ['release', 'debug'] as const) {
   );
 
   void t.test(
-    `${build}: a burst of strangers' handshakes leaves room for those of peers while the control thread is busy`,
+    `${build}: a burst of strangers' handshakes leaves room for those of peers while the main thread is busy`,
     async (t) => {
       const { b } = encryptedPair(build);
       b.h.routerPeer(8, STAND_IN);

@@ -39,7 +39,7 @@ dockerTest('each trap is found, with its fix; what docker-command prints is soun
   };
   t.strictSame(await doctor(), []);
 
-  // The seed documents' own line: no -d.
+  // A common mistake leaves out "-d macvlan".
   t.match(await anew('-o', 'parent=tap0'), [
     {
       check: 'docker-t1',

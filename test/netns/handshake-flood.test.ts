@@ -1,6 +1,6 @@
 /**
- * Issue 4.5, section 4 "Handshake DoS": 100,000 initiations a second under forged addresses against a real
- * daemon. The established session carries on, memory is bounded, and next to nothing is answered.
+ * A real daemon gets 100,000 handshake initiations a second from forged addresses. The established session
+ * continues, memory is bounded, and almost none of them is answered.
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
- * Issue 3.3 with real daemons: those that get a tenth of a CPU for a minute are not declared dead, one that
- * is killed meanwhile is, within the time of Lifeguard's formula.
+ * Real daemons that get a tenth of a CPU for a minute are not declared dead. One that is killed meanwhile is
+ * declared dead within the time of Lifeguard's formula.
  *
  * One is starved by a CPU quota of a control group (v1 or v2), where a busy loop beside it uses up the quota
  * each period; the other by being stopped for nine tenths of every three seconds. Where the machine gives no

@@ -19,7 +19,7 @@ export const LEASE_SECONDS = 30;
 /** u64: the last stamp that the core used. The programs do not read it. */
 export const HEADER_LAST_STAMP = 64;
 /**
- * u32: the control thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
+ * u32: the main thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
  */
 export const HEADER_LEASE_ENDED = 72;
 

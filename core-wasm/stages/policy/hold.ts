@@ -14,7 +14,7 @@ import { REPORT_NEW, verdictOf } from '../../tables/verdict-sums';
 import { Action, OUTPUT_FLOOD } from '../action';
 import { NO_PORT, PACKET, Packet } from '../parse/packet';
 
-/** The control thread waits half as long. */
+/** The main thread waits half as long. */
 const DENIED_MS: i32 = 10_000;
 
 /** The port that has held the current frame before. Its second denial is final. */

@@ -212,7 +212,7 @@ for (const build of ['release', 'debug'] as const) {
     b.h.tap(0, vnet(), plain(MAC_A, MAC_B));
     sub.equal(b.h.drops('no-session'), 1, 'nothing is sent before the initiator has used a session');
     sub.strictSame(answerTo(11), [21]);
-    sub.strictSame(answerTo(12), [21], 'only the control thread replaces a session');
+    sub.strictSame(answerTo(12), [21], 'only the main thread replaces a session');
     b.close();
   });
 

@@ -1,5 +1,5 @@
 /**
- * Checklist 4, "ARP/ND spoof, rogue RA/DHCP" and "MAC spoof": a bound port says nothing in another's name.
+ * A bound port cannot forge a MAC, ARP, neighbour discovery, router advertisements or DHCP responses.
  */
 import t from 'tap';
 import { concat, ip, mac, onesSum, read16, u16, u32, write16 } from '../../model/bytes.ts';
