@@ -97,8 +97,8 @@ class Run {
     await start(world, founder);
     for (const host of others) {
       const request = {
-        reusable: host.isWorker,
-        ephemeral: host.isWorker,
+        reusable: host.isEphemeral,
+        ephemeral: host.isEphemeral,
         ...(WORKERS.includes(host.name) && { worker: true, allowedNetworks: ['red'] }),
       };
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
@@ -134,7 +134,7 @@ class Run {
     const world = this.#world;
     await this.step('heal');
     for (const host of world.hosts) await start(world, host);
-    // A worker that was removed restarts once, to join again.
+    // An ephemeral host that was removed restarts once, to join again.
     for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
     await world.wait(SPREAD_MS + 4_000);
     await this.#repeatLostRemovals();
@@ -174,7 +174,7 @@ class Run {
     for (const host of world.hosts) {
       const findings = await world.read(host, ({ features }) => features.findings());
       if (!findings!.some(({ check, severity }) => check === 'roles' && severity !== 'info')) continue;
-      if (host.isWorker) await this.step(`replace ${host.name}`);
+      if (host.isEphemeral) await this.step(`replace ${host.name}`);
       else await this.step(`reinstall ${host.name} anyway`);
       await world.wait(CONTACT_MS + STRAY_MS);
     }
@@ -186,7 +186,7 @@ class Run {
       if (this.#options.trace) this.#trace(`  ${name} ${line.level}: ${line.message} ${textOf(line.fields)}`);
       this.#promises.noteLog(host, line);
     };
-    const options = { name, ip: `192.0.2.${name.charCodeAt(0)}`, isWorker: name >= 'w' };
+    const options = { name, ip: `192.0.2.${name.charCodeAt(0)}`, isEphemeral: name >= 'w' };
     const host = new Host(
       { ...options, directory: this.#directory, scheduler, onLog },
       this.#options.programOf(name),

@@ -17,7 +17,8 @@ export const EPHEMERAL_TIMEOUT_MS = 60_000;
 export interface HostOptions {
   readonly name: string;
   readonly ip: string;
-  readonly isWorker: boolean;
+  /** The host belongs to an autoscaling group. */
+  readonly isEphemeral: boolean;
   readonly directory: string;
   readonly scheduler: Scheduler;
   readonly onLog: (line: Line) => void;
@@ -31,7 +32,7 @@ export interface Daemon extends RuntimesLayer {
 export class Host {
   readonly name: string;
   readonly ip: string;
-  readonly isWorker: boolean;
+  readonly isEphemeral: boolean;
   readonly machine = new Machine();
   /** These three take effect at the next start. A history calls a renamed host by its first name. */
   nodeName: string;
@@ -45,7 +46,7 @@ export class Host {
   #runs = 0;
 
   constructor(options: HostOptions, program: Program) {
-    ({ name: this.name, ip: this.ip, isWorker: this.isWorker } = options);
+    ({ name: this.name, ip: this.ip, isEphemeral: this.isEphemeral } = options);
     this.nodeName = this.name;
     this.program = program;
     this.#options = options;

@@ -39,7 +39,7 @@ export class Operator {
       {
         name: `machine${number}`,
         ip: `192.0.2.${number}`,
-        isWorker: name >= 'w',
+        isEphemeral: name >= 'w',
         directory: this.#directory,
         scheduler,
         onLog: ({ message }) => (this.log += `${host.nodeName}: ${message}\n`),
@@ -63,7 +63,7 @@ export class Operator {
             ...(this.#access === 'keyring' && { OVERLAYD_KEYRING: `${this.#directory}/keys` }),
           };
     if (this.#access === 'closed' && via !== undefined) {
-      const { token } = await this.ask(via, clusterApi.invite, host.isWorker ? GROUP : {});
+      const { token } = await this.ask(via, clusterApi.invite, host.isEphemeral ? GROUP : {});
       await join(this.world, host, token);
     } else await start(this.world, host);
     await this.wait(3);

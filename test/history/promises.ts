@@ -125,11 +125,11 @@ export class Promises {
     const { host, network, isFixed } = container;
     const hasTwin = this.#twinsOf(network).length > 1;
     const hasBlock = (other: Host): boolean =>
-      other === network.creator || (!other.isWorker && knowledge.knows(other.name, network));
+      other === network.creator || (!other.isEphemeral && knowledge.knows(other.name, network));
     const reachesBlock = hosts.some(
       (other) =>
         hasBlock(other) &&
-        (other === host || (!other.isWorker && knowledge.areInContact(host.name, other.name))),
+        (other === host || (!other.isEphemeral && knowledge.areInContact(host.name, other.name))),
     );
     const hasSameOwners = [...exceptions].every((each) => each === 'damage');
     const isHealthy = isWhole || (reachesBlock && hasSameOwners);

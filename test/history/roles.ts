@@ -42,7 +42,7 @@ export class Roles {
       demotions: [],
       promotions: [],
     }));
-    if (host.isWorker || host.daemon?.identities.keyHex === keyHex || host.daemon === undefined)
+    if (host.isEphemeral || host.daemon?.identities.keyHex === keyHex || host.daemon === undefined)
       getOrInsert(this.#byName, host.name, () => role);
     return role;
   }
@@ -85,7 +85,7 @@ export class Roles {
     const role = this.#byKey.get(keyHex);
     const first = this.#byName.get(name);
     // An ephemeral worker that returns with a new key has the list of its token.
-    if (role === undefined) return first?.host.isWorker ? [this.#firstOf(first.host)] : undefined;
+    if (role === undefined) return first?.host.isEphemeral ? [this.#firstOf(first.host)] : undefined;
     const isKnown = (facts: readonly object[]) => facts.some((fact) => this.#knowledge.knows(observer, fact));
     const lists = role.networks.valuesOn(observer);
     if (isKnown(role.demotions)) return lists.filter((list) => list !== ADMIN);
@@ -93,7 +93,7 @@ export class Roles {
     return role.promotions.length > 0 ? [ADMIN, ...lists] : lists;
   }
 
-  #firstOf({ name, isWorker }: Host): string {
-    return (isWorker ? this.#byName.get(name)?.networks.changes[0]!.value : undefined) ?? ADMIN;
+  #firstOf({ name, isEphemeral }: Host): string {
+    return (isEphemeral ? this.#byName.get(name)?.networks.changes[0]!.value : undefined) ?? ADMIN;
   }
 }

@@ -93,7 +93,7 @@ const COMMANDS: Record<string, Step> = {
     for (const network of before.filter(isGone)) {
       world.knowledge.learn(host.name, (network.removal ??= {}));
       for (const container of world.containers.filter((each) => each.network.name === name)) {
-        const isForgotten = container.host.isWorker && world.exceptions.has('removal');
+        const isForgotten = container.host.isEphemeral && world.exceptions.has('removal');
         if (isForgotten || !world.knowledge.knows(host.name, container)) container.mayLoseNetwork = true;
       }
     }
@@ -222,7 +222,7 @@ const COMMANDS: Record<string, Step> = {
 
   /** `promote HOST OTHER` */
   promote({ world, host }, name) {
-    const other = world.hosts.find((each) => each.name === name && !each.isWorker);
+    const other = world.hosts.find((each) => each.name === name && !each.isEphemeral);
     const member = host.daemon?.cluster.node.members().get(other?.nodeName ?? '');
     if (other === undefined || member?.grant === undefined || !world.roles.isAdmin(host)) return 'impossible';
     const { promotions, demotions } = world.roles.of(other, member.keyHex);
@@ -262,13 +262,13 @@ const COMMANDS: Record<string, Step> = {
     return undefined;
   },
 
-  /** `expel HOST WORKER` runs `peers rm` for a worker that keeps its disk and its token. */
+  /** `expel HOST OTHER` runs `peers rm` for an ephemeral host that keeps its disk and its token. */
   async expel({ world, host }, name) {
-    const worker = world.hosts.find((each) => each.name === name && each.isWorker);
-    if (worker === undefined || !mayExclude(world, host, worker)) return 'impossible';
+    const other = world.hosts.find((each) => each.name === name && each.isEphemeral);
+    if (other === undefined || !mayExclude(world, host, other)) return 'impossible';
     world.exceptions.add('removal');
-    world.expelled.add(worker);
-    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name: worker.nodeName }));
+    world.expelled.add(other);
+    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name: other.nodeName }));
   },
 
   /** `tidy HOST NAME` runs `peers rm` for a former name, once the host has learnt the new one. */
@@ -295,7 +295,7 @@ const COMMANDS: Record<string, Step> = {
 
   /** `slip HOST OTHER SECONDS` revokes a permanent host, and undoes that after the time. */
   async slip({ world, host }, name, seconds) {
-    const other = world.hosts.find((each) => each.name === name && !each.isWorker);
+    const other = world.hosts.find((each) => each.name === name && !each.isEphemeral);
     if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
     const node = other.nodeName;
     world.revoked = other;
@@ -380,9 +380,9 @@ const MISHAPS: Record<string, Step> = {
   /** `reinstall HOST` erases a permanent host, which then joins with a token from `invite --replace`. */
   async reinstall({ world, host }, anyway) {
     const mayIssue = (each: Host): boolean =>
-      anyway ? world.roles.isAdmin(each) && !each.isWorker : mayExclude(world, each, host);
+      anyway ? world.roles.isAdmin(each) && !each.isEphemeral : mayExclude(world, each, host);
     const issuer = world.besides(host).find((each) => each !== host && mayIssue(each));
-    if (issuer === undefined || host.isWorker) return 'impossible';
+    if (issuer === undefined || host.isEphemeral) return 'impossible';
     const networks = listOf(issuer.daemon!.cluster.node.members().get(host.nodeName)?.grant?.networks);
     const invited = await world.command(issuer, (daemon) =>
       daemon.api(clusterApi.invite, { replace: host.nodeName, ...inviteWith(networks) }),
@@ -396,7 +396,7 @@ const MISHAPS: Record<string, Step> = {
 
   /** `replace HOST` erases an ephemeral host, which then joins with its token as a new instance. */
   async replace({ world, host }) {
-    if (!host.isWorker) return 'impossible';
+    if (!host.isEphemeral) return 'impossible';
     wipe(world, host, false);
     world.backups.delete(host);
     world.exceptions.add('removal');
@@ -416,11 +416,11 @@ export async function start(world: World, host: Host): Promise<void> {
 
 export async function join(world: World, host: Host, token: string): Promise<void> {
   const isAdmitted = (): boolean => host.daemon?.cluster.control.isMember === true;
-  host.environment = host.isWorker ? { OVERLAYD_JOIN: token } : {};
+  host.environment = host.isEphemeral ? { OVERLAYD_JOIN: token } : {};
   await start(world, host);
   // The history continues before `overlayd join` returns, as after an unattended start.
   const { daemon, process } = host;
-  if (!host.isWorker)
+  if (!host.isEphemeral)
     process!.post(() => void daemon!.api(clusterApi.join, { token }).catch(() => undefined));
   await world.wait(60_000, isAdmitted);
   if (!isAdmitted()) throw new Error(`${host.name} was not admitted`);
@@ -448,14 +448,14 @@ async function admit(
 }
 
 /**
- * Excluding a permanent host cancels the workers' token. It also excludes the hosts that it has admitted
+ * Excluding a permanent host cancels the group's token. It also excludes the hosts that it has admitted
  * unknown to the others, which then need a new token.
  */
 function mayExclude(world: World, host: Host, other: Host): boolean {
   const { hosts, roles } = world;
-  if (host.isWorker || host.daemon === undefined || !roles.isAdmin(host)) return false;
+  if (host.isEphemeral || host.daemon === undefined || !roles.isAdmin(host)) return false;
   if (other.nodeName !== other.name && !host.daemon.cluster.node.members().has(other.nodeName)) return false;
-  return other.isWorker || (areAdmissionsKnown(world) && !hosts.some(({ isWorker }) => isWorker));
+  return other.isEphemeral || (areAdmissionsKnown(world) && !hosts.some(({ isEphemeral }) => isEphemeral));
 }
 
 const areAdmissionsKnown = ({ hosts, admissions, knowledge }: World): boolean =>
@@ -466,8 +466,8 @@ function mayDemote(world: World, host: Host, other: Host): boolean {
   const isIssuer = host
     .daemon!.cluster.node.invitations()
     .some(({ isEphemeral, issuers }) => isEphemeral && issuers.includes(other.nodeName));
-  const isFit = !other.isWorker && !isIssuer && other.nodeName === other.name;
-  return isFit && !host.isWorker && world.roles.isAdmin(host) && areAdmissionsKnown(world);
+  const isFit = !other.isEphemeral && !isIssuer && other.nodeName === other.name;
+  return isFit && !host.isEphemeral && world.roles.isAdmin(host) && areAdmissionsKnown(world);
 }
 
 /**

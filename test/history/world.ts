@@ -54,7 +54,7 @@ export class World {
   /** The names whose encryption an operator may have given up with `--confirm`. */
   readonly confirmed = new Set<string>();
   containers: Container[] = [];
-  /** The workers that an operator has removed, and that join again as newcomers. */
+  /** The ephemeral hosts that an operator has removed, and that join again as newcomers. */
   readonly expelled = new Set<Host>();
   /** The facts of later admissions, and of undone revocations. */
   readonly admissions: object[] = [];
@@ -131,9 +131,9 @@ export class World {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
-    // After a restore, a worker may wait for the removal of another key with its name.
-    const isWaiting = ({ daemon, isWorker }: Host): boolean =>
-      isWorker &&
+    // After a restore, an ephemeral host may wait for the removal of another key with its name.
+    const isWaiting = ({ daemon, isEphemeral }: Host): boolean =>
+      isEphemeral &&
       this.exceptions.has('restore') &&
       (!daemon!.cluster.control.isMember || daemon!.cluster.node.joining !== undefined);
     const isOut = (host: Host): boolean => host === this.revoked || isWaiting(host);
