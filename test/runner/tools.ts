@@ -106,9 +106,16 @@ const RUNTIMES = [
   {
     name: 'dnsmasq',
     what: 'dnsmasq',
-    files: /^test\/\w+\/(docker-)?dns-rules\b/,
+    files: /^test\/(\w+\/(docker-)?dns-rules\b|docker\/podman\.|soak\/nomad\.)/,
     script: 'unpack-packages.sh',
     args: ['dnsmasq-base'],
+  },
+  {
+    name: 'musl',
+    what: 'musl',
+    files: /^test\/(docker\/|soak\/docker-)dns-rules\b/,
+    script: 'unpack-packages.sh',
+    args: ['musl-dev'],
   },
   { name: 'cni-tools', what: 'cnitool', files: /^test\/soak\/cnitool\./, script: 'cni-tools.sh', args: [] },
   {

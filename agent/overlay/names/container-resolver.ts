@@ -17,7 +17,8 @@ import { ContainerQueries } from './container-queries.ts';
 import type { QueryOptions, Upstream } from './container-queries.ts';
 import { DnsListener, udpSocketOn } from './dns-listener.ts';
 import { bindToFreePort, bypassRedirect } from './dns-sockets.ts';
-import { DNS_PORT, redirectQueries, removeRedirect } from './redirection.ts';
+import { DNS_PORT, limitAccess, redirectQueries, removeRedirect } from './redirection.ts';
+import type { ResolverAccess } from './redirection.ts';
 import { TcpForwarder } from './tcp-forwarder.ts';
 
 export interface ResolverOptions extends QueryOptions {
@@ -27,8 +28,8 @@ export interface ResolverOptions extends QueryOptions {
   readonly upstream?: string;
   /** Returns an upstream resolver that applies network policy in front of the given one. */
   readonly police?: (upstream: Upstream, closed: AbortSignal) => Upstream;
-  /** The first value of `confine`. */
-  readonly isConfined?: boolean;
+  /** The first value of `setAccess`. The default is `all`. */
+  readonly access?: ResolverAccess;
   /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
   readonly openTcpSocket: () => Promise<number>;
   /** A socket failed. The resolver must be closed and opened again. */
@@ -67,7 +68,7 @@ export class ContainerResolver {
   /** The netlink socket serves one conntrack dump at a time. */
   readonly #sweeps = new SerialQueue();
   #isSuspended = false;
-  #isConfined: boolean;
+  #access: ResolverAccess;
 
   private constructor(options: ResolverOptions, sockets: Sockets, descriptors: ResolverSockets) {
     const { listener, forward } = sockets;
@@ -76,7 +77,7 @@ export class ContainerResolver {
     const forwarder = new TcpForwarder(options.openTcpSocket);
     this.#options = options;
     this.#sockets = sockets;
-    this.#isConfined = options.isConfined === true;
+    this.#access = options.access ?? 'all';
     this.#redirect = { address: options.intercept, port: DNS_PORT, toPort: listener.ports.udp };
     const upstream: Upstream = {
       accepts: () => options.upstream !== undefined,
@@ -106,7 +107,7 @@ export class ContainerResolver {
     let resolver: ContainerResolver;
     try {
       const [listener, forward] = await Promise.all(opening);
-      const failure = redirectQueries(netlink, options.intercept, listener.ports, options.isConfined);
+      const failure = redirectQueries(netlink, options.intercept, listener.ports, options.access ?? 'all');
       if (failure !== undefined) throw refusedRule(failure);
       resolver = new ContainerResolver(options, { listener, forward, netlink }, descriptors);
     } catch (error) {
@@ -120,12 +121,11 @@ export class ContainerResolver {
     return resolver;
   }
 
-  /** Closes or opens the other ports of the intercepted address, where Docker's resolver listens. */
-  confine(isConfined: boolean): void {
-    if (isConfined === this.#isConfined || this.#isSuspended) return;
-    this.#isConfined = isConfined;
-    const { netlink, listener } = this.#sockets;
-    const failure = redirectQueries(netlink, this.#options.intercept, listener.ports, isConfined);
+  /** Closes or opens Docker's resolver, which listens at the intercepted address. */
+  setAccess(access: ResolverAccess): void {
+    if (access === this.#access || this.#isSuspended) return;
+    this.#access = access;
+    const failure = limitAccess(this.#sockets.netlink, this.#options.intercept, access);
     if (failure !== undefined) this.#options.onFailure(refusedRule(failure));
   }
 

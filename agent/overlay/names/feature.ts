@@ -44,6 +44,7 @@ import { HostForwarder } from './host-forwarder.ts';
 import { KeptSockets } from './kept-sockets.ts';
 import { namesMetrics } from './metrics.ts';
 import { PolicedUpstream } from './policed-upstream.ts';
+import type { ResolverAccess } from './redirection.ts';
 
 export interface NamesOptions {
   readonly endpoints: Pick<EndpointSource, 'get' | 'list' | 'watch'>;
@@ -185,7 +186,7 @@ export class NamesFeature implements Feature {
     this.#unwatch = unwatchAll(
       options.endpoints.watch((change) => this.#handleChange(change)),
       options.policy.changed.watch(() => {
-        for (const { netns, resolver } of this.#all()) resolver?.confine(this.#isConfined(netns));
+        for (const each of this.#all()) each.resolver?.setAccess(this.#accessOf(each));
       }),
       everySeconds(RETRY_SECONDS, () => this.#retryAndExpire()),
     );
@@ -305,6 +306,7 @@ export class NamesFeature implements Feature {
     if (current !== undefined && isReusable(current, dns, container)) {
       if (hasRuntimeRestarted(current.container, container)) this.#followUpstream(current);
       current.container = container;
+      current.resolver?.setAccess(this.#accessOf(current));
       return;
     }
     if (current !== undefined) void this.#stop(current);
@@ -377,7 +379,7 @@ export class NamesFeature implements Feature {
         isReady: () => isReady(interception) && !(isProvisional(interception) && this.isWaitingForSync),
         pendingNames: () => this.#pendingNamesIn(netns),
         count: (outcome) => this.#count(outcome),
-        isConfined: this.#isConfined(netns),
+        access: this.#accessOf(interception),
         police: (usual, closed) => {
           const fromHost = this.#forwarder.upstream(() => interception.container?.dnsServers, closed);
           return this.#policed(
@@ -406,7 +408,7 @@ export class NamesFeature implements Feature {
       else {
         interception.resolver = resolver;
         this.#kept.keep(netns, resolver.descriptors);
-        resolver.confine(this.#isConfined(netns));
+        resolver.setAccess(this.#accessOf(interception));
       }
     } catch (error) {
       if (this.#isCurrent(interception)) this.#kept.drop(netns);
@@ -438,9 +440,10 @@ export class NamesFeature implements Feature {
     return all.filter(({ mode }) => mode !== 'off');
   }
 
-  /** Whether policy keeps some of the namespace's queries from leaving the host. */
-  #isConfined(netns: string): boolean {
-    return judgeName(this.#policedIn(netns), '') !== 'open';
+  /** While policy limits the names of a container, Docker's resolver gets only those on its bridges. */
+  #accessOf({ netns, container }: Interception): ResolverAccess {
+    if (judgeName(this.#policedIn(netns), '') === 'open') return 'all';
+    return container?.searchOrder?.some((network) => 'names' in network) === true ? 'marked' : 'none';
   }
 
   #networksAtGateway(id: string, runtime = this.#runtimeNamesOf(id)): NamedNetwork[] {

@@ -24,6 +24,7 @@ import {
   equals,
   expression,
   meta,
+  newChain,
   newOwnedTable,
   payload,
   portBytes,
@@ -37,6 +38,7 @@ import {
   NFT_VERDICT,
   nftChange,
   nftCommitOn,
+  nftText,
   nftU32,
   nftValue,
 } from '../../platform/io/nft-ruleset.ts';
@@ -56,6 +58,12 @@ const CONNECTIONS_PER_SECOND = 1_000;
 /** The ports of overlayd's DNS sockets. */
 export type Ports = Readonly<Record<Transport, number>>;
 
+/**
+ * Which packets may reach Docker's resolver: all, only those with BYPASS_MARK, or none. A container with
+ * CAP_NET_RAW can set that mark too (Linux 5.17).
+ */
+export type ResolverAccess = 'all' | 'marked' | 'none';
+
 const TABLE: NftTable = { family: 'ip', table: 'overlayd-names' };
 /** Hook priorities. Docker's NAT rules have priority -100, and connection tracking has -200. */
 const BEFORE_DOCKER = -101;
@@ -64,7 +72,7 @@ const BEFORE_CONNTRACK = -300;
 const REDIR = { portRegister: 1 } as const;
 const CT = { key: 2, sourceRegister: 4 } as const;
 const BITWISE = { source: 1, destination: 2, length: 3, mask: 4, xor: 5 } as const;
-const NFT_CT_ZONE = 17;
+const [NFT_CT_ZONE, RULE_CHAIN] = [17, 2];
 const [TCP_FLAGS_OFFSET, SYN] = [13, 0x02];
 const SOURCE = { addressOffset: 12, portOffset: 0 };
 const DESTINATION = { addressOffset: 16, portOffset: 2 };
@@ -78,17 +86,23 @@ export function redirectQueries(
   netlink: number,
   intercept: string,
   ports: Ports,
-  isConfined = false,
+  access: ResolverAccess,
 ): string | undefined {
   const write = (all: readonly NewChain[]): string | undefined =>
     nftCommitOn(netlink, [...tableRemoval(TABLE), ...newOwnedTable(TABLE, all)]);
-  const chains = [
-    redirectChain(intercept, ports),
-    floodChain(ports),
-    ...(isConfined ? [confiningChain(intercept)] : []),
-  ];
+  const chains = [redirectChain(intercept, ports), floodChain(ports), confiningChain(intercept, access)];
   // A kernel without CONFIG_NF_CONNTRACK_ZONES refuses the first transaction as a whole.
   return write([...chains, zoneChain(intercept, ports.udp)]) === undefined ? undefined : write(chains);
+}
+
+/**
+ * Replaces only the rules of one chain, because a query could miss the redirect while the table is replaced.
+ * Returns the name of the kernel's error if it fails.
+ */
+export function limitAccess(netlink: number, intercept: string, access: ResolverAccess): string | undefined {
+  const { name, rules } = confiningChain(intercept, access);
+  const flush = nftChange('deleteRule', TABLE, [nftText(RULE_CHAIN, name)]);
+  return nftCommitOn(netlink, [flush, ...newChain(TABLE, { name, rules })]);
 }
 
 /** Removes the rules and leaves the socket open. */
@@ -132,16 +146,18 @@ function floodChain({ udp, tcp }: Ports): NewChain {
 
 /**
  * Docker's resolver listens on a random port of the intercepted address, and may forward queries from the
- * host's namespace, where no policy sees them. This chain runs before Docker's NAT, and leaves only port 53.
+ * host's namespace, where no policy sees them. This chain runs before Docker's NAT.
  */
-function confiningChain(intercept: string): NewChain {
+function confiningChain(intercept: string, access: ResolverAccess): NewChain {
+  const closed = (transport: Transport): Uint8Array[][] => [
+    packet(transport, DESTINATION, intercept, DNS_PORT, differs),
+    ...(access === 'none' ? [markedQuery(transport, intercept)] : []),
+  ];
+  const matches = access === 'all' ? [] : [...closed('udp'), ...closed('tcp')];
   return {
     name: 'confine',
     base: { type: 'filter', hook: NFT_HOOK.output, priority: BEFORE_CONNTRACK },
-    rules: (['udp', 'tcp'] as const).map((transport) => [
-      ...packet(transport, DESTINATION, intercept, DNS_PORT, differs),
-      verdict(NFT_VERDICT.drop),
-    ]),
+    rules: matches.map((match) => [...match, verdict(NFT_VERDICT.drop)]),
   };
 }
 
@@ -169,10 +185,14 @@ function zoneChain(intercept: string, port: number): NewChain {
 
 /** Matches a query to the intercepted address, unless overlayd is forwarding it. */
 function clientQuery(transport: Transport, intercept: string): Uint8Array[] {
+  return markedQuery(transport, intercept, differs);
+}
+
+function markedQuery(transport: Transport, intercept: string, compareMark = equals): Uint8Array[] {
   return [
     ...packet(transport, DESTINATION, intercept, DNS_PORT),
     meta(META.mark),
-    differs(u32Bytes(BYPASS_MARK)),
+    compareMark(u32Bytes(BYPASS_MARK)),
   ];
 }
 
