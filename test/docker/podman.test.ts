@@ -4,7 +4,10 @@ import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import type { Finding } from '../../agent/platform/base/finding.ts';
 import { testbedFor } from '../netns/cluster.ts';
+import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { listen } from '../netns/policy-bed.ts';
+import { buildClients, clientsProblem, outcomesIn } from './dns-clients.ts';
 import { DocumentedCommands } from './documented.ts';
 import { engineProblem } from './engine.ts';
 import { installPodman, startPodmanApi } from './podman.ts';
@@ -18,7 +21,9 @@ const problem =
   testbedProblem()?.message ??
   engineProblem() ??
   missing(['curl', 'dig', 'socat', 'runc']) ??
-  runtimeProblem('podman5');
+  runtimeProblem('podman5') ??
+  dnsmasqProblem() ??
+  clientsProblem();
 
 rootTest('Podman 5 and Docker share networks', problem, async (t) => {
   const { testbed, daemons } = testbedFor(t);
@@ -232,6 +237,41 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await sub.rejects(podman.sh('podman start vault'), /ruled/);
     await podman.sh('overlayd networks create ruled && podman start vault');
     await podman.sh('podman rm -f -t 0 vault && podman network rm ruled');
+  });
+
+  await t.test('dns: rules limit the first lookups and connections of a container', async (sub) => {
+    makeOutside(outside, [podman.host]);
+    const [clients, server, ownServer] = await Promise.all([
+      buildClients(podman.host.scratch),
+      startDnsmasq(podman.host, '127.0.0.1'),
+      startDnsmasq(outside, outside.ipv4),
+      listen(outside, 80),
+    ]);
+    await podman.sh('podman network create -d overlayd --ipv6 --opt policy=labels named');
+    const network = `--network 'named:allow-out=dns:api.example.com:80+dns:*.example.org:80'`;
+    const expect = async (flags: string, library: string, outcomes: Record<string, string>) => {
+      const client = `/clients/${library} ${Object.keys(outcomes).join(' ')}`;
+      const output = await podman.sh(`podman run --rm ${clients} ${network} ${flags} busybox ${client}`);
+      sub.strictSame(outcomesIn(output), outcomes, library);
+    };
+    await expect('', 'musl', {
+      'api.example.com:80/4': 'ok',
+      'a.b.example.org:80/6': 'ok',
+      'other.example.com:80': 'unknown',
+      [`${ZONE['other.example.com'][0]}:80`]: 'refused',
+    });
+
+    // Podman passes --dns only to a bridge.
+    await podman.sh('podman network create --internal inner');
+    await podman.sh('podman run -d --network inner --name cache my-server');
+    await expect(`--network inner --dns ${outside.ipv4}`, 'glibc', {
+      'cache:80': 'ok',
+      'api.example.com:80': 'ok',
+      'other.example.com:80': 'unknown',
+    });
+    sub.strictSame(server.queries(), ['api.example.com', 'a.b.example.org']);
+    sub.strictSame(ownServer.queries(), ['api.example.com']);
+    await podman.sh('podman rm -f -t 0 cache && podman network rm inner named');
   });
 
   await t.test("labels pass through Podman's Docker API, and reach Docker's driver", async (sub) => {

@@ -113,7 +113,7 @@ const RUNTIMES = [
   {
     name: 'musl',
     what: 'musl',
-    files: /^test\/(docker\/|soak\/docker-)dns-rules\b/,
+    files: /^test\/((docker\/|soak\/docker-)dns-rules\b|docker\/podman\.)/,
     script: 'unpack-packages.sh',
     args: ['musl-dev'],
   },

@@ -4,6 +4,7 @@
  * By default Nomad contacts the metadata addresses of several clouds, Consul and an update service. The
  * configuration turns all of that off, and the test bed has no route to the outside.
  */
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { until } from '../../agent/demo/process.ts';
 import type { Background } from '../../agent/demo/process.ts';
@@ -12,6 +13,7 @@ import { DocumentedCommands } from '../docker/documented.ts';
 import { engineProblem } from '../docker/engine.ts';
 import { RuntimeHost, backendsOf, runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { testbedFor } from '../netns/cluster.ts';
+import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
 import { rootTest } from '../netns/guard.ts';
 
 function agentConfig({ host, engine }: RuntimeHost): string {
@@ -54,11 +56,29 @@ plugin "docker" {
 
 const IMAGE = 'pause:1';
 
-rootTest('Nomad', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem('nomad'), async (t) => {
+const CONFINED_JOB = `job "build" {
+  group "build" {
+    network {
+      mode = "cni/ruled"
+      cni { args = { ALLOW_OUT = "dns:api.example.com:80+dns:*.example.org:80" } }
+    }
+    task "confined" {
+      driver = "docker"
+      config { image = "my-server:1" }
+    }
+  }
+}
+`;
+
+const problem = testbedProblem()?.message ?? engineProblem() ?? runtimeProblem('nomad') ?? dnsmasqProblem();
+
+rootTest('Nomad', problem, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const host = await RuntimeHost.start(testbed.addHost(), daemons, true);
   const documented = new DocumentedCommands('docs/guides/cni.md', 'Nomad');
   for (const part of ['networks create', 'mkdir', 'cni-config']) await host.sh(documented.take(part));
+  await host.sh('overlayd networks create ruled --policy labels');
+  await host.sh('overlayd cni-config ruled > /opt/cni/config/ruled.conflist');
   await host.sh(`docker import -c 'CMD ["/bin/sleep","86400"]' images/image.tar ${IMAGE}`);
 
   host.writeFile('/etc/nomad.hcl', agentConfig(host));
@@ -118,5 +138,19 @@ rootTest('Nomad', testbedProblem()?.message ?? engineProblem() ?? runtimeProblem
   await until('the allocations are gone', 60_000, async () => (await host.attachments()).length === 0);
   t.notMatch(await host.sh('overlayd services'), 'api.shop');
   t.strictSame(documented.remaining, []);
+
+  const outside = testbed.addHost();
+  makeOutside(outside, [host.host]);
+  outside.spawn(['busybox', 'httpd', '-f', '-h', outside.scratch]);
+  writeFileSync(join(outside.scratch, 'index.html'), 'outside');
+  await startDnsmasq(host.host, '127.0.0.1');
+  host.writeFile('/etc/build.nomad.hcl', CONFINED_JOB);
+  await host.sh('nomad job run -detach /etc/build.nomad.hcl');
+  const wget = (name: string): string =>
+    `docker exec $(docker ps --filter name=^confined- -q) timeout 10 wget -qO- ${name} 2>&1`;
+  await host.untilPrints(wget('api.example.com'), 'outside');
+  t.equal(await host.sh(wget('a.b.example.org')), 'outside', 'the dns: rules of a job apply');
+  await t.rejects(host.sh(wget('other.example.com')), /bad address/);
+  await t.rejects(host.sh(wget(ZONE['other.example.com'][0])), /Connection refused/);
   t.notMatch(agent.log(), /fingerprint_mgr\.env_|checkpoint/i, 'Nomad has looked for no cloud and no update');
 });
