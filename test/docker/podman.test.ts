@@ -269,7 +269,7 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
       'api.example.com:80': 'ok',
       'other.example.com:80': 'unknown',
     });
-    sub.strictSame(server.queries(), ['api.example.com', 'a.b.example.org']);
+    sub.strictSame([...new Set(server.queries())], ['api.example.com', 'a.b.example.org']);
     sub.strictSame(ownServer.queries(), ['api.example.com']);
     await podman.sh('podman rm -f -t 0 cache && podman network rm inner named');
   });

@@ -17,7 +17,7 @@ const STARTS = 15;
 const CHANGES = 40;
 const API = 'api.example.com:80';
 /** A client with these options reports a lost query after 5 s, and does not repeat it. */
-const ONE_ATTEMPT = '--dns-option=attempts:1';
+const ONE_ATTEMPT = '--env=RES_OPTIONS=attempts:1';
 
 const problem = testbedProblem()?.message ?? engineProblem() ?? dnsmasqProblem() ?? clientsProblem();
 
