@@ -4,6 +4,7 @@
  */
 import { classOf, isInAny } from './classes.ts';
 import type { CompiledPolicy } from './compile.ts';
+import type { Rule } from './rules.ts';
 
 /**
  * No name opens these ranges. They lead to the host itself, to virtual IPs or to a cloud's metadata service.
@@ -42,6 +43,26 @@ export function judgeName(
   if (enforced.some(({ state }) => state === 'pending')) return 'pending';
   if (enforced.some(({ state }) => state === 'invalid')) return 'invalid';
   return policies.some(isConfined) && !policies.some(({ dns }) => dns?.allowsAllNames) ? 'denied' : 'open';
+}
+
+/** Whether a container with these egress rules may resolve only the names in them, once they are enforced. */
+export function filtersNames(rules: readonly Pick<Rule, 'peer'>[]): boolean {
+  const kinds = new Set(rules.map(({ peer }) => peer.kind));
+  return kinds.has('dns') && !kinds.has('internet') && !kinds.has('outside');
+}
+
+/** Whether a container with these egress rules may resolve the name. */
+export function mayResolve(rules: readonly Pick<Rule, 'peer'>[], name: string): boolean {
+  return (
+    !filtersNames(rules) || rules.some(({ peer }) => peer.kind === 'dns' && matchesName(peer.pattern, name))
+  );
+}
+
+/**
+ * Whether the pattern `wide` allows every address that `narrow` does. Only an exact name allows private ones.
+ */
+export function includesPattern(wide: string, narrow: string): boolean {
+  return wide === narrow || (isWildcard(narrow) && matchesName(wide, narrow));
 }
 
 /** True if the policy has a `dns:` rule, and is enforced. */

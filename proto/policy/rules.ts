@@ -172,6 +172,12 @@ export function isDnsName(text: string): boolean {
   return text.length <= DNS_NAME_MAX && DNS_NAME.test(text) && !/\.\d+$/.test(text);
 }
 
+/** The `dns:` rule that the author of an egress rule may have meant, if its peer could be a DNS name. */
+export function dnsRuleFor({ peer, ...ports }: Omit<Rule, 'text'>): string | undefined {
+  const pattern = peer.kind === 'name' && peer.network === undefined ? peer.name.replace(/\.$/, '') : '';
+  return isDnsName(pattern) ? formatRule({ ...ports, peer: { kind: 'dns', pattern } }) : undefined;
+}
+
 /** The form in which rules refer to a Compose project. Undefined if no rule can contain it. */
 export function projectName(text: string): string | undefined {
   return spellingMistake(text) === undefined ? text.toLowerCase() : undefined;
@@ -237,6 +243,10 @@ function parseList<T>(text: string, noun: string, parse: (item: string, index: n
 
 function parseRule(text: string): Rule {
   if (DNS_RULE.test(text)) return parseDnsRule(text);
+  if (text.startsWith('*.')) {
+    const fix = `For outbound access to DNS names, write ${quote(DNS_PREFIX + text)} in allow-out.`;
+    throw new Mistake(0, 'the name of a container cannot have a wildcard', fix);
+  }
   const isBracketed = text.startsWith('[');
   if (isBracketed && !text.includes(']')) {
     throw new Mistake(0, 'the bracket is not closed', 'Write an IPv6 prefix as in "[2001:db8::/32]:80".');

@@ -148,6 +148,11 @@ netnsTest('the map of 50 services', ['chromium'], async (t) => {
   await tab.shows('#map-title', 'Flows of orders@shop');
   t.equal((await rectangles(tab, '.map-node')).length, 9, 'the focus shows the service and its peers');
   await picture(t, tab, 'map-focus');
+  flows.rows.push(
+    flowOf('orders', 'internet', '443', { to: { ...endOf('internet'), dnsName: 'api.example.com' } }),
+  );
+  await tab.shows('.map-node.outside[title="api.example.com"]', 'api.example.com');
+  await picture(t, tab, 'map-dns-name');
   await tab.follow('#map-bar', 'Show all services');
   await tab.shows('#map-title', 'Map');
 

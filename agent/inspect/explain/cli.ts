@@ -32,11 +32,12 @@ export function explainCommand(context: CliContext): Command {
       'overlayd explain web db --port 5432',
       'overlayd explain 10.42.0.2 192.0.2.53 --port 53 --udp',
       'overlayd explain web host-b --port 8080',
+      'overlayd explain job api.example.com --port 443',
       'overlayd explain 203.0.113.7 db --port 5432 --expect deny',
     ],
   )
     .argument('<FROM>', 'the source: a container, a service or an outside address')
-    .argument('<TO>', 'the destination: a container, a service, a host or any IP address')
+    .argument('<TO>', 'the destination: a container, a service, a host, a DNS name or any IP address')
     .option('--port <N>', 'destination TCP port; without a port, a ping is traced')
     .option('--udp', 'use UDP instead of TCP')
     .addOption(

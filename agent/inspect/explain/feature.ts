@@ -2,6 +2,7 @@
  * `overlayd explain`: follows the first packet of a connection from host to host, and names the cause if it
  * does not arrive.
  */
+import { isDnsName } from '../../../proto/policy/rules.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { EXPLAIN } from '../../../proto/state/wire/rpc.ts';
@@ -131,16 +132,24 @@ export class ExplainFeature implements Feature {
     const { to } = connection;
     const ask = (each: Connection): Promise<HopResult> =>
       this.#ask(host, { connection: each, followsPorts: true });
-    const answer = await ask(connection).catch((error: unknown) => {
-      // Errors from other hosts arrive as plain text. Every released version uses this wording, so it must
-      // not change.
-      if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
-        return undefined;
-      throw error;
-    });
+    const tryToAsk = (each: Connection): Promise<HopResult | undefined> =>
+      ask(each).catch((error: unknown) => {
+        // Errors from other hosts arrive as plain text. Every released version uses this wording, so it must
+        // not change.
+        if (error instanceof OverlaydError && error.message.includes('there is no container or service'))
+          return undefined;
+        throw error;
+      });
+    const answer = await tryToAsk(connection);
     if (answer !== undefined && answer.leg.cause !== 'unknown-address') return answer;
     const found = await this.#locate(to, true);
     if (found === undefined) {
+      if (answer === undefined && this.#hostNamed(to) === undefined && isDnsName(to.replace(/\.$/, ''))) {
+        const named = await tryToAsk({ ...connection, isDnsName: true });
+        if (named !== undefined) return named;
+        const note = `If it is a DNS name, no lookup of it by ${connection.from} is known yet. Lookups are recorded on networks with a policy mode.`;
+        throw this.#notFound('container or service', to, note);
+      }
       if (answer === undefined) return ask({ ...connection, to: this.#hostIp(to), toName: to });
       return {
         ...answer,
@@ -152,10 +161,15 @@ export class ExplainFeature implements Feature {
     return { ...again, ...unreachable };
   }
 
+  #hostNamed(name: string): ReturnType<typeof knownHosts>[number] | undefined {
+    const { swim, downHosts } = this.#options;
+    return knownHosts(swim, downHosts).find((each) => each.name.toLowerCase() === name.toLowerCase());
+  }
+
   /** Resolves a name that no container or service has. Throws OverlaydError if no host has it either. */
   #hostIp(name: string): string {
-    const { swim, downHosts, view } = this.#options;
-    const host = knownHosts(swim, downHosts).find((each) => each.name.toLowerCase() === name.toLowerCase());
+    const { view } = this.#options;
+    const host = this.#hostNamed(name);
     if (host === undefined) throw this.#notFound('container or service', name);
     // Its private address may be that of other hosts too.
     if (isStandIn(view.vtep(host.name)?.ip ?? ''))
@@ -214,9 +228,12 @@ export class ExplainFeature implements Feature {
     return undefined;
   }
 
-  #notFound(what: string, name: string): OverlaydError {
+  #notFound(what: string, name: string, ...notes: string[]): OverlaydError {
     const { code, message, hint = '', exitCode } = notFound(what, name);
-    return new OverlaydError(code, message, { hint: [...this.#downHostsNote(), hint].join(' '), exitCode });
+    return new OverlaydError(code, message, {
+      hint: [...this.#downHostsNote(), ...notes, hint].join(' '),
+      exitCode,
+    });
   }
 
   #downHostsNote(): string[] {

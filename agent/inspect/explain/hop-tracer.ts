@@ -22,7 +22,7 @@ import { listenerRemark } from './listeners.ts';
 import { hasAddress, isVirtualIp, ofFamily } from './networks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Paths } from './paths.ts';
-import { withPolicy } from './policy.ts';
+import { lookUp, withPolicy } from './policy.ts';
 import type { PolicyOptions } from './policy.ts';
 import { destinationOf, probeFrame } from './probe-packet.ts';
 import { TEXT_MAX } from './schemas.ts';
@@ -70,7 +70,10 @@ export class HopTracer {
     const directory = new Directory(this.#options);
     const senders = directory.find(connection.from).filter(({ host }) => host === this.#options.self);
     if (senders.length === 0) throw notFound('container', connection.from);
-    const target = targetOf(directory, senders, connection.to, connection.toName);
+    const ports = (): number[] => senders.flatMap((sender) => directory.portOf(sender) ?? []);
+    const to = connection.isDnsName === true ? lookUp(this.#options, ports(), connection) : connection.to;
+    if (typeof to !== 'string') return { leg: to };
+    const target = targetOf(directory, senders, to, connection.toName ?? connection.to);
     const ends = { from: sourceOf(target), to: target.ip };
     const result = this.#withRights(target, await this.#send(directory, target, { ...connection, ...ends }));
     const traced = { ...ends, ...this.#through(directory, target.sender, result) };
@@ -240,7 +243,7 @@ export class HopTracer {
       { port, isPing: connection.protocol === 'icmp' && toMac === routerMac },
       outcome,
     );
-    const judged = withPolicy(this.#options, result, outcome.verdicts);
+    const judged = withPolicy(this.#options, result, outcome.verdicts, target.label);
     const mayReturn =
       this.#options.hasHairpin && judged.leg.outcome === 'to-host' && judged.leg.cause === undefined;
     return mayReturn ? this.#afterDnat(directory, sender, connection, judged) : judged;

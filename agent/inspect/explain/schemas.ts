@@ -10,8 +10,9 @@ const text = z.string().max(TEXT_MAX);
 
 export const connectionSchema = z.object({
   from: text.describe('The source: a container, a service or an outside address'),
-  to: text.describe('The destination: a container, a service, a host or any IP address'),
+  to: text.describe('The destination: a container, a service, a host, a DNS name or any IP address'),
   toName: text.optional().describe('The name that the user gave, if `to` is its address'),
+  isDnsName: z.boolean().optional().describe('Nothing in the cluster has the name `to`'),
   protocol: z.enum(['tcp', 'udp', 'icmp']),
   port: z.int().min(0).max(65_535).describe('The destination port, or 0 for icmp'),
 });
@@ -94,7 +95,7 @@ const hopResultSchema = z.object({
 
 /**
  * The requests between hosts. Earlier versions ignore `locate` and `inbound`. Release 0.3.0 ignores
- * `hostPort`, and the fields `followsPorts` and `isHost`.
+ * `hostPort`, and the fields `followsPorts` and `isHost`. Release 0.4.0 ignores `isDnsName`.
  */
 export const requestSchema = z.union([
   z.object({ connection: connectionSchema, followsPorts: z.boolean().optional() }),

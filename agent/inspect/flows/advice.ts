@@ -4,11 +4,14 @@ import type { Direction } from '../../../proto/policy/rows.ts';
 import { formatRule, policyName } from '../../../proto/policy/rules.ts';
 import type { Peer, Rule } from '../../../proto/policy/rules.ts';
 import { hostRoute } from '../../../proto/prefix.ts';
+import { isDeniedQuery } from './dns-names.ts';
 import { ADDRESSES_MAX } from './schemas.ts';
 import type { Decision, Flow, FlowEnd } from './schemas.ts';
 
 export type Path = Pick<Flow, 'from' | 'to' | 'protocol' | 'port'>;
 
+/** A denied query does not show the port that the container wanted. */
+const HTTPS = { protocol: 'tcp', port: 443 } as const;
 const LABELS = { in: 'overlayd.allow', out: 'overlayd.allow-out' } as const;
 const CNI_ARGS = { in: 'ALLOW', out: 'ALLOW_OUT' } as const;
 const SETTINGS: ReadonlyMap<string | undefined, Readonly<Record<Direction, string>>> = new Map([
@@ -78,7 +81,8 @@ export function allowances(flow: Path & Pick<Flow, 'ingress' | 'egress'>): Flow[
     if (decision?.cause !== 'no-rule' || runtime === 'kubernetes') return [];
     const isOtherProject =
       project !== undefined && other.project !== project && policyName(other.project ?? '');
-    const rules = rulesFor(flow, direction, {
+    const rules = rulesFor(isDeniedQuery(other) ? { ...flow, ...HTTPS } : flow, direction, {
+      dnsName: other.dnsName,
       name: isOtherProject && other.policyName ? `${other.project}/${other.policyName}` : undefined,
       addresses: direction === 'out' && isFew(other.addresses) ? other.addresses : undefined,
     });
@@ -94,6 +98,7 @@ export function isFew(addresses: readonly string[]): boolean {
 /** How to write the other end of a flow instead of its usual policy name or class. */
 interface Narrowing {
   readonly name?: string | undefined;
+  readonly dnsName?: string | undefined;
   readonly addresses?: readonly string[] | undefined;
 }
 
@@ -123,7 +128,8 @@ function peersFor(
   narrowing: Narrowing,
 ): Peer[] {
   const { kind, network } = other;
-  const { name = other.policyName, addresses } = narrowing;
+  const { name = other.policyName, dnsName, addresses } = narrowing;
+  if (dnsName !== undefined) return [{ kind: 'dns', pattern: dnsName }];
   if (kind === 'host') return [{ kind }];
   if (kind === 'outside' || kind === 'internet') {
     // The clients of a published port may be on private addresses tomorrow.

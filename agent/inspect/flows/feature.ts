@@ -39,7 +39,10 @@ export interface FlowsOptions
   extends
     ListingHosts,
     Pick<ListingsOptions, 'networks'>,
-    Pick<RecorderOptions, 'self' | 'attachedBy' | 'dataplane' | 'stateDir' | 'podServices'> {
+    Pick<
+      RecorderOptions,
+      'self' | 'attachedBy' | 'dataplane' | 'deniedQueries' | 'stateDir' | 'podServices'
+    > {
   readonly policy: PolicyEnforcer;
   readonly rules: KeptRules;
   readonly modeChanges: ModeChange;
@@ -168,11 +171,12 @@ export class FlowsFeature implements Feature {
     withDeclined: boolean,
   ): Promise<Suggestion> {
     if (network === undefined) throw badRequest('a suggestion needs a network');
-    const { rules } = this.#options;
+    const { rules, modeChanges, networks } = this.#options;
     const { lost, missing, ...evidence } = await this.#evidence(network, { withinMs });
     rules.refresh();
     rules.refuseMissing(network);
     const { entries, declined } = rules.get(network) ?? {};
+    const resolved = networks.open.definitions.resolve(network);
     const { added: _, ...suggested } = await suggest({
       ...evidence,
       network,
@@ -180,6 +184,7 @@ export class FlowsFeature implements Feature {
       entries,
       declined,
       withDeclined,
+      hostsWithoutDnsRules: resolved && modeChanges.hostsWithout(resolved, 'dnsRules'),
       storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
     });
     return { network, mode: this.#networks(network)[0]?.mode ?? 'off', ...suggested, lost, missing };

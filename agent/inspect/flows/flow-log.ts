@@ -5,17 +5,22 @@
  * A port scan adds a line for each port. Lines that were never answered are therefore evicted first, as long
  * as they take more than a quarter of the room, so that a scan does not displace the flows from which
  * `policy suggest` derives its rules.
+ *
+ * Each DNS name has its own lines. A flow for whose name there is no room is summed in a line without one.
  */
 import { z } from 'zod';
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
+import { DNS_NAMES_MAX, deniedQueryEnd, dnsNamesOf, isDeniedQuery, withDnsNames } from './dns-names.ts';
 import { ADDRESSES_MAX, lineSchema } from './schemas.ts';
 import type { FlowEnd, Line } from './schemas.ts';
 
 export const LINES_MAX = 16_384;
 export const CONTAINER_LINES_MAX = 1_024;
 export const RETENTION_MS = 7 * 86_400_000;
+/** A host whose log is always full would get no names unless they could displace old lines. */
+const IDLE_MS = 86_400_000;
 
 const lossSchema = z.object({ network: z.string(), count: z.int().nonnegative(), lastMs: z.number() });
 const storedSchema = z.object({ lines: z.array(lineSchema), losses: z.array(lossSchema) });
@@ -65,6 +70,10 @@ function lineOf({ line, hasClientSent, hasServerSent }: Entry): Line {
 class Room {
   readonly #answered = new Set<Entry>();
   readonly #unanswered = new Set<Entry>();
+  /**
+   * The number of a container's lines with each name: of those that it has reached, and of denied queries.
+   */
+  readonly #names = [new Map<string, number>(), new Map<string, number>()] as const;
 
   get size(): number {
     return this.#answered.size + this.#unanswered.size;
@@ -78,6 +87,23 @@ class Room {
   delete(entry: Entry): void {
     this.#answered.delete(entry);
     this.#unanswered.delete(entry);
+  }
+
+  hasRoomFor(end: FlowEnd): boolean {
+    const names = this.#namesLike(end);
+    return names.size < DNS_NAMES_MAX || names.has(end.dnsName ?? '');
+  }
+
+  countName(end: FlowEnd, change: 1 | -1): void {
+    if (end.dnsName === undefined) return;
+    const names = this.#namesLike(end);
+    const count = (names.get(end.dnsName) ?? 0) + change;
+    if (count === 0) names.delete(end.dnsName);
+    else names.set(end.dnsName, count);
+  }
+
+  #namesLike(end: FlowEnd): Map<string, number> {
+    return this.#names[isDeniedQuery(end) ? 1 : 0];
   }
 
   /** The entry that must go before another is added, if any. */
@@ -157,17 +183,31 @@ export class FlowLog {
     const key = `${line.direction} ${line.decision.verdict} ${pathKey(line)}`;
     const container = endKey(localEnd(line));
     let entry = this.#entries.get(key);
+    if (entry === undefined && !this.#admitsName(line, container)) {
+      const to = isDeniedQuery(line.to) ? deniedQueryEnd(undefined) : withDnsNames(line.to, [], true);
+      return this.#put({ ...line, to }, hasClientSent, hasServerSent);
+    }
     if (entry === undefined) {
       this.#evict(this.#containers.get(container)?.victim(CONTAINER_LINES_MAX), line.lastMs);
       this.#evict(this.#host.victim(LINES_MAX), line.lastMs);
       entry = { id: ++this.#id, key, line };
       this.#entries.set(key, entry);
+      getOrInsert(this.#containers, container, () => new Room()).countName(line.to, 1);
     } else entry.line = summed(entry.line, line);
     entry.hasClientSent ||= hasClientSent;
     entry.hasServerSent ||= hasServerSent;
     this.#host.touch(entry);
-    getOrInsert(this.#containers, container, () => new Room()).touch(entry);
+    this.#containers.get(container)!.touch(entry);
     this.changes++;
+  }
+
+  /** The names of one container must not displace the lines of another that is still active. */
+  #admitsName({ to, lastMs }: Line, container: string): boolean {
+    if (to.dnsName === undefined) return true;
+    const room = this.#containers.get(container);
+    if (room?.hasRoomFor(to) === false) return false;
+    const { line } = room?.victim(CONTAINER_LINES_MAX) ?? this.#host.victim(LINES_MAX) ?? {};
+    return line === undefined || endKey(localEnd(line)) === container || line.lastMs < lastMs - IDLE_MS;
   }
 
   #evict(entry: Entry | undefined, nowMs: number): void {
@@ -180,6 +220,7 @@ export class FlowLog {
     const container = endKey(localEnd(entry.line));
     const room = this.#containers.get(container);
     room?.delete(entry);
+    room?.countName(entry.line.to, -1);
     if (room?.size === 0) this.#containers.delete(container);
     this.#host.delete(entry);
     this.#entries.delete(entry.key);
@@ -192,9 +233,9 @@ export function localEnd({ direction, from, to }: Observation): FlowEnd {
   return direction === 'in' ? to : from;
 }
 
-/** All addresses of a class are one end, so that many outside clients take one line. */
-export function endKey({ kind, network, host, name }: FlowEnd): string {
-  return JSON.stringify([kind, network, host, name]);
+/** All addresses of a class or of a DNS name are one end, so that many outside clients take one line. */
+export function endKey({ kind, network, host, name, dnsName, hasMoreDnsNames }: FlowEnd): string {
+  return JSON.stringify([kind, network, host, name, dnsName ?? hasMoreDnsNames]);
 }
 
 /** Equal for the lines that the sender's and the receiver's host log about the same connections. */
@@ -221,8 +262,8 @@ export function summed(earlier: Line, later: Line): Line {
 }
 
 function withAddresses(end: FlowEnd, earlier: FlowEnd): FlowEnd {
-  return {
-    ...end,
-    addresses: [...new Set([...end.addresses, ...earlier.addresses])].slice(0, ADDRESSES_MAX),
-  };
+  const addresses = [...new Set([...end.addresses, ...earlier.addresses])].slice(0, ADDRESSES_MAX);
+  if (end.dnsName === undefined) return { ...end, addresses };
+  const names = [...dnsNamesOf(end), ...dnsNamesOf(earlier)];
+  return withDnsNames({ ...end, addresses }, names, end.hasMoreDnsNames ?? earlier.hasMoreDnsNames);
 }

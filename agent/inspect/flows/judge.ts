@@ -5,6 +5,7 @@
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { isInAny } from '../../../proto/policy/classes.ts';
+import { filtersNames, isWildcard, matchesName, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -12,6 +13,7 @@ import { parseRules } from '../../../proto/policy/rules.ts';
 import type { Peer, Rule } from '../../../proto/policy/rules.ts';
 import type { OwnLists, SourcedRule, StoredRules, SummedLists } from '../../../proto/policy/stored-rules.ts';
 import type { Path } from './advice.ts';
+import { isDeniedQuery, isDockerQuery } from './dns-names.ts';
 import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, Flow, FlowEnd } from './schemas.ts';
 
@@ -67,7 +69,7 @@ export class FlowJudge {
 
   /** Whether the container at this side of the flow would refuse it under `labels`, or else under `deny`. */
   refuses(flow: Flow, direction: Direction, mode: string): boolean {
-    const [own, , decision] = sideOf(flow, direction);
+    const [own, other, decision] = sideOf(flow, direction);
     if (own.kind !== 'container' || own.runtime === 'kubernetes' || isBuiltIn(decision)) return false;
     const lists = this.listsOf(own);
     if (flow.protocol === NON_IP) return mode !== 'labels' || (lists.in ?? lists.out) !== undefined;
@@ -75,19 +77,29 @@ export class FlowJudge {
     if (rules === undefined && (direction === 'out' || mode === 'labels')) return false;
     // The rules of a container that is gone are known only from its verdicts.
     if (isOwnRule(decision) && !this.knowsRulesOf(own)) return false;
-    return !this.covers(rules?.filter(isInForce) ?? [], flow, direction);
+    const inForce = rules?.filter(isInForce) ?? [];
+    if (isDeniedQuery(other)) return !mayResolve(inForce, other.name);
+    // A rule for the address does not help a container that cannot resolve the name.
+    if (other.dnsName !== undefined && !mayResolve(inForce, other.dnsName)) return true;
+    return !this.covers(inForce, flow, direction) && !(isDockerQuery(flow) && filtersNames(inForce));
   }
 
   /** Whether these rules together allow the flow for all its logged addresses. */
-  covers(rules: readonly Wanted[], flow: Path, direction: Direction): boolean {
+  covers(rules: readonly Wanted[], flow: Path & Pick<Flow, 'egress'>, direction: Direction): boolean {
     if (flow.protocol === NON_IP) return false;
     const [own, other] = direction === 'in' ? [flow.to, flow.from] : [flow.from, flow.to];
     const peers = rules
       .filter((rule) => coversPort(rule, flow.protocol, flow.port ?? 0))
       .map(({ peer }) => peer);
     if (peers.some((peer) => this.#isPeer(peer, other, own.network ?? ''))) return true;
+    const patterns = peers.flatMap((peer) => (peer.kind === 'dns' ? peer.pattern : []));
+    if (patterns.length > 0 && isNamedBy(patterns, other, flow.egress)) return true;
     const prefixes = peers.flatMap((peer) => (peer.kind === 'prefix' ? peer.prefix : []));
-    return prefixes.length > 0 && other.addresses.every((ip) => isInAny(prefixes, ip));
+    return (
+      prefixes.length > 0 &&
+      other.addresses.length > 0 &&
+      other.addresses.every((ip) => isInAny(prefixes, ip))
+    );
   }
 
   /** Whether the container or another of its workload is running, so that its own rules are known. */
@@ -96,7 +108,7 @@ export class FlowJudge {
   }
 
   #isPeer(peer: Peer, end: FlowEnd, ownNetwork: string): boolean {
-    if (peer.kind === 'prefix') return false;
+    if (peer.kind === 'prefix' || peer.kind === 'dns') return false;
     if (peer.kind === 'outside') return end.network === undefined;
     if (peer.kind !== 'name' && peer.kind !== 'any') return end.kind === peer.kind;
     if ((peer.network ?? ownNetwork).toLowerCase() !== end.network?.toLowerCase()) return false;
@@ -118,6 +130,20 @@ export class FlowJudge {
       (each) => each?.toLowerCase() ?? [],
     );
   }
+}
+
+/** The logged rule counts too, because it may have matched another name, or one that the log has not kept. */
+function isNamedBy(
+  patterns: readonly string[],
+  { kind, dnsName }: FlowEnd,
+  egress: Decision | undefined,
+): boolean {
+  const logged = parseRules(egress?.rule ?? '').value?.[0]?.peer;
+  const names = [dnsName ?? [], logged?.kind === 'dns' ? logged.pattern : []].flat();
+  return patterns.some(
+    (pattern) =>
+      (kind === 'internet' || !isWildcard(pattern)) && names.some((name) => matchesName(pattern, name)),
+  );
 }
 
 export function isInForce({ isSurplus }: SourcedRule): boolean {

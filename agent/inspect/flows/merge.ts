@@ -9,6 +9,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { allowances, reasonsOf } from './advice.ts';
+import { dnsNamesOf } from './dns-names.ts';
 import { localEnd, pathKey, summed } from './flow-log.ts';
 import type { Flow, FlowEnd, Line } from './schemas.ts';
 
@@ -144,7 +145,10 @@ function flowOf(sum: Line, sent: Line | undefined, received: Line | undefined, e
   return { ...flow, why: reasonsOf(flow, expectsIngress, 'name').join('; '), allowWith: allowances(flow) };
 }
 
-/** Whether an end has the name, service or address, in any case of letters. */
-export function isCalled({ name, service, workload, addresses }: FlowEnd, wanted: string): boolean {
-  return [name, service, workload, ...addresses].some((each) => each?.toLowerCase() === wanted.toLowerCase());
+/** Whether an end has the name, service, DNS name or address, in any case of letters. */
+export function isCalled(end: FlowEnd, wanted: string): boolean {
+  const { name, service, workload, addresses } = end;
+  return [name, service, workload, ...addresses, ...dnsNamesOf(end)].some(
+    (each) => each?.toLowerCase() === wanted.toLowerCase(),
+  );
 }

@@ -6,19 +6,27 @@ import { itemsOf, parseGroups, policyName } from '../../../proto/policy/rules.ts
 import { ownNames } from '../../../proto/policy/stored-rules.ts';
 import { isOpaque, protocolName } from '../../datapath/dataplane/policy-tables.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
-import type { DescribedRule, PolicyEnforcer, PolicedEndpoint } from '../../overlay/policy/interface.ts';
+import { hostAddressOf } from '../../overlay/networks/host-gateway.ts';
+import type {
+  ContainerLookups,
+  DescribedRule,
+  PolicyEnforcer,
+  PolicedEndpoint,
+} from '../../overlay/policy/interface.ts';
+import { DNS_PORT, deniedQueryEnd, withDnsNames } from './dns-names.ts';
 import type { Observation } from './flow-log.ts';
 import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, FlowEnd } from './schemas.ts';
 
 export interface NamingOptions {
   readonly self: string;
-  readonly policy: Pick<PolicyEnforcer, 'identify' | 'matches'>;
+  readonly policy: Pick<PolicyEnforcer, 'identify' | 'matches'> & {
+    readonly lookups: Pick<ContainerLookups, 'namesOf'>;
+  };
   /** The runtime that asked for an attachment, such as `podman`. Undefined for other endpoints. */
   readonly attachedBy: (endpointId: string) => string | undefined;
 }
 
-const DNS_PORT = 53;
 const ANY_END: FlowEnd = { kind: 'unknown', name: '*', service: '*', addresses: [] };
 const GATEWAY_DNS: Decision = {
   verdict: 'allowed',
@@ -37,7 +45,9 @@ export function observationOf(
   const own = (address: string): FlowEnd =>
     localEndOf(options, local, hasAddresses ? address : (local.endpoint.ips[0] ?? address));
   const other = (address: string): FlowEnd =>
-    hasAddresses ? remoteEndOf(options, local, address) : { ...ANY_END, network: local.network.name };
+    hasAddresses
+      ? remoteEndOf(options, local, address, direction)
+      : { ...ANY_END, network: local.network.name };
   return {
     direction,
     from: direction === 'in' ? other(source) : own(source),
@@ -45,6 +55,22 @@ export function observationOf(
     protocol,
     ...(['tcp', 'udp', 'sctp'].includes(protocol) && { port: destinationPort }),
     decision: decisionOf(local, record),
+  };
+}
+
+/** `name` is undefined for the queries whose names were not kept. */
+export function deniedQueryOf(
+  options: NamingOptions,
+  local: PolicedEndpoint,
+  name: string | undefined,
+): Observation {
+  return {
+    direction: 'out',
+    from: localEndOf(options, local, local.endpoint.ips[0] ?? local.endpoint.mac),
+    to: deniedQueryEnd(name),
+    protocol: 'udp',
+    port: DNS_PORT,
+    decision: { verdict: 'denied', cause: 'no-rule' },
   };
 }
 
@@ -90,8 +116,12 @@ function isGatewayQuery({ endpoint, network, declared }: PolicedEndpoint, record
     record.destinationPort === DNS_PORT &&
     endpoint.hasGatewayDns === true &&
     declared.compiled === undefined &&
-    [network.gateway, network.gateway6].includes(record.destination)
+    isGateway(network, record.destination)
   );
+}
+
+export function isGateway(network: PolicedEndpoint['network'], ip: string): boolean {
+  return ip === hostAddressOf(network, ip.includes(':') ? 6 : 4);
 }
 
 /** The name of a local container, unless its runtime has not reported it yet. */
@@ -116,7 +146,12 @@ function localEndOf(options: NamingOptions, local: PolicedEndpoint, address: str
   };
 }
 
-function remoteEndOf({ policy }: NamingOptions, local: PolicedEndpoint, address: string): FlowEnd {
+function remoteEndOf(
+  { policy }: NamingOptions,
+  local: PolicedEndpoint,
+  address: string,
+  direction: Direction,
+): FlowEnd {
   const found = policy.identify(local.network.id, address);
   const end = (kind: FlowEnd['kind'], name: string): FlowEnd => ({
     kind,
@@ -126,7 +161,14 @@ function remoteEndOf({ policy }: NamingOptions, local: PolicedEndpoint, address:
   });
   if (found.kind === 'link') return { ...end('unknown', address), network: local.network.name };
   if (found.kind === 'subnet') return { ...end('unknown', address), network: found.network };
-  if (found.kind !== 'container') return end(found.kind, found.kind);
+  if (found.kind !== 'container') {
+    // No `dns:` rule allows the address of a gateway or of the host link.
+    const mayHaveName = direction === 'out' && (found.kind !== 'host' || found.host !== undefined);
+    return withDnsNames(
+      end(found.kind, found.kind),
+      mayHaveName ? policy.lookups.namesOf(local, address) : [],
+    );
+  }
   const { network, host, names } = found;
   const name = found.name || names.container;
   if (name === undefined) return { ...end('unknown', address), network };

@@ -3,6 +3,7 @@
  * rule that allows more, or has a rule for a group that gains a member.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { includesPattern, isWildcard } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import { formatPeer, formatRule } from '../../../proto/policy/rules.ts';
 import type { Peer } from '../../../proto/policy/rules.ts';
@@ -90,6 +91,12 @@ function isIncluded(
   const isSame = peers.some((each) => formatPeer(each) === formatPeer(peer));
   if (peer.kind === 'host' || peer.kind === 'internet')
     return isSame || peers.some(({ kind }) => kind === 'outside');
+  if (peer.kind === 'dns')
+    return peers.some((each) =>
+      each.kind === 'dns'
+        ? includesPattern(each.pattern, peer.pattern)
+        : each.kind === 'outside' || (each.kind === 'internet' && isWildcard(peer.pattern)),
+    );
   if (peer.kind !== 'name') return isSame;
   if (peers.some((each) => each.kind === 'any' && networkOf(each) === networkOf(peer))) return true;
   const matched = [...after.of(networkOf(peer), peer.name)];

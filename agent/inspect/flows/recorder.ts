@@ -6,21 +6,24 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
-import type { Unwatch } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Sample } from '../../platform/metrics/metric.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { isRunning } from '../../datapath/dataplane/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
+import type { DeniedQuery } from '../../overlay/names/feature.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from '../../overlay/policy/interface.ts';
 import type { PodServices } from '../../runtimes/kubernetes/pod-services.ts';
+import { ConnectionNames, DNS_NAMES_MAX } from './dns-names.ts';
 import { FLOWS_FILE, FlowLog } from './flow-log.ts';
 import type { Observation, StoredLog } from './flow-log.ts';
-import { containerName, isStray, observationOf } from './naming.ts';
+import { containerName, deniedQueryOf, isStray, observationOf } from './naming.ts';
 import type { NamingOptions } from './naming.ts';
 
 export interface RecorderOptions extends NamingOptions {
   readonly policy: NamingOptions['policy'] & Pick<PolicyEnforcer, 'onPort' | 'get'>;
   readonly dataplane: Pick<Policy, 'verdicts' | 'flushVerdicts'>;
+  readonly deniedQueries: Watchable<DeniedQuery>;
   readonly hasNetwork: (name: string) => boolean;
   /** Only a Kubernetes Node has it. */
   readonly podServices?: Pick<PodServices, 'leadsToPods'> | undefined;
@@ -55,6 +58,9 @@ export class Recorder {
   readonly #log: FlowLog;
   /** The samples of the metric, by network. */
   readonly #totals = new Map<string, Map<string, [Sample[0], number]>>();
+  readonly #connectionNames = new ConnectionNames();
+  /** The denied queries of this second, by endpoint ID and name. A flood then costs only these counters. */
+  readonly #queries = new Map<string, { local: PolicedEndpoint; counts: Map<string | undefined, number> }>();
   readonly #stop: Unwatch;
   #waiting: Waiting[] = [];
   #second = 0;
@@ -66,6 +72,7 @@ export class Recorder {
     this.#log = new FlowLog(this.#file.read());
     this.#stop = unwatchAll(
       options.dataplane.verdicts.watch((batch) => this.#record(batch)),
+      options.deniedQueries.watch((query) => this.#countQuery(query)),
       everySeconds(1, () => this.tick()),
     );
   }
@@ -73,7 +80,7 @@ export class Recorder {
   /** The log with all verdicts so far. */
   read(): FlowLog {
     this.#options.dataplane.flushVerdicts();
-    this.#retry();
+    this.#addWaiting();
     this.#log.expire(this.#options.wallMs());
     return this.#log;
   }
@@ -86,7 +93,7 @@ export class Recorder {
   /** The work of one second. */
   tick(): void {
     this.#second++;
-    this.#retry();
+    this.#addWaiting();
     const interval = Math.max(SAVE_SECONDS, this.#log.size / SAVED_LINES_PER_SECOND);
     if (this.#second < this.#saved.second + interval) return;
     this.#save();
@@ -98,7 +105,7 @@ export class Recorder {
     this.#options.dataplane.flushVerdicts();
     this.#stop();
     this.#second += WAIT_SECONDS;
-    this.#retry();
+    this.#addWaiting();
     this.#save();
   }
 
@@ -121,7 +128,18 @@ export class Recorder {
     }
   }
 
-  #retry(): void {
+  #countQuery({ endpoint: local, name }: DeniedQuery): void {
+    const { counts } = getOrInsert(this.#queries, local.endpoint.id, () => ({ local, counts: new Map() }));
+    const key = counts.size < DNS_NAMES_MAX || counts.has(name) ? name : undefined;
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+  }
+
+  #addWaiting(): void {
+    const nowMs = this.#options.wallMs();
+    for (const { local, counts } of this.#queries.values())
+      for (const [name, count] of counts)
+        this.#log.add(deniedQueryOf(this.#options, local, name), { count, answers: 0 }, nowMs);
+    this.#queries.clear();
     this.#waiting = this.#waiting.filter(({ local, record, atMs, untilSecond }) => {
       const now = this.#options.policy.get(local.endpoint.id);
       if (now !== undefined && containerName(now) === undefined && this.#second < untilSecond) return true;
@@ -131,7 +149,8 @@ export class Recorder {
   }
 
   #add(local: PolicedEndpoint, record: VerdictRecord, atMs: number): void {
-    const observation = observationOf(this.#options, local, record);
+    const seen = observationOf(this.#options, local, record);
+    const observation = { ...seen, to: this.#connectionNames.apply(record, seen.to) };
     if (this.#isReportedAgain(record, observation)) return;
     if (record.event === 'active') this.#log.addActivity(observation, record, atMs);
     else this.#log.add(observation, record, atMs);

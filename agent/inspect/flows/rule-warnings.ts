@@ -1,5 +1,5 @@
 /** Warns where the entries of `policy apply` match fewer or more containers than their author expects. */
-import { RULES_MAX, parsePolicy } from '../../../proto/policy/rules.ts';
+import { RULES_MAX, dnsRuleFor, formatPeer, parsePolicy } from '../../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
@@ -27,6 +27,10 @@ export function ruleWarnings(
   const peers = [...new Set(entries.flatMap(peersOf))];
   const holdersOf = (peer: string): ContainerPolicy[] => [...matches.of(...partsOf(peer, network))];
   const unmatched = peers.filter((peer) => holdersOf(peer).length === 0);
+  const [dnsRule] = entries
+    .flatMap((entry) => parsePolicy(entry).value?.allowOut ?? [])
+    .flatMap((rule) => (unmatched.includes(formatPeer(rule.peer)) ? (dnsRuleFor(rule) ?? []) : []));
+  const dnsAdvice = dnsRule === undefined ? '' : ` If you mean a DNS name, write it as in "${dnsRule}".`;
   const withNearest = (names: readonly string[]): string =>
     listed(
       names.map((text, index) => {
@@ -48,7 +52,7 @@ export function ruleWarnings(
     mode === 'off' &&
       `network "${network}" has the policy mode off, so it ignores the rules. Run "overlayd networks update ${network} --policy audit".`,
     unused.length > 0 && `no running container has the policy name ${withNearest(unused)}.`,
-    unmatched.length > 0 && `no running container matches the peer ${withNearest(unmatched)}.`,
+    unmatched.length > 0 && `no running container matches the peer ${withNearest(unmatched)}.${dnsAdvice}`,
     shared.length > 0 &&
       `several Compose projects have the service ${listed(shared)}, and the rules mean all of them. To mean one, apply its file with --project, or write PROJECT/${shared[0]}.`,
     containers.length < all.length &&

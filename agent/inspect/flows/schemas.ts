@@ -3,6 +3,7 @@
  * stored log.
  */
 import { z } from 'zod';
+import { isDnsName } from '../../../proto/policy/rules.ts';
 import { gapSchema } from '../listings/schemas.ts';
 
 /** The number of addresses that a flow keeps for each of its ends. */
@@ -12,6 +13,7 @@ export const ADDRESSES_MAX = 4;
 export const NON_IP = 'non-ip';
 
 const text = z.string();
+const dnsName = text.refine(isDnsName);
 const count = z.int().nonnegative();
 const lost = count.describe(
   'The number of verdicts that the hosts could not log, or evicted from their logs',
@@ -39,8 +41,10 @@ const stored = text
 export const flowEndSchema = z.object({
   kind: z
     .enum(['container', 'host', 'outside', 'internet', 'unknown'])
-    .describe('unknown: an address of an overlay network that no known container had'),
-  name: text.describe('The container name, the class, or the address of an unknown end'),
+    .describe(
+      'unknown: an address of an overlay network that no known container had, or, without network and addresses, the name in a denied DNS query',
+    ),
+  name: text.describe('The container name, the class, or the address or DNS name of an unknown end'),
   service: text.describe(
     'What a rule calls this end: the Compose service, overlayd.service, first group or name of a container, and otherwise the same as name',
   ),
@@ -54,6 +58,11 @@ export const flowEndSchema = z.object({
   project,
   ownNames,
   addresses: z.array(text).max(ADDRESSES_MAX).describe('The most recent addresses, newest first'),
+  dnsName: dnsName
+    .optional()
+    .describe('The name that the sender had last looked up for this address. Never set for a container'),
+  otherDnsNames: z.array(dnsName).optional().describe("The sender's other names for these addresses"),
+  hasMoreDnsNames: z.boolean().optional().describe('The log had no room for some or all of the names'),
 });
 
 export const verdictSchema = z

@@ -4,8 +4,12 @@
  * A suggestion replaces the stored rules or a container's labels, so it keeps the rules of both. It marks the
  * rules of labels, because a stored copy would outlive its label. Docker's labels apply on all of a
  * container's networks, so the flows on its other networks get their rules too.
+ *
+ * The first `dns:` rule stops a container from resolving other names. Names therefore get their rules last,
+ * when it is known whether the list has this effect.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
@@ -14,6 +18,7 @@ import { LIST_OF, NO_STORED_RULES, StoredRules } from '../../../proto/policy/sto
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { isFew, rulesFor } from './advice.ts';
+import { DNS_NAMES_MAX, dnsNamesOf, isDeniedQuery, isDockerQuery } from './dns-names.ts';
 import { DIRECTIONS, Drafts, addRules, compare } from './drafts.ts';
 import type { Draft, DraftsInput } from './drafts.ts';
 import { entryJson } from './entries.ts';
@@ -27,6 +32,8 @@ export interface SuggestInput extends DraftsInput {
   readonly declined?: readonly RuleEntry[] | undefined;
   /** The declined rules, and those of removed labels, are suggested too. */
   readonly withDeclined?: boolean;
+  /** `apply` refuses `dns:` rules while these hosts are attached, so addresses are suggested instead. */
+  readonly hostsWithoutDnsRules?: readonly string[] | undefined;
   /** The stored rules of the other networks. */
   readonly storedOf?: (network: string) => StoredRules;
 }
@@ -52,8 +59,15 @@ interface ClassFlows {
   readonly addresses: Set<string>;
 }
 
+interface NamedFlow {
+  readonly flow: Flow;
+  readonly name: string;
+}
+
 /** Docker's and Podman's two random words, an ID, or the name of a Swarm task. */
 const GENERATED = /^([a-z]+_[a-z]+\d?|[\da-f]{12}|[\da-f-]{32,64}|.+\.[\da-z]{25})$/;
+/** Stands for the `dns:` rules that are about to be added. It matches no name. */
+const ANY_DNS_RULE: Wanted = { peer: { kind: 'dns', pattern: '' } };
 
 export async function suggest(input: SuggestInput): Promise<Suggested> {
   const suggester = new Suggester(input);
@@ -72,6 +86,8 @@ class Suggester {
   readonly #unanswered = new Set<Flow>();
   readonly #used: Flow[] = [];
   readonly #classes = new Map<string, ClassFlows>();
+  /** The answered flows to DNS names, and Docker's forwarded queries. */
+  readonly #byName = new Map<Draft, { readonly named: Flow[]; readonly queries: Flow[] }>();
   /** The rules to add and those that the user has declined, each by its JSON. */
   readonly #added = new Map<string, [Draft, NewRule, Wanted]>();
   readonly #omitted = new Map<string, NewRule>();
@@ -93,40 +109,30 @@ class Suggester {
     if (draft === undefined) return;
     this.#used.push(flow);
     if ((direction === 'out' && !draft.hasEgressRules) || isBuiltIn(decision)) return;
-    const isKnown = this.#judge.knowsRulesOf(own);
-    const current = [
-      ...draft[direction].values(),
-      ...(isKnown ? [] : draft.own[direction].values()),
-      ...(this.#judge.listsOf(own)[direction] ?? []),
-    ];
-    if (this.#judge.covers(current, flow, direction)) return;
+    const current = this.#rulesOf(draft, own, direction);
+    if (isDeniedQuery(other) && mayResolve(current, other.name)) return;
+    const isNamed = flow.answered > 0 && this.#isWrittenByName(other);
+    const later = getOrInsert(this.#byName, draft, () => ({ named: [], queries: [] }));
+    const isCovered = this.#judge.covers(current, flow, direction);
     const label = isOwnRule(decision) ? parseRules(decision?.rule ?? '').value?.[0] : undefined;
-    if (label !== undefined && !draft.isRunning) addRules(draft.own, direction, [label]);
-    else if (label !== undefined && this.#isRemoved(label, own, direction))
+    const isLabelKept = label !== undefined && !draft.isRunning;
+    if (isLabelKept && !isCovered) addRules(draft.own, direction, [label]);
+    if (isCovered || isLabelKept) {
+      if (isNamed) later.named.push(flow);
+    } else if (label !== undefined && this.#isRemoved(label, own, direction))
       this.#omit({ name: draft.name, direction, rule: formatRule(label) });
     else if (flow.answered === 0) this.#unanswered.add(flow);
-    else if (other.kind === 'outside' || other.kind === 'internet') {
-      const key = JSON.stringify([
-        draft.runtime,
-        draft.name,
-        direction,
-        other.kind,
-        flow.protocol,
-        flow.port,
-      ]);
-      const group = getOrInsert(this.#classes, key, () => ({
-        draft,
-        direction,
-        flow,
-        addresses: new Set<string>(),
-      }));
-      for (const ip of other.addresses) group.addresses.add(ip);
-    } else this.#addContainer(draft, flow, direction, other);
+    else if (isNamed) later.named.push(flow);
+    else if (direction === 'out' && isDockerQuery(flow)) later.queries.push(flow);
+    else this.#addPeer(draft, flow, direction);
   }
 
   finish(): Suggested {
-    for (const group of this.#classes.values()) this.#addClass(group);
-    for (const [draft, { direction }, rule] of this.#added.values()) addRules(draft, direction, [rule]);
+    this.#flush();
+    for (const [draft, { named }] of this.#byName) this.#addNames(draft, named);
+    this.#flush();
+    for (const [draft, { queries }] of this.#byName) this.#addQueries(draft, queries);
+    this.#flush();
     const drafts = this.#drafts.list().filter((draft) => this.#isWorthWriting(draft));
     // Workloads of different runtimes may share an entry.
     const toStore = new Set(
@@ -147,6 +153,97 @@ class Suggester {
       revision: revisionOf(this.#input.entries ?? []),
       ...(times.length > 0 && { first: times[0], last: times.at(-1) }),
     };
+  }
+
+  /** The rules of a container so far. */
+  #rulesOf(draft: Draft, own: FlowEnd, direction: Direction): Wanted[] {
+    return [
+      ...draft[direction].values(),
+      ...(this.#judge.knowsRulesOf(own) ? [] : draft.own[direction].values()),
+      ...(this.#judge.listsOf(own)[direction] ?? []),
+    ];
+  }
+
+  /** Writes the proposed rules into their drafts. */
+  #flush(): void {
+    for (const group of this.#classes.values()) this.#addClass(group);
+    this.#classes.clear();
+    for (const [draft, { direction }, rule] of this.#added.values()) addRules(draft, direction, [rule]);
+  }
+
+  #isWrittenByName({ dnsName, hasMoreDnsNames }: FlowEnd): boolean {
+    const { hostsWithoutDnsRules: old = [] } = this.#input;
+    if ((dnsName ?? hasMoreDnsNames) === undefined) return false;
+    if (old.length === 0) return true;
+    this.#warnings.add(
+      `The release of overlayd on ${listed(old)} cannot read stored dns: rules, so none are suggested.`,
+    );
+    return false;
+  }
+
+  /** Any name of an address may be the one that the container has used, so each gets a rule. */
+  #addNames(draft: Draft, flows: readonly Flow[]): void {
+    const rules = flows[0] === undefined ? [] : this.#rulesOf(draft, flows[0].from, 'out');
+    const isCovered = (flow: Flow, dnsName = flow.to.dnsName): boolean =>
+      this.#judge.covers(
+        this.#rulesOf(draft, flow.from, 'out'),
+        { ...flow, to: { ...flow.to, dnsName } },
+        'out',
+      );
+    const namesOf = (flow: Flow): NamedFlow[] => dnsNamesOf(flow.to).map((name) => ({ flow, name }));
+    const open = new Set(flows.filter((flow) => !isCovered(flow)));
+    const next = open.size > 0 ? [...rules, ANY_DNS_RULE] : rules;
+    const startsFilter = filtersNames(next) && !filtersNames(rules);
+    const unreachable = [...open].flatMap(namesOf).filter(({ flow, name }) => !isCovered(flow, name));
+    // A name needs a rule in order to resolve, even if a prefix or `host` allows its address.
+    const unresolved = flows
+      .flatMap(namesOf)
+      .filter(({ flow, name }) => !open.has(flow) && !mayResolve(next, name));
+    const isIncomplete = (startsFilter ? flows : [...open]).some(({ to }) => to.hasMoreDnsNames);
+    if (
+      isIncomplete ||
+      new Set([...unreachable, ...unresolved].map(({ name }) => name)).size > DNS_NAMES_MAX
+    ) {
+      for (const flow of open)
+        if (this.#propose(draft, flow, 'out', rulesFor(flow, 'out')))
+          this.#warnings.add(
+            `${draft.name} has reached too many DNS names for a rule each, so it gets their class. A wildcard, as in "dns:*.example.com:443", is narrower.`,
+          );
+      return;
+    }
+    const propose = ({ flow, name }: NamedFlow): boolean =>
+      this.#propose(draft, flow, 'out', rulesFor(flow, 'out', { dnsName: name }));
+    if (unreachable.filter(propose).length === 0 && startsFilter) return;
+    for (const each of unresolved) propose(each);
+    if (startsFilter)
+      this.#warnings.add(
+        `${draft.name} will resolve only containers and the names in its dns: rules. "overlayd flows --denied" then shows any other name that it needs.`,
+      );
+  }
+
+  /** A rule for the DNS server would let queries for any name out, and named lookups need none. */
+  #addQueries(draft: Draft, flows: readonly Flow[]): void {
+    for (const flow of flows) {
+      if (!filtersNames(this.#rulesOf(draft, flow.from, 'out'))) this.#addPeer(draft, flow, 'out');
+      else
+        this.#warnings.add(
+          `${draft.name} gets no rule for port 53, which its dns: rules do not need. Add one if a program in it asks a DNS server directly.`,
+        );
+    }
+  }
+
+  #addPeer(draft: Draft, flow: Flow, direction: Direction): void {
+    const [, other] = sideOf(flow, direction);
+    if (other.kind !== 'outside' && other.kind !== 'internet')
+      return this.#addContainer(draft, flow, direction, other);
+    const key = JSON.stringify([draft.runtime, draft.name, direction, other.kind, flow.protocol, flow.port]);
+    const group = getOrInsert(this.#classes, key, () => ({
+      draft,
+      direction,
+      flow,
+      addresses: new Set<string>(),
+    }));
+    for (const ip of other.addresses) group.addresses.add(ip);
   }
 
   /**

@@ -5,6 +5,7 @@ import { policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { allowances, reasonsOf, settingOf } from '../flows/advice.ts';
+import { dnsNamesOf, isDeniedQuery } from '../flows/dns-names.ts';
 import { sideOf } from '../flows/judge.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 import type { JudgedFlow, StoredByNetwork } from './present-rules.ts';
@@ -113,8 +114,9 @@ export class FlowGraph {
     return end.project !== undefined && (this.#projects.get(serviceKey(end))?.size ?? 0) > 1;
   }
 
-  #nodeOf(end: Named & Pick<FlowEnd, 'kind'>): MapNode {
-    const { kind, service, network, project } = end;
+  #nodeOf(end: Named & Pick<FlowEnd, 'kind' | 'dnsName'>): MapNode {
+    const { kind, service, network, project, dnsName } = end;
+    if (dnsName !== undefined) return { id: `dns:${dnsName}`, kind: 'outside', name: dnsName };
     if (network === undefined) return { id: service, kind, name: service };
     const name = this.#isShared(end) ? `${project}/${service}` : service;
     return { id: `${name}@${network}`, kind, name, network };
@@ -128,7 +130,13 @@ export class FlowGraph {
       logged,
       from: this.#nodeOf(flow.from),
       to: this.#nodeOf(flow.to),
-      port: port === undefined ? portless : protocol === 'tcp' ? `${port}` : `${port}/${protocol}`,
+      port: isDeniedQuery(flow.to)
+        ? 'DNS query'
+        : port === undefined
+          ? portless
+          : protocol === 'tcp'
+            ? `${port}`
+            : `${port}/${protocol}`,
       isUnanswered: protocol === 'tcp' && logged !== 'denied' && answered === 0,
     };
   }
@@ -233,6 +241,7 @@ const searchTextOf = ({ flow: { from, to }, port, ...nodes }: Line): unknown => 
   port,
   nodes.from.name,
   nodes.to.name,
+  dnsNamesOf(to),
   [from, to].map(({ name, service, network, host, addresses }) => [name, service, network, host, addresses]),
 ];
 
@@ -241,11 +250,15 @@ const membersOf = ({ kind, name, addresses }: FlowEnd): readonly string[] =>
 
 const distinct = (texts: readonly string[], max = 4): Some<string> => some([...new Set(texts)].sort(), max);
 
-/** Takes arrows in their order, as long as the map has room for them and their nodes. */
+/**
+ * Takes arrows in their order, as long as the map has room for them and their nodes. DNS names come last,
+ * because one container can have enough of them to fill the map.
+ */
 function fitting(all: readonly Arrow[]): { arrows: Arrow[]; nodes: Set<string> } {
   const nodes = new Set<string>();
   const arrows: Arrow[] = [];
-  for (const arrow of all) {
+  const isNamed = ({ to }: Arrow): number => Number(to.id.startsWith('dns:'));
+  for (const arrow of all.toSorted((a, b) => isNamed(a) - isNamed(b))) {
     if (arrows.length === ARROWS_MAX) break;
     const added = [...new Set([arrow.from.id, arrow.to.id])].filter((id) => !nodes.has(id));
     if (nodes.size + added.length > NODES_MAX) continue;

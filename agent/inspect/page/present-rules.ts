@@ -6,12 +6,14 @@
  * keeps its logged decision, and so does a pod, whose NetworkPolicies only its host can evaluate.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { parseRules } from '../../../proto/policy/rules.ts';
 import type { Rule } from '../../../proto/policy/rules.ts';
 import { LIST_OF, NO_STORED_RULES } from '../../../proto/policy/stored-rules.ts';
 import type { SourcedRule, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { isDeniedQuery, isDockerQuery } from '../flows/dns-names.ts';
 import { FlowJudge, containerKey, isBuiltIn, sideOf } from '../flows/judge.ts';
 import { NON_IP } from '../flows/schemas.ts';
 import type { ContainerPolicy, Decision, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
@@ -43,8 +45,10 @@ export function* judgeFlows(
   stored: StoredByNetwork,
 ): Generator<JudgedFlow> {
   const rules = new PresentRules(policies, stored);
-  for (const flow of withoutOutdated(flows, policies))
-    yield { flow: rules.apply(flow), logged: flow.verdict };
+  for (const logged of withoutOutdated(flows, policies)) {
+    const flow = rules.apply(logged);
+    if (!rules.hasCeased(logged, flow)) yield { flow, logged: logged.verdict };
+  }
 }
 
 class PresentRules {
@@ -80,6 +84,12 @@ class PresentRules {
       [egress?.verdict, ingress?.verdict].includes(each),
     );
     return { ...flow, egress, ingress, verdict: verdict ?? 'allowed' };
+  }
+
+  /** True for the DNS queries that would be no flow under the present rules. */
+  hasCeased(logged: Flow, present: Flow): boolean {
+    if (present.verdict === 'allowed') return isDeniedQuery(logged.to);
+    return isDockerQuery(logged) && filtersNames(this.#judge.listsOf(present.from).out ?? []);
   }
 
   #renamed(end: FlowEnd): FlowEnd {
@@ -154,6 +164,10 @@ class PresentRules {
 
   #byRules(flow: Flow, direction: Direction, all: Rules): Cause | undefined {
     const [, other] = sideOf(flow, direction);
+    if (isDeniedQuery(other)) {
+      if (!mayResolve(all, other.name)) return NO_RULE;
+      return filtersNames(all) ? { cause: 'rule' } : OPEN;
+    }
     const onPort = all.filter((rule) => coversPort(rule, flow.protocol, flow.port ?? 0));
     const isUndecidable = ({ peer }: Rule): boolean =>
       other.kind === 'unknown' && (peer.kind === 'any' || peer.kind === 'name');

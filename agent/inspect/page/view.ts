@@ -119,10 +119,14 @@ export interface BackendRow {
 }
 
 /**
- * The containers of one network that rules call by the same name, or a class of addresses such as `internet`.
+ * The containers of one network that rules call by the same name, a class of addresses such as `internet`,
+ * or a DNS name.
  */
 export interface MapNode {
-  /** `NAME@NETWORK`, or the class. A service that several Compose projects have is `PROJECT/SERVICE`. */
+  /**
+   * `NAME@NETWORK`, `dns:NAME`, or the class. A service that several Compose projects have is
+   * `PROJECT/SERVICE`.
+   */
   readonly id: string;
   readonly kind: FlowEnd['kind'];
   readonly name: string;

@@ -289,8 +289,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   #attachedWithout(nameOrId: string, capability: PolicyCapability): string[] {
     const network = this.#options.networks.definitions.resolve(nameOrId);
-    const hosts = network === undefined ? [] : this.modeChanges.attachedHosts(network);
-    return hosts.filter((host) => this.#lacks(host, capability));
+    return network === undefined ? [] : this.modeChanges.hostsWithout(network, capability);
   }
 
   #followRules(): void {

@@ -7,7 +7,7 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyNetwork } from '../../../proto/policy/compile.ts';
 import { HOST_MEMBERS_MAX, HOST_RULES_MAX, PORT_RULES_MAX } from '../../../proto/policy/rows.ts';
-import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
+import { POLICY_LABELS, dnsRuleFor, quote } from '../../../proto/policy/rules.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { limited } from '../../platform/base/finding.ts';
@@ -29,6 +29,7 @@ export interface PolicyReportOptions {
     | 'list'
     | 'get'
     | 'onPort'
+    | 'matches'
     | 'oldHosts'
     | 'hostsIgnoringRules'
     | 'hostsWithoutDnsRules'
@@ -44,6 +45,8 @@ export interface PolicyReportOptions {
   readonly isIsolated: () => boolean;
   /** Whether a machine can join the cluster without a key. */
   readonly isClusterOpen: () => boolean;
+  /** Whether this host has the records of all live hosts, and so knows their containers. */
+  readonly hasAllRecords: () => boolean;
   readonly now?: () => number;
   readonly log: Log;
 }
@@ -85,7 +88,7 @@ export class PolicyReport implements Feature {
           `Run "overlayd networks detach ${network}", or "overlayd networks update ${network} --policy off".`,
         ),
       );
-    return [...limited(this.#ofContainers()), ...this.#ofNetworks(), ...taps];
+    return [...limited(this.#ofContainers()), ...this.#withoutPrefix(), ...this.#ofNetworks(), ...taps];
   }
 
   limits(): Finding[] {
@@ -128,6 +131,27 @@ export class PolicyReport implements Feature {
       ...this.#ambiguous(policed),
       ...this.#unprotected(),
     ];
+  }
+
+  /**
+   * The egress rules that may lack the prefix `dns:`. They are only notes, and are not logged, because the
+   * names of containers can have dots too, and a peer may just be stopped.
+   */
+  #withoutPrefix(): Finding[] {
+    const { policy, hasAllRecords } = this.#options;
+    const findings = policy.list().flatMap(({ endpoint, lists, rules }) =>
+      rules.flatMap((rule) => {
+        const written = rule.direction === 'out' ? lists.out?.[rule.id - 1] : undefined;
+        const meant = written && rule.problem === undefined ? dnsRuleFor(written) : undefined;
+        if (meant === undefined || policy.matches(rule) !== 0) return [];
+        return finding(
+          'info',
+          `the rule ${quote(rule.text)} of container "${nameOf(endpoint)}" matches no running container`,
+          `If you mean a DNS name, write "${meant}".`,
+        );
+      }),
+    );
+    return findings.length > 0 && hasAllRecords() ? limited(findings) : [];
   }
 
   /** The names without a project, in rules and as stored entries, that several Compose projects have. */

@@ -48,6 +48,8 @@ export class Lookups implements ContainerLookups {
   readonly #options: LookupsOptions;
   /** By `containerOf`. */
   readonly #tables = new Map<string, LookupTable>();
+  /** By endpoint ID. The last verdicts of a container are named after it has left its namespace. */
+  readonly #lastTables = new Map<string, LookupTable>();
   readonly #retries = new WeakMap<LookupTable, { readonly atMs: number; readonly isNamed: boolean }>();
   readonly #failures = { count: 0, container: '' };
 
@@ -66,6 +68,7 @@ export class Lookups implements ContainerLookups {
     const container = containerOf(endpoints[0]);
     const table = this.#tableOf(container);
     table.setPatterns(patternsOf(endpoints));
+    for (const { endpoint } of endpoints) this.#lastTables.set(endpoint.id, table);
     const lookups = new Map<string, Lookup>();
     for (const { ip, ttlSeconds } of records) {
       const scope = scopeOf(ip);
@@ -101,11 +104,15 @@ export class Lookups implements ContainerLookups {
   }
 
   namesOf(endpoint: PolicedEndpoint, ip: string): string[] {
-    return this.#tables.get(containerOf(endpoint))?.namesOf(ip) ?? [];
+    const { id, netns } = endpoint.endpoint;
+    const last = netns === undefined ? this.#lastTables.get(id) : undefined;
+    return (last ?? this.#tables.get(containerOf(endpoint)))?.namesOf(ip) ?? [];
   }
 
   /** Removes the expired lookups, and those of containers that are gone. Call it once a minute. */
   sweep(): void {
+    const kept = new Set(this.#tables.values());
+    for (const [id, table] of this.#lastTables) if (!kept.has(table)) this.#lastTables.delete(id);
     if (this.#tables.size === 0) return;
     const nowMs = this.#options.now();
     const containers = this.#containers();

@@ -137,7 +137,7 @@ export class ModeChange implements ModeChanges {
   /** Throws OverlaydError if a host on the network would ignore or misread these stored rules. */
   checkStoredRules(network: ResolvedNetwork, { hasDnsRules }: Pick<StoredRules, 'hasDnsRules'>): void {
     const demand = (capability: PolicyCapability, fault: string): void => {
-      const old = this.attachedHosts(network).filter((host) => this.#options.lacks(host, capability));
+      const old = this.hostsWithout(network, capability);
       if (old.length === 0) return;
       throw new OverlaydError(
         'OVL_POLICY_OBSTACLE',
@@ -147,6 +147,10 @@ export class ModeChange implements ModeChanges {
     };
     demand('storedRules', 'would ignore the stored rules');
     if (hasDnsRules) demand('dnsRules', 'cannot read the stored dns: rules');
+  }
+
+  hostsWithout(network: ResolvedNetwork, capability: PolicyCapability): string[] {
+    return this.attachedHosts(network).filter((host) => this.#options.lacks(host, capability));
   }
 
   confirm(id: string): Promise<string[]> {

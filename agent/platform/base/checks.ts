@@ -208,7 +208,7 @@ export const CHECKS = {
     'Run `systemctl enable --now podman.socket`; see [health checks](../guides/podman.md#health-checks).',
   ],
   policy: [
-    'Network policy closes a container or a published port, or rules are ignored, match nothing or several Compose projects, differ between backends or can be bypassed, or stored rules are missing, or a network has got its mode from a removed one or by a merge.',
+    'Network policy closes a container or a published port, or rules are ignored, may lack the prefix `dns:`, match nothing or several Compose projects, differ between backends or can be bypassed, or stored rules are missing, or a network has got its mode from a removed one or by a merge.',
     'Apply the fix that the finding prints; see [network policy](../reference/policy.md).',
   ],
   port: [

@@ -58,6 +58,7 @@ export function openInspect(below: RuntimesLayer): void {
       ...listing,
       ...naming,
       dataplane: below.policy.settled,
+      deniedQueries: below.names.denied,
       rules: below.rules,
       modeChanges: below.policy.modeChanges,
       stateDir: config.stateDir,

@@ -40,7 +40,7 @@ import { StateFile } from '../../platform/store/state-file.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
-import { waitForNetwork, waitForRules } from '../first-sync.ts';
+import { hasFirstSync, waitForNetwork, waitForRules } from '../first-sync.ts';
 import type { ClusterLayer } from './cluster.ts';
 import { besideSocket } from './datapath.ts';
 
@@ -105,6 +105,7 @@ export async function openOverlay(
       networkName: (id) => parts.networks.open.local.find(id)?.name ?? id,
       problems: () => dataplane.policy.problems(),
       isIsolated: () => isolation.isInstalled,
+      hasAllRecords: () => hasFirstSync(gossip, state),
       isClusterOpen: () => below.keys.encryption.mode !== 'required',
       log,
     }),

@@ -10,6 +10,7 @@ import type { Column } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
 import { flowsApi } from '../api.ts';
+import { pathKey } from '../flow-log.ts';
 import type { Flow, FlowListing } from '../schemas.ts';
 import { durationText, endText, lossNote, modeNotes, portText, printNotes } from './notes.ts';
 
@@ -43,7 +44,7 @@ export function flowsCommand(context: CliContext): Command {
       'overlayd flows --follow -o json         print one JSON line for each change',
     ],
   )
-    .argument('[CONTAINER]', 'only flows from or to this container, service, class or address')
+    .argument('[CONTAINER]', 'only flows from or to this container, service, class, DNS name or address')
     .option('--network <NETWORK>', 'only on this network')
     .option('--denied', 'only flows that were denied, or that passed only because the mode is audit')
     .option('--since <DURATION>', 'only flows that were last seen within this time', parseDuration)
@@ -134,9 +135,8 @@ async function follow(context: CliContext, options: FlowsFlags, list: List): Pro
   });
 }
 
-function keyOf({ from, to, protocol, port, verdict, ingress }: Flow): string {
-  const ends = [from, to].map(({ kind, network, host, name }) => [kind, network, host, name]);
-  return JSON.stringify([ends, protocol, port, verdict, ingress?.verdict]);
+function keyOf(flow: Flow): string {
+  return `${pathKey(flow)} ${flow.verdict} ${flow.ingress?.verdict}`;
 }
 
 function lineOf(flow: Flow): string {

@@ -1,10 +1,14 @@
 /** The texts that `overlayd flows` and `overlayd policy` share. */
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printable } from '../../../platform/cli/output.ts';
+import { isDeniedQuery } from '../dns-names.ts';
 import type { Flow, FlowEnd, FlowListing } from '../schemas.ts';
 
-/** A container with its host, or a class with its most recent address. */
-export function endText({ kind, name, host, addresses }: FlowEnd): string {
+/** A container with its host, or a class or DNS name with its most recent address. */
+export function endText(end: FlowEnd): string {
+  const { kind, host, addresses } = end;
+  const name = end.dnsName ?? end.name;
+  if (isDeniedQuery(end)) return `${name} (DNS query)`;
   if (kind === 'unknown') return name;
   return `${name} (${host ?? `${addresses[0]}${addresses.length > 1 ? ', ...' : ''}`})`;
 }

@@ -190,7 +190,11 @@ function unansweredTexts(flows: readonly Flow[]): string[] {
   const sorted = flows.toSorted(
     (a, b) => Number(b.protocol === 'udp') - Number(a.protocol === 'udp') || b.count - a.count,
   );
-  return [...new Set(sorted.map((flow) => `${flow.from.service} > ${flow.to.service} ${portText(flow)}`))];
+  return [
+    ...new Set(
+      sorted.map((flow) => `${flow.from.service} > ${flow.to.dnsName ?? flow.to.service} ${portText(flow)}`),
+    ),
+  ];
 }
 
 function listing(title: string, lines: readonly string[]): string[] {

@@ -9,12 +9,14 @@ import {
   LINES_MAX,
   RETENTION_MS,
 } from '../../../../agent/inspect/flows/flow-log.ts';
+import { DNS_NAMES_MAX } from '../../../../agent/inspect/flows/dns-names.ts';
 import { Recorder } from '../../../../agent/inspect/flows/recorder.ts';
+import type { DeniedQuery } from '../../../../agent/overlay/names/feature.ts';
 import type { Line } from '../../../../agent/inspect/flows/schemas.ts';
 import type { AddressIdentity, PolicedEndpoint } from '../../../../agent/overlay/policy/interface.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { recordingLog } from '../../recording-log.ts';
-import { AUDITED, DENIED, NOW, container, line, ofClass } from './lines.ts';
+import { AUDITED, DENIED, NOW, container, deniedQuery, line, named, ofClass } from './lines.ts';
 
 const [web, db] = [container('web-1'), container('db-1')];
 const NEW = { count: 1, answers: 0 };
@@ -89,19 +91,24 @@ const IDENTITIES: Readonly<Record<string, AddressIdentity>> = {
   },
   '10.0.0.1': { kind: 'host' },
   '10.96.0.1': { kind: 'outside' },
+  '192.0.2.1': { kind: 'host', host: 'b' },
+  '203.0.113.7': { kind: 'internet' },
 };
 
 /** A recorder on the host `a`, which has one container at port 7. */
 function recorderIn(stateDir: string) {
   const local = {
     endpoint: { id: 'e', runtime: 'docker', ips: ['10.0.0.3'], hasGatewayDns: true },
-    network: { id: 'id', name: 'blue', gateway: '10.0.0.1' },
+    network: { id: 'id', name: 'blue', subnet: '10.0.0.0/24', labels: {} },
     declared: { names: { container: 'shop-db-1', compose: 'DB' } },
     names: { container: 'shop-db-1', compose: 'db' },
     rules: [{ direction: 'in', id: 1, text: 'web:5432', sets: [] }],
   } as unknown as PolicedEndpoint;
   const port = { local };
   const verdicts = new Signal<VerdictBatch>();
+  const deniedQueries = new Signal<DeniedQuery>();
+  /** The container's lookups, by address. */
+  const names = new Map<string, string[]>();
   const { log, lines: logged } = recordingLog();
   const recorder = new Recorder({
     self: 'a',
@@ -110,10 +117,12 @@ function recorderIn(stateDir: string) {
       get: () => port.local,
       identify: (_network, address) => IDENTITIES[address] ?? { kind: 'subnet', network: 'blue' },
       matches: () => undefined,
+      lookups: { namesOf: (_local, address) => names.get(address) ?? [] },
     },
     attachedBy: () => undefined,
     dataplane: { verdicts, flushVerdicts: () => undefined },
     podServices: { leadsToPods: (address, _protocol, number) => address === '10.96.0.1' && number === 80 },
+    deniedQueries,
     hasNetwork: () => true,
     stateDir,
     wallMs: () => NOW,
@@ -130,7 +139,18 @@ function recorderIn(stateDir: string) {
   const wait = (seconds: number): void => {
     for (let i = 0; i < seconds; i++) recorder.tick();
   };
-  return { recorder, port, verdicts, report, wait, logged, lines: () => linesOf(recorder.read()) };
+  const deny = (name: string): void => deniedQueries.emit({ endpoint: port.local, name });
+  return {
+    recorder,
+    port,
+    verdicts,
+    names,
+    report,
+    deny,
+    wait,
+    logged,
+    lines: () => linesOf(recorder.read()),
+  };
 }
 
 void tap.test('a verdict gets the names of both ends and the text of its rule, and is counted', async (t) => {
@@ -233,14 +253,14 @@ void tap.test(
   async (t) => {
     const { recorder, port, report, wait, lines } = recorderIn(t.testdir());
     t.teardown(() => recorder.close());
-    const named = port.local;
-    const unnamed = { ...named, declared: { names: {} }, names: {} };
+    const known = port.local;
+    const unnamed = { ...known, declared: { names: {} }, names: {} };
     const pending = { verdict: 'audited', cause: 'pending', rule: undefined } as const;
     port.local = unnamed;
     report(pending);
     wait(1);
     t.strictSame(lines(), []);
-    port.local = named;
+    port.local = known;
     t.match(lines(), [{ to: { name: 'shop-db-1' } }]);
     port.local = unnamed;
     report(pending);
@@ -357,4 +377,102 @@ void tap.test('frames that no rule can match get a line, and running connections
   });
   t.match(lines(), [{ from: { name: '*' }, to: { addresses: ['10.0.0.3'] }, protocol: 'non-ip', count: 1 }]);
   t.strictSame(recorder.totals(), []);
+});
+
+const OUT = {
+  direction: 'out',
+  source: '10.0.0.3',
+  destination: '203.0.113.7',
+  cause: 'open',
+  rule: undefined,
+} as const;
+const countsOf = (lines: readonly Line[]): string[] =>
+  lines.map(({ to, count, answered }) => `${to.dnsName ?? to.name} ${count} ${answered}`);
+
+void tap.test(
+  'only the receivers that a dns: rule can allow get a DNS name, which survives a restart',
+  async (t) => {
+    const stateDir = t.testdir();
+    const { recorder, names, report, deny, lines } = recorderIn(stateDir);
+    for (const address of Object.keys(IDENTITIES)) {
+      names.set(address, ['new.test', 'old.test']);
+      report({ ...OUT, destination: address });
+    }
+    report({ source: '203.0.113.7' });
+    deny('no.test');
+    const before = lines();
+    t.strictSame(
+      before.map(({ from, to }) => [to.name, to.dnsName, to.otherDnsNames, from.dnsName].join(' ').trim()),
+      [
+        'shop-web-1',
+        'host',
+        ...['outside', 'host', 'internet'].map((kind) => `${kind} new.test old.test`),
+        'shop-db-1',
+        'no.test no.test',
+      ],
+    );
+    recorder.close();
+    const next = recorderIn(stateDir);
+    t.teardown(() => next.recorder.close());
+    t.strictSame(next.lines(), before);
+  },
+);
+
+void tap.test('a connection keeps its line when its address gets another name', async (t) => {
+  const { recorder, names, report, lines } = recorderIn(t.testdir());
+  t.teardown(() => recorder.close());
+  const lookups = [[], ['a.test'], ['b.test', 'a.test']];
+  for (const [index, each] of lookups.entries()) {
+    names.set(OUT.destination, each);
+    report({ ...OUT, sourcePort: index + 1 });
+  }
+  names.set(OUT.destination, ['c.test', 'b.test', 'a.test']);
+  for (const sourcePort of [1, 2]) report({ ...OUT, event: 'answered', ...ANSWER, sourcePort });
+  report({ ...OUT, event: 'sum', ...ANSWER, sourcePort: 0 });
+  report({ ...OUT, event: 'active', count: 1, answers: 1, sourcePort: 0 });
+  t.strictSame(countsOf(lines()), ['internet 1 1', 'a.test 1 1', 'b.test 1 1']);
+});
+
+void tap.test('a flood of denied queries adds few lines, and leaves room for reached names', async (t) => {
+  const { recorder, names, report, deny, wait, lines } = recorderIn(t.testdir());
+  t.teardown(() => recorder.close());
+  for (let i = 0; i < 10_000; i++) {
+    deny(`n${i}.test`);
+    if (i === 5_000) wait(1);
+  }
+  t.equal(recorder.read().changes, 2 * (DNS_NAMES_MAX + 1), 'the queries of a second are summed first');
+  names.set(OUT.destination, ['api.test']);
+  report(OUT);
+  t.strictSame(countsOf(lines()).slice(DNS_NAMES_MAX - 1), [
+    'n63.test 1 0',
+    `* ${10_000 - DNS_NAMES_MAX} 0`,
+    'api.test 1 0',
+  ]);
+});
+
+void tap.test('further names of a container share a line, until its lines expire', async (t) => {
+  const log = new FlowLog();
+  const add = (from: typeof web, name: string, nowMs = NOW): void =>
+    log.add(line('out', from, named(name), AUDITED), NEW, nowMs);
+  for (let i = 0; i < DNS_NAMES_MAX + 5; i++) add(web, `n${i}.test`);
+  add(db, 'db.test');
+  log.add(line('out', web, named('n0.test'), AUDITED, { port: 22 }), NEW, NOW);
+  t.strictSame(countsOf(linesOf(log)).slice(DNS_NAMES_MAX), ['internet 5 0', 'db.test 1 0', 'n0.test 1 0']);
+  t.ok(linesOf(log)[DNS_NAMES_MAX]?.to.hasMoreDnsNames);
+  log.add(line('in', db, web, AUDITED), NEW, NOW + 1);
+  log.expire(NOW + RETENTION_MS + 1);
+  add(web, 'late.test', NOW + RETENTION_MS);
+  t.equal(linesOf(log).at(-1)?.to.dnsName, 'late.test');
+});
+
+void tap.test("in a full log, names displace only another container's idle lines", async (t) => {
+  const log = new FlowLog();
+  for (let i = 0; i < LINES_MAX; i++) log.add(line('in', web, container(`db-${i}`), AUDITED), ANSWER, NOW);
+  for (let i = 0; i < 20; i++) {
+    log.add(line('out', web, named(`n${i}.test`), AUDITED), NEW, NOW);
+    log.add(deniedQuery(web, `n${i}.test`), NEW, NOW);
+  }
+  t.strictSame(countsOf(linesOf(log).slice(-3)), [`db-${LINES_MAX - 1} 1 1`, 'internet 20 0', '* 20 0']);
+  log.add(line('out', web, named('api.test'), AUDITED), NEW, NOW + RETENTION_MS / 2);
+  t.equal(linesOf(log).at(-1)?.to.dnsName, 'api.test');
 });

@@ -1,4 +1,5 @@
 /** Builds the lines of flow logs for tests. */
+import { deniedQueryEnd, withDnsNames } from '../../../../agent/inspect/flows/dns-names.ts';
 import type { ContainerPolicy, Decision, FlowEnd, Line } from '../../../../agent/inspect/flows/schemas.ts';
 
 export const NOW = Date.UTC(2026, 0, 1);
@@ -25,6 +26,15 @@ export function container(name: string, more: Partial<FlowEnd> = {}): FlowEnd {
 
 export function ofClass(kind: 'host' | 'outside' | 'internet', address = '203.0.113.7'): FlowEnd {
   return { kind, name: kind, service: kind, addresses: [address] };
+}
+
+/** An address on the internet with the names that the sender has looked up, the latest first. */
+export function named(...names: string[]): FlowEnd {
+  return withDnsNames(ofClass('internet'), names);
+}
+
+export function deniedQuery(from: FlowEnd, name: string): Line {
+  return line('out', from, deniedQueryEnd(name), DENIED, { protocol: 'udp', port: 53, answered: 0 });
 }
 
 /** One answered TCP connection to port 80. */

@@ -12,7 +12,18 @@ import { StoredRules } from '../../../../proto/policy/stored-rules.ts';
 import type { Test } from 'tap';
 import { directoryOf, localHost } from '../../overlay/networks/local-host.ts';
 import { recordingLog } from '../../recording-log.ts';
-import { AUDITED, NOW, OPEN, byRule, container, line, ofClass, running } from './lines.ts';
+import {
+  AUDITED,
+  NOW,
+  OPEN,
+  byRule,
+  container,
+  deniedQuery,
+  line,
+  named,
+  ofClass,
+  running,
+} from './lines.ts';
 
 const [web, api, db, worker] = [
   container('web-1'),
@@ -338,4 +349,39 @@ void tap.test('a suggestion has the rules of labels, and applying it stores none
   );
   containers[0] = running(db, { allow: ['api:80'] });
   t.match(await suggested(), 'db has api:80 both as its own and as a stored rule');
+});
+
+void tap.test('a change of dns: rules reports what it denies and opens', async (t) => {
+  const lines = [
+    line('out', api, named('a.cdn.test'), OPEN),
+    line('out', api, { ...ofClass('outside', '10.1.0.5'), dnsName: 'lan.cdn.test' }, OPEN),
+    line('out', api, ofClass('outside', '192.168.1.1'), OPEN, { protocol: 'udp', port: 53 }),
+    deniedQuery(api, 'no.test'),
+  ];
+  const { commands } = await setUp(t, lines, [running(api)]);
+  const change = (rules: string, dryRun = true): Promise<RulesChange> =>
+    commands.apply('blue', { entries: [{ name: 'api', allowOut: rules.split(' ') }], dryRun });
+  const denied = async (rules: string): Promise<string> =>
+    (await change(rules)).denied
+      .map(({ flow }) => flow.to.dnsName ?? `${flow.port}`)
+      .sort()
+      .join(' ');
+  t.equal(await denied('dns:*.cdn.test:80'), 'lan.cdn.test no.test', 'a wildcard allows only the internet');
+  t.equal(await denied('dns:a.cdn.test:80 dns:lan.cdn.test dns:no.test:443'), '');
+  t.equal(await denied('dns:a.cdn.test:80 0.0.0.0/0'), 'lan.cdn.test no.test', 'a prefix resolves no name');
+  t.equal(await denied('dns:a.cdn.test:81 outside:22'), '53 a.cdn.test lan.cdn.test');
+
+  await change('dns:*.cdn.test:80 internet:81 outside:82', false);
+  const narrower = 'dns:*.a.cdn.test:80 dns:*.b.test:81 dns:c.test:82';
+  const wider = ['dns:a.cdn.test:80', 'dns:*.cdn.test:443', 'dns:*.b.test:80', 'dns:b.test:81'];
+  t.strictSame(
+    (await change([narrower, ...wider].join(' '))).opened.map(({ rules }) => rules),
+    [wider],
+  );
+  t.strictSame((await change('db:80 api.example.com:443')).warnings, [
+    'no running container matches the peer db, api.example.com. If you mean a DNS name, write it as in "dns:api.example.com:443".',
+  ]);
+  t.match(await change('*.example.com:443').catch((error: unknown) => error), {
+    hint: /write "dns:\*\.example\.com:443" in allow-out/,
+  });
 });

@@ -3,12 +3,13 @@ import tap from 'tap';
 import { parse } from 'yaml';
 import { overrideFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
 import { parseRuleFile } from '../../../../agent/inspect/flows/cli/rule-file.ts';
+import { DNS_NAMES_MAX } from '../../../../agent/inspect/flows/dns-names.ts';
 import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
-import type { ContainerPolicy, Line, Suggestion } from '../../../../agent/inspect/flows/schemas.ts';
+import type { ContainerPolicy, FlowEnd, Line, Suggestion } from '../../../../agent/inspect/flows/schemas.ts';
 import { narrowingAdvice } from '../../../../agent/inspect/flows/feature.ts';
 import { suggest } from '../../../../agent/inspect/flows/suggest.ts';
 import type { SuggestInput } from '../../../../agent/inspect/flows/suggest.ts';
-import { AUDITED, OPEN, byRule, container, line, ofClass, running } from './lines.ts';
+import { AUDITED, OPEN, byRule, container, deniedQuery, line, named, ofClass, running } from './lines.ts';
 
 const [web, api, db] = [container('web-1'), container('api-1'), container('db-1')];
 
@@ -16,7 +17,7 @@ async function suggested(
   lines: Line[],
   containers: ContainerPolicy[] = [],
   withEgress = false,
-  stored: Pick<SuggestInput, 'entries' | 'declined'> = {},
+  stored: Pick<SuggestInput, 'entries' | 'declined' | 'hostsWithoutDnsRules'> = {},
 ): Promise<Suggestion> {
   const flows = await mergeLines(lines, new Set(['blue']));
   return {
@@ -252,4 +253,79 @@ void tap.test('the file has all stored entries, and "apply" reads it for every r
     { name: 'watched', allow: ['web:9100'] },
   ]);
   t.strictSame(file.reviewed, { first: '2026-01-01T00:00:00.000Z', last: '2026-01-01T00:00:00.000Z' });
+});
+
+const reach = (to: FlowEnd, port = 443, decision = OPEN): Line => line('out', api, to, decision, { port });
+const QUERY = line('out', api, ofClass('outside', '192.168.1.1'), OPEN, { protocol: 'udp', port: 53 });
+const LAN = { ...ofClass('outside', '10.1.0.5'), dnsName: 'db.lan.test' };
+const MORE = { ...ofClass('internet'), hasMoreDnsNames: true };
+
+async function egressOf(lines: Line[], allowOut?: string[], more = {}): Promise<string | undefined> {
+  return rulesOf(await suggested(lines, [running(api, allowOut && { allowOut })], true, more))['api']?.[1];
+}
+
+void tap.test('all names of a reached address get exact rules, and a denied query gets none', async (t) => {
+  const lines = [
+    reach(named('a.cdn.test', 'b.cdn.test')),
+    reach({ ...ofClass('host'), dnsName: 'git.test' }, 22),
+    { ...reach(named('closed.test')), answered: 0 },
+    deniedQuery(api, 'no.test'),
+    reach(ofClass('internet', '198.51.100.9')),
+    QUERY,
+  ];
+  const rules = '198.51.100.9:443 dns:a.cdn.test:443 dns:b.cdn.test:443 dns:git.test:22';
+  const suggestion = await suggested(lines, [running(api)], true);
+  t.equal(rulesOf(suggestion)['api']?.[1], rules);
+  t.match(suggestion.warnings.slice(1), [/^api will resolve only/, /^api gets no rule for port 53/]);
+  const again = await suggested(lines, [running(api, { allowOut: rules.split(' ') })]);
+  t.equal(rulesOf(again)['api']?.[1], rules, 'a second suggestion adds nothing');
+  t.match(overrideFile(again), /api > no\.test 53\/udp\n# +api > closed\.test 443/);
+});
+
+void tap.test('what a prefix has allowed still resolves after the first dns: rule', async (t) => {
+  const prefix = '10.0.0.0/8:5432';
+  const [lan, site] = [reach(LAN, 5_432, byRule(prefix)), reach(named('a.test'), 443, AUDITED)];
+  t.equal(await egressOf([lan], [prefix]), prefix, 'no name is needed');
+  const both = `${prefix} dns:a.test:443 dns:db.lan.test:5432`;
+  t.equal(await egressOf([lan, site], [prefix]), both);
+  t.equal(rulesOf(await suggested([lan, site], [], true))['api']?.[1], both, 'the container has ended');
+  const declined = [{ name: 'api', allowOut: 'dns:a.test:443' }];
+  t.equal(await egressOf([lan, site], [prefix], { declined }), prefix, 'the first rule is declined');
+  t.equal(
+    await egressOf([lan, site], [prefix, 'internet:80']),
+    `${prefix} dns:a.test:443 internet:80`,
+    'a class lets all names resolve',
+  );
+  const unknown = reach({ ...ofClass('outside', '10.1.0.6'), hasMoreDnsNames: true }, 5_432, byRule(prefix));
+  t.equal(await egressOf([unknown, site], [prefix]), `${prefix} internet:443`, 'some names are not known');
+});
+
+void tap.test("Docker's resolver gets a rule only while the container may resolve all names", async (t) => {
+  t.equal(await egressOf([QUERY]), '192.168.1.1:53/udp');
+  const lines = [QUERY, reach(named('a.test'))];
+  t.equal(await egressOf(lines), 'dns:a.test:443');
+  t.equal(await egressOf(lines, ['internet:80']), '192.168.1.1:53/udp dns:a.test:443 internet:80');
+  const attached = lines.map((each) => ({ ...each, from: { ...api, runtime: 'attach' } }));
+  t.equal(rulesOf(await suggested(attached, [], true))['api']?.[1], '192.168.1.1:53/udp dns:a.test:443');
+});
+
+void tap.test('too many names become their class, unless a wildcard allows them', async (t) => {
+  const many = Array.from({ length: DNS_NAMES_MAX }, (_, i) => reach(named(`n${i}.cdn.test`)));
+  t.equal((await egressOf(many))?.split(' ').length, DNS_NAMES_MAX);
+  t.equal(await egressOf([...many, reach(LAN, 80), QUERY]), '192.168.1.1:53/udp internet:443 outside:80');
+  t.equal(await egressOf([reach(named('a.test')), reach(MORE)]), 'internet:443');
+  const wildcard = 'dns:*.cdn.test:443';
+  t.equal(await egressOf([...many, reach(MORE, 443, byRule(wildcard))], [wildcard]), wildcard);
+  t.equal(
+    await egressOf([reach(LAN)], ['dns:*.lan.test:443']),
+    'dns:*.lan.test:443 dns:db.lan.test:443',
+    'a wildcard allows no private address',
+  );
+});
+
+void tap.test('no dns: rule is suggested while a host could not read it', async (t) => {
+  const lines = [reach(named('a.test')), QUERY];
+  const suggestion = await suggested(lines, [], true, { hostsWithoutDnsRules: ['old'] });
+  t.equal(rulesOf(suggestion)['api']?.[1], '192.168.1.1:53/udp 203.0.113.7:443');
+  t.match(suggestion.warnings[0], /on old cannot read stored dns: rules/);
 });

@@ -1,7 +1,8 @@
 /** The map judges logged flows by the present rules, and keeps Compose projects apart. */
 import tap from 'tap';
 import type { ContainerPolicy, Flow, FlowEnd } from '../../../../agent/inspect/flows/schemas.ts';
-import { FlowGraph } from '../../../../agent/inspect/page/flow-graph.ts';
+import { deniedQueryEnd } from '../../../../agent/inspect/flows/dns-names.ts';
+import { FlowGraph, NODES_MAX } from '../../../../agent/inspect/page/flow-graph.ts';
 import { judgeFlows } from '../../../../agent/inspect/page/present-rules.ts';
 import { mapFilterOf, searchOf } from '../../../../agent/inspect/page/search.ts';
 import type { Arrow } from '../../../../agent/inspect/page/view.ts';
@@ -163,5 +164,33 @@ void tap.test('the services of two projects are two nodes, and a fix names the p
     summary(draw(flows.slice(0, 1), { ...alone, entries: [{ name: 'shop/db', allow: '' }] })),
     ['worker@shop db@shop denied shop/db shop/worker:5432'],
     'an entry of a project stays one',
+  );
+});
+
+void tap.test('DNS names have their own nodes, and follow the dns: rules', async (t) => {
+  const toName = (dnsName: string): Flow =>
+    flowOf('api', 'internet', '443', { to: { ...endOf('internet'), dnsName } });
+  const query = flowOf('api', 'internet', '53/udp', { verdict: 'denied', to: deniedQueryEnd('no.test') });
+  const flows = [
+    toName('a.cdn.test'),
+    query,
+    flowOf('api', 'outside', '53/udp', { from: { ...endOf('api'), runtime: 'compose' } }),
+  ];
+  const drawn = (...rules: string[]): string[] =>
+    draw(flows, { rows: [{ ...API, allowOut: rules.map((text) => ({ text })) }] }).map(
+      ({ to, ports, verdict, fixes }) =>
+        [to.name, ports.first, verdict, ...(fixes[0]?.missing ?? [])].join(' '),
+    );
+  t.strictSame(drawn('dns:*.cdn.test:443'), [
+    'no.test DNS query denied dns:no.test:443',
+    'a.cdn.test 443 allowed',
+  ]);
+  t.strictSame(drawn('dns:no.test:22'), ['a.cdn.test 443 denied dns:a.cdn.test:443']);
+  t.strictSame(drawn('outside'), ['outside 53/udp allowed', 'a.cdn.test 443 allowed']);
+  const many = Array.from({ length: NODES_MAX }, (_, i) => toName(`n${i}.test`));
+  const arrows = draw([...many, flowOf('web', 'db', '80')], { rows: [], isHostDown: true });
+  t.ok(
+    arrows.some(({ to }) => to.name === 'db'),
+    'names do not displace services',
   );
 });

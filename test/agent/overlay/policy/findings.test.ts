@@ -43,6 +43,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
       list,
       get: (id) => list().find(({ endpoint }) => endpoint.id === id),
       onPort: (port) => list()[port],
+      matches: ({ text }) => Number(text.startsWith('shop.web')),
       hostsIgnoringRules: () => [],
       hostsWithoutDnsRules: () => [],
       projectsWith: (_, name) => (name === 'api' ? ['blog', 'shop'] : ['shop']),
@@ -55,6 +56,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
     problems: () => [],
     isIsolated: () => true,
     isClusterOpen: () => false,
+    hasAllRecords: () => true,
     now: () => clock.ms,
     log,
     ...more,
@@ -172,4 +174,17 @@ void tap.test('a name without a project is reported if several projects have it'
   t.strictSame(texts(), [
     'warn: rules on network "blue" use the name "api", which matches the Compose projects blog, shop',
   ]);
+});
+
+void tap.test('an egress rule that may lack "dns:" is noted once the records have arrived', async (t) => {
+  let hasAllRecords = false;
+  const { set, texts, report } = setUp(t, 'deny', { hasAllRecords: () => hasAllRecords });
+  const allowOut = 'db:80, shop.web:80, dns:a.test:80, API.example.com:443';
+  set('job', { policy: { names: {}, allow: 'shop.cron:80', allowOut } });
+  t.strictSame(texts(), []);
+  hasAllRecords = true;
+  t.strictSame(texts(), [
+    'info: the rule "API.example.com:443" of container "job" matches no running container',
+  ]);
+  t.equal(report.findings()[0]?.cure, 'If you mean a DNS name, write "dns:api.example.com:443".');
 });
