@@ -273,3 +273,15 @@ void t.test('a journal that cannot be written fails no query, and is logged once
   test.ok(host.learn('job', 'api.example.com', [API, OTHER]));
   test.strictSame([host.allowed('job'), lines.length], [[API, OTHER], 1]);
 });
+
+void t.test('an endpoint that has left its namespace keeps the names for its last verdicts', async (sub) => {
+  const host = new Host();
+  host.put('job', 'dns:api.example.com');
+  host.learn('job', 'api.example.com', [API]);
+  const left = { endpoint: { id: 'job' } } as PolicedEndpoint;
+  host.endpoints.delete('job');
+  host.pass(60_000);
+  sub.strictSame(host.lookups.namesOf(left, API), ['api.example.com']);
+  host.pass(60_000);
+  sub.strictSame(host.lookups.namesOf(left, API), []);
+});
