@@ -26,8 +26,11 @@ const OPT_IN = 'overlayd.image-labels';
 const TRUST = 'trust';
 const COMPOSE_SERVICE = 'com.docker.compose.service';
 export const COMPOSE_PROJECT = 'com.docker.compose.project';
-/** Compose gives this label to containers, and not to the images that it builds. */
-const COMPOSE_HASH = 'com.docker.compose.config-hash';
+/**
+ * Compose gives these labels to containers, and not to the images that it builds. A container of `run` has
+ * only the second under Compose 1.
+ */
+const COMPOSE_MARKS = ['com.docker.compose.config-hash', 'com.docker.compose.slug'];
 const COMPOSE_IMAGE = 'com.docker.compose.image';
 const IMAGE_GONE = 'its image no longer exists, so overlayd cannot tell whether the image has set';
 const RECREATE = 'Recreate the container, for example with "docker compose up -d --force-recreate".';
@@ -45,7 +48,7 @@ export function ownKeys(all: Labels, ofImage: Labels): string[] {
   const isTrusted = all[OPT_IN] === TRUST && ofImage[OPT_IN] !== TRUST;
   const applies = (key: string): boolean =>
     key === COMPOSE_SERVICE
-      ? all[COMPOSE_HASH] !== ofImage[COMPOSE_HASH]
+      ? COMPOSE_MARKS.some((mark) => all[mark] !== ofImage[mark])
       : isTrusted || ofImage[key] !== all[key];
   return Object.keys(all).filter((key) => isOurs(key) && applies(key));
 }

@@ -72,6 +72,9 @@ void tap.test("an image's labels never widen access", async (t) => {
   const built = { [SERVICE]: 'api', [PROJECT]: 'shop' };
   t.strictSame(policyOf({}, built), { names: {} }, "an image's project does not count");
   t.strictSame(policyOf({ [HASH]: 'own' }, built), { names: { compose: 'api', project: 'shop' } });
+  const oneOff = { 'com.docker.compose.slug': '8f64' };
+  t.strictSame(policyOf(oneOff, built), { names: { compose: 'api', project: 'shop' } }, '"run" of Compose 1');
+  t.strictSame(policyOf({}, { ...built, ...oneOff }), { names: {} }, 'an image of such a container');
 
   const labels = sorted({}, IMAGE);
   t.match(ignoredLabels(labels), [
