@@ -37,12 +37,11 @@ const IMPORT_IMAGE = `mkdir -p image/etc/ssl/certs image/usr/lib/git-core image/
 const read = (path: string): string => readFileSync(new URL(path, PROGRAM_ROOT), 'utf8');
 const collapsed = (text: string): string => text.replaceAll(/[^\S\n]+/g, ' ');
 
-/** Matches a line that the page shows. `...` stands for any text, and times and counts differ. */
+/** Matches a line that the page shows. `...` stands for any text. Compose 1 has underscores in names. */
 function patternOf(line: string): RegExp {
   const escaped = collapsed(line).replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
-  return new RegExp(
-    escaped.replaceAll('\\.\\.\\.', '.*').replaceAll(/(?<=^| )\d+(?=s ago| [a-z]|$)/g, '\\d+'),
-  );
+  const anyText = escaped.replaceAll('\\.\\.\\.', '.*').replace(/^\d+s ago/, ' ago');
+  return new RegExp(anyText.replace('ci-build-run-', 'ci.build.run.'));
 }
 
 const problem =

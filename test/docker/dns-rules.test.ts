@@ -16,6 +16,7 @@ import { LIBRARIES, buildClients, clientsProblem, outcomesIn } from './dns-clien
 import type { Library } from './dns-clients.ts';
 import { DriverHosts } from './driver-hosts.ts';
 import { IMAGE, engineProblem } from './engine.ts';
+import { stallingSocket } from './stalling-socket.ts';
 
 type Outcomes = Readonly<Record<string, string>>;
 
@@ -25,11 +26,16 @@ const RULES = `--label=overlayd.allow-out=db:80, dns:api.example.com, dns:${ALIA
 const WAYS = ['direct', 'marked'];
 
 const problem =
-  testbedProblem()?.message ?? engineProblem() ?? missing(['dig']) ?? dnsmasqProblem() ?? clientsProblem();
+  testbedProblem()?.message ??
+  engineProblem() ??
+  missing(['dig', 'nft']) ??
+  dnsmasqProblem() ??
+  clientsProblem();
 
 rootTest("outbound rules by DNS name for Docker's containers", problem, async (t) => {
   t.setTimeout(600_000);
-  const hosts = await DriverHosts.start(t, { hosts: 1 });
+  const args: string[] = [];
+  const hosts = await DriverHosts.start(t, { hosts: 1, args });
   const engine = hosts.engine(0);
   const { host } = engine;
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
@@ -53,8 +59,8 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     const command = [IMAGE, 'httpd', '-f', '-p', '80'];
     await engine.docker('run', '-d', '--stop-signal=KILL', `--name=${name}`, clients, ...flags, ...command);
   };
-  const client = async (sub: Test, docker: string[], outcomes: Outcomes, title: string, library: Library) => {
-    const output = await engine.docker(...docker, `/clients/${library}`, ...Object.keys(outcomes));
+  const client = async (sub: Test, words: string[], outcomes: Outcomes, title: string, library: Library) => {
+    const output = await engine.docker(...words, `/clients/${library}`, ...Object.keys(outcomes));
     sub.strictSame(outcomesIn(output), outcomes, title);
   };
   /** Runs the client in a running container. */
@@ -155,6 +161,10 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     sub.strictSame(await leaked('bridged.test'), []);
   });
 
+  // The next daemon uses this socket.
+  const docker = await stallingSocket(t, join(host.scratch, 'stalling.sock'), engine.socket);
+  args.push('--docker-socket', join(host.scratch, 'stalling.sock'));
+
   await t.test('connections and lookups outlast a crash of the daemon', async (sub) => {
     const connections = new SteadyConnections();
     const tcp = connectionsTo('echo', [API, API6], ECHO_PORT).filter(({ protocol }) => protocol === 'tcp');
@@ -174,5 +184,23 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     await expect(sub, 'job', outcomes, 'the lookups are restored');
     sub.strictSame(await leaked('restarted.test'), []);
     await connections.stop();
+  });
+
+  await t.test("Docker's own resolver is closed while a container is pending", async (sub) => {
+    const resume = docker.stall();
+    sub.teardown(resume);
+    await start('pending', '--network=blue');
+    const container = await engine.container('pending', 'blue');
+    // Docker before version 28 does not wait for this.
+    await until('overlayd has its table in the container', WAIT_MS, async () =>
+      (await container.exec(['nft', 'list', 'tables'])).stdout.includes('overlayd-names'),
+    );
+    await expect(sub, 'pending', bypassing('pending.test'), 'the container has sent its queries');
+    sub.strictSame(await leaked('pending.test'), []);
+    resume();
+    await until('it opens, because the container has no rules', WAIT_MS, async () => {
+      await engine.docker('exec', 'pending', '/clients/musl', ...Object.keys(bypassing('open.test')));
+      return (await leaked('open.test')).length === 4;
+    });
   });
 });

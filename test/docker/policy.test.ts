@@ -1,12 +1,8 @@
 /**
  * Network policy from Docker's labels: a Compose file, the start of a container, image labels, and restarts.
  */
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { connect, createServer } from 'node:net';
-import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import type { Test } from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
@@ -18,6 +14,7 @@ import { WAIT_MS, apiOf } from '../netns/tokens.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer } from './engine.ts';
+import { stallingSocket } from './stalling-socket.ts';
 
 const COMPOSE = `
 version: '2.4'
@@ -79,37 +76,6 @@ const WITNESS = `const { connect, createServer } = require('net');
   // The client ends a moment after both allowed connections have opened.
   setInterval(() => printed.has('answered 80') && printed.has('reached 80') && setTimeout(process.exit, 500), 100);
   print('ready');`;
-
-/** A socket in front of Docker's. While it is stalled, it accepts connections and answers nothing. */
-async function stallingSocket(t: Test, path: string, docker: string): Promise<{ stall: () => () => void }> {
-  let waiting: Socket[] | undefined;
-  const sockets = new Set<Socket>();
-  const forward = (client: Socket): void => {
-    const upstream = connect(docker).on('error', () => client.destroy());
-    client.on('close', () => upstream.destroy());
-    client.pipe(upstream).pipe(client);
-  };
-  const server = createServer((client) => {
-    sockets.add(client.on('error', () => undefined));
-    if (waiting === undefined) forward(client);
-    else waiting.push(client);
-  });
-  await once(server.listen(path), 'listening');
-  t.teardown(() => {
-    server.close();
-    for (const socket of sockets) socket.destroy();
-  });
-  return {
-    stall() {
-      const held: Socket[] = [];
-      waiting = held;
-      return () => {
-        waiting = undefined;
-        for (const client of held.splice(0)) if (!client.destroyed) forward(client);
-      };
-    },
-  };
-}
 
 dockerTest("policy from Docker's labels", async (t) => {
   t.setTimeout(900_000);

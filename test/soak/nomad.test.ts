@@ -77,7 +77,7 @@ rootTest('Nomad', problem, async (t) => {
   const host = await RuntimeHost.start(testbed.addHost(), daemons, true);
   const documented = new DocumentedCommands('docs/guides/cni.md', 'Nomad');
   for (const part of ['networks create', 'mkdir', 'cni-config']) await host.sh(documented.take(part));
-  await host.sh('overlayd networks create ruled --policy labels');
+  await host.sh('overlayd networks create ruled && overlayd networks update ruled --policy labels');
   await host.sh('overlayd cni-config ruled > /opt/cni/config/ruled.conflist');
   await host.sh(`docker import -c 'CMD ["/bin/sleep","86400"]' images/image.tar ${IMAGE}`);
 
