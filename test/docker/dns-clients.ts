@@ -25,8 +25,15 @@ export async function buildClients(scratch: string): Promise<string> {
   const inputs: Record<Library, string[]> = {
     glibc: [SOURCE],
     musl: [
-      ...['-nostdinc', '-nostdlib', '-isystem', join(usr, 'include', triplet)],
-      ...[lib('crt1.o'), lib('crti.o'), SOURCE, lib('libc.a'), '-lgcc', lib('crtn.o')],
+      '-nostdinc',
+      '-nostdlib',
+      `-isystem${join(usr, 'include', triplet)}`,
+      lib('crt1.o'),
+      lib('crti.o'),
+      SOURCE,
+      lib('libc.a'),
+      '-lgcc',
+      lib('crtn.o'),
     ],
   };
   for (const library of LIBRARIES) {

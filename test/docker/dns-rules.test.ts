@@ -50,7 +50,9 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
   ]);
   const createNetwork = (name: string, number: number): Promise<void> =>
     hosts.createNetwork(name, [
-      ...[`--subnet=10.${number}.0.0/24`, '--ipv6', `--subnet=fd${number}::/64`],
+      `--subnet=10.${number}.0.0/24`,
+      '--ipv6',
+      `--subnet=fd${number}::/64`,
       '--opt=policy=labels',
     ]);
   await createNetwork('blue', 91);
@@ -119,13 +121,15 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
   });
 
   await t.test('a response that the container forges opens no address', async (sub) => {
+    // The rule for the internet keeps Docker's resolver open to this container.
+    await start('forger', '--network=blue', `${RULES}, internet:81`);
     // The server has no address for this name, so only the forged response lets the client connect.
     const forged = { [`forge=${OTHER}`]: 'started', 'forged.example.org:80': 'refused' };
     await until('the forged response arrives first', WAIT_MS, async () => {
-      const output = await engine.docker('exec', 'job', '/clients/musl', ...Object.keys(forged));
+      const output = await engine.docker('exec', 'forger', '/clients/musl', ...Object.keys(forged));
       return outcomesIn(output)['forged.example.org:80'] !== 'unknown';
     });
-    await expect(sub, 'job', { [`${OTHER}:80`]: 'refused' }, 'the address stays closed');
+    await expect(sub, 'forger', { [`${OTHER}:80`]: 'refused' }, 'the address stays closed');
   });
 
   await t.test('a stored rule confines a running container', async (sub) => {

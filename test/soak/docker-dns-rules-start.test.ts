@@ -1,6 +1,6 @@
 /**
  * The DNS queries of Docker's containers that send at once. Docker's resolver is closed while a container is
- * pending, and opens if it has no `dns:` rule. Both depend on overlayd being fast, so this test gates nothing.
+ * pending, and opens if it has no `dns:` rule. Both depend on timing, so this test gates nothing.
  */
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
