@@ -104,6 +104,15 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     sub.strictSame(await leaked('example.com'), ['api.example.com', ALIAS]);
   });
 
+  await t.test('the first packet of a new container gets its refusal', async (sub) => {
+    // TCP would repeat a packet that was dropped while the container was pending, and UDP does not.
+    const script = `nslookup -retry=1 -timeout=20 -type=a x.test ${OTHER} 2>&1; true`;
+    sub.match(
+      await engine.docker('run', '--rm', '--network=blue', RULES, IMAGE, 'sh', '-c', script),
+      /refused/,
+    );
+  });
+
   await t.test('the servers of --dns get the queries, unless they are on a loopback address', async (sub) => {
     const own = { 'own.example.org:80': 'ok', 'other.example.com:80': 'unknown' };
     await expectOfNew(sub, [RULES, '--dns=127.0.0.1', `--dns=${outside.ipv4}`], own, 'both kinds', 'musl');

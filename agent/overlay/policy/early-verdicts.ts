@@ -135,8 +135,9 @@ export class EarlyVerdicts {
     if (this.#isAfterEnd(local, record)) return [];
     const judged = nowMs - this.#changedMs < RECENT_MS ? this.#judged(local, record) : record;
     if (judged.verdict === 'allowed') return this.#allow(record, judged);
-    if (!mayWait || !this.#isUnknown(local, record)) return [judged];
-    this.#waiting.push(waiting);
+    if (mayWait && this.#isUnknown(local, record)) this.#waiting.push(waiting);
+    else if (awaitsRejection(local, record)) dataplane.retry(record);
+    else return [judged];
     return [];
   }
 
@@ -196,6 +197,11 @@ export class EarlyVerdicts {
   #isAfterEnd({ network }: PolicedEndpoint, record: VerdictRecord): boolean {
     return isRunning(record) && this.#options.policy.identify(network.id, otherEnd(record)).kind === 'subnet';
   }
+}
+
+/** A pending port has dropped the packet silently. Its second denial tells the client, and is logged. */
+function awaitsRejection({ rows }: PolicedEndpoint, { cause, direction, ticket }: VerdictRecord): boolean {
+  return rows?.rejects === true && cause === 'pending' && direction === 'out' && ticket !== undefined;
 }
 
 function keyOf({ port, protocol, source, sourcePort, destination, destinationPort }: VerdictRecord): string {

@@ -167,3 +167,18 @@ void tap.test('a delayed SYN is released whatever the rules say, and is not logg
   change({ declared: { names: {}, allowOut: '' } });
   t.strictSame([retried.length, logged], [1, []]);
 });
+
+void tap.test(
+  'a packet from before the dns: rules is decided again, so that it gets its reset',
+  async (t) => {
+    const { change, report, retried, logged } = setUp(t);
+    change({ name: 'good', declared: { names: {}, pending: 'no labels yet' } });
+    const early = { cause: 'pending', direction: 'out', destination: '192.0.2.7' } as const;
+    report({ ...early, ticket: 1 }, early);
+    change({ declared: { names: {}, allowOut: 'dns:example.com' } });
+    t.match(retried, [{ ticket: 1 }]);
+    t.strictSame(logged, ['denied no-rule'], 'only the packet without a copy is logged now');
+    report({ ...early, cause: 'no-rule', ticket: 2 });
+    t.strictSame([retried.length, logged.length], [1, 2], 'a packet that was rejected is final');
+  },
+);
