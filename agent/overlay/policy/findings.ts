@@ -237,7 +237,7 @@ export class PolicyReport implements Feature {
             isEnforcing(mode) ? 'error' : 'warn',
             ignoring.includes(host)
               ? `host "${host}" runs a version that ignores the stored rules of network "${name}", so its containers have only their own rules`
-              : `host "${host}" runs a version that cannot read the stored dns: rules of network "${name}", so the entries with such a rule allow nothing there`,
+              : `host "${host}" runs a version that cannot read the stored dns: rules of network "${name}", so the entries with such a rule allow nothing there and lose their groups, which can leave a container open`,
             `Upgrade overlayd on "${host}".`,
           ),
         );
