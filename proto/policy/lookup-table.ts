@@ -5,7 +5,7 @@
  * connection uses the address. Removing it would end that connection.
  */
 import { getOrInsert } from '../maps.ts';
-import { isWildcard, matchesName } from './dns-rules.ts';
+import { isWildcard, matchesName, scopeOf } from './dns-rules.ts';
 
 /** The most lookups of one container. A lookup counts once for each set that has it. */
 export const LOOKUPS_MAX = 4_096;
@@ -25,6 +25,12 @@ interface Entry extends Lookup {
   untilMs: number;
   /** The patterns whose sets have the address. */
   patterns: readonly string[];
+}
+
+/** Returns undefined for an address that no rule can allow. */
+export function lookupOf(name: string, ip: string, ttlSeconds: number): Lookup | undefined {
+  const scope = scopeOf(ip);
+  return scope === 'never' ? undefined : { name, ip, isPublic: scope === 'public', ttlSeconds };
 }
 
 export function countsFor(pattern: string, { name, isPublic }: Lookup): boolean {

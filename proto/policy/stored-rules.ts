@@ -62,6 +62,7 @@ export function ownNames(names: PolicyNames, groups: readonly string[] = []): st
 export class StoredRules {
   /** The entries that do not parse, by name. */
   readonly errors = new Map<string, PolicyError>();
+  readonly hasDnsRules: boolean;
   readonly #entries = new Map<string, ParsedPolicy>();
 
   constructor(entries: readonly RuleEntry[]) {
@@ -70,10 +71,7 @@ export class StoredRules {
       this.#entries.set(entry.name, value ?? closedEntry(entry));
       if (error !== undefined) this.errors.set(entry.name, error);
     }
-  }
-
-  get hasDnsRules(): boolean {
-    return [...this.#entries.values()].some(({ allowOut }) =>
+    this.hasDnsRules = [...this.#entries.values()].some(({ allowOut }) =>
       allowOut?.some(({ peer }) => peer.kind === 'dns'),
     );
   }

@@ -125,18 +125,13 @@ export class FlowGraph {
   #lineOf({ flow, logged }: JudgedFlow): Line {
     const { protocol, port, answered } = flow;
     const portless = /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
+    const withPort = protocol === 'tcp' ? `${port}` : `${port}/${protocol}`;
     return {
       flow,
       logged,
       from: this.#nodeOf(flow.from),
       to: this.#nodeOf(flow.to),
-      port: isDeniedQuery(flow.to)
-        ? 'DNS query'
-        : port === undefined
-          ? portless
-          : protocol === 'tcp'
-            ? `${port}`
-            : `${port}/${protocol}`,
+      port: isDeniedQuery(flow.to) ? 'DNS query' : port === undefined ? portless : withPort,
       isUnanswered: protocol === 'tcp' && logged !== 'denied' && answered === 0,
     };
   }

@@ -15,6 +15,7 @@ import { isDnsName } from '../../../proto/policy/rules.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
 import type { Gate, Screening, Upstream } from './container-queries.ts';
+import { turnAt } from './query-gate.ts';
 
 export interface PolicedUpstreamOptions {
   readonly policy: Pick<PolicyEnforcer, 'lookups' | 'lookupsApplied'>;
@@ -27,6 +28,15 @@ export interface PolicedUpstreamOptions {
   /** Gets all others that may leave. */
   readonly usual: Upstream;
   readonly onDenied: (endpoint: PolicedEndpoint, name: string) => void;
+}
+
+interface ReadQuery {
+  /** Empty if no rule can contain the name, or if the query is more than a lookup. */
+  readonly name: string;
+  /** One of the container's networks has the name. */
+  readonly isLocal: boolean;
+  /** The runtime's resolver answers the query itself, for a container on a bridge. */
+  readonly isForBridge: boolean;
 }
 
 interface Route {
@@ -62,15 +72,15 @@ export class PolicedUpstream implements Upstream {
   screen(query: Uint8Array, sinceMs: number): Screening {
     const endpoints = this.#options.endpoints();
     if (endpoints.length === 0) return undefined;
-    const { name, type, match } = this.#read(query);
-    if (match === 'upstream' && BRIDGE_TYPES.includes(type)) return undefined;
+    const { name, isLocal, isForBridge } = this.#read(query);
+    if (isForBridge) return undefined;
     const verdict = judgeName(endpoints, name);
     if (verdict === 'named' || verdict === 'open') return undefined;
     if (verdict === 'pending' && monotonicMs() < sinceMs + PENDING_MS)
       return (this.#waiting ??= this.#waitForRules());
     if (verdict !== 'denied') return writeFailure(query);
     // NXDOMAIN would deny the addresses of a container's name too.
-    if (match !== undefined) return writeFailure(query, RCODE.noError);
+    if (isLocal) return writeFailure(query, RCODE.noError);
     this.#report(endpoints, name);
     // REFUSED would make musl give up before it has tried all search domains.
     return writeFailure(query, RCODE.nameError);
@@ -92,16 +102,16 @@ export class PolicedUpstream implements Upstream {
     return name === undefined || (await this.#learn(name, response, gate)) ? response : writeFailure(query);
   }
 
-  /** `name` is empty if no rule can contain it, or if the query is more than a lookup. */
-  #read(query: Uint8Array): { name: string; type: number; match: Match | undefined } {
+  #read(query: Uint8Array): ReadQuery {
     const question = readQuestion(query);
     if (typeof question === 'string' || !isStandardQuery(query))
-      return { name: '', type: 0, match: undefined };
+      return { name: '', isLocal: false, isForBridge: false };
     const name = question.name.toLowerCase();
+    const match = this.#options.match(question.name);
     return {
       name: isDnsName(name) ? name : '',
-      type: question.type,
-      match: this.#options.match(question.name),
+      isLocal: match !== undefined,
+      isForBridge: match === 'upstream' && BRIDGE_TYPES.includes(question.type),
     };
   }
 
@@ -109,8 +119,8 @@ export class PolicedUpstream implements Upstream {
     const { usual, fromHost } = this.#options;
     const endpoints = this.#options.endpoints();
     if (endpoints.length === 0) return { upstream: usual };
-    const { name, type, match } = this.#read(query);
-    if (name === '' || (match === 'upstream' && BRIDGE_TYPES.includes(type))) return { upstream: usual };
+    const { name, isForBridge } = this.#read(query);
+    if (name === '' || isForBridge) return { upstream: usual };
     return { upstream: judgeName(endpoints, name) === 'named' ? fromHost : usual, name };
   }
 
@@ -151,11 +161,7 @@ export class PolicedUpstream implements Upstream {
  * Resolves to false if the container's queue is full.
  */
 function turnFor(response: Uint8Array, gate: Gate): Promise<boolean> {
-  return new Promise((resolve) => {
-    const isAdmitted = gate.admit(() => {
-      gate.charge(Math.floor((response.length - SMALL_RESPONSE_BYTES) / BYTES_PER_QUERY));
-      resolve(true);
-    });
-    if (!isAdmitted) resolve(false);
-  });
+  return turnAt(gate, () =>
+    gate.charge(Math.floor((response.length - SMALL_RESPONSE_BYTES) / BYTES_PER_QUERY)),
+  );
 }

@@ -56,3 +56,14 @@ export class QueryGate {
     this.#timer = this.#queue.length === 0 ? undefined : setTimeout(() => this.#release(), RETRY_MS);
   }
 }
+
+/** Resolves to true after the gate has called `onTurn`, or to false if its queue is full. */
+export function turnAt(gate: Pick<QueryGate, 'admit'>, onTurn?: () => void): Promise<boolean> {
+  return new Promise((resolve) => {
+    const isAdmitted = gate.admit(() => {
+      onTurn?.();
+      resolve(true);
+    });
+    if (!isAdmitted) resolve(false);
+  });
+}

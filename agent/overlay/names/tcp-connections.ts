@@ -12,6 +12,7 @@ import type { Verdict } from '../../../proto/names/answer.ts';
 import { QUERY_MAX_BYTES, writeFailure } from '../../../proto/names/message.ts';
 import { FrameReader, frame } from '../../../proto/names/tcp-framing.ts';
 import { hasFreeSlot } from '../../platform/base/limits.ts';
+import { turnAt } from './query-gate.ts';
 import type { QueryGate } from './query-gate.ts';
 
 export interface TcpOptions {
@@ -110,9 +111,7 @@ class Connection {
     const { signal } = this.#closing;
     if (this.#forwards.size >= FORWARDS_MAX) await Promise.race(this.#forwards);
     if (this.#socket.writableNeedDrain) await once(this.#socket, 'drain', { signal });
-    const isAdmitted = await new Promise<boolean>((resolve) => {
-      if (!this.#options.gate.admit(() => resolve(true))) resolve(false);
-    });
+    const isAdmitted = await turnAt(this.#options.gate);
     if (!isAdmitted) this.#options.count('flood');
     if (!isAdmitted || this.#socket.destroyed) throw new Error('the connection has ended');
   }

@@ -5,7 +5,7 @@
  */
 import { existsSync } from 'node:fs';
 import { ipToBytes } from '../../../proto/address.ts';
-import { scopeOf } from '../../../proto/policy/dns-rules.ts';
+import { lookupOf } from '../../../proto/policy/lookup-table.ts';
 import type { Lookup } from '../../../proto/policy/lookup-table.ts';
 import { isDnsName } from '../../../proto/policy/rules.ts';
 import { bootId } from '../../platform/base/boot-id.ts';
@@ -32,10 +32,10 @@ export class LookupJournal {
     this.#use((journal) => {
       for (const [boot, key, ttlSeconds] of journal.entries()) {
         const [name = '', ip = '', ...container] = key.split(' ');
-        const scope = ipToBytes(ip) === undefined ? 'never' : scopeOf(ip);
-        if (boot === this.#boot && isDnsName(name) && scope !== 'never' && typeof ttlSeconds === 'number')
-          lookups.push([container.join(' '), { name, ip, isPublic: scope === 'public', ttlSeconds }]);
-        else journal.delete(boot, key);
+        const isValid = boot === this.#boot && isDnsName(name) && ipToBytes(ip) !== undefined;
+        const lookup = isValid && typeof ttlSeconds === 'number' ? lookupOf(name, ip, ttlSeconds) : undefined;
+        if (lookup === undefined) journal.delete(boot, key);
+        else lookups.push([container.join(' '), lookup]);
       }
     });
     return lookups;

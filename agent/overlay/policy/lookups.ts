@@ -5,8 +5,8 @@
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { isInAny } from '../../../proto/policy/classes.ts';
-import { isWildcard, scopeOf } from '../../../proto/policy/dns-rules.ts';
-import { LOOKUPS_MAX, LookupTable, countsFor } from '../../../proto/policy/lookup-table.ts';
+import { isWildcard } from '../../../proto/policy/dns-rules.ts';
+import { LOOKUPS_MAX, LookupTable, countsFor, lookupOf } from '../../../proto/policy/lookup-table.ts';
 import type { Lookup } from '../../../proto/policy/lookup-table.ts';
 import type { AddressRecord } from '../../../proto/names/message.ts';
 import { hasFreeSlot, limitFinding } from '../../platform/base/limits.ts';
@@ -71,19 +71,22 @@ export class Lookups implements ContainerLookups {
     for (const { endpoint } of endpoints) this.#lastTables.set(endpoint.id, table);
     const lookups = new Map<string, Lookup>();
     for (const { ip, ttlSeconds } of records) {
-      const scope = scopeOf(ip);
-      if (scope !== 'never') lookups.set(ip, { name, ip, isPublic: scope === 'public', ttlSeconds });
+      const lookup = lookupOf(name, ip, ttlSeconds);
+      if (lookup !== undefined) lookups.set(ip, lookup);
     }
     const missing = (): Lookup[] => [...lookups.values()].filter((lookup) => !table.has(lookup));
     // Known addresses are renewed first, so that making room does not remove them.
     for (const lookup of lookups.values()) if (table.has(lookup)) table.put(lookup, now());
-    if (!this.#hasRoom(table, missing())) this.#makeRoom(table, missing());
-    const added = missing();
+    let added = missing();
     if (!this.#hasRoom(table, added)) {
-      if (added.every((lookup) => table.setCount(lookup) === 0)) return 0;
-      this.#failures.count++;
-      this.#failures.container = nameOf(endpoints[0].endpoint);
-      return undefined;
+      this.#makeRoom(table, added);
+      added = missing();
+      if (!this.#hasRoom(table, added)) {
+        if (added.every((lookup) => table.setCount(lookup) === 0)) return 0;
+        this.#failures.count++;
+        this.#failures.container = nameOf(endpoints[0].endpoint);
+        return undefined;
+      }
     }
     for (const lookup of added) {
       table.put(lookup, now());
