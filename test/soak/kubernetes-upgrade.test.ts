@@ -30,7 +30,6 @@ for (const encrypted of [false, true]) {
     for (const node of cluster.nodes) await node.importImage(earlier!);
     await cluster.helm(['install', 'overlayd', join(packaging, 'helm'), `--set=encrypted=${encrypted}`]);
     await rolledOut(cluster);
-    // Both images have the same tag while the version is that of the release.
     for (const node of cluster.nodes) await node.importImage(current!);
     const pods = await startPods(cluster, [
       { name: 'client', node: cluster.nodes[0] },

@@ -184,7 +184,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
     'older-members': [
       'OVL_HOSTS_OUTDATED',
       1,
-      'Start these hosts with this version of overlayd, or remove them with "overlayd peers rm HOST".',
+      'Start these hosts with overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
     ],
     'not-permanent': ['OVL_NOT_PERMANENT', 4, `Run this on a permanent host. ${NO_PERMANENT_HOST}`],
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],

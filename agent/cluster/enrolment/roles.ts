@@ -97,7 +97,7 @@ export class Roles {
         check: 'roles',
         severity: 'error',
         what: `these members run a version without roles, so they do not enforce the limits of workers: ${listed(older)}`,
-        cure: 'Upgrade overlayd on them, or remove them with "overlayd peers rm HOST".',
+        cure: 'Upgrade them to overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
       });
     return findings;
   }

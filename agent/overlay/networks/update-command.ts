@@ -75,7 +75,7 @@ export async function runUpdate(
     );
   if (unencrypted?.length)
     warnings.push(
-      `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs a release after 0.4.0. Repeat this command to check.`,
+      `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
     );
   const unconfirmed = [...new Set([...(unpoliced ?? []), ...(unencrypted ?? [])])].sort();
   const changed = isChange(before, update) || confirmsLoss;
