@@ -93,7 +93,7 @@ netnsTest(
       });
     await works('before');
 
-    const commands = new DocumentedCommands('README.md', 'Network policy');
+    const commands = new DocumentedCommands('README.md', 'What you get');
     const type = async (part: string) => {
       const overlayd = `overlayd() { OVERLAYD_SOCKET=${a.socket} ${process.execPath} ${MAIN} "$@"; }`;
       const result = await run(
