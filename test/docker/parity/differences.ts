@@ -62,7 +62,7 @@ export const DIFFERENCES = {
     reason: 'They configure a Linux bridge, which overlayd does not use.',
   },
   daemonDown: {
-    what: 'While overlayd is down, only established flows pass, for 30 s. DNS queries [wait or go to Docker](names.md#restarts).',
+    what: 'While overlayd is down, only established connections pass, for a short time. DNS queries [wait or go to Docker](names.md#restarts).',
     reason: "The kernel only [repeats overlayd's decisions](fast-path.md#while-the-daemon-is-down).",
   },
 } as const satisfies Record<string, Difference>;

@@ -29,7 +29,7 @@ const OWN = {
     reason: 'Podman checks names on one host only.',
   },
   daemonDown: {
-    what: 'While overlayd is stopped, only established flows pass, for 30 s, and DNS queries get no response.',
+    what: 'While overlayd is stopped, only established connections pass, for a short time, and DNS queries get no response.',
     reason: DIFFERENCES.daemonDown.reason,
   },
   hairpin: {
