@@ -33,14 +33,22 @@ const MOUNTS = ['/usr:/usr:ro', '/lib:/lib:ro', '/lib64:/lib64:ro', `${SERVER}:/
 interface Connections {
   readonly begun: number;
   readonly over: number;
+  readonly overInOrder: number;
   readonly slowestMs: number;
   readonly failed: Readonly<Record<string, number>>;
   readonly answers: Readonly<Record<string, number>>;
 }
 
+/**
+ * Starts a backend, and waits until it listens. A backend without a health check refuses connections until
+ * then. overlayd hides one refusal from a client but not two, so no two backends may start under traffic.
+ */
 async function serve(engine: Engine, name: string, network: string, ...args: string[]): Promise<void> {
   const options = ['--name', name, '--network', network, ...MOUNTS, ...args];
   await engine.docker('run', '-d', ...options, IMAGE, process.execPath, '/server.mjs', name);
+  await until(`${name} listens`, 20_000, async () =>
+    (await engine.docker('logs', name)).includes('listening'),
+  );
 }
 
 async function resolve(from: DockerContainer, name: string): Promise<string> {
@@ -53,16 +61,21 @@ function connect(from: DockerContainer, address: string, perSecond = CONNECTIONS
 
 function soFar(client: Background): Connections {
   const last = client.log().trimEnd().split('\n').at(-1);
-  if (last === undefined || last === '') return { begun: 0, over: 0, slowestMs: 0, failed: {}, answers: {} };
+  if (last === undefined || last === '')
+    return { begun: 0, over: 0, overInOrder: 0, slowestMs: 0, failed: {}, answers: {} };
   return JSON.parse(last) as Connections;
 }
 
-/** Once those are over that have begun by now. */
+/** Waits until all connections that have begun by now are over. */
 async function settled(client: Background): Promise<Connections> {
-  const { begun } = soFar(client);
+  const reported = soFar(client).begun;
+  const { begun } = await until('the client reports', 30_000, () => {
+    const now = soFar(client);
+    return now.begun > reported && now;
+  });
   return until('connections are over', 30_000, () => {
     const now = soFar(client);
-    return now.over >= begun && now.begun > begun && now;
+    return now.overInOrder >= begun && now;
   });
 }
 
@@ -123,6 +136,8 @@ async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContaine
   let stopped = Promise.resolve();
   for (const i of all) {
     await run(i, 2);
+    // A connection that this backend has refused must not meet the next new one with its repeated SYN.
+    await settled(connections);
     await stopped;
     stopped = stop(i);
   }
@@ -132,7 +147,8 @@ async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContaine
     return all.every((i) => answers[`web-${i}-v2`] !== undefined);
   });
   const { begun, slowestMs, failed } = await settled(connections);
-  t.strictSame(failed, {}, `of ${begun} connections, the slowest after ${slowestMs} ms`);
+  const report = `the slowest took ${slowestMs} ms, and the failures are ${JSON.stringify(failed)}`;
+  t.strictSame(failed, {}, `none of ${begun} connections fails: ${report}`);
   t.equal(await resolve(client, 'web'), address, 'the address is the same');
   return connections;
 }

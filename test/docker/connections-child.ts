@@ -10,15 +10,16 @@ const ANSWER_MS = 20_000;
 
 const failed: Record<string, number> = {};
 const answers: Record<string, number> = {};
+/** The numbers of the connections that are not over, in ascending order. */
+const pending = new Set<number>();
 let [begun, over, slowestMs] = [0, 0, 0];
 
 function open(): void {
-  begun++;
+  const number = begun++;
+  pending.add(number);
   const began = performance.now();
-  let isOver = false;
   const end = (counts: Record<string, number>, key: string): void => {
-    if (isOver) return;
-    isOver = true;
+    if (!pending.delete(number)) return;
     over++;
     slowestMs = Math.max(slowestMs, Math.round(performance.now() - began));
     counts[key] = (counts[key] ?? 0) + 1;
@@ -40,7 +41,7 @@ setInterval(() => {
   const due = Math.min(((performance.now() - start) / 1_000) * Number(perSecond), begun + 50);
   while (begun < due) open();
 }, TICK_MS);
-setInterval(
-  () => process.stdout.write(`${JSON.stringify({ begun, over, slowestMs, failed, answers })}\n`),
-  250,
-);
+setInterval(() => {
+  const [overInOrder = begun] = pending;
+  process.stdout.write(`${JSON.stringify({ begun, over, overInOrder, slowestMs, failed, answers })}\n`);
+}, 250);

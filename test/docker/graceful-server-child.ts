@@ -12,7 +12,7 @@ let lastMs = 0;
 const server = createServer((_, response) => {
   lastMs = performance.now();
   response.end(name);
-}).listen(80);
+}).listen(80, () => console.log('listening'));
 
 process.on('SIGTERM', () => {
   lastMs = performance.now();
