@@ -1,8 +1,13 @@
-/** `npm run bench:publish`: writes the figures of bench/results/targets.json into the page of benchmarks. */
+/** `npm run bench:publish`: writes the figures of bench/results/targets.json into the documents. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { PROGRAM_ROOT } from '../agent/platform/base/program-root.ts';
-import { readRuns, withFigures } from './targets/published.ts';
+import { readRuns, withFigures, withHeadlines } from './targets/published.ts';
 
-const page = new URL('docs/reference/benchmarks.md', PROGRAM_ROOT);
 const runs = readRuns(new URL('bench/results/targets.json', PROGRAM_ROOT));
-writeFileSync(page, withFigures(readFileSync(page, 'utf8'), runs));
+for (const [path, update] of [
+  ['docs/reference/benchmarks.md', withFigures],
+  ['README.md', withHeadlines],
+] as const) {
+  const page = new URL(path, PROGRAM_ROOT);
+  writeFileSync(page, update(readFileSync(page, 'utf8'), runs));
+}

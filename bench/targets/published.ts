@@ -1,9 +1,13 @@
-/** Keeps the newest figure of each comparison in targets.json, and puts them into the page of benchmarks. */
+/**
+ * Keeps the newest figure of each comparison in targets.json, and puts them into the page of benchmarks and
+ * the README.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { BenchError } from '../harness/errors.ts';
 import { COMPARISONS } from './comparisons.ts';
+import type { Comparison } from './comparisons.ts';
 import { ratioText, valueText } from './report.ts';
-import type { TargetsResult } from './report.ts';
+import type { TargetFigure, TargetsResult } from './report.ts';
 
 /** The contents of targets.json. Each run has only the figures that no later run has replaced. */
 export interface TargetsFile {
@@ -11,7 +15,19 @@ export interface TargetsFile {
   readonly runs: readonly TargetsResult[];
 }
 
-const HEAD = ['Path', 'Load', 'overlayd', 'Compared with', 'Its figure', 'Ratio (least–most)'];
+/** The README's rows, in which a higher ratio is always better. The last one is the weakest path. */
+const HEADLINES = [
+  'hosts/tcp1',
+  'hosts/connects',
+  'apps/redis50',
+  'apps/nginx',
+  'encrypted-gro/tcp1',
+  'apps-encrypted/redis1',
+  'apps-encrypted/nginx',
+  'apps-wireguard/nginx',
+  'outbound/tcp1',
+  'pods/after-direct',
+];
 /** These groups serve only the development of overlayd. */
 const UNPUBLISHED = /^(.*-1450|user-space)\//;
 const UNENCRYPTED_REFERENCE = /^(encrypted-gro|apps-encrypted)\//;
@@ -35,23 +51,50 @@ export function merged(earlier: readonly TargetsResult[], latest: TargetsResult)
 export function withFigures(page: string, runs: readonly TargetsResult[]): string {
   if (!TABLE.test(page) || !CONDITIONS.test(page))
     throw new BenchError('the page lacks the table "Path" or the sentence "The figures are medians of"');
-  const figures = runs.flatMap((run) => run.figures).filter(({ id }) => !UNPUBLISHED.test(id));
-  const rows = COMPARISONS.flatMap(({ id, title, load, reference }) => {
-    const figure = figures.find((each) => each.id === id);
-    if (figure === undefined) return [];
-    const other =
-      reference.title.replace(', GRO', '') + (UNENCRYPTED_REFERENCE.test(id) ? ', unencrypted' : '');
-    const [own, its] = [valueText(figure, 'subject'), valueText(figure, 'reference')];
-    return [[title, load.title, own, other, its, ratioText(figure)]];
-  });
-  const shown = runs.filter((run) => run.figures.some((figure) => figures.includes(figure)));
-  return page.replace(TABLE, tableOf(rows)).replace(CONDITIONS, conditionsOf(shown));
+  const head = ['Path', 'Load', 'overlayd', 'Compared with', 'Its figure', 'Ratio (least–most)'];
+  const rows = measured(runs, (id) => !UNPUBLISHED.test(id)).map(([comparison, figure]) => [
+    comparison.title,
+    comparison.load.title,
+    valueText(figure, 'subject'),
+    referenceTitle(comparison),
+    valueText(figure, 'reference'),
+    ratioText(figure),
+  ]);
+  const shown = runs.filter(({ figures }) => figures.some(({ id }) => !UNPUBLISHED.test(id)));
+  return page.replace(TABLE, tableOf([head, ...rows])).replace(CONDITIONS, conditionsOf(shown));
+}
+
+/** Replaces the README's table of speed. */
+export function withHeadlines(readme: string, runs: readonly TargetsResult[]): string {
+  if (!TABLE.test(readme)) throw new BenchError('the README lacks the table "Path"');
+  const rows = measured(runs, (id) => HEADLINES.includes(id)).map(([comparison, figure]) => [
+    comparison.title,
+    comparison.load.title,
+    `${ratioText(figure).split(' ')[0]} ×`,
+    referenceTitle(comparison),
+  ]);
+  return readme.replace(TABLE, tableOf([['Path', 'Load', 'Speed', 'Compared with'], ...rows]));
+}
+
+function measured(
+  runs: readonly TargetsResult[],
+  isShown: (id: string) => boolean,
+): [Comparison, TargetFigure][] {
+  const figures = new Map(runs.flatMap((run) => run.figures).map((figure) => [figure.id, figure]));
+  return COMPARISONS.filter(({ id }) => isShown(id) && figures.has(id)).map((each) => [
+    each,
+    figures.get(each.id)!,
+  ]);
+}
+
+function referenceTitle({ id, reference }: Comparison): string {
+  return reference.title.replace(', GRO', '') + (UNENCRYPTED_REFERENCE.test(id) ? ', unencrypted' : '');
 }
 
 /** The columns are aligned as Prettier aligns them. */
-function tableOf(rows: readonly string[][]): string {
-  const widths = HEAD.map((_, column) => Math.max(...[HEAD, ...rows].map((cells) => cells[column]!.length)));
-  return [HEAD, widths.map((width) => '-'.repeat(width)), ...rows]
+function tableOf([head, ...rows]: readonly [string[], ...string[][]]): string {
+  const widths = head.map((_, column) => Math.max(...[head, ...rows].map((cells) => cells[column]!.length)));
+  return [head, widths.map((width) => '-'.repeat(width)), ...rows]
     .map((cells) => `| ${cells.map((cell, column) => cell.padEnd(widths[column]!)).join(' | ')} |\n`)
     .join('');
 }

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
-import { merged, readRuns, withFigures } from '../../bench/targets/published.ts';
+import { merged, readRuns, withFigures, withHeadlines } from '../../bench/targets/published.ts';
 import { figureOf } from '../../bench/targets/report.ts';
 
 const RUNS = readRuns(new URL('bench/results/targets.json', PROGRAM_ROOT));
@@ -34,6 +34,14 @@ void tap.test('the CPU time of a side is the median of its successful rounds', a
 void tap.test('the page of benchmarks has the recorded figures', async (t) => {
   t.equal(withFigures(PAGE, RUNS), PAGE, 'otherwise, run "npm run bench:publish"');
   t.throws(() => withFigures('# Benchmarks\n', RUNS), /lacks the table/);
+});
+
+void tap.test('the README has the recorded figures, among them the weakest path', async (t) => {
+  const readme = readFileSync(new URL('README.md', PROGRAM_ROOT), 'utf8');
+  t.equal(withHeadlines(readme, RUNS), readme, 'otherwise, run "npm run bench:publish"');
+  const rates = RUNS.flatMap(({ figures }) => figures).filter(({ unit }) => unit.endsWith('/s'));
+  const [weakest] = rates.toSorted((a, b) => a.ratio!.median - b.ratio!.median);
+  t.match(readme, `| ${weakest!.load} `);
 });
 
 void tap.test('a run replaces only the rows that it has measured', async (t) => {
