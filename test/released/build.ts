@@ -78,8 +78,8 @@ function build(release: string): string {
 }
 
 /**
- * Whether the node_modules of `owner` has the locked version of each package that the release needs to build
- * and run.
+ * Whether the node_modules of `owner` has a compatible version of each package that the release needs to
+ * build and run.
  */
 function hasPackages(owner: string, releaseDirectory: string): boolean {
   const record = join(owner, 'node_modules/.package-lock.json');
@@ -88,8 +88,15 @@ function hasPackages(owner: string, releaseDirectory: string): boolean {
   return Object.entries(packagesIn(join(releaseDirectory, 'package-lock.json')))
     .filter(([path, { dev }]) => path !== '' && (dev !== true || COMPILERS.test(path)))
     .every(([path, { version, optional }]) =>
-      installed[path] === undefined ? optional === true : installed[path].version === version,
+      installed[path] === undefined
+        ? optional === true
+        : seriesOf(installed[path].version) === seriesOf(version),
     );
+}
+
+/** The part of a version that compatible versions share: "7" of 7.1.2, and "0.28" of 0.28.2. */
+function seriesOf(version: string): string | undefined {
+  return /^(0\.)*\d+/.exec(version)?.[0];
 }
 
 function packagesIn(lockFile: string): Packages {
