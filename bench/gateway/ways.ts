@@ -120,7 +120,7 @@ async function addService(daemon: Daemon, member: Container): Promise<string> {
       return (await daemon.client('services', ...words)).status === 0;
     });
   return until('the service has an address', READY_MS, async () => {
-    const found = (await daemon.json('services', 'inspect', SERVICE)) as { addresses?: string[] }[];
+    const found = await daemon.json<{ addresses?: string[] }[]>('services', 'inspect', SERVICE);
     return found[0]?.addresses?.find((address) => address.includes('.'));
   });
 }

@@ -69,7 +69,7 @@ async function explained(
   to: string,
   ...more: readonly string[]
 ): Promise<string> {
-  const { arrives, legs } = (await daemon.json('explain', from.addresses[0]!, to, ...more)) as Explanation;
+  const { arrives, legs } = await daemon.json<Explanation>('explain', from.addresses[0]!, to, ...more);
   const texts = legs.map(({ host, outcome, encrypted, reason }) =>
     [
       host,
