@@ -3,7 +3,10 @@
  * are connected again, and it has only the unit's capabilities. The fast path is off, because the subject is
  * systemd's descriptor store, which only TAPs inside containers need.
  */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import tap from 'tap';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
@@ -107,11 +110,28 @@ rootTest(
     const before = ROUNDS + 2;
     t.equal(await service.held(), before);
 
-    await speaker.stopEndpoint(one);
+    const storeFindings = async (): Promise<unknown[]> =>
+      (await api.ask(doctorApi.findings)).filter(({ check }) => check === 'descriptor-store');
+    t.strictSame(await storeFindings(), [], 'the doctor counts the descriptors of the earlier run');
+
+    const [meanwhile] = await Promise.all([storeFindings(), speaker.stopEndpoint(one)]);
+    t.strictSame([meanwhile, await storeFindings()], [[], []], 'a removed descriptor is not missing');
     await until('its TAP is gone', 10_000, () => !ip('-n', one.namespace, 'link').includes('eth0'));
     t.equal(await service.held(), before - 1);
     const another = enter(host, await start());
     await flows(another, two);
+
+    const limit = join(systemd.directory, 'units/overlayd.service.d/limit.conf');
+    writeFileSync(limit, `[Service]\nFileDescriptorStoreMax=${before}\n`);
+    await systemd.run('systemctl', 'daemon-reload');
+    t.strictSame(await storeFindings(), [], 'a full store is no fault');
+    enter(host, await start());
+    t.match(await storeFindings(), [
+      {
+        what: `only ${before} of the daemon's ${before + 1} `,
+        cure: `FileDescriptorStoreMax, which is ${before}`,
+      },
+    ]);
 
     await service.stop();
     await service.systemctl('start');

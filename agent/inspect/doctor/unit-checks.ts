@@ -1,10 +1,11 @@
 /**
- * Checks the systemd units: overlayd must start at boot before Docker, and the standby socket must answer
- * Docker while overlayd is down.
+ * Checks the systemd units: overlayd must start at boot before Docker, the standby socket must answer Docker
+ * while overlayd is down, and systemd must hold the daemon's descriptors.
  */
 import { existsSync } from 'node:fs';
 import { CAUSE } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { output } from './command.ts';
 
 const SYSTEMD = '/run/systemd/system';
@@ -71,6 +72,38 @@ function checkStartOrder(docker: string, own: string, isDaemonUp: boolean): Find
     'docker.service does not wait for overlayd.service',
     'Run "systemctl edit overlayd" and add Before=docker.service to the section [Unit].',
   );
+}
+
+/**
+ * Runs in the daemon. systemd handles notifications before it answers systemctl, so its count includes every
+ * descriptor that was sent before the query.
+ */
+export async function checkDescriptorStore(store: DescriptorStore): Promise<Finding[]> {
+  const count = store.startCount();
+  if (!store.isKeeping || count() === 0 || !existsSync(SYSTEMD)) return [];
+  const properties = 'MainPID,NFileDescriptorStore,FileDescriptorStoreMax';
+  const shown = await output('systemctl', ['show', `--property=${properties}`, 'overlayd.service']);
+  return judgeDescriptorStore(shown, process.pid, count());
+}
+
+/** Reports nothing if systemd has not answered, or if the process `pid` runs in another unit. */
+export function judgeDescriptorStore(shown: string, pid: number, expected: number): Finding[] {
+  const value = (name: string): number => Number(new RegExp(`^${name}=(\\d+)$`, 'm').exec(shown)?.[1]);
+  const [held, limit] = [value('NFileDescriptorStore'), value('FileDescriptorStoreMax')];
+  const isMissingSome = value('MainPID') === pid && held < expected;
+  if (!isMissingSome) return [];
+  const fix =
+    limit < expected
+      ? `Run "systemctl edit overlayd" and raise FileDescriptorStoreMax, which is ${limit}, in the section [Service].`
+      : 'Look for the cause in "journalctl -b _PID=1". With SELinux, run "ausearch -m avc -c systemd" and allow the denied access.';
+  return [
+    {
+      check: 'descriptor-store',
+      severity: 'warn',
+      what: `systemd has stored only ${held} of the daemon's ${expected} file descriptors, so containers can lose their carrier and DNS queries while overlayd restarts`,
+      cure: `${fix} Then restart overlayd.`,
+    },
+  ];
 }
 
 const isLoaded = (unit: string): boolean => unit.includes('LoadState=loaded');

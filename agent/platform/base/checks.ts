@@ -31,6 +31,10 @@ export const CHECKS = {
     'Datagrams between the data ports of this host and another host get no answer.',
     'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions. Across a router, the port may be open, and the finding says how to find the cause.',
   ],
+  'descriptor-store': [
+    'systemd has not stored all file descriptors of the daemon, so containers can lose their carrier and DNS queries while overlayd restarts.',
+    'Raise `FileDescriptorStoreMax` in the unit, or allow the access that SELinux has denied to systemd. Then restart overlayd.',
+  ],
   docker: [
     "The doctor cannot reach Docker's API.",
     'Start Docker, run the doctor as root, or correct `--docker-socket`.',

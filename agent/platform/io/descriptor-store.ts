@@ -33,6 +33,11 @@ export interface DescriptorStore {
   drop(name: string): void;
   /** Closes and drops all descriptors that were not taken and are no longer wanted; returns their names. */
   dropRest(isWanted: (name: string) => boolean): readonly string[];
+  /**
+   * The manager does not confirm a request. The returned function tells how many descriptors the manager
+   * should have held all the time since this call.
+   */
+  startCount(): () => number;
 }
 
 export const NO_DESCRIPTORS: DescriptorStore = {
@@ -43,6 +48,7 @@ export const NO_DESCRIPTORS: DescriptorStore = {
   add: () => undefined,
   drop: () => undefined,
   dropRest: () => [],
+  startCount: () => () => 0,
 };
 
 type Manager = Pick<ServiceManager, 'isPresent' | 'store' | 'discard'>;
@@ -92,10 +98,13 @@ class ManagedDescriptors implements DescriptorStore {
   readonly #manager: Manager;
   /** The descriptors that have not been taken yet, by name. */
   readonly #left = new Map<string, number[]>();
+  /** The descriptors that came from the manager or were sent to it, by name. Only their number matters. */
+  readonly #stored: Map<string, readonly number[]>;
 
   constructor(manager: Manager, handed: readonly Handed[]) {
     this.#manager = manager;
     for (const { fd, name } of handed) this.#left.set(name, [...(this.#left.get(name) ?? []), fd]);
+    this.#stored = new Map(this.#left);
   }
 
   get isKeeping(): boolean {
@@ -113,7 +122,9 @@ class ManagedDescriptors implements DescriptorStore {
   }
 
   keep(name: string, fds: readonly number[]): boolean {
-    return isStorableName(name) && this.#manager.store(name, fds);
+    if (!isStorableName(name) || !this.#manager.store(name, fds)) return false;
+    this.#stored.set(name, [...fds]);
+    return true;
   }
 
   add(name: string, fds: readonly number[]): void {
@@ -122,6 +133,7 @@ class ManagedDescriptors implements DescriptorStore {
   }
 
   drop(name: string): void {
+    this.#stored.delete(name);
     if (isStorableName(name)) this.#manager.discard(name);
   }
 
@@ -132,6 +144,12 @@ class ManagedDescriptors implements DescriptorStore {
       for (const fd of this.take(name)) close(fd);
     }
     return names;
+  }
+
+  startCount(): () => number {
+    const before = [...this.#stored];
+    return () =>
+      before.reduce((sum, [name, fds]) => sum + (this.#stored.get(name) === fds ? fds.length : 0), 0);
   }
 }
 

@@ -8,6 +8,7 @@ import { interfaceFindings } from '../../inspect/doctor/interface-checks.ts';
 import { checkAdministrator } from '../../cluster/identity/worker-refusal.ts';
 import { OtherHosts } from '../../inspect/doctor/other-hosts.ts';
 import { backendFindings } from '../../inspect/doctor/policy-checks.ts';
+import { checkDescriptorStore } from '../../inspect/doctor/unit-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
 import { knownHosts } from '../../inspect/explain/hosts.ts';
 import { explainNetworks } from '../../inspect/explain/networks.ts';
@@ -131,6 +132,7 @@ export function openInspect(below: RuntimesLayer): void {
     },
   });
   gossip.onMessages(otherHosts);
+  features.add({ findings: () => checkDescriptorStore(below.descriptors) });
   features.add({
     routes: [
       ...doctorRoutes(() => features.findings()),

@@ -1,5 +1,5 @@
 import tap from 'tap';
-import { judgeUnits } from '../../../../agent/inspect/doctor/unit-checks.ts';
+import { judgeDescriptorStore, judgeUnits } from '../../../../agent/inspect/doctor/unit-checks.ts';
 
 const unit = (id: string, load: string, active: string, after = ''): string =>
   `Id=${id}\nLoadState=${load}\nActiveState=${active}\nAfter=${after}`;
@@ -51,4 +51,14 @@ void tap.test('overlayd starts before Docker', (t) => {
   t.strictSame(checks([alone], false), ['docker-t5']);
   t.strictSame(checks([unit('docker.service', 'not-found', 'inactive')]), [], 'no Docker of systemd’s');
   t.end();
+});
+
+void tap.test('descriptors are missing only if the unit of this process has too few', async (t) => {
+  const shown = (held: number): string =>
+    `MainPID=7\nFileDescriptorStoreMax=8150\nNFileDescriptorStore=${held}\n`;
+  t.match(judgeDescriptorStore(shown(0), 7, 3), [{ what: "only 0 of the daemon's 3", cure: 'SELinux' }]);
+  t.strictSame(judgeDescriptorStore(shown(4), 7, 3), [], 'a descriptor was added during the query');
+  t.strictSame(judgeDescriptorStore(shown(0), 8, 3), [], 'the daemon runs in another unit');
+  t.strictSame(judgeDescriptorStore('MainPID=7\n', 7, 3), [], 'systemd gives no count');
+  t.strictSame(judgeDescriptorStore('', 7, 3), [], 'systemctl has failed');
 });

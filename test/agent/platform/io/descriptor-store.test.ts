@@ -78,6 +78,16 @@ void tap.test('descriptors go to the manager, and are taken back by name', async
   t.equal(manager.said.length, 3);
 });
 
+void tap.test('a count omits the descriptors that were added or removed meanwhile', async (t) => {
+  const store = openDescriptorStore({}, { isPresent: true, store: () => true, discard: () => undefined });
+  for (const name of ['stays', 'leaves', 'returns']) store.keep(name, [0, 1]);
+  const count = store.startCount();
+  t.equal(count(), 6);
+  for (const name of ['leaves', 'returns']) store.drop(name);
+  for (const name of ['returns', 'arrives']) store.keep(name, [0, 1]);
+  t.strictSame([count(), store.startCount()()], [2, 6]);
+});
+
 void tap.test('a manager that does not hear is no manager that holds', async (t) => {
   const NOTIFY_SOCKET = join(scratchDirectory(), 'nobody');
   const manager = new ServiceManager({ NOTIFY_SOCKET });
