@@ -117,6 +117,10 @@ const stopping = new AbortController();
 const durations = readDurations(ROOT);
 const queue = longestFirst(chooseJobs(), durations);
 if (options.list) {
+  // A reader such as `head` may close the pipe before the list ends.
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EPIPE') throw error;
+  });
   for (const job of queue) say(jobName(job));
 } else {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => stopping.abort());
