@@ -1,4 +1,4 @@
-# Runs .ci/run for every change. The other workflows call this one, the nightly one with another command.
+# Runs .ci/run for every change. The other workflows call this one, the nightly one with other commands.
 name: CI
 on:
   push: { branches: [main] }
@@ -8,6 +8,7 @@ on:
     inputs:
       command: { type: string, default: .ci/run }
       minutes: { type: number, default: 90 }
+      logs: { type: string, default: logs }
 permissions: { contents: read }
 jobs:
   test:
@@ -24,10 +25,16 @@ jobs:
           sudo mkdir /mnt/debian
           docker export "$(docker create node:20-bookworm)" | sudo tar -x --numeric-owner -C /mnt/debian
           sudo install "$(command -v micromamba)" /mnt/debian/usr/local/bin/
+      # The runner's profiles apply by path, so they would also confine Debian's programs, such as tcpdump.
+      - name: Unload the AppArmor profiles
+        run: sudo aa-teardown || true
       - name: Run the tests
         env:
           COMMAND: ${{ inputs.command || '.ci/run' }}
         run: sudo .ci/in-root /mnt/debian sh -c "$COMMAND"
       - if: failure()
         uses: actions/upload-artifact@v4
-        with: { name: logs, path: /mnt/debian/overlayd/.cache/logs, include-hidden-files: true }
+        with:
+          name: ${{ inputs.logs || 'logs' }}
+          path: /mnt/debian/overlayd/.cache/logs
+          include-hidden-files: true

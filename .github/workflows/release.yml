@@ -16,6 +16,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@v5
         with: { node-version: 24, package-manager-cache: false }
+      - run: npm audit --audit-level=high
       - uses: azure/setup-helm@v4
       - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring skopeo
       - run: packaging/release-notes.sh "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"

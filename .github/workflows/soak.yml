@@ -9,3 +9,21 @@ jobs:
     with:
       command: OVERLAYD_TEST=required npm run test:soak -- --install
       minutes: 360
+  # Debian's archive, from which the suites take their engines, is behind Docker's own releases.
+  newest-docker:
+    uses: ./.github/workflows/ci.yml
+    with:
+      command: |
+        set -e
+        downloads=https://download.docker.com/linux/static/stable/x86_64
+        archive=$(curl -fsS "$downloads/" | grep -oE 'docker-[0-9.]+[.]tgz' | sort -V | tail -n 1)
+        curl -fsS "$downloads/$archive" | tar -xzC /opt
+        DOCKER_DIST=/opt/docker OVERLAYD_TEST=required npm run test:full -- --install docker-newest
+      logs: newest-docker-logs
+  # The bundled libraries are devDependencies, so the audit omits nothing.
+  audit:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: npm audit

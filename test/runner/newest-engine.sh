@@ -3,9 +3,12 @@
 #
 # Nothing is installed. The tests run it with this machine's libc and runc, so where unstable's engine is too
 # new for them, the script takes the engine of the stable release.
+#
+# If DOCKER_DIST names an unpacked archive of Docker's static binaries, its programs replace Debian's.
 set -euo pipefail
 . "$(dirname "$0")/../../packaging/private-apt.sh"
 directory=$1
+dist=${DOCKER_DIST:+$(realpath -e "$DOCKER_DIST")}
 mkdir -p "$directory/apt"
 cd "$directory"
 
@@ -16,6 +19,10 @@ for suite in sid stable; do
   "${apt[@]}" download docker.io docker-cli containerd docker-compose
   for package in ./*.deb; do dpkg-deb -x "$package" unpacked; done
   rm -f ./*.deb
+  if [ -n "$dist" ]; then
+    cp --remove-destination "$dist"/* unpacked/usr/bin/
+    mv unpacked/usr/bin/{dockerd,docker-proxy} unpacked/usr/sbin/
+  fi
   if unpacked/usr/sbin/dockerd --version && unpacked/usr/bin/containerd --version; then
     rm -rf apt
     exit 0
