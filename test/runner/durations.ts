@@ -13,11 +13,11 @@ export type Duration = readonly [cpuSeconds: number, seconds: number];
 export type Durations = Readonly<Record<string, Duration>>;
 
 /**
- * The gate must end within 55 minutes on two cores, of which installing and the checks take up to 5. The
- * queue keeps the cores at least 85 % busy for the other 50. Jobs that only wait are limited by its five
- * slots.
+ * The gate must end within 50 minutes on two cores, of which installing and the checks take up to 4. In the
+ * other 46, the queue keeps the cores at least 90 % busy, and its five slots, which limit the jobs that only
+ * wait, at least 92 %.
  */
-export const BUDGET: Duration = [50 * 60 * 2 * 0.85, 50 * 60 * 5 * 0.85];
+export const BUDGET: Duration = [46 * 60 * 2 * 0.9, 46 * 60 * 5 * 0.92];
 
 /** `npm test` must end within five minutes on two cores, of which compiling takes up to one. */
 export const QUICK_BUDGET: Duration = [4 * 60 * 2 * 0.9, 4 * 60 * 5 * 0.9];
