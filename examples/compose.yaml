@@ -2,9 +2,9 @@
 #
 #   docker compose up -d db                    # host a
 #   docker compose up -d --scale web=2 web     # host b
-#   curl http://HOST-B:8080                    # what web got from db
+#   curl http://HOST-B:8080                    # the line that web has fetched from db
 #
-# Names, aliases, ports and health checks are those of any bridge network.
+# Names, aliases, ports and health checks work as on a bridge network.
 services:
   db:
     image: busybox
@@ -20,13 +20,14 @@ services:
     image: busybox
     command: sh -c 'mkdir -p /www && until wget -qO /www/index.html http://store/; do sleep 1; done; exec httpd -f -p 80 -h /www'
     networks: [shop]
-    # As many as there are containers on one host.
+    # One host port for each replica on a host.
     ports: ['8080-8081:80']
     healthcheck: *answers
 
 networks:
   shop:
-    # Without a name Compose puts the project's before it, and the network would be another one where the folder is named otherwise.
+    # Without this line, Compose adds the project's name, which is that of the directory. Hosts with
+    # different directories would then use different networks.
     name: shop
     driver: overlayd
     ipam:

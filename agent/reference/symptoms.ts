@@ -72,6 +72,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'firewalld, another nftables chain or a routing rule blocks forwarding, or IP forwarding is off (finding `host-link`).',
         'Apply the fix that `overlayd doctor` prints.',
       ],
+      [
+        "The container's outbound rules do not allow the destination. With a `dns:` rule, other outside names do not resolve either.",
+        '`overlayd flows --denied` lists the flow; [add a rule](policy.md#limit-outgoing-connections).',
+      ],
       ['overlayd runs with `--host-link off`.', 'Remove that option and restart overlayd.'],
     ],
   },

@@ -1,6 +1,6 @@
 /**
  * Helm upgrades a real installation of 0.4.0 under traffic, and then rolls out with each strategy. The output
- * has the pauses that the guide states.
+ * has the pauses of the traffic.
  */
 import { join } from 'node:path';
 import type { Test } from 'tap';
