@@ -6,6 +6,7 @@
 import { bytesToIp } from '../address.ts';
 import { encodeText, viewOf } from '../bytes.ts';
 
+export const DNS_PORT = 53;
 export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41, ixfr: 251, axfr: 252 } as const;
 /** Response codes. `badVersion` (BADVERS) has more than four bits, so it needs an OPT record. */
 export const RCODE = {

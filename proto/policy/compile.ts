@@ -5,6 +5,7 @@
  * The rows name sets by key and never contain a container's address. A container that starts or stops
  * therefore changes only sets.
  */
+import { DNS_PORT } from '../names/message.ts';
 import type { EndpointPolicy, PolicyMode, PolicyNames } from './declared.ts';
 import { announcedNames } from './names-record.ts';
 import type { Direction, PolicyRule, PortPolicy } from './rows.ts';
@@ -213,7 +214,7 @@ function dnsRows({ gateways }: PolicyNetwork): PolicyRule[] {
       id: DNS_RULE.id,
       peer: { prefix },
       protocol,
-      ports: [53, 53],
+      ports: [DNS_PORT, DNS_PORT],
     })),
   );
 }

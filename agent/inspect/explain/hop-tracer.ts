@@ -4,6 +4,7 @@
  * a cause.
  */
 import { bytesToIp } from '../../../proto/address.ts';
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { Dataplane, DryRun, DryRunOutcome, SentFrame } from '../../datapath/dataplane/dataplane.ts';
@@ -48,8 +49,6 @@ export interface HopTracerOptions extends DirectoryOptions, PolicyOptions {
   readonly ports: Pick<PortsFeature, 'pathOf' | 'meshNetworkOf' | 'whyMeshPortIsClosed'>;
   readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
-
-const DNS_PORT = 53;
 
 type HopLocation = Pick<Leg, 'host' | 'network'>;
 

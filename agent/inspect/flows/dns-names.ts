@@ -2,6 +2,7 @@
  * The DNS names of a flow's receiver. A packet does not show the name that its sender has looked up, so a
  * flow gets the latest name of its address, and lists the others.
  */
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import { isRunning } from '../../datapath/dataplane/policy-tables.ts';
 import type { Flow, FlowEnd } from './schemas.ts';
@@ -11,7 +12,6 @@ export const DNS_NAMES_MAX = 64;
 /** The most characters in the names of one line, which bounds the size of the log. */
 const LINE_CHARACTERS_MAX = 2_048;
 const CONNECTIONS_MAX = 16_384;
-export const DNS_PORT = 53;
 
 export function dnsNamesOf({ dnsName, otherDnsNames = [] }: FlowEnd): string[] {
   return dnsName === undefined ? [] : [dnsName, ...otherDnsNames];

@@ -1,4 +1,5 @@
 /** Translates the addresses and rule numbers of the packet core into the names and texts that users know. */
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { EndpointPolicy, PolicyNames } from '../../../proto/policy/declared.ts';
 import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -13,7 +14,7 @@ import type {
   PolicyEnforcer,
   PolicedEndpoint,
 } from '../../overlay/policy/interface.ts';
-import { DNS_PORT, deniedQueryEnd, withDnsNames } from './dns-names.ts';
+import { deniedQueryEnd, withDnsNames } from './dns-names.ts';
 import type { Observation } from './flow-log.ts';
 import { NON_IP } from './schemas.ts';
 import type { ContainerPolicy, Decision, FlowEnd } from './schemas.ts';

@@ -14,6 +14,7 @@
  * 53 would get the queries.
  */
 import { ipToBytes } from '../../../proto/address.ts';
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
@@ -51,7 +52,7 @@ import {
 } from '../../platform/io/nft-ruleset.ts';
 import type { NftTable } from '../../platform/io/nft-ruleset.ts';
 import { netlinkError, systemError } from '../../platform/io/system-error.ts';
-import { DNS_PORT, QUERIES_PER_SECOND } from '../names/redirection.ts';
+import { QUERIES_PER_SECOND } from '../names/redirection.ts';
 import type { Ports } from '../names/redirection.ts';
 import type { DnsClient } from './dns-clients.ts';
 import { DNS_PROTOCOLS } from './dns-rules.ts';

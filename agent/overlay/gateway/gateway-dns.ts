@@ -3,6 +3,7 @@
  * resolver and the kernel's table (dns-table.ts) get the same clients. The resolver listens only once an
  * endpoint needs it, so a host with Docker alone has neither its sockets nor its rules.
  */
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -12,7 +13,6 @@ import type { RedirectRule } from '../../platform/conntrack/nat-rule.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import type { GatewayResolver } from '../names/gateway-resolver.ts';
-import { DNS_PORT } from '../names/redirection.ts';
 import type { Ports } from '../names/redirection.ts';
 import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';

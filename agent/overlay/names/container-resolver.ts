@@ -6,6 +6,7 @@
 import { randomInt } from 'node:crypto';
 import type { Socket } from 'node:dgram';
 import { viewOf } from '../../../proto/bytes.ts';
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { SerialQueue } from '../../platform/base/serial-queue.ts';
 import { redirectAdded, redirectRemoved } from '../../platform/conntrack/redirect.ts';
@@ -17,7 +18,7 @@ import { ContainerQueries } from './container-queries.ts';
 import type { QueryOptions, Upstream } from './container-queries.ts';
 import { DnsListener, udpSocketOn } from './dns-listener.ts';
 import { bindToFreePort, bypassRedirect } from './dns-sockets.ts';
-import { DNS_PORT, limitAccess, redirectQueries, removeRedirect } from './redirection.ts';
+import { limitAccess, redirectQueries, removeRedirect } from './redirection.ts';
 import type { ResolverAccess } from './redirection.ts';
 import { TcpForwarder } from './tcp-forwarder.ts';
 

@@ -2,12 +2,13 @@
  * Binds and connects DNS sockets, which may be in a container's network namespace. Unlike opening them there,
  * this does not need CAP_SYS_ADMIN.
  */
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import { SOL_SOCKET, bind, connect, errno, errnoName, setsockopt } from '../../platform/io/libc.ts';
 import { u32Bytes } from '../../platform/io/netlink.ts';
 import { sockaddr } from '../../platform/io/sockaddr.ts';
 import { socketOption } from '../../platform/io/socket-kind.ts';
 import { systemError } from '../../platform/io/system-error.ts';
-import { BYPASS_MARK, DNS_PORT } from './redirection.ts';
+import { BYPASS_MARK } from './redirection.ts';
 
 const SO_MARK = 36;
 

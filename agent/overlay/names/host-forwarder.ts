@@ -14,14 +14,13 @@ import { connect } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import { viewOf } from '../../../proto/bytes.ts';
 import { isResponseTo, isServerFailure, isStandardQuery } from '../../../proto/names/forwarding.ts';
-import { writeFailure } from '../../../proto/names/message.ts';
+import { DNS_PORT, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { hasFreeSlot } from '../../platform/base/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
 import type { Upstream } from './container-queries.ts';
-import { DNS_PORT } from './redirection.ts';
 import { exchangeOverTcp } from './tcp-forwarder.ts';
 
 const SERVERS_MAX = 3;

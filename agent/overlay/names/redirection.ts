@@ -12,6 +12,7 @@
  * killed process.
  */
 import { ipToBytes } from '../../../proto/address.ts';
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import {
@@ -47,7 +48,6 @@ import { u32Bytes } from '../../platform/io/netlink.ts';
 
 /** The packet mark (SO_MARK) that exempts overlayd's forwarded queries from the redirect. */
 export const BYPASS_MARK = 0x6f76_6c64;
-export const DNS_PORT = 53;
 /**
  * The kernel drops a container's UDP queries above this rate, so a flood costs only the container that sends
  * it.

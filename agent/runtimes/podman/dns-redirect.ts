@@ -7,7 +7,7 @@
  * daemon, and queries wait during a restart like those that are sent to the gateway directly.
  */
 import { ipToBytes } from '../../../proto/address.ts';
-import { DNS_PORT } from '../../overlay/names/redirection.ts';
+import { DNS_PORT } from '../../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { attributeOf } from '../../platform/io/netlink.ts';
