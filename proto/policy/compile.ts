@@ -9,7 +9,7 @@ import { DNS_PORT } from '../names/message.ts';
 import type { EndpointPolicy, PolicyMode, PolicyNames } from './declared.ts';
 import { announcedNames } from './names-record.ts';
 import type { Direction, PolicyRule, PortPolicy } from './rows.ts';
-import { RULES_MAX, parsePolicy } from './rules.ts';
+import { RULES_MAX, needsAllNames, parsePolicy } from './rules.ts';
 import type { Peer, PolicyError } from './rules.ts';
 import { NO_STORED_RULES, ownNames } from './stored-rules.ts';
 import type { SourcedRule, StoredRules, SummedLists } from './stored-rules.ts';
@@ -182,7 +182,7 @@ function dnsRulesOf(list: readonly SourcedRule[], described: readonly DescribedR
   for (const [index, { peer }] of list.entries()) {
     const [set] = described[index]!.sets;
     if (set !== undefined && peer.kind === 'dns') sets.set(peer.pattern, set);
-    if (set !== undefined && (peer.kind === 'internet' || peer.kind === 'outside')) allowsAllNames = true;
+    if (set !== undefined && needsAllNames(peer)) allowsAllNames = true;
   }
   return { sets, allowsAllNames };
 }

@@ -4,6 +4,7 @@
  */
 import { classOf, isInAny } from './classes.ts';
 import type { CompiledPolicy } from './compile.ts';
+import { needsAllNames } from './rules.ts';
 import type { Rule } from './rules.ts';
 
 /**
@@ -47,8 +48,7 @@ export function judgeName(
 
 /** Whether a container with these egress rules may resolve only the names in them, once they are enforced. */
 export function filtersNames(rules: readonly Pick<Rule, 'peer'>[]): boolean {
-  const kinds = new Set(rules.map(({ peer }) => peer.kind));
-  return kinds.has('dns') && !kinds.has('internet') && !kinds.has('outside');
+  return rules.some(({ peer }) => peer.kind === 'dns') && !rules.some(({ peer }) => needsAllNames(peer));
 }
 
 /** Whether a container with these egress rules may resolve the name. */

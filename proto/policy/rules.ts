@@ -172,6 +172,11 @@ export function isDnsName(text: string): boolean {
   return text.length <= DNS_NAME_MAX && DNS_NAME.test(text) && !/\.\d+$/.test(text);
 }
 
+/** Any DNS name may lead to such a peer, so an egress rule for it turns the filter of names off. */
+export function needsAllNames({ kind }: Peer): boolean {
+  return kind === 'internet' || kind === 'outside';
+}
+
 /** The `dns:` rule that the author of an egress rule may have meant, if its peer could be a DNS name. */
 export function dnsRuleFor({ peer, ...ports }: Omit<Rule, 'text'>): string | undefined {
   const pattern = peer.kind === 'name' && peer.network === undefined ? peer.name.replace(/\.$/, '') : '';
