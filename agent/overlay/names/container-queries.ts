@@ -25,17 +25,10 @@ export interface QueryOptions {
   readonly count: (outcome: Outcome) => void;
 }
 
-/** The response to a query that must not leave, or a promise after which the query is handled again. */
-export type Screening = Uint8Array | Promise<void> | undefined;
 /** The container's rate limit, which also covers the work on its responses. */
 export type Gate = Pick<QueryGate, 'admit' | 'charge'>;
 
-/** Gets the queries for names that overlayd does not know. */
-export interface Upstream {
-  /** A query that the upstream resolver must not get is refused. */
-  accepts(query: Uint8Array): boolean;
-  /** The last step before a query is forwarded. `sinceMs` is the time of its first handling. */
-  screen?(query: Uint8Array, sinceMs: number): Screening;
+export interface Forwarder {
   /**
    * Calls `respond` at most once. Returns false, and drops the query, if too many queries wait for a
    * response.
@@ -43,6 +36,24 @@ export interface Upstream {
   forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, gate: Gate): boolean;
   /** Must settle after `signal` is aborted. */
   forwardTcp(query: Uint8Array, signal: AbortSignal, gate: Gate): Promise<Uint8Array>;
+}
+
+/** Gets the queries for names that overlayd does not know. */
+export interface Upstream extends Forwarder {
+  /** A query that the upstream resolver must not get is refused. */
+  accepts(query: Uint8Array): boolean;
+}
+
+/**
+ * The forwarder for a query, the response to a query that must not leave, or a promise after which the query
+ * is handled again.
+ */
+export type Route = Forwarder | Uint8Array | Promise<void>;
+
+/** Decides whether a query leaves, and through which upstream resolver. */
+export interface QueryRouter extends Pick<Upstream, 'accepts'> {
+  /** `sinceMs` is the time of the query's first handling. */
+  route(query: Uint8Array, sinceMs: number): Route;
 }
 
 /** For the rate limit, every 512 bytes of a response count as one further query. */
@@ -54,16 +65,16 @@ const DEFERRED_MAX = 1_024;
 
 export class ContainerQueries {
   readonly #options: QueryOptions;
-  readonly #upstream: Upstream;
+  readonly #router: QueryRouter;
   readonly #gate: QueryGate;
   readonly #connections: TcpConnections;
   readonly #closing = new AbortController();
   #deferredCount = 0;
 
-  /** The signal for `upstreamOf` is aborted by `close`. */
-  constructor(options: QueryOptions, upstreamOf: (closed: AbortSignal) => Upstream) {
+  /** The signal for `routerOf` is aborted by `close`. */
+  constructor(options: QueryOptions, routerOf: (closed: AbortSignal) => QueryRouter) {
     this.#options = options;
-    this.#upstream = upstreamOf(this.#closing.signal);
+    this.#router = routerOf(this.#closing.signal);
     this.#gate = new QueryGate(options.isReady);
     this.#connections = new TcpConnections({
       gate: this.#gate,
@@ -109,13 +120,13 @@ export class ContainerQueries {
     const verdict = this.#answer(query, 'udp');
     if (verdict === 'malformed') return;
     if (verdict !== 'unknown') return respond(verdict);
-    const pending = this.#screen(query, sinceMs);
-    if (pending instanceof Uint8Array) return respond(pending);
-    if (pending === undefined)
-      return count(this.#upstream.forwardUdp(query, respond, this.#gate) ? 'forwarded' : 'flood');
+    const route = this.#route(query, sinceMs);
+    if (route instanceof Uint8Array) return respond(route);
+    if (!(route instanceof Promise))
+      return count(route.forwardUdp(query, respond, this.#gate) ? 'forwarded' : 'flood');
     if (this.#deferredCount >= DEFERRED_MAX) return count('flood');
     this.#deferredCount++;
-    void pending.then(() => {
+    void route.then(() => {
       this.#deferredCount--;
       this.#handleUdp(query, respond, sinceMs);
     });
@@ -123,29 +134,30 @@ export class ContainerQueries {
 
   async #forwardTcp(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const sinceMs = monotonicMs();
-    for (let pending; (pending = this.#screen(query, sinceMs)) !== undefined;) {
-      if (pending instanceof Uint8Array) return pending;
-      await pending;
+    let route: Route;
+    while ((route = this.#route(query, sinceMs)) instanceof Promise) {
+      await route;
       if (this.#isClosed) throw new Error('the resolver was closed');
       const verdict = this.#answer(query, 'tcp');
       if (typeof verdict !== 'string') return verdict;
     }
+    if (route instanceof Uint8Array) return route;
     this.#options.count('forwarded');
     this.#gate.charge(TCP_FORWARD_QUERIES);
-    return this.#upstream.forwardTcp(query, signal, this.#gate);
+    return route.forwardTcp(query, signal, this.#gate);
   }
 
-  #screen(query: Uint8Array, sinceMs: number): Screening {
-    const screening = this.#options.pendingNames?.() ?? this.#upstream.screen?.(query, sinceMs);
-    if (screening instanceof Uint8Array) this.#options.count('denied');
-    return screening;
+  #route(query: Uint8Array, sinceMs: number): Route {
+    const route = this.#options.pendingNames?.() ?? this.#router.route(query, sinceMs);
+    if (route instanceof Uint8Array) this.#options.count('denied');
+    return route;
   }
 
   /** Returns `unknown` for a query that the caller must forward and count. */
   #answer(query: Uint8Array, transport: Transport): Verdict {
     const { answer, count } = this.#options;
     let verdict = answer(query, transport);
-    if (verdict === 'unknown' && !this.#upstream.accepts(query)) verdict = writeFailure(query, RCODE.refused);
+    if (verdict === 'unknown' && !this.#router.accepts(query)) verdict = writeFailure(query, RCODE.refused);
     if (verdict === 'malformed') count(verdict);
     else if (verdict !== 'unknown') {
       count('answered');

@@ -15,7 +15,7 @@ import { close } from '../../platform/io/libc.ts';
 import { closeAll } from '../../platform/io/passed-descriptors.ts';
 import type { NamespaceSockets } from '../../platform/io/socket-source.ts';
 import { ContainerQueries } from './container-queries.ts';
-import type { QueryOptions, Upstream } from './container-queries.ts';
+import type { QueryOptions, QueryRouter, Upstream } from './container-queries.ts';
 import { DnsListener, udpSocketOn } from './dns-listener.ts';
 import { bindToFreePort, bypassRedirect } from './dns-sockets.ts';
 import { limitAccess, redirectQueries, removeRedirect } from './redirection.ts';
@@ -27,8 +27,8 @@ export interface ResolverOptions extends QueryOptions {
   readonly intercept: string;
   /** The IPv4 address of the resolver for all other names, as seen from the container. */
   readonly upstream?: string;
-  /** Returns an upstream resolver that applies network policy in front of the given one. */
-  readonly police?: (upstream: Upstream, closed: AbortSignal) => Upstream;
+  /** Returns a router that applies network policy in front of the given upstream resolver. */
+  readonly police?: (upstream: Upstream, closed: AbortSignal) => QueryRouter;
   /** The first value of `setAccess`. The default is `all`. */
   readonly access?: ResolverAccess;
   /** Opens a TCP socket in the container's network namespace. Throws OverlaydError. */
@@ -85,7 +85,10 @@ export class ContainerResolver {
       forwardUdp: (query, respond) => this.#forwardUdp(query, respond),
       forwardTcp: (query, signal) => forwarder.forward(query, options.upstream!, signal),
     };
-    this.#queries = new ContainerQueries(options, (closed) => options.police?.(upstream, closed) ?? upstream);
+    this.#queries = new ContainerQueries(
+      options,
+      (closed) => options.police?.(upstream, closed) ?? { ...upstream, route: () => upstream },
+    );
     udp.on('message', (query, from) => this.#queries.handleDatagram(udp, query, from));
     tcp.on('connection', (socket) => this.#queries.handleConnection(socket));
     forward.on('message', (response, from) => {

@@ -169,7 +169,7 @@ export class NamesFeature implements Feature {
       this.#pendingNames = new Promise((resolve) => (this.#releaseQueries = resolve));
     this.gatewayResolver = new GatewayResolver({
       answer: (id, query, transport) => this.#answerAtGateway(id, query, transport),
-      upstreamOf: (id, closed) => {
+      routerOf: (id, closed) => {
         const fromHost = this.#forwarder.upstream(() => this.#runtimeNamesOf(id)?.upstream, closed);
         const netns = (): string | undefined => options.endpoints.get(id)?.netns;
         return this.#policed(netns, () => this.#networksAtGateway(id), fromHost);
@@ -423,7 +423,7 @@ export class NamesFeature implements Feature {
     networks: () => NamedNetwork[],
     fromHost: Upstream,
     usual = fromHost,
-  ): Upstream {
+  ): PolicedUpstream {
     return new PolicedUpstream({
       policy: this.#options.policy,
       endpoints: () => this.#policedIn(netns()),

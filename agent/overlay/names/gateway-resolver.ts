@@ -23,7 +23,7 @@ import { addressFamily } from '../../platform/io/sockaddr.ts';
 import { socketKind } from '../../platform/io/socket-kind.ts';
 import { systemError } from '../../platform/io/system-error.ts';
 import { ContainerQueries } from './container-queries.ts';
-import type { QueryOptions, Upstream } from './container-queries.ts';
+import type { QueryOptions, QueryRouter } from './container-queries.ts';
 import { DnsListener } from './dns-listener.ts';
 import { bindToFreePort } from './dns-sockets.ts';
 import type { Ports } from './redirection.ts';
@@ -33,7 +33,7 @@ export interface GatewayResolverOptions extends Pick<QueryOptions, 'count'> {
   readonly answer: (endpoint: string, query: Uint8Array, transport: Transport) => Verdict;
   readonly pendingNames: (endpoint: string) => Promise<void> | undefined;
   /** `closed` is aborted when the endpoint is no client any more. */
-  readonly upstreamOf: (endpoint: string, closed: AbortSignal) => Upstream;
+  readonly routerOf: (endpoint: string, closed: AbortSignal) => QueryRouter;
   readonly descriptors: Pick<DescriptorStore, 'take' | 'keep' | 'drop'>;
   readonly log: Log;
 }
@@ -172,7 +172,7 @@ export class GatewayResolver {
   }
 
   #openClient(id: string): ContainerQueries {
-    const { answer, pendingNames, count, upstreamOf } = this.#options;
+    const { answer, pendingNames, count, routerOf } = this.#options;
     return new ContainerQueries(
       {
         answer: (query, transport) => answer(id, query, transport),
@@ -180,7 +180,7 @@ export class GatewayResolver {
         pendingNames: () => pendingNames(id),
         count,
       },
-      (closed) => upstreamOf(id, closed),
+      (closed) => routerOf(id, closed),
     );
   }
 

@@ -14,7 +14,7 @@ import { isConfined, judgeName } from '../../../proto/policy/dns-rules.ts';
 import { isDnsName } from '../../../proto/policy/rules.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
-import type { Gate, Screening, Upstream } from './container-queries.ts';
+import type { Forwarder, Gate, QueryRouter, Route, Upstream } from './container-queries.ts';
 import { turnAt } from './query-gate.ts';
 
 export interface PolicedUpstreamOptions {
@@ -39,12 +39,6 @@ interface ReadQuery {
   readonly isForBridge: boolean;
 }
 
-interface Route {
-  readonly upstream: Upstream;
-  /** The name for which the addresses of the response count, if any. */
-  readonly name?: string | undefined;
-}
-
 /** The queries of a pending container wait this long. Most DNS clients give up after 5 s. */
 const PENDING_MS = 4_000;
 const PENDING_CHECK_MS = 10;
@@ -56,7 +50,7 @@ const RECENT_DENIALS = 8;
 const SMALL_RESPONSE_BYTES = 256;
 const BYTES_PER_QUERY = 32;
 
-export class PolicedUpstream implements Upstream {
+export class PolicedUpstream implements QueryRouter {
   readonly #options: PolicedUpstreamOptions;
   #waiting: Promise<void> | undefined;
   #denied: readonly string[] = [];
@@ -69,13 +63,15 @@ export class PolicedUpstream implements Upstream {
     return this.#options.usual.accepts(query);
   }
 
-  screen(query: Uint8Array, sinceMs: number): Screening {
+  route(query: Uint8Array, sinceMs: number): Route {
+    const { usual, fromHost } = this.#options;
     const endpoints = this.#options.endpoints();
-    if (endpoints.length === 0) return undefined;
+    if (endpoints.length === 0) return usual;
     const { name, isLocal, isForBridge } = this.#read(query);
-    if (isForBridge) return undefined;
+    if (isForBridge) return usual;
     const verdict = judgeName(endpoints, name);
-    if (verdict === 'named' || verdict === 'open') return undefined;
+    if (verdict === 'named') return this.#learning(fromHost, name);
+    if (verdict === 'open') return name === '' ? usual : this.#learning(usual, name);
     if (verdict === 'pending' && monotonicMs() < sinceMs + PENDING_MS)
       return (this.#waiting ??= this.#waitForRules());
     if (verdict !== 'denied') return writeFailure(query);
@@ -86,20 +82,21 @@ export class PolicedUpstream implements Upstream {
     return writeFailure(query, RCODE.nameError);
   }
 
-  forwardUdp(query: Uint8Array, respond: (response: Uint8Array) => void, gate: Gate): boolean {
-    const { upstream, name } = this.#routeOf(query);
-    if (name === undefined) return upstream.forwardUdp(query, respond, gate);
-    // Forwarding may overwrite the query's ID.
-    const failure = writeFailure(query);
-    const learn = async (response: Uint8Array): Promise<void> =>
-      respond((await this.#learn(name, response, gate)) ? response : failure);
-    return upstream.forwardUdp(query, (response) => void learn(response), gate);
-  }
-
-  async forwardTcp(query: Uint8Array, signal: AbortSignal, gate: Gate): Promise<Uint8Array> {
-    const { upstream, name } = this.#routeOf(query);
-    const response = await upstream.forwardTcp(query, signal, gate);
-    return name === undefined || (await this.#learn(name, response, gate)) ? response : writeFailure(query);
+  /** Forwards through `upstream`, and counts the addresses of the response for `name`. */
+  #learning(upstream: Forwarder, name: string): Forwarder {
+    return {
+      forwardUdp: (query, respond, gate) => {
+        // Forwarding may overwrite the query's ID.
+        const failure = writeFailure(query);
+        const learn = async (response: Uint8Array): Promise<void> =>
+          respond((await this.#learn(name, response, gate)) ? response : failure);
+        return upstream.forwardUdp(query, (response) => void learn(response), gate);
+      },
+      forwardTcp: async (query, signal, gate) => {
+        const response = await upstream.forwardTcp(query, signal, gate);
+        return (await this.#learn(name, response, gate)) ? response : writeFailure(query);
+      },
+    };
   }
 
   #read(query: Uint8Array): ReadQuery {
@@ -113,15 +110,6 @@ export class PolicedUpstream implements Upstream {
       isLocal: match !== undefined,
       isForBridge: match === 'upstream' && BRIDGE_TYPES.includes(question.type),
     };
-  }
-
-  #routeOf(query: Uint8Array): Route {
-    const { usual, fromHost } = this.#options;
-    const endpoints = this.#options.endpoints();
-    if (endpoints.length === 0) return { upstream: usual };
-    const { name, isForBridge } = this.#read(query);
-    if (name === '' || isForBridge) return { upstream: usual };
-    return { upstream: judgeName(endpoints, name) === 'named' ? fromHost : usual, name };
   }
 
   /** Resolves to false if the container could not reach an address of the response that its rules allow. */

@@ -1,7 +1,7 @@
 /** Which DNS queries of a container leave the host, by which way, and when their responses arrive. */
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import type { Upstream } from '../../../../agent/overlay/names/container-queries.ts';
+import type { Forwarder, Upstream } from '../../../../agent/overlay/names/container-queries.ts';
 import { PolicedUpstream } from '../../../../agent/overlay/names/policed-upstream.ts';
 import type { PolicedEndpoint } from '../../../../agent/overlay/policy/interface.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
@@ -49,14 +49,14 @@ function containerWith(...endpoints: PolicedEndpoint[]) {
     admit: (handle: () => void) => waiting.length < 2 && waiting.push(handle) > 0,
     charge: (queries: number) => void (seen.charged += queries),
   };
-  const forward = (bytes: Uint8Array) =>
-    new Promise<Uint8Array>((resolve) => void upstream.forwardUdp(bytes, resolve, gate));
   /** Resolves to the way that the query has taken, or else to the code of its response. */
   const ask = async (name: string, type: keyof typeof TYPES = 'A', sinceMs = monotonicMs()) => {
-    const screening = upstream.screen(query(name, type), sinceMs);
-    if (screening instanceof Promise) return 'waits';
-    if (screening !== undefined) return readResponse(screening).rcode;
-    return readResponse(await forward(query(name, type))).rcode || seen.ways.at(-1);
+    const bytes = query(name, type);
+    const route = upstream.route(bytes, sinceMs);
+    if (route instanceof Promise) return 'waits';
+    if (route instanceof Uint8Array) return readResponse(route).rcode;
+    const response = await new Promise<Uint8Array>((resolve) => void route.forwardUdp(bytes, resolve, gate));
+    return readResponse(response).rcode || seen.ways.at(-1);
   };
   return { upstream, seen, state, ask, gate, waiting };
 }
@@ -79,7 +79,7 @@ void t.test('a confined container resolves no other name', async (test) => {
   const [update, twoQuestions] = [query('api.example.com', 'SOA'), query('api.example.com', 'A')];
   update.writeUInt16BE(0x2800, 2);
   twoQuestions.writeUInt16BE(2, 4);
-  for (const bytes of [update, twoQuestions]) test.type(upstream.screen(bytes, 0), Uint8Array);
+  for (const bytes of [update, twoQuestions]) test.type(upstream.route(bytes, 0), Uint8Array);
   test.strictSame(seen.ways, []);
 });
 
@@ -110,7 +110,12 @@ void t.test('a response waits until the data path has its addresses', async (tes
   const { ask, state, upstream, gate } = containerWith(endpointWith(CONFINED));
   let apply = (): void => undefined;
   state.applied = new Promise((resolve) => (apply = resolve));
-  const overTcp = upstream.forwardTcp(query('a.example.org', 'A'), new AbortController().signal, gate);
+  const bytes = query('a.example.org', 'A');
+  const overTcp = (upstream.route(bytes, 0) as Forwarder).forwardTcp(
+    bytes,
+    new AbortController().signal,
+    gate,
+  );
   const responses = [ask('api.example.com'), overTcp];
   test.equal(await Promise.race([...responses, turn('none')]), 'none');
   apply();
