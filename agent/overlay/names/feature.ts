@@ -25,13 +25,7 @@ import type { LimitCounter } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import type {
-  Container,
-  Endpoint,
-  EndpointChange,
-  EndpointSource,
-  SearchedNetwork,
-} from '../endpoints/endpoint.ts';
+import type { Container, Endpoint, EndpointChange, EndpointSource } from '../endpoints/endpoint.ts';
 import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { SocketSource } from '../../platform/io/socket-source.ts';
@@ -41,19 +35,17 @@ import type { Outcome, Upstream } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
 import { HostForwarder } from './host-forwarder.ts';
+import { hasRuntimeRestarted, isProvisional, isReady, isReusable } from './interception.ts';
+import type { Interception } from './interception.ts';
 import { KeptSockets } from './kept-sockets.ts';
 import { namesMetrics } from './metrics.ts';
 import { PolicedUpstream } from './policed-upstream.ts';
 import type { ResolverAccess } from './redirection.ts';
+import { byName, searchedNetworks } from './search-order.ts';
+import type { NameSources } from './search-order.ts';
 
-export interface NamesOptions {
+export interface NamesOptions extends NameSources {
   readonly endpoints: Pick<EndpointSource, 'get' | 'list' | 'watch'>;
-  readonly networks: { find(id: string): { readonly name: string } | undefined };
-  /** Looks up names and addresses on an overlay network, which is given by its name. */
-  readonly services: {
-    resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined;
-    reverse(network: string, ip: string): string | undefined;
-  };
   /**
    * Returns a promise, which never rejects, while other hosts' records of the network with this ID are still
    * arriving.
@@ -94,31 +86,10 @@ const PROVISIONAL_MS = 60_000;
  */
 const ATTACH_WAIT_MS = 2_000;
 /**
- * The first queries of a container wait at most this long for its search order. Most DNS clients give up
- * after 5 s.
- */
-const SEARCH_ORDER_MS = 4_000;
-/**
  * After an attach, a namespace that cannot be opened is tried again for this long, at very short intervals.
  */
 const FAST_RETRY_MS = 10_000;
 const FAST_RETRY_PAUSE_MS = 5;
-
-/** The resolver of one network namespace, and the state of opening it. */
-interface Interception {
-  readonly netns: string;
-  readonly dns: NonNullable<Endpoint['dns']>;
-  /** Undefined while the runtime has not described the container. */
-  container: Container | undefined;
-  readonly sinceMs: number;
-  /** Undefined while the resolver is being opened, and after a failure. */
-  resolver?: ContainerResolver;
-  /** The first attempt to open the resolver. */
-  opening?: Promise<void>;
-  failure?: Error;
-  /** Queries wait until this time while the search order is incomplete. The first query sets it. */
-  waitUntilMs?: number;
-}
 
 /** Why the endpoints of a namespace are examined. */
 type Occasion = 'restart' | 'attach' | 'change';
@@ -465,73 +436,12 @@ export class NamesFeature implements Feature {
     return this.#networksOf({ netns, container: containerOf(this.#endpoints.get(netns) ?? []) });
   }
 
-  /** The networks on which a namespace's queries are looked up, in search order. */
   #networksOf({ netns, container }: Pick<Interception, 'netns' | 'container'>): NamedNetwork[] {
-    const { services } = this.#options;
-    const endpoints = this.#endpoints.get(netns) ?? [];
-    return (container?.searchOrder ?? this.#alphabeticalOrder(endpoints)).map((network): NamedNetwork => {
-      if ('names' in network)
-        return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
-      const routedVni = endpoints.find(({ id }) => id === network.endpoint)?.servicesVni;
-      return {
-        ...network,
-        addresses: (name) => services.resolve(network.overlay, name, routedVni),
-        nameOf: (ip) => services.reverse(network.overlay, ip),
-      };
-    });
+    return searchedNetworks(this.#endpoints.get(netns) ?? [], container, this.#options);
   }
-
-  /** The search order of a namespace for which the runtime has not given one. */
-  #alphabeticalOrder(endpoints: readonly Endpoint[]): SearchedNetwork[] {
-    return endpoints
-      .flatMap(({ id, network, networkName }) => {
-        const overlay = this.#options.networks.find(network)?.name;
-        return overlay === undefined ? [] : { name: networkName ?? overlay, overlay, endpoint: id };
-      })
-      .sort(byName);
-  }
-}
-
-function byName(a: { readonly name: string }, b: { readonly name: string }): number {
-  return a.name < b.name ? -1 : 1;
 }
 
 /** The latest description of the container to which the endpoints of one namespace belong. */
 function containerOf(endpoints: readonly Endpoint[]): Container | undefined {
   return endpoints.findLast(({ workload }) => workload?.container)?.workload?.container;
-}
-
-/**
- * True while a runtime that has its own resolver at the intercepted address has not described the container.
- * That resolver may know further networks, which Docker reports only after the container has started.
- */
-function isProvisional({ dns, container }: Interception): boolean {
-  return container === undefined && dns.upstream === dns.intercept;
-}
-
-/** Whether a resolver can be kept after the endpoints of its namespace have changed. */
-function isReusable(current: Interception, dns: Endpoint['dns'], container: Container | undefined): boolean {
-  if (dns?.intercept !== current.dns.intercept || dns.upstream !== current.dns.upstream) return false;
-  // Once the runtime describes the container, its namespace exists, so a failed resolver is replaced without
-  // delay.
-  if (current.container === undefined) return container === undefined || current.failure === undefined;
-  if (container?.id !== current.container.id) return false;
-  return current.failure === undefined || !hasRuntimeRestarted(current.container, container);
-}
-
-function hasRuntimeRestarted(before: Container | undefined, after: Container | undefined): boolean {
-  return (
-    before !== undefined && after !== undefined && before.resolverGeneration !== after.resolverGeneration
-  );
-}
-
-/**
- * A lookup on only some of a container's networks could find the wrong container, so its first queries wait
- * for all.
- */
-function isReady(interception: Interception): boolean {
-  if (!isProvisional(interception) && interception.container?.isIncomplete !== true)
-    interception.waitUntilMs = 0;
-  interception.waitUntilMs ??= monotonicMs() + SEARCH_ORDER_MS;
-  return monotonicMs() >= interception.waitUntilMs;
 }
