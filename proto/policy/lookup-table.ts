@@ -69,6 +69,11 @@ export class LookupTable {
     return this.#patternsOf(lookup).length;
   }
 
+  /** The room that these new lookups would take. */
+  roomFor(lookups: readonly Lookup[]): number {
+    return lookups.reduce((sum, lookup) => sum + weightOf({ patterns: this.#patternsOf(lookup) }), 0);
+  }
+
   /** Sets the patterns of the container's rules, once for each network that has them. */
   setPatterns(patterns: readonly string[]): void {
     if (patterns.join() === this.#patterns.join()) return;
@@ -153,6 +158,6 @@ export class LookupTable {
   }
 }
 
-function weightOf({ patterns }: Entry): number {
+function weightOf({ patterns }: Pick<Entry, 'patterns'>): number {
   return Math.max(patterns.length, 1);
 }
