@@ -67,6 +67,8 @@ const reportSchema = z
   .partial();
 type Report = z.infer<typeof reportSchema>;
 type ReportTest = (report: Report) => boolean;
+/** Returns the test for a host's report, or the result for a host that cannot report. */
+type TestOf = (host: string) => ReportTest | boolean;
 
 const CALL_MS = 1_000;
 const CHECK_ATTEMPTS = 3;
@@ -156,7 +158,7 @@ export class ModeChange implements ModeChanges {
   confirm(id: string): Promise<string[]> {
     const network = this.#options.definitions.known(id);
     const mode = optionOf(definitionOf(network), 'policy');
-    return this.#unconfirmed(network, (host) =>
+    return this.#unconfirmedUsers(network, (host) =>
       this.#options.lacks(host, 'policy') ? mode === 'off' : (report) => report.mode === mode,
     );
   }
@@ -164,7 +166,7 @@ export class ModeChange implements ModeChanges {
   /** Like `confirm`, for the stored rules that this host has now. An older host has nothing to confirm. */
   confirmRules(network: ResolvedNetwork): Promise<string[]> {
     const digest = this.#digestOf(network.value.name);
-    return this.#unconfirmed(
+    return this.#unconfirmedUsers(
       network,
       (host) => this.#options.lacks(host, 'storedRules') || ((report) => report.rules === digest),
     );
@@ -195,16 +197,13 @@ export class ModeChange implements ModeChanges {
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
     const { self, definitions, lacks } = this.#options;
-    const hosts = [[self, true] as const, ...this.#othersOn(definitions.known(id))];
-    const results = await Promise.all(
-      hosts.map(
-        async ([host, isPresent]) =>
-          isPresent &&
-          !lacks(host, 'encryptsInPlace') &&
-          this.#confirms(host, id, (report) => report.encrypted === true),
-      ),
+    const others = this.#othersOn(definitions.known(id));
+    const isEncrypted: ReportTest = (report) => report.encrypted === true;
+    return this.#unconfirmed(
+      [self, ...others.keys()],
+      id,
+      (host) => others.get(host) !== false && !lacks(host, 'encryptsInPlace') && isEncrypted,
     );
-    return hosts.flatMap(([host], index) => (results[index] ? [] : host));
   }
 
   async isAgreed(network: ResolvedNetwork): Promise<boolean> {
@@ -219,11 +218,7 @@ export class ModeChange implements ModeChanges {
     this.#rpc.close();
   }
 
-  /** `testOf` gives the test for a host's report, or the result for a host that cannot report. */
-  async #unconfirmed(
-    resolved: ResolvedNetwork,
-    testOf: (host: string) => ReportTest | boolean,
-  ): Promise<string[]> {
+  #unconfirmedUsers(resolved: ResolvedNetwork, testOf: TestOf): Promise<string[]> {
     const { self, definitions, state } = this.#options;
     const network = definitionOf(resolved);
     const uses = definitions.usesOf(resolved);
@@ -232,9 +227,11 @@ export class ModeChange implements ModeChanges {
       ...new Set([self, ...uses.map(({ host }) => host), ...state.interested(network.vni)]),
     ].sort();
     const away = new Set(uses.flatMap((use) => (use.away ? use.host : [])));
-    const results = await Promise.all(
-      hosts.map(async (host) => !away.has(host) && this.#confirms(host, network.id, testOf(host))),
-    );
+    return this.#unconfirmed(hosts, network.id, (host) => !away.has(host) && testOf(host));
+  }
+
+  async #unconfirmed(hosts: readonly string[], network: string, testOf: TestOf): Promise<string[]> {
+    const results = await Promise.all(hosts.map((host) => this.#confirms(host, network, testOf(host))));
     return hosts.filter((_, index) => !results[index]);
   }
 
