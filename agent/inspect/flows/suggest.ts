@@ -14,18 +14,19 @@ import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
 import { RULES_MAX, formatPeer, formatRule, parseRules, parseTarget } from '../../../proto/policy/rules.ts';
-import { LIST_OF, NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { isFew, rulesFor } from './advice.ts';
 import { DNS_NAMES_MAX, dnsNamesOf, isDeniedQuery, isDockerQuery } from './dns-names.ts';
-import { DIRECTIONS, Drafts, addRules, compare } from './drafts.ts';
+import { DIRECTIONS, Drafts, addRules } from './drafts.ts';
 import type { Draft, DraftsInput } from './drafts.ts';
 import { entryJson } from './entries.ts';
 import { FlowJudge, isBuiltIn, isOwnRule, sideOf } from './judge.ts';
 import type { Wanted } from './judge.ts';
 import { paced } from './merge.ts';
-import type { Flow, FlowEnd, StoredEntry, SuggestedRules, Suggestion } from './schemas.ts';
+import type { Flow, FlowEnd, StoredEntry, Suggestion } from './schemas.ts';
+import { joined, workloadRules } from './workload-rules.ts';
 
 export interface SuggestInput extends DraftsInput {
   /** The rules that the user has declined. */
@@ -134,17 +135,9 @@ class Suggester {
     for (const [draft, { queries }] of this.#byName) this.#addQueries(draft, queries);
     this.#flush();
     const drafts = this.#drafts.list().filter((draft) => this.#isWorthWriting(draft));
-    // Workloads of different runtimes may share an entry.
-    const toStore = new Set(
-      drafts.flatMap((draft) =>
-        DIRECTIONS.flatMap((direction) =>
-          joined(draft[direction]).map((rule) => keyOf(draft, direction, rule)),
-        ),
-      ),
-    );
     const times = this.#used.flatMap(({ first, last }) => [first, last]).sort();
     return {
-      workloads: drafts.map((draft) => rulesOf(draft, toStore)),
+      workloads: workloadRules(drafts),
       stored: this.#otherEntries(drafts),
       declined: [...this.#omitted.values()],
       added: Array.from(this.#added.values(), ([, rule]) => rule),
@@ -349,56 +342,4 @@ class Suggester {
       return groups === undefined ? [] : entryJson({ name, groups });
     });
   }
-}
-
-function keyOf({ name }: Draft, direction: Direction, rule: string): string {
-  return `${name.toLowerCase()} ${direction} ${rule}`;
-}
-
-/** Own rules are not joined with others, so that `apply` can leave them out. */
-function rulesOf(draft: Draft, toStore: ReadonlySet<string>): SuggestedRules {
-  const { name, workload, runtime, hasEgressRules } = draft;
-  const rules: SuggestedRules = { name, workload, runtime, allow: [] };
-  for (const direction of hasEgressRules ? DIRECTIONS : (['in'] as const)) {
-    const [list, own] = [LIST_OF[direction], joined(draft.own[direction])];
-    const all = [draft[direction], draft.own[direction]].flatMap(joinedRules).sort(byPeerAndPort);
-    rules[list] = [...new Set(all.map(formatRule))];
-    const onlyOwn = own.filter((rule) => !toStore.has(keyOf(draft, direction, rule)));
-    if (onlyOwn.length > 0) rules.own = { ...rules.own, [list]: onlyOwn };
-  }
-  return rules;
-}
-
-const kindOf = (rule: Wanted): string => formatRule({ ...rule, ports: [1, 1] });
-
-function byPeerAndPort(a: Wanted, b: Wanted): number {
-  return compare(kindOf(a), kindOf(b)) || (a.ports?.[0] ?? 0) - (b.ports?.[0] ?? 0);
-}
-
-function joined(rules: ReadonlyMap<string, Wanted>): string[] {
-  return joinedRules(rules).map(formatRule);
-}
-
-/**
- * Joins the ports of one peer and protocol where they overlap or are adjacent, and never opens a port between
- * them.
- */
-function joinedRules(rules: ReadonlyMap<string, Wanted>): Wanted[] {
-  const sorted = [...rules.values()].sort(byPeerAndPort);
-  const result: Wanted[] = [];
-  for (const rule of sorted) {
-    const before = result.at(-1);
-    if (
-      before?.ports !== undefined &&
-      rule.ports !== undefined &&
-      kindOf(before) === kindOf(rule) &&
-      rule.ports[0] <= before.ports[1] + 1
-    )
-      result[result.length - 1] = {
-        ...before,
-        ports: [before.ports[0], Math.max(before.ports[1], rule.ports[1])],
-      };
-    else result.push(rule);
-  }
-  return result;
 }
