@@ -144,3 +144,8 @@ function peersFor(
 function prefixPeer(ip: string): Peer {
   return { kind: 'prefix', prefix: hostRoute(ip) };
 }
+
+export function portText({ protocol, port }: Flow): string {
+  if (port !== undefined) return `${port}/${protocol}`;
+  return /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
+}

@@ -4,7 +4,7 @@ import type { Direction } from '../../../proto/policy/rows.ts';
 import { policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
-import { allowances, reasonsOf, settingOf } from '../flows/advice.ts';
+import { allowances, portText, reasonsOf, settingOf } from '../flows/advice.ts';
 import { dnsNamesOf, isDeniedQuery } from '../flows/dns-names.ts';
 import { sideOf } from '../flows/judge.ts';
 import type { ContainerPolicy, Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
@@ -124,14 +124,13 @@ export class FlowGraph {
 
   #lineOf({ flow, logged }: JudgedFlow): Line {
     const { protocol, port, answered } = flow;
-    const portless = /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
-    const withPort = protocol === 'tcp' ? `${port}` : `${port}/${protocol}`;
+    const shown = protocol === 'tcp' && port !== undefined ? `${port}` : portText(flow);
     return {
       flow,
       logged,
       from: this.#nodeOf(flow.from),
       to: this.#nodeOf(flow.to),
-      port: isDeniedQuery(flow.to) ? 'DNS query' : port === undefined ? portless : withPort,
+      port: isDeniedQuery(flow.to) ? 'DNS query' : shown,
       isUnanswered: protocol === 'tcp' && logged !== 'denied' && answered === 0,
     };
   }

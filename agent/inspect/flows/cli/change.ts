@@ -5,9 +5,10 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable, renderTable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
+import { portText } from '../advice.ts';
 import { pathKey } from '../flow-log.ts';
 import type { ListChange, Opening, RulesChange } from '../schemas.ts';
-import { endText, lossNote, portText, printNotes } from './notes.ts';
+import { endText, lossNote, printNotes } from './notes.ts';
 
 type Denial = RulesChange['denied'][number];
 

@@ -9,10 +9,11 @@ import { colourer, humanDuration, printJson, printable, renderTable } from '../.
 import type { Column } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
+import { portText } from '../advice.ts';
 import { flowsApi } from '../api.ts';
 import { pathKey } from '../flow-log.ts';
 import type { Flow, FlowListing } from '../schemas.ts';
-import { durationText, endText, lossNote, modeNotes, portText, printNotes } from './notes.ts';
+import { durationText, endText, lossNote, modeNotes, printNotes } from './notes.ts';
 
 /** A longer table takes seconds to lay out, and nobody reads it. */
 const TABLE_ROWS_MAX = 1_000;

@@ -2,7 +2,7 @@
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { isDeniedQuery } from '../dns-names.ts';
-import type { Flow, FlowEnd, FlowListing } from '../schemas.ts';
+import type { FlowEnd, FlowListing } from '../schemas.ts';
 
 /** A container with its host, or a class or DNS name with its most recent address. */
 export function endText(end: FlowEnd): string {
@@ -11,11 +11,6 @@ export function endText(end: FlowEnd): string {
   if (isDeniedQuery(end)) return `${name} (DNS query)`;
   if (kind === 'unknown') return name;
   return `${name} (${host ?? `${addresses[0]}${addresses.length > 1 ? ', ...' : ''}`})`;
-}
-
-export function portText({ protocol, port }: Flow): string {
-  if (port !== undefined) return `${port}/${protocol}`;
-  return /^\d/.test(protocol) ? `protocol ${protocol}` : protocol;
 }
 
 export function durationText(ms: number | undefined): string | undefined {

@@ -7,11 +7,11 @@ import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS, POLICY_LISTS } from '../../../../proto/policy/rules.ts';
 import { listed } from '../../../platform/base/limits.ts';
 import { printable } from '../../../platform/cli/output.ts';
-import { settingOf } from '../advice.ts';
+import { portText, settingOf } from '../advice.ts';
 import { entryJson, summedEntries } from '../entries.ts';
 import type { Flow, RuleSetJson, RulesRequest, StoredEntry, SuggestedRules, Suggestion } from '../schemas.ts';
 import type { NewRule } from '../suggest.ts';
-import { lossNote, portText } from './notes.ts';
+import { lossNote } from './notes.ts';
 
 export const OTHERS_KEY = 'x-overlayd';
 /** The key under OTHERS_KEY for the rules that containers have themselves. */
