@@ -1,5 +1,6 @@
 /** Warns where the entries of `policy apply` match fewer or more containers than their author expects. */
 import { RULES_MAX, dnsRuleFor, formatPeer, parsePolicy } from '../../../proto/policy/rules.ts';
+import type { ParsedPolicy } from '../../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
@@ -24,11 +25,12 @@ export function ruleWarnings(
   const used = new Set(containers.flatMap((each) => judge.listsOf(each).entries));
   const targets = entries.map(({ name }) => name);
   const unused = targets.filter((name) => !used.has(name));
-  const peers = [...new Set(entries.flatMap(peersOf))];
+  const policies = entries.flatMap((entry) => parsePolicy(entry).value ?? []);
+  const peers = [...new Set(policies.flatMap(peersOf))];
   const holdersOf = (peer: string): ContainerPolicy[] => [...matches.of(...partsOf(peer, network))];
   const unmatched = peers.filter((peer) => holdersOf(peer).length === 0);
-  const [dnsRule] = entries
-    .flatMap((entry) => parsePolicy(entry).value?.allowOut ?? [])
+  const [dnsRule] = policies
+    .flatMap(({ allowOut = [] }) => allowOut)
     .flatMap((rule) => (unmatched.includes(formatPeer(rule.peer)) ? (dnsRuleFor(rule) ?? []) : []));
   const dnsAdvice = dnsRule === undefined ? '' : ` If you mean a DNS name, write it as in "${dnsRule}".`;
   const withNearest = (names: readonly string[]): string =>
@@ -64,8 +66,7 @@ export function ruleWarnings(
 }
 
 /** The names in the entry's rules, as `NAME` or `NAME@NETWORK`. */
-function peersOf(entry: RuleEntry): string[] {
-  const { allow = [], allowOut = [] } = parsePolicy(entry).value ?? {};
+function peersOf({ allow = [], allowOut = [] }: ParsedPolicy): string[] {
   return [...allow, ...allowOut].flatMap(({ peer }) =>
     peer.kind === 'name' ? [peer.name, peer.network].filter(Boolean).join('@') : [],
   );
