@@ -75,25 +75,18 @@ export function suggestionNotes({
   const closed = workloads.flatMap(({ name, workload, allow }) =>
     allow.length === 0 ? (name ?? workload) : [],
   );
-  const note = (items: readonly string[], text: string): string[] =>
-    items.length === 0 ? [] : [text.replace('LIST', () => listed(items))];
+  const [silent, omitted] = [unansweredTexts(unanswered), declined.map(declinedText)];
   return [
     ...warnings,
-    ...note(
-      closed,
-      'these rules let nothing in to LIST. The log lacks a connection that has sent nothing since the audit began.',
-    ),
-    ...note(
-      unansweredTexts(unanswered),
-      'these flows were never answered, and got no rule: LIST. Add those that you need, such as one-way UDP.',
-    ),
-    ...note(
-      declined.map(declinedText),
-      'these rules are omitted, because you have removed them or left them out: LIST. --all includes them.',
-    ),
+    closed.length > 0 &&
+      `these rules let nothing in to ${listed(closed)}. The log lacks a connection that has sent nothing since the audit began.`,
+    silent.length > 0 &&
+      `these flows were never answered, and got no rule: ${listed(silent)}. Add those that you need, such as one-way UDP.`,
+    omitted.length > 0 &&
+      `these rules are omitted, because you have removed them or left them out: ${listed(omitted)}. --all includes them.`,
     ...lossNote(lost),
     ...missing.map(({ message }) => message),
-  ];
+  ].filter((note) => note !== false);
 }
 
 /** The flows that the author of a file has had before them, as its first comment tells. */
