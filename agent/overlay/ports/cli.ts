@@ -16,7 +16,7 @@ import type { PortRange } from '../../platform/config/port-ranges.ts';
 import { COMMAND_PORTS_MAX, portsApi } from './api.ts';
 import type { ServicePorts } from './api.ts';
 import { reasonText } from './closed-ports.ts';
-import { askHosts, checkWarnings, hostFields } from './host-check.ts';
+import { checkMeshPorts, checkWarnings, hostFields } from './host-check.ts';
 import { keyOfPort } from './mesh-ports.ts';
 
 type Flags = ClientOptions & { readonly network?: string };
@@ -40,7 +40,7 @@ export function publishCommand(context: CliContext): Command {
       const published = await withClient(options.socket, (client) =>
         client.ask(portsApi.publish, { parameters: { name }, body }),
       );
-      const check = await askHosts(options.socket, mappings.map(formatPortRange));
+      const check = await checkMeshPorts(options.socket, mappings.map(formatPortRange));
       const lines = mappings.map((mapping) => {
         const target = formatSpan(mapping.port, mapping.count);
         return `mesh port ${formatPortRange(mapping)} is forwarded to port ${target} of ${name}`;

@@ -13,7 +13,7 @@ import { reasonText } from './closed-ports.ts';
 const ALL_HOSTS = '*';
 
 /** Asks all hosts about mesh ports. The caller has done its work, so a failure only makes them unknown. */
-export function askHosts(socket: ClientOptions['socket'], ports: string[]): Promise<MeshPortCheck> {
+export function checkMeshPorts(socket: ClientOptions['socket'], ports: string[]): Promise<MeshPortCheck> {
   return withClient(socket, (client) => client.ask(portsApi.check, { body: { ports } })).catch(
     (error: unknown) => {
       if (!(error instanceof OverlaydError)) throw error;
@@ -41,17 +41,19 @@ export function checkWarnings({ closed, unknown }: MeshPortCheck): string[] {
   const byHost = new Map<string, { host: string; reason: string; ranges: string[] }>();
   for (const { host, reason, ports } of closed)
     getOrInsert(byHost, `${host} ${reason}`, () => ({ host, reason, ranges: [] })).ranges.push(ports);
-  // The key is the line, with a NUL in place of the hosts.
-  const lines = new Map<string, string[]>();
+  const lines = new Map<string, { subject: string; hosts: string[]; why: string }>();
+  const add = (subject: string, host: string, why: string): void =>
+    void getOrInsert(lines, `${subject}: ${why}`, () => ({ subject, hosts: [], why })).hosts.push(host);
   for (const { host, reason, ranges } of byHost.values()) {
     const fix =
       reason === 'in-use' || reason === 'failed' ? '. Run "overlayd doctor" there for the fix.' : '';
-    const line = `mesh port ${listed(ranges)} is not open on \0: ${reasonText(reason)}${fix}`;
-    getOrInsert(lines, line, () => []).push(host);
+    add(`mesh port ${listed(ranges)} is not open`, host, reasonText(reason) + fix);
   }
-  for (const { host, reason } of unknown) {
-    const line = `it is unknown whether the mesh ports are open on \0: ${reasonText(reason)}`;
-    getOrInsert(lines, line, () => []).push(host === ALL_HOSTS ? 'the hosts' : host);
-  }
-  return Array.from(lines, ([line, hosts]) => line.replace('\0', () => hosts.join(', ')));
+  for (const { host, reason } of unknown)
+    add(
+      'it is unknown whether the mesh ports are open',
+      host === ALL_HOSTS ? 'the hosts' : host,
+      reasonText(reason),
+    );
+  return Array.from(lines.values(), ({ subject, hosts, why }) => `${subject} on ${hosts.join(', ')}: ${why}`);
 }

@@ -9,7 +9,7 @@ import { printJson, printRows, printable, renderTable } from '../../../platform/
 import type { Column } from '../../../platform/cli/output.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
 import { formatPorts, formatSpan, joinedPorts, portsOfRange } from '../../../platform/config/port-ranges.ts';
-import { askHosts, checkWarnings, hostFields } from '../../../overlay/ports/host-check.ts';
+import { checkMeshPorts, checkWarnings, hostFields } from '../../../overlay/ports/host-check.ts';
 import { servicesApi } from '../../../overlay/services/api.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../../overlay/services/schemas.ts';
 import { listingsApi } from '../api.ts';
@@ -115,7 +115,7 @@ async function ask(options: ServicesOptions, name?: string): Promise<Listing<Ser
         : [],
     );
   if (meshPorts.length === 0) return { rows, missing };
-  const check = await askHosts(options.socket, formatPorts(meshPorts));
+  const check = await checkMeshPorts(options.socket, formatPorts(meshPorts));
   const withHosts = (ports: readonly ServicePorts[]): ServicePorts[] =>
     ports.map((each) => (each.everywhere === true ? { ...each, ...hostFields(check, each) } : each));
   // It is obvious that a host that is down opens no port.
