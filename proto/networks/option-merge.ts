@@ -53,6 +53,9 @@ export const OPTION_LABELS = {
   routed: ['overlayd.routed', 'drouter'],
 } as const;
 
+/** From the weakest to the strictest. */
+export const POLICY_MODES = ['off', 'audit', 'labels', 'deny'] as const;
+
 /** Returns `known` itself if the other version adds nothing. */
 export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
   const merged = mergeOptions(known, other);
@@ -105,7 +108,7 @@ export function withOptionOf(labels: Labels, from: Labels, option: TimedOption):
 export function strictness(labels: Labels, option: TimedOption): number {
   const value = labels[OPTION_LABELS[option][0]] ?? 'off';
   if (option !== 'policy') return Number(value === 'strict');
-  return ['off', 'audit', 'labels', value].indexOf(value);
+  return POLICY_MODES.indexOf(POLICY_MODES.find((mode) => mode === value) ?? 'deny');
 }
 
 /**
@@ -117,13 +120,13 @@ export function strictness(labels: Labels, option: TimedOption): number {
  */
 export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | undefined {
   const { subnet, gateway, made } = network;
-  const hasLostOption = needsGateway(made.labels) && !needsGateway(wanted);
+  const hasLostOption = needsHostGateway(made) && !needsHostGateway({ labels: wanted });
   const all = hasLostOption ? { ...wanted, [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES } : wanted;
   const labels = labelsFit(all) ? all : withoutTimes(all);
   const losesTimes = TIMES_LABEL in { ...made.labels, ...all } && !(TIMES_LABEL in labels);
   const revision = Math.max(made.revision + 1, losesTimes ? UNTIMED_REVISION : 0);
   if (!labelsFit(labels) || revision > REVISION_MAX) return undefined;
-  if (!needsGateway(labels)) return { ...network, made: { ...made, revision, labels } };
+  if (!needsHostGateway({ labels })) return { ...network, made: { ...made, revision, labels } };
   const gateway6 = made.gateway6 || firstAddress(made.subnet6);
   const chosen = { ...made.chosen, subnet: false };
   return {
@@ -133,7 +136,8 @@ export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | und
   };
 }
 
-function needsGateway(labels: Labels): boolean {
+/** Whether the network has an option that works only with the hosts as its gateway. */
+export function needsHostGateway({ labels = {} }: { readonly labels?: Labels | undefined }): boolean {
   return [...OPTION_LABELS.mesh, ...OPTION_LABELS.routed].some((key) => labels[key] === 'true');
 }
 

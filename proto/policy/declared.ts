@@ -2,11 +2,10 @@
  * What a network and a container runtime declare about network policy. compile.ts turns both into the rows of
  * rows.ts.
  */
+import { POLICY_MODES } from '../networks/option-merge.ts';
 import type { PortPolicy } from './rows.ts';
 import type { PolicyText } from './rules.ts';
 
-/** From the weakest to the strictest. */
-export const POLICY_MODES = ['off', 'audit', 'labels', 'deny'] as const;
 /**
  * - `off`: rules are ignored.
  * - `audit`: traffic is judged as with `deny` and logged, but everything passes.

@@ -5,14 +5,18 @@
  * That default is not written into the definition. So hosts of all releases agree on the record, and a chosen
  * subnet can still change.
  */
-import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL } from '../../../proto/networks/option-merge.ts';
+import {
+  BOTH_FAMILIES,
+  RESERVED_GATEWAY_LABEL,
+  needsHostGateway,
+} from '../../../proto/networks/option-merge.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, optionOf } from './options.ts';
 import type { GivenOptions } from './options.ts';
 
-export { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL };
+export { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, needsHostGateway };
 
 /** The address fields of a network in the cluster's records, the configuration or the admin API. */
 export type Addressing = {
@@ -48,11 +52,6 @@ export function hostAddressOf(network: Addressing, family: 4 | 6): string | unde
   if (!optionOf(network, 'hostGateway')) return undefined;
   const subnet = subnetOf(network, family);
   return gatewayOf(network, family) ?? (subnet === undefined ? undefined : firstAddress(subnet));
-}
-
-/** Whether the network has an option that works only with the hosts as its gateway. */
-export function needsHostGateway(network: Addressing): boolean {
-  return OPTION_KEYS.some((key) => NETWORK_OPTIONS[key].needsGateway && optionOf(network, key) === true);
 }
 
 /**

@@ -7,8 +7,7 @@
  */
 import { z } from 'zod';
 import type { Labels } from '../../../proto/networks/change-times.ts';
-import { HOST_GATEWAY_LABEL, OPTION_LABELS } from '../../../proto/networks/option-merge.ts';
-import { POLICY_MODES } from '../../../proto/policy/declared.ts';
+import { HOST_GATEWAY_LABEL, OPTION_LABELS, POLICY_MODES } from '../../../proto/networks/option-merge.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 
