@@ -327,7 +327,7 @@ export class NetworkKeeper {
   }
 
   #replaceRegistry(saved: SavedNetworks): void {
-    const registry = new NetworkRegistry(saved);
+    const registry = new NetworkRegistry(saved, this.#registry.version + 1);
     this.#options.keep(registry.saved());
     this.#registry = registry;
     this.#keptVersion = registry.version;

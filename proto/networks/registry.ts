@@ -37,9 +37,11 @@ export class NetworkRegistry {
   readonly #gone = new Map<string, GoneNetwork>();
   readonly #counters = new Map<string, number>();
   readonly #setAside: ReadonlyMap<string, MadeNetwork>;
-  #version = 0;
+  #version: number;
 
-  constructor(saved?: SavedNetworks) {
+  /** A registry that replaces another one starts with a higher `version`, because readers compare it. */
+  constructor(saved?: SavedNetworks, version = 0) {
+    this.#version = version;
     this.#setAside = new Map(saved?.setAside?.map((network) => [network.made.id, network]));
     for (const { id, ...gone } of saved?.gone ?? []) this.#gone.set(id, gone);
     for (const network of saved?.made ?? []) this.merge(network);

@@ -8,6 +8,7 @@ import { monotonicMs, wallMs } from '../../../../agent/platform/base/clock.ts';
 import { checkRouting, checkUnread } from '../../../../agent/overlay/networks/checks.ts';
 import { NetworkDefinitions } from '../../../../agent/overlay/networks/definitions.ts';
 import { NETWORK_FILE } from '../../../../agent/overlay/networks/network-file.ts';
+import { ProtectionFile } from '../../../../agent/overlay/networks/protection-file.ts';
 import { StateFile } from '../../../../agent/platform/store/state-file.ts';
 import type { HostUse } from '../../../../proto/networks/resolve.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
@@ -37,6 +38,7 @@ function host(test: Test, directory: string, absent: readonly HostUse[] = []): H
     limits: { largestMtu: () => 1_450, hasKeyring: false },
     file: new StateFile(directory, NETWORK_FILE, log),
     storedUses: { absent, note: () => absent, unknownHosts: () => [], beginAt() {} },
+    protections: new ProtectionFile(directory, log),
     log,
   });
   test.teardown(() => definitions.close());
@@ -221,4 +223,16 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     log: recordingLog().log,
   });
   await test.rejects(modes.check('blue', 'deny'), { message: /a shared TAP on b/ });
+});
+
+void t.test("the copy of the protections follows the cluster's networks after an admission", async (test) => {
+  const cluster = host(test, directoryOf(test)).definitions;
+  cluster.create({ name: 'blue', labels: { 'overlayd.policy': 'deny' } });
+  const directory = directoryOf(test);
+  const { definitions } = host(test, directory);
+  definitions.create({ name: 'blue' });
+  // The registry that replaces this host's has seen equally many changes.
+  definitions.yieldTo({ networks: cluster.saved().made, removed: [], pools: [] });
+  const { lost } = new ProtectionFile(directory, recordingLog().log);
+  test.match(lost, [{ name: 'blue', labels: { 'overlayd.policy': 'deny' } }]);
 });
