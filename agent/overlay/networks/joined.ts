@@ -20,7 +20,6 @@ import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { JoinedFacts, TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { Signal } from '../../platform/base/signal.ts';
-import { interfaceMac } from '../../platform/io/ifreq.ts';
 import { configuredId } from '../../../proto/networks/resolve.ts';
 import { IndexPool } from './index-pool.ts';
 import type { NetworkDefinition } from './interface.ts';
@@ -39,7 +38,10 @@ export interface JoinedNetwork {
   readonly vni: number;
   /** The name of the TAP for the whole network, if there is one. */
   readonly tap: string | undefined;
-  /** The TAP's own MAC, from which this host's network stack sends. It does not count as an endpoint. */
+  /**
+   * The TAP's own MAC, from which this host's network stack sends. It does not count as an endpoint.
+   * Undefined for a configured network.
+   */
   readonly tapMac: number | undefined;
   /** The current MTU of the network's TAPs, which follows the path MTU to other hosts. */
   readonly mtu: number;
@@ -65,6 +67,8 @@ export interface JoinedOptions {
   readonly tapMtus: Pick<TapMtus, 'add' | 'encrypt' | 'rename' | 'remove' | 'mtu'>;
   /** Path MTU to the other hosts of a network, by index; undefined if not known yet. */
   readonly pathsOf: (index: number) => readonly (number | undefined)[];
+  /** The MAC of this host's interface with this name. */
+  readonly macOf: (name: string) => number | undefined;
   readonly largestMtu: (encrypted: boolean) => number;
   /** Prepares encryption. Throws OverlaydError if this host does not support it. */
   readonly prepareEncryption: (network: string) => void;
@@ -136,7 +140,8 @@ export class JoinedNetworks {
 
   /** The number of this host's endpoints on the network with this VNI. */
   endpointCount(vni: number): number {
-    const tapMac = this.list().find((joined) => joined.vni === vni)?.tapMac;
+    const tap = this.list().find((joined) => joined.vni === vni)?.tap;
+    const tapMac = tap === undefined ? undefined : this.#options.macOf(tap);
     return this.#options.reconciler.locals(vni, 0, tapMac).count;
   }
 
@@ -250,7 +255,7 @@ export class JoinedNetworks {
     const joined = this.#joined.get(index);
     if (joined === undefined) return;
     joined.tap = tap;
-    joined.tapMac = tap === undefined ? undefined : interfaceMac(tap);
+    joined.tapMac = tap === undefined ? undefined : this.#options.macOf(tap);
     joined.isAttachedByHand = tap !== undefined && byHand;
     this.announce();
     this.changed.emit();

@@ -16,6 +16,7 @@ import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import { interfaceMac } from '../../platform/io/ifreq.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { ATTACHMENT_FILE } from './attachment-file.ts';
@@ -104,6 +105,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     reconciler,
     tapMtus,
     pathsOf: (index) => paths.mtusOf(index),
+    macOf: interfaceMac,
     largestMtu,
     prepareEncryption: (network) => prepareEncryption(network, parts),
     networksMax: dataplane.limits.networks,

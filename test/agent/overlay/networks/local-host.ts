@@ -158,6 +158,7 @@ export interface LocalHost {
   close(): void;
 }
 
+export const CONFIGURED_TAP_MAC = 0x02_00_00_00_00_01;
 export const CONFIGURED = {
   name: 'overlay',
   vni: 4_096,
@@ -219,6 +220,7 @@ export async function localHost(
     reconciler,
     tapMtus,
     pathsOf: () => more.paths ?? [],
+    macOf: (name) => (name === CONFIGURED.tap ? CONFIGURED_TAP_MAC : undefined),
     largestMtu: () => 1_450,
     prepareEncryption: () => {
       if (more.seals !== true) throw new OverlaydError('OVL_KEYRING_MISSING', 'no keyring');

@@ -8,7 +8,7 @@ import { toHex } from '../../../../proto/bytes.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { decodeInterest, interestKey } from '../../../../proto/state/values/interest.ts';
 import { encodeNetwork, isMade, networkIdKey } from '../../../../proto/state/values/network.ts';
-import { WEB, directoryOf, localHost } from './local-host.ts';
+import { CONFIGURED, CONFIGURED_TAP_MAC, WEB, directoryOf, localHost } from './local-host.ts';
 
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
@@ -166,4 +166,13 @@ void t.test('a network that got another VNI keeps its endpoints', async (test) =
   test.same([...dataplane.networks.values()], [4_096, vni + 1]);
   test.same(host.records(vni + 1), ['02420a2b0002 web 10.43.0.2']);
   test.same(host.records(vni), []);
+});
+
+void t.test("the MAC of a configured network's TAP is no endpoint", async (test) => {
+  const { dataplane, joined } = await localHost(test, directoryOf(test));
+  const countAfter = (mac: number): number => {
+    dataplane.emit({ type: 'mac-learned', network: 0, port: 0, mac, from: undefined });
+    return joined.endpointCount(CONFIGURED.vni);
+  };
+  test.strictSame([CONFIGURED_TAP_MAC, CONFIGURED_TAP_MAC + 1].map(countAfter), [0, 1]);
 });
