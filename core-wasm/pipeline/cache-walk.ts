@@ -185,10 +185,7 @@ function noteUse(entry: usize, record: CacheRecord): void {
 
 /** The core has seen the first packet in each direction, so only the row's time changes. */
 function touchPoliced(row: usize, port: u32): void {
-  if (isReportDue(row)) {
-    connectionKeyOfRow(row);
-    reportPeriodically(row, port);
-  }
+  if (isReportDue(row)) reportPeriodically(row, connectionKeyOfRow(row), port);
   connectionAdvance(row, 0);
 }
 

@@ -10,7 +10,6 @@
  */
 import { fillBucket, takeToken } from '../memory/bucket';
 import {
-  STATE_CONNECTION_KEY,
   STATE_VERDICT_BUCKET,
   SUM_SETS,
   VERDICT_HEAD,
@@ -57,9 +56,16 @@ export function verdictInit(): void {
   fillBucket(STATE_VERDICT_BUCKET, HOST_VERDICTS_PER_SECOND);
 }
 
-/** Reports the connection in the lookup key. Returns false if the verdict went into a sum. */
-export function reportVerdict(port: u32, report: u32, isInbound: bool, outcome: u32, ticket: u32): bool {
-  const record = draftVerdict(STATE_CONNECTION_KEY, port, isInbound, outcome, report, 1);
+/** Reports the key's connection. Returns false if the verdict went into a sum. */
+export function reportVerdict(
+  key: usize,
+  port: u32,
+  report: u32,
+  isInbound: bool,
+  outcome: u32,
+  ticket: u32,
+): bool {
+  const record = draftVerdict(key, port, isInbound, outcome, report, 1);
   fieldsOf(record).ticket = ticket;
   const isWithinRate =
     takeToken(policyAt(port) + POLICY_BUCKET, VERDICTS_PER_SECOND) &&

@@ -83,8 +83,8 @@ export const CONNECTION_HOST: usize = 40;
 const HOST: usize = CONNECTION_HOST;
 const SEEN: usize = 56;
 const STATE: usize = CONNECTION_STATE;
-/** The part of the lookup key that tells an exact row from a port row. */
-const KEY_STATE: usize = CONNECTION_KEY_SIZE + STATE_CONNECTION_KEY;
+/** The offset of the part of a key that tells an exact row from a port row. */
+const KEY_STATE: usize = CONNECTION_KEY_SIZE;
 
 /** The state has these flags, and those of connection-state.ts. */
 const USED: u32 = 1;
@@ -163,8 +163,8 @@ function lastUdpOf(port: u32): usize {
 }
 
 /**
- * Sets the 5-tuple that the following lookups and insertions use. Each address is passed as two 64-bit
- * halves.
+ * Writes a 5-tuple to the lookup key, and returns that key. It is valid until the next call, because the core
+ * has one buffer for it. Each address is passed as two 64-bit halves.
  */
 export function connectionKey(
   vni: u32,
@@ -174,31 +174,33 @@ export function connectionKey(
   containerLow: u64,
   clientHigh: u64,
   clientLow: u64,
-): void {
+): usize {
   store<u64>(STATE_CONNECTION_KEY, containerHigh);
   store<u64>(STATE_CONNECTION_KEY, containerLow, 8);
   store<u64>(STATE_CONNECTION_KEY, clientHigh, 16);
   store<u64>(STATE_CONNECTION_KEY, clientLow, 24);
   store<u32>(STATE_CONNECTION_KEY, ports, 32);
   store<u32>(STATE_CONNECTION_KEY, vni | (protocol << 24), KIND);
-  store<u32>(KEY_STATE, USED);
+  store<u32>(STATE_CONNECTION_KEY, USED, KEY_STATE);
+  return STATE_CONNECTION_KEY;
 }
 
-export function connectionKeyOfRow(row: usize): void {
+export function connectionKeyOfRow(row: usize): usize {
   memory.copy(STATE_CONNECTION_KEY, row, CONNECTION_KEY_SIZE);
-  store<u32>(KEY_STATE, load<u32>(row, STATE) & (USED | CONNECTION_PORT));
+  store<u32>(STATE_CONNECTION_KEY, load<u32>(row, STATE) & (USED | CONNECTION_PORT), KEY_STATE);
+  return STATE_CONNECTION_KEY;
 }
 
-/** Turns the lookup key into that of its port row. `isInbound` is true if the local end is the server. */
-export function connectionKeyOfPort(isInbound: bool): void {
-  store<u16>(STATE_CONNECTION_KEY + (isInbound ? 2 : 0), 0, CONNECTION_PORTS_AT);
-  store<u32>(KEY_STATE, USED | CONNECTION_PORT);
+/** Turns a key into that of its port row. `isInbound` is true if the local end is the server. */
+export function connectionKeyToPort(key: usize, isInbound: bool): void {
+  store<u16>(key + (isInbound ? 2 : 0), 0, CONNECTION_PORTS_AT);
+  store<u32>(key, USED | CONNECTION_PORT, KEY_STATE);
 }
 
-/** Reverses `connectionKeyOfPort`. */
-export function connectionKeySetPorts(ports: u32): void {
-  store<u32>(STATE_CONNECTION_KEY, ports, CONNECTION_PORTS_AT);
-  store<u32>(KEY_STATE, USED);
+/** Reverses `connectionKeyToPort`. */
+export function connectionKeySetPorts(key: usize, ports: u32): void {
+  store<u32>(key, ports, CONNECTION_PORTS_AT);
+  store<u32>(key, USED, KEY_STATE);
 }
 
 function mix(h: u64, more: u64): u64 {
@@ -253,14 +255,14 @@ function pairOf(container: u64, hash: u64): usize {
   return ROWS + (region * REGION_SETS + (place & ~1)) * CONNECTION_SET_SIZE;
 }
 
-function matchesKey(row: usize): bool {
+export function connectionMatches(row: usize, key: usize): bool {
   return (
-    load<u64>(row, 32) == load<u64>(STATE_CONNECTION_KEY, 32) &&
-    load<u64>(row, 24) == load<u64>(STATE_CONNECTION_KEY, 24) &&
-    load<u64>(row, 8) == load<u64>(STATE_CONNECTION_KEY, 8) &&
-    load<u64>(row, 16) == load<u64>(STATE_CONNECTION_KEY, 16) &&
-    load<u64>(row) == load<u64>(STATE_CONNECTION_KEY) &&
-    (load<u32>(row, STATE) & (USED | CONNECTION_BALANCED | CONNECTION_PORT)) == load<u32>(KEY_STATE)
+    load<u64>(row, 32) == load<u64>(key, 32) &&
+    load<u64>(row, 24) == load<u64>(key, 24) &&
+    load<u64>(row, 8) == load<u64>(key, 8) &&
+    load<u64>(row, 16) == load<u64>(key, 16) &&
+    load<u64>(row) == load<u64>(key) &&
+    (load<u32>(row, STATE) & (USED | CONNECTION_BALANCED | CONNECTION_PORT)) == load<u32>(key, KEY_STATE)
   );
 }
 
@@ -302,11 +304,11 @@ let last: usize = CONNECTION_BASE + CONNECTION_HEADER_SIZE;
 
 /** Returns the ingress connection that matches the lookup key, or 0. */
 export function connectionFind(): usize {
-  if (matchesKey(last) && connectionIsRetained(last)) return last;
+  if (connectionIsSame(last) && connectionIsRetained(last)) return last;
   const set = connectionSetOfKey();
   for (let offset: usize = 0; offset < 2 * CONNECTION_SET_SIZE; offset += ROW_SIZE) {
     const row = set ^ offset;
-    if (!matchesKey(row) || !connectionIsRetained(row)) continue;
+    if (!connectionIsSame(row) || !connectionIsRetained(row)) continue;
     last = row;
     return row;
   }
@@ -407,7 +409,7 @@ export function connectionSetHost(row: usize, host: usize): void {
  * True if the row still matches the lookup key, that is, no other worker has replaced it since the lookup.
  */
 export function connectionIsSame(row: usize): bool {
-  return matchesKey(row);
+  return inline.always(connectionMatches(row, STATE_CONNECTION_KEY));
 }
 
 /** Resets the row's state for a new connection with the same 5-tuple. */
@@ -455,17 +457,17 @@ export function connectionMarkServer(row: usize): void {
 
 /** Fills a claimed row with the lookup key, the ingress host or backend, and the state. */
 export function connectionFill(row: usize, hostHigh: u64, hostLow: u64, state: u32): void {
-  connectionWrite(row, hostHigh, hostLow, state);
+  connectionWrite(row, STATE_CONNECTION_KEY, hostHigh, hostLow, state);
   noteSeen(row, now(), state);
 }
 
 /** Like `connectionFill`, but it writes only the row. */
-export function connectionWrite(row: usize, hostHigh: u64, hostLow: u64, state: u32): void {
+export function connectionWrite(row: usize, key: usize, hostHigh: u64, hostLow: u64, state: u32): void {
   connectionInvalidate(row);
-  memory.copy(row, STATE_CONNECTION_KEY, HOST);
+  memory.copy(row, key, HOST);
   store<u64>(row, hostHigh, HOST);
   store<u64>(row, hostLow, HOST + 8);
-  state |= load<u32>(KEY_STATE) | probationOf(row);
+  state |= load<u32>(key, KEY_STATE) | probationOf(row);
   atomic.store<u64>(row + SEEN, (now() as u64) | ((state as u64) << 32));
   connectionInvalidate(row);
 }

@@ -19,9 +19,9 @@ import {
   connectionHostHigh,
   connectionHostLow,
   connectionIsRetained,
-  connectionKeyOfPort,
   connectionKeyOfRow,
   connectionKeySetPorts,
+  connectionKeyToPort,
   connectionLink,
   connectionLinked,
   connectionSetOfKey,
@@ -74,9 +74,9 @@ export function hairpinFind(): usize {
 /** Returns the port row that covers the lookup key, or 0. */
 export function hairpinFindDefault(): usize {
   const ports = load<u32>(STATE_CONNECTION_KEY, CONNECTION_PORTS_AT);
-  connectionKeyOfPort(false);
+  connectionKeyToPort(STATE_CONNECTION_KEY, false);
   const row = connectionFind();
-  connectionKeySetPorts(ports);
+  connectionKeySetPorts(STATE_CONNECTION_KEY, ports);
   return row;
 }
 
@@ -160,8 +160,7 @@ export function hairpinHandOver(row: usize, way: u32): void {
 export function hairpinWiden(row: usize): usize {
   if (connectionIsPort(row)) return row;
   const answered = load<u32>(row, CONNECTION_STATE) & CONNECTION_ANSWERED;
-  connectionKeyOfRow(row);
-  connectionKeyOfPort(false);
+  connectionKeyToPort(connectionKeyOfRow(row), false);
   connectionForget(row);
   let portRow = connectionFind();
   if (!portRow) portRow = hairpinAdd(WAY_HAIRPIN);

@@ -20,7 +20,6 @@ import {
   POLICY_CONNECTION_SETS,
   CONNECTION_HEADER_SIZE,
   CONNECTION_SET_SIZE,
-  STATE_CONNECTION_KEY,
 } from '../memory/layout';
 import {
   CONNECTION_LAST_SEEN,
@@ -33,9 +32,9 @@ import {
   connectionIsAlive,
   connectionIsInUse,
   connectionIsRetained,
-  connectionIsSame,
-  connectionKeyOfPort,
   connectionKeyOfRow,
+  connectionKeyToPort,
+  connectionMatches,
   connectionMix,
   connectionStamp,
   connectionTake,
@@ -76,9 +75,9 @@ const PERMIT: usize = 48;
 const ROWS: usize = POLICY_CONNECTION_BASE + CONNECTION_HEADER_SIZE;
 const SECRETS: usize = POLICY_CONNECTION_BASE + CONNECTION_SECRETS;
 
-function setOfKey(): usize {
+function setOf(key: usize): usize {
   let h: u64 = 0;
-  for (let at: u32 = 0; at < 40; at += 8) h = connectionMix(SECRETS, h, load<u64>(STATE_CONNECTION_KEY + at));
+  for (let at: u32 = 0; at < 40; at += 8) h = connectionMix(SECRETS, h, load<u64>(key + at));
   return ROWS + (((h >> 40) as u32) & (POLICY_CONNECTION_SETS - 1)) * CONNECTION_SET_SIZE;
 }
 
@@ -88,18 +87,20 @@ let beforeLast: usize = ROWS;
 /** The last claimed row is never evicted, because it may be the sender's row for the same packet. */
 let lastClaimed: usize = 0;
 
-function matches(row: usize, endpoint: u32): bool {
-  return connectionIsSame(row) && (connectionHostHigh(row) as u32) == endpoint && connectionIsRetained(row);
+function matches(row: usize, key: usize, endpoint: u32): bool {
+  return (
+    connectionMatches(row, key) && (connectionHostHigh(row) as u32) == endpoint && connectionIsRetained(row)
+  );
 }
 
-/** Returns the endpoint's connection that matches the lookup key, or 0. */
-export function policyConnectionFind(endpoint: u32): usize {
-  if (inline.always(matches(last, endpoint))) return last;
-  if (matches(beforeLast, endpoint)) return beforeLast;
-  const set = setOfKey();
+/** Returns the endpoint's connection that matches the key, or 0. */
+export function policyConnectionFind(key: usize, endpoint: u32): usize {
+  if (inline.always(matches(last, key, endpoint))) return last;
+  if (matches(beforeLast, key, endpoint)) return beforeLast;
+  const set = setOf(key);
   for (let offset: usize = 0; offset < 2 * CONNECTION_SET_SIZE; offset += CONNECTION_ROW_SIZE) {
     const row = set ^ offset;
-    if (!matches(row, endpoint)) continue;
+    if (!matches(row, key, endpoint)) continue;
     beforeLast = last;
     return (last = row);
   }
@@ -134,13 +135,20 @@ export function policyConnectionUpdate(row: usize, outcome: u32, permit: u64): v
 }
 
 /**
- * Stores a connection for the lookup key, in `row` unless that is 0. Returns its row, or 0 if other workers
+ * Stores a connection for the key, in `row` unless that is 0. Returns its row, or 0 if other workers
  * won every attempt to claim one.
  */
-export function policyConnectionPut(row: usize, endpoint: u32, outcome: u32, permit: u64, state: u32): usize {
-  if (!row) row = claim(setOfKey(), (state & CONNECTION_INBOUND) != 0);
+export function policyConnectionPut(
+  row: usize,
+  key: usize,
+  endpoint: u32,
+  outcome: u32,
+  permit: u64,
+  state: u32,
+): usize {
+  if (!row) row = claim(key, (state & CONNECTION_INBOUND) != 0);
   if (!row) return 0;
-  connectionWrite(row, (endpoint as u64) | ((outcome as u64) << 32), permit, state);
+  connectionWrite(row, key, (endpoint as u64) | ((outcome as u64) << 32), permit, state);
   // This tells the main thread that the file is in use.
   store<u32>(POLICY_CONNECTION_BASE + CONNECTION_LAST_SEEN, 1);
   return row;
@@ -155,16 +163,17 @@ export function policyConnectionWiden(row: usize): usize {
   if (connectionIsPort(row)) return row;
   const endpoint = connectionHostHigh(row) as u32;
   const state = load<u32>(row, CONNECTION_STATE);
-  connectionKeyOfRow(row);
-  connectionKeyOfPort((state & CONNECTION_INBOUND) != 0);
+  const key = connectionKeyOfRow(row);
+  connectionKeyToPort(key, (state & CONNECTION_INBOUND) != 0);
   connectionForget(row);
-  let portRow = policyConnectionFind(endpoint);
+  let portRow = policyConnectionFind(key, endpoint);
   if (portRow && connectionIsAlive(portRow)) {
     policyConnectionUpdate(portRow, policyConnectionOutcome(row), policyConnectionPermit(row));
   } else {
     const flags = (state & CONNECTION_INBOUND) | CONNECTION_OPENED | CONNECTION_ROUTED;
     portRow = policyConnectionPut(
       portRow,
+      key,
       endpoint,
       policyConnectionOutcome(row),
       policyConnectionPermit(row),
@@ -191,12 +200,13 @@ export function policyConnectionMark(row: usize): void {
   setMark(MARK_DIRECT, connectionProtocol(row), row, row + CONNECTION_REMOTE, port);
 }
 
-function claim(set: usize, isInbound: bool): usize {
+function claim(key: usize, isInbound: bool): usize {
+  const set = setOf(key);
   const hasRoom = connectionHasRoom(set, set + CONNECTION_SET_SIZE);
   const start = hasRoom ? set : pairOfSet(set);
   const end = start + (hasRoom ? 1 : 2) * CONNECTION_SET_SIZE;
   for (let tries = 0; tries < 8; tries++) {
-    const row = evictionCandidate(start, end, isInbound);
+    const row = evictionCandidate(start, end, key, isInbound);
     if (!row) return 0;
     const stamp = connectionStamp(row);
     const isEvicted = isLoss(row);
@@ -209,7 +219,7 @@ function claim(set: usize, isInbound: bool): usize {
 }
 
 /** Returns a free row, or else the row to reuse. Returns 0 if other workers are writing all rows. */
-function evictionCandidate(start: usize, end: usize, isInbound: bool): usize {
+function evictionCandidate(start: usize, end: usize, key: usize, isInbound: bool): usize {
   for (let row = start; row < end; row += CONNECTION_ROW_SIZE) {
     if (!connectionIsRetained(row)) return row;
   }
@@ -219,7 +229,7 @@ function evictionCandidate(start: usize, end: usize, isInbound: bool): usize {
     if (!connectionIsInUse(row) || row == lastClaimed) continue;
     const connectionClass = evictionClass(row);
     if (evictionRank(row, connectionClass, 0xffff) < most) continue;
-    const rank = evictionRank(row, connectionClass, weightOf(start, end, row, isInbound));
+    const rank = evictionRank(row, connectionClass, weightOf(start, end, row, key, isInbound));
     if (rank < most) continue;
     most = rank;
     found = row;
@@ -232,11 +242,11 @@ function evictionCandidate(start: usize, end: usize, isInbound: bool): usize {
  * same local end and direction. The larger number ranks first. Among the clients of one flooded server, the
  * client's number decides.
  */
-function weightOf(start: usize, end: usize, row: usize, isKeyInbound: bool): u32 {
+function weightOf(start: usize, end: usize, row: usize, key: usize, isKeyInbound: bool): u32 {
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
   const client = clientOf(row, isInbound);
-  let ofClient = isSameAddress(client, clientOf(STATE_CONNECTION_KEY, isKeyInbound)) as u32;
-  let ofLocalEnd = (isKeyInbound == isInbound && isSameAddress(row, STATE_CONNECTION_KEY)) as u32;
+  let ofClient = isSameAddress(client, clientOf(key, isKeyInbound)) as u32;
+  let ofLocalEnd = (isKeyInbound == isInbound && isSameAddress(row, key)) as u32;
   for (let other = start; other < end; other += CONNECTION_ROW_SIZE) {
     const isOtherInbound = policyConnectionHas(other, CONNECTION_INBOUND);
     if (isSameAddress(client, clientOf(other, isOtherInbound))) ofClient++;

@@ -42,7 +42,7 @@ import {
   READ_TRACKING,
   Tuple,
 } from '../parse/packet';
-import { mayHavePortRow, setKey } from '../policy/rows';
+import { keyOf, mayHavePortRow } from '../policy/rows';
 import { isKept } from '../policy/running';
 import { draftAddMark, draftClearMarks } from './draft';
 
@@ -71,9 +71,9 @@ function scopeOfPolicy(packet: Packet, action: Action): u32 {
 function scopeOfRow(row: usize, port: u32, packet: Packet, isIncoming: bool): u32 {
   if (!row || !policyConnectionHas(row, CONNECTION_OPENED)) return SCOPE_EXACT;
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
-  setKey(port, packet.tuple, isIncoming);
+  const key = keyOf(port, packet.tuple, isIncoming);
   // A port entry for a kept connection would let new connections pass.
-  if (!mayHavePortRow(port, isInbound) || isKept(row, port)) return SCOPE_EXACT;
+  if (!mayHavePortRow(key, port, isInbound) || isKept(row, key, port)) return SCOPE_EXACT;
   if (isInbound == isIncoming) return SCOPE_REQUEST;
   // The core must see the first reply that is no reset, because that reply makes the row last.
   return policyConnectionHas(row, CONNECTION_ANSWERED) ? SCOPE_REPLY : SCOPE_EXACT;

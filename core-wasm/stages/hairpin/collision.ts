@@ -78,7 +78,7 @@ export function collides(packet: Packet, row: usize, way: u32, client: u32): boo
 /** True if the lookup key is a UDP connection in which the client sends without the host link. */
 function policyHasDirectUdp(client: u32): bool {
   if (connectionProtocol(STATE_CONNECTION_KEY) != PROTOCOL_UDP || !portHasPolicy(client)) return false;
-  const row = policyConnectionFind(policyEndpoint(client));
+  const row = policyConnectionFind(STATE_CONNECTION_KEY, policyEndpoint(client));
   if (!row) return false;
   return policyConnectionHas(row, CONNECTION_INBOUND) || !policyConnectionHas(row, CONNECTION_ROUTED);
 }

@@ -208,21 +208,24 @@ export function fragmentHash(packet: Packet, tuple: Tuple, scope: u32): u64 {
   return inLane(hashMore(both, ((id as u64) << 32) | scope), LANE_PATH);
 }
 
-/**
- * Sets the key for the next connection table lookup, with the tuple's source as the connection's local end.
- */
-export function keyBySource(network: u32, t: Tuple): void {
+/** Like `connectionKey`, with the tuple's source as the connection's local end. */
+export function keyBySource(network: u32, t: Tuple): usize {
   const vni = networkVni(network);
-  connectionKey(vni, t.protocol, t.ports, t.sourceHigh, t.sourceLow, t.destinationHigh, t.destinationLow);
+  return connectionKey(
+    vni,
+    t.protocol,
+    t.ports,
+    t.sourceHigh,
+    t.sourceLow,
+    t.destinationHigh,
+    t.destinationLow,
+  );
 }
 
-/**
- * Sets the key for the next connection table lookup, with the tuple's destination as the connection's local
- * end.
- */
-export function keyByDestination(network: u32, t: Tuple): void {
+/** Like `connectionKey`, with the tuple's destination as the connection's local end. */
+export function keyByDestination(network: u32, t: Tuple): usize {
   const ports = rotl<u32>(t.ports, 16);
-  connectionKey(
+  return connectionKey(
     networkVni(network),
     t.protocol,
     ports,

@@ -7,7 +7,6 @@
  * established only if both ends have.
  */
 import { nowSeconds } from '../../memory/config';
-import { STATE_CONNECTION_KEY } from '../../memory/layout';
 import { CAUSE_NO_RULE, CAUSE_OLD_HOST, causeOf } from '../../rings/verdict';
 import { connectionAge, connectionKey } from '../../tables/connection';
 import { CONNECTION_ANSWERED, CONNECTION_REMOTE } from '../../tables/connection-state';
@@ -18,7 +17,7 @@ import {
   policyConnectionOutcome,
 } from '../../tables/policy-connection';
 import { REPORT_ACTIVE, addToSums, draftVerdict, fieldsOf } from '../../tables/verdict-sums';
-import { ORIGIN_UNKNOWN, refusal } from './rules';
+import { ORIGIN_UNKNOWN, outcomeIn, refusal } from './rules';
 import { judgeRow } from './running';
 
 export const SENT_BY_CLIENT: u32 = 1;
@@ -29,21 +28,21 @@ const PERIOD_SECONDS: u32 = 60;
 /** With two unspecified addresses, this reserved IP protocol number stands for an opaque frame. */
 const PROTOCOL_OPAQUE: u32 = 255;
 
-/** Reports the connection in the lookup key. `senders` has SENT_BY_ constants. */
-export function reportActivity(port: u32, isInbound: bool, outcome: u32, senders: u32): void {
-  const draft = draftVerdict(STATE_CONNECTION_KEY, port, isInbound, outcome, REPORT_ACTIVE, 0);
+/** Reports the key's connection. `senders` has SENT_BY_ constants. */
+export function reportActivity(key: usize, port: u32, isInbound: bool, outcome: u32, senders: u32): void {
+  const draft = draftVerdict(key, port, isInbound, outcome, REPORT_ACTIVE, 0);
   fieldsOf(draft).count = senders & SENT_BY_CLIENT;
   fieldsOf(draft).answers = (senders & SENT_BY_SERVER) >> 1;
   addToSums(draft);
 }
 
 /** Like `reportActivity`, for the connection's row. */
-export function reportRow(row: usize, port: u32, outcome: u32): void {
+export function reportRow(row: usize, key: usize, port: u32, outcome: u32): void {
   // A reset answers a connection too, but the row then still awaits its answer.
   const hasReply =
     policyConnectionHas(row, CONNECTION_ANSWERED) && !policyConnectionHas(row, CONNECTION_AWAITS_ANSWER);
   const senders = SENT_BY_CLIENT | (hasReply ? SENT_BY_SERVER : 0);
-  reportActivity(port, policyConnectionHas(row, CONNECTION_INBOUND), outcome, senders);
+  reportActivity(key, port, policyConnectionHas(row, CONNECTION_INBOUND), outcome, senders);
 }
 
 /**
@@ -55,14 +54,14 @@ export function isReportDue(row: usize): bool {
   return (((nowSeconds() + shift) % PERIOD_SECONDS) as i32) < connectionAge(row);
 }
 
-/** Reports the row of the lookup key. Its own outcome may be older than the rules that allow more. */
-export function reportPeriodically(row: usize, port: u32): void {
+/** Reports the key's row. Its own outcome may be older than the rules that allow more. */
+export function reportPeriodically(row: usize, key: usize, port: u32): void {
   let outcome = policyConnectionOutcome(row);
-  if (causeOf(outcome) != CAUSE_OLD_HOST) outcome = judgeRow(row, port, ORIGIN_UNKNOWN);
-  reportRow(row, port, outcome);
+  if (causeOf(outcome) != CAUSE_OLD_HOST) outcome = outcomeIn(judgeRow(row, key, port, ORIGIN_UNKNOWN));
+  reportRow(row, key, port, outcome);
 }
 
 export function reportOpaque(port: u32, isIncoming: bool): void {
-  connectionKey(0, PROTOCOL_OPAQUE, 0, 0, 0, 0, 0);
-  reportActivity(port, isIncoming, refusal(port, CAUSE_NO_RULE), SENT_BY_CLIENT);
+  const key = connectionKey(0, PROTOCOL_OPAQUE, 0, 0, 0, 0, 0);
+  reportActivity(key, port, isIncoming, refusal(port, CAUSE_NO_RULE), SENT_BY_CLIENT);
 }

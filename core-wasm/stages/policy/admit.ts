@@ -78,8 +78,8 @@ import {
 import { KIND_CONNECTION, KIND_ERROR, KIND_LATER_FRAGMENT, KIND_OPAQUE, Subject } from './classify';
 import { reportFirstPacket } from './hold';
 import { goesToServerPort, seemsFromServer } from './mid-stream';
-import { checkRow, currentPermit, dropReason, findPortRow, reasonFor, setKey } from './rows';
-import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge } from './rules';
+import { checkRow, dropReason, findPortRow, keyOf, permitFor, reasonFor } from './rows';
+import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge, outcomeIn } from './rules';
 import { hairpinState } from './running';
 
 export function admit(packet: Packet, action: Action, subject: Subject, port: u32, isIncoming: bool): u32 {
@@ -120,18 +120,18 @@ function fragmentKey(subject: Subject, port: u32, isIncoming: bool): u64 {
  * answers it.
  */
 function quotesConnection(subject: Subject, port: u32, isIncoming: bool): bool {
-  setKey(port, subject.quote, !isIncoming);
-  let row = policyConnectionFind(policyEndpoint(port));
-  if (!row) row = findPortRow(port);
-  return row != 0 && !checkRow(row, port, ORIGIN_UNKNOWN);
+  const key = keyOf(port, subject.quote, !isIncoming);
+  let row = policyConnectionFind(key, policyEndpoint(port));
+  if (!row) row = findPortRow(key, port);
+  return row != 0 && !checkRow(row, key, port, ORIGIN_UNKNOWN);
 }
 
 /** Errors and TCP segments in mid-stream start nothing, so they are not reported. */
 function admitByRules(subject: Subject, port: u32, isIncoming: bool, origin: u32): u32 {
-  setKey(port, subject.tuple, isIncoming);
-  const outcome = judge(port, isIncoming, origin);
+  const key = keyOf(port, subject.tuple, isIncoming);
+  const outcome = outcomeIn(judge(key, port, isIncoming, origin));
   if (subject.kind != KIND_ERROR && !isMidStream(subject))
-    reportVerdict(port, REPORT_NEW, isIncoming, outcome, 0);
+    reportVerdict(key, port, REPORT_NEW, isIncoming, outcome, 0);
   return reasonFor(outcome, port, isIncoming);
 }
 
@@ -145,67 +145,71 @@ function isMidStream(subject: Subject): bool {
 }
 
 function admitToConnection(action: Action, subject: Subject, port: u32, isIncoming: bool, origin: u32): u32 {
-  setKey(port, subject.tuple, isIncoming);
-  const row = inline.always(policyConnectionFind(policyEndpoint(port)));
+  const key = keyOf(port, subject.tuple, isIncoming);
+  const row = inline.always(policyConnectionFind(key, policyEndpoint(port)));
   if (row && inline.always(reopens(subject, row, isIncoming)))
-    return admitUnknown(action, subject, port, isIncoming, origin, row);
+    return admitUnknown(action, subject, key, port, isIncoming, origin, row);
   const reason = row
-    ? inline.always(admitByRow(action, subject, row, port, isIncoming, origin))
+    ? inline.always(admitByRow(action, subject, row, key, port, isIncoming, origin))
     : REASON_NONE;
   if (row && !reason) return REASON_NONE;
-  const portRow: usize = subject.isOpening ? 0 : findPortRow(port);
+  const portRow: usize = subject.isOpening ? 0 : findPortRow(key, port);
   // Each DNS query is a new connection.
   if (portRow && (connectionIsTcp(portRow) || policyConnectionHas(portRow, CONNECTION_INBOUND) != isIncoming))
-    return admitByRow(action, subject, portRow, port, isIncoming, origin);
+    return admitByRow(action, subject, portRow, key, port, isIncoming, origin);
   if (row && !policyConnectionHas(row, CONNECTION_GUESSED)) return reason;
   // The present rules may show that the connection has the other direction.
   if (row) connectionForget(row);
-  return admitUnknown(action, subject, port, isIncoming, origin, 0);
+  return admitUnknown(action, subject, key, port, isIncoming, origin, 0);
 }
 
 function admitByRow(
   action: Action,
   subject: Subject,
   row: usize,
+  key: usize,
   port: u32,
   isIncoming: bool,
   origin: u32,
 ): u32 {
   const isFromClient = policyConnectionHas(row, CONNECTION_INBOUND) == isIncoming;
-  const reason = inline.always(checkRow(row, port, isFromClient ? origin : ORIGIN_UNKNOWN));
-  return reason ? reason : inline.always(track(action, subject, row, port, isIncoming));
+  const reason = inline.always(checkRow(row, key, port, isFromClient ? origin : ORIGIN_UNKNOWN));
+  return reason ? reason : inline.always(track(action, subject, row, key, port, isIncoming));
 }
 
 /** Judges a packet whose connection has no row. `row` is that of an earlier one with the same ends, or 0. */
 function admitUnknown(
   action: Action,
   subject: Subject,
+  key: usize,
   port: u32,
   isIncoming: bool,
   origin: u32,
   row: usize,
 ): u32 {
   const flags = subject.tcpFlags;
-  if ((flags & (TCP_SYN | TCP_ACK)) == TCP_ACK && seemsFromServer(port, isIncoming, origin)) {
+  if ((flags & (TCP_SYN | TCP_ACK)) == TCP_ACK && seemsFromServer(key, port, isIncoming, origin)) {
     action.extras |= EXTRA_PROVISIONAL;
-    return admitFromServer(port, !isIncoming, flags);
+    return admitFromServer(key, port, !isIncoming, flags);
   }
-  let outcome = judge(port, isIncoming, origin);
-  let state = isIncoming ? CONNECTION_INBOUND : hairpinState(port);
+  let judgement = judge(key, port, isIncoming, origin);
+  let outcome = outcomeIn(judgement);
+  let state = isIncoming ? CONNECTION_INBOUND : hairpinState(key, port, judgement);
   if (!isMidStream(subject)) {
     state |= CONNECTION_OPENED | CONNECTION_AWAITS_ANSWER;
-    if (reportFirstPacket(action, port, isIncoming, outcome) && !policyDrops(port))
+    if (reportFirstPacket(action, key, port, isIncoming, outcome) && !policyDrops(port))
       return REASON_POLICY_PENDING;
   } else if (!(flags & TCP_SYN)) {
-    if (causeOf(outcome) != CAUSE_RULE && !goesToServerPort(isIncoming)) state |= CONNECTION_GUESSED;
+    if (causeOf(outcome) != CAUSE_RULE && !goesToServerPort(key, isIncoming)) state |= CONNECTION_GUESSED;
     if (flags & TCP_ACK && !(flags & TCP_RST)) {
       state |= CONNECTION_AWAITS_ANSWER;
-      reportActivity(port, isIncoming, outcome, SENT_BY_CLIENT);
+      reportActivity(key, port, isIncoming, outcome, SENT_BY_CLIENT);
     }
   } else if (verdictOf(outcome) != VERDICT_DENIED && !(flags & TCP_RST)) {
     // A SYN-ACK must be allowed in both directions. If it is dropped, the client repeats its SYN.
     state = isIncoming ? 0 : CONNECTION_INBOUND;
-    outcome = judge(port, !isIncoming, ORIGIN_UNKNOWN);
+    judgement = judge(key, port, !isIncoming, ORIGIN_UNKNOWN);
+    outcome = outcomeIn(judgement);
   }
   const reason = reasonFor(outcome, port, (state & CONNECTION_INBOUND) != 0);
   if (reason) return reason;
@@ -213,17 +217,18 @@ function admitUnknown(
   if (!row || connectionIsClosed(row) || policyConnectionHas(row, CONNECTION_ROUTED))
     state |= CONNECTION_ROUTED;
   const needsRow = !isMidStream(subject) || !(isIcmp(subject) || flags & TCP_RST);
-  row = needsRow ? policyConnectionPut(row, policyEndpoint(port), outcome, currentPermit(port), state) : 0;
-  if (row) return track(action, subject, row, port, isIncoming);
+  const permit = permitFor(port, judgement);
+  row = needsRow ? policyConnectionPut(row, key, policyEndpoint(port), outcome, permit, state) : 0;
+  if (row) return track(action, subject, row, key, port, isIncoming);
   // The packet still passes, and only the rules can admit its reply.
   action.extras |= EXTRA_PROVISIONAL;
   return REASON_NONE;
 }
 
 /** Judges a segment in mid-stream that seems to be the server's. */
-function admitFromServer(port: u32, isInbound: bool, flags: u32): u32 {
-  const outcome = judge(port, isInbound, ORIGIN_UNKNOWN);
-  if (!(flags & TCP_RST)) reportActivity(port, isInbound, outcome, SENT_BY_SERVER);
+function admitFromServer(key: usize, port: u32, isInbound: bool, flags: u32): u32 {
+  const outcome = outcomeIn(judge(key, port, isInbound, ORIGIN_UNKNOWN));
+  if (!(flags & TCP_RST)) reportActivity(key, port, isInbound, outcome, SENT_BY_SERVER);
   return reasonFor(outcome, port, isInbound);
 }
 
@@ -246,7 +251,7 @@ function reopens(subject: Subject, row: usize, isIncoming: bool): bool {
  * Records an admitted packet in its row, and returns REASON_NONE. In these rows, CONNECTION_ANSWERED and
  * CONNECTION_CONTAINER_DONE refer to the server, on whichever side it is.
  */
-function track(action: Action, subject: Subject, row: usize, port: u32, isIncoming: bool): u32 {
+function track(action: Action, subject: Subject, row: usize, key: usize, port: u32, isIncoming: bool): u32 {
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
   const isReply = isInbound != isIncoming;
   const flags = subject.tcpFlags;
@@ -254,7 +259,7 @@ function track(action: Action, subject: Subject, row: usize, port: u32, isIncomi
   if (flags & TCP_SYN) state |= CONNECTION_HANDSHAKE;
   if (flags & (TCP_FIN | TCP_RST)) state |= isReply ? CONNECTION_CONTAINER_DONE : CONNECTION_CLIENT_DONE;
   if (flags & TCP_RST) state |= CONNECTION_RESET;
-  else if (isReply && inline.always(isAnswer(row, flags))) reportAnswer(row, port, isInbound);
+  else if (isReply && inline.always(isAnswer(row, flags))) reportAnswer(row, key, port, isInbound);
   else if (
     !isReply &&
     subject.isDirect &&
@@ -262,18 +267,18 @@ function track(action: Action, subject: Subject, row: usize, port: u32, isIncomi
   )
     policyConnectionSetDirect(row);
   if (inline.always(connectionIsIdle(row)) && !(flags & TCP_RST) && isReportDue(row))
-    reportPeriodically(row, port);
+    reportPeriodically(row, key, port);
   inline.always(connectionAdvance(row, state));
   if (isIncoming) action.receiverConnection = row;
   else action.senderConnection = row;
   return REASON_NONE;
 }
 
-function reportAnswer(row: usize, port: u32, isInbound: bool): void {
+function reportAnswer(row: usize, key: usize, port: u32, isInbound: bool): void {
   const outcome = policyConnectionOutcome(row);
   if (policyConnectionHas(row, CONNECTION_OPENED))
-    reportVerdict(port, REPORT_ANSWERED, isInbound, outcome, 0);
-  else reportActivity(port, isInbound, outcome, SENT_BY_CLIENT | SENT_BY_SERVER);
+    reportVerdict(key, port, REPORT_ANSWERED, isInbound, outcome, 0);
+  else reportActivity(key, port, isInbound, outcome, SENT_BY_CLIENT | SENT_BY_SERVER);
 }
 
 /** True for the first reply of a connection. A port row counts as its reply entry does. */

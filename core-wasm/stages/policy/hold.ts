@@ -6,8 +6,8 @@
  */
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import { GSO_NONE } from '../../formats/vnet';
-import { STATE_CONNECTION_KEY } from '../../memory/layout';
 import { VERDICT_DENIED, reportVerdict } from '../../rings/verdict';
+import { CONNECTION_REMOTE } from '../../tables/connection-state';
 import { HELD_FRAME_MAX, heldAdd, heldNextTicket } from '../../tables/held';
 import { policyDelayLeft } from '../../tables/policy';
 import { REPORT_NEW, verdictOf } from '../../tables/verdict-sums';
@@ -25,14 +25,20 @@ export function setRetriedAt(port: u32): void {
 }
 
 /**
- * Reports the connection in the lookup key, and returns true if the packet is held. A verdict above the rate
- * limit holds nothing, which bounds the copying.
+ * Reports the key's connection, and returns true if the packet is held. A verdict above the rate limit
+ * holds nothing, which bounds the copying.
  */
-export function reportFirstPacket(action: Action, port: u32, isIncoming: bool, outcome: u32): bool {
+export function reportFirstPacket(
+  action: Action,
+  key: usize,
+  port: u32,
+  isIncoming: bool,
+  outcome: u32,
+): bool {
   const lifeMs = verdictOf(outcome) == VERDICT_DENIED ? DENIED_MS : isIncoming ? 0 : delayOf(PACKET, port);
   const isHeld = lifeMs > 0 && mayHold(PACKET, action, port, isIncoming);
-  const isReported = reportVerdict(port, REPORT_NEW, isIncoming, outcome, isHeld ? heldNextTicket() : 0);
-  if (isHeld && isReported) hold(PACKET, port, lifeMs);
+  const isReported = reportVerdict(key, port, REPORT_NEW, isIncoming, outcome, isHeld ? heldNextTicket() : 0);
+  if (isHeld && isReported) hold(PACKET, key, port, lifeMs);
   return isHeld && isReported;
 }
 
@@ -46,10 +52,10 @@ function mayHold(packet: Packet, action: Action, port: u32, isIncoming: bool): b
   return packet.length <= HELD_FRAME_MAX && packet.gsoType == GSO_NONE && !packet.isFragment;
 }
 
-function hold(packet: Packet, port: u32, lifeMs: u32): void {
+function hold(packet: Packet, key: usize, port: u32, lifeMs: u32): void {
   const held = heldAdd(lifeMs);
-  held.remoteHigh = load<u64>(STATE_CONNECTION_KEY, 16);
-  held.remoteLow = load<u64>(STATE_CONNECTION_KEY, 24);
+  held.remoteHigh = load<u64>(key, CONNECTION_REMOTE);
+  held.remoteLow = load<u64>(key, CONNECTION_REMOTE + 8);
   held.deniedAt = port;
   held.length = packet.length;
   held.network = packet.network;

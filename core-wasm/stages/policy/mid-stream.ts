@@ -1,6 +1,6 @@
 /**
  * Guesses which end has opened a TCP connection that has no row, because it is older than the policy or was
- * evicted. The connection is in the connection table's lookup key. The first of these signs decides:
+ * evicted. The first of these signs decides:
  *
  *   a rule names the port of one end        that end is the server
  *   one port is more typical of a client    that end is the client
@@ -13,28 +13,32 @@
  */
 import { VERDICT_ALLOWED } from '../../rings/verdict';
 import { verdictOf } from '../../tables/verdict-sums';
-import { ORIGIN_UNKNOWN, judge, namesServerPort, serverPortOf } from './rules';
+import { ORIGIN_UNKNOWN, judge, namesServerPort, outcomeIn, serverPortOf } from './rules';
 
 /** The default of net.ipv4.ip_local_port_range. */
 const FIRST_EPHEMERAL_PORT: u32 = 32768;
 const LAST_EPHEMERAL_PORT: u32 = 60999;
 
 /** `isIncoming` is true if the port receives the segment. */
-export function seemsFromServer(port: u32, isIncoming: bool, origin: u32): bool {
-  const isSourceNamed = namesServerPort(port, !isIncoming);
-  if (isSourceNamed != namesServerPort(port, isIncoming)) return isSourceNamed;
-  const source = serverPortOf(!isIncoming);
-  const destination = serverPortOf(isIncoming);
+export function seemsFromServer(key: usize, port: u32, isIncoming: bool, origin: u32): bool {
+  const isSourceNamed = namesServerPort(key, port, !isIncoming);
+  if (isSourceNamed != namesServerPort(key, port, isIncoming)) return isSourceNamed;
+  const source = serverPortOf(key, !isIncoming);
+  const destination = serverPortOf(key, isIncoming);
   if (clientScore(source) != clientScore(destination)) return clientScore(source) < clientScore(destination);
-  if (verdictOf(judge(port, isIncoming, origin)) == VERDICT_ALLOWED) return false;
+  if (isAllowed(key, port, isIncoming, origin)) return false;
   // A client behind NAT may have any port, which is usually above the server's.
   const isPlausible = destination >= FIRST_EPHEMERAL_PORT || (!isIncoming && source < destination);
-  return isPlausible && verdictOf(judge(port, !isIncoming, ORIGIN_UNKNOWN)) == VERDICT_ALLOWED;
+  return isPlausible && isAllowed(key, port, !isIncoming, ORIGIN_UNKNOWN);
+}
+
+function isAllowed(key: usize, port: u32, isInbound: bool, origin: u32): bool {
+  return verdictOf(outcomeIn(judge(key, port, isInbound, origin))) == VERDICT_ALLOWED;
 }
 
 /** True if the ports confirm that the segment's sender is the client. */
-export function goesToServerPort(isIncoming: bool): bool {
-  return serverPortOf(isIncoming) < min(serverPortOf(!isIncoming), FIRST_EPHEMERAL_PORT);
+export function goesToServerPort(key: usize, isIncoming: bool): bool {
+  return serverPortOf(key, isIncoming) < min(serverPortOf(key, !isIncoming), FIRST_EPHEMERAL_PORT);
 }
 
 /** Linux gives even ports to `connect`, and odd ones to `bind`. Other systems use any high port. */

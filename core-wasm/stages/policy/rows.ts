@@ -7,7 +7,6 @@
  */
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import { PROTOCOL_UDP } from '../../formats/udp';
-import { STATE_CONNECTION_KEY } from '../../memory/layout';
 import {
   REASON_NONE,
   REASON_POLICY_IN,
@@ -26,7 +25,7 @@ import {
   policyConnectionUpdate,
   permitOf,
 } from '../../tables/policy-connection';
-import { connectionKeyOfPort, connectionKeyOfRow, connectionKeySetPorts } from '../../tables/connection';
+import { connectionKeyOfRow, connectionKeySetPorts, connectionKeyToPort } from '../../tables/connection';
 import { CONNECTION_PORTS_AT, connectionProtocol } from '../../tables/connection-state';
 import {
   POLICY_EGRESS,
@@ -42,14 +41,16 @@ import { REPORT_CHANGED, verdictOf } from '../../tables/verdict-sums';
 import { keyByDestination, keyBySource } from '../parse/tuple';
 import { Tuple } from '../parse/packet';
 import { reportRow } from './activity';
-import { ORIGIN_UNKNOWN, isRefusedHost, originFits, ownerOfLastJudgement, serverPortOf } from './rules';
+import { ORIGIN_UNKNOWN, isRefusedHost, originFits, outcomeIn, requiredOwnerIn, serverPortOf } from './rules';
 import { judgeRow } from './running';
 
 const DNS_PORT: u32 = 53;
 
-export function setKey(port: u32, tuple: Tuple, isIncoming: bool): void {
-  if (isIncoming) inline.always(keyByDestination(portNetwork(port), tuple));
-  else inline.always(keyBySource(portNetwork(port), tuple));
+/** Returns the lookup key of a packet's connection at a port. */
+export function keyOf(port: u32, tuple: Tuple, isIncoming: bool): usize {
+  return isIncoming
+    ? inline.always(keyByDestination(portNetwork(port), tuple))
+    : inline.always(keyBySource(portNetwork(port), tuple));
 }
 
 export function dropReason(port: u32, isInbound: bool): u32 {
@@ -62,15 +63,12 @@ export function reasonFor(outcome: u32, port: u32, isInbound: bool): u32 {
   return causeOf(outcome) == CAUSE_OLD_HOST ? REASON_POLICY_OLD_HOST : dropReason(port, isInbound);
 }
 
-export function currentPermit(port: u32): u64 {
-  return permitOf(policyGeneration(port), ownerOfLastJudgement());
+export function permitFor(port: u32, judgement: u64): u64 {
+  return permitOf(policyGeneration(port), requiredOwnerIn(judgement));
 }
 
-/**
- * Gives the verdict of the row that matches the lookup key. A denied row is judged for every packet, because
- * sets may grow.
- */
-export function checkRow(row: usize, port: u32, origin: u32): u32 {
+/** Gives the verdict of the key's row. A denied row is judged for every packet, because sets may grow. */
+export function checkRow(row: usize, key: usize, port: u32, origin: u32): u32 {
   const permit = policyConnectionPermit(row);
   const isCurrent = (permit as u32) == policyGeneration(port);
   if (
@@ -80,7 +78,8 @@ export function checkRow(row: usize, port: u32, origin: u32): u32 {
   )
     return REASON_NONE;
   const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
-  const outcome = judgeRow(row, port, origin);
+  const judgement = judgeRow(row, key, port, origin);
+  const outcome = outcomeIn(judgement);
   const reason = reasonFor(outcome, port, isInbound);
   // A packet with the connection's addresses from a wrong origin says nothing about the connection.
   if (isCurrent) return reason;
@@ -88,48 +87,47 @@ export function checkRow(row: usize, port: u32, origin: u32): u32 {
     verdictOf(outcome) != verdictOf(policyConnectionOutcome(row)) &&
     policyConnectionHas(row, CONNECTION_OPENED)
   )
-    reportVerdict(port, REPORT_CHANGED, isInbound, outcome, 0);
-  reportRow(row, port, outcome);
-  policyConnectionUpdate(row, outcome, reason ? 0 : currentPermit(port));
+    reportVerdict(key, port, REPORT_CHANGED, isInbound, outcome, 0);
+  reportRow(row, key, port, outcome);
+  policyConnectionUpdate(row, outcome, reason ? 0 : permitFor(port, judgement));
   return reason;
 }
 
 /**
- * True if the port may have a port row for the connection in the lookup key. UDP has no flag that tells a
- * reply from a new connection, so the server must be free to send to the client anyway.
+ * True if the port may have a port row for the key's connection. UDP has no flag that tells a reply
+ * from a new connection, so the server must be free to send to the client anyway.
  */
-export function mayHavePortRow(port: u32, isInbound: bool): bool {
-  const protocol = connectionProtocol(STATE_CONNECTION_KEY);
-  if (protocol == PROTOCOL_TCP) return serverPortOf(isInbound) != 0;
-  if (protocol != PROTOCOL_UDP || serverPortOf(isInbound) != DNS_PORT) return false;
+export function mayHavePortRow(key: usize, port: u32, isInbound: bool): bool {
+  const protocol = connectionProtocol(key);
+  if (protocol == PROTOCOL_TCP) return serverPortOf(key, isInbound) != 0;
+  if (protocol != PROTOCOL_UDP || serverPortOf(key, isInbound) != DNS_PORT) return false;
   const restrictions = isInbound ? POLICY_EGRESS : POLICY_INGRESS | POLICY_REFUSES_OLD_HOSTS;
-  return serverPortOf(!isInbound) != DNS_PORT && !policyHas(port, restrictions | POLICY_PENDING);
+  return serverPortOf(key, !isInbound) != DNS_PORT && !policyHas(port, restrictions | POLICY_PENDING);
 }
 
 /**
- * Returns a port row that covers the lookup key, or 0. Either end may be the server, and a row that admits
+ * Returns a port row that covers the key, or 0. Either end may be the server, and a row that admits
  * the packet ranks first, as its entry does in the kernel.
  */
-export function findPortRow(port: u32): usize {
-  const outbound = portRowOf(port, false);
-  if (outbound && !checkRow(outbound, port, ORIGIN_UNKNOWN)) return outbound;
-  const inbound = portRowOf(port, true);
+export function findPortRow(key: usize, port: u32): usize {
+  const outbound = portRowOf(key, port, false);
+  if (outbound && !checkRow(outbound, key, port, ORIGIN_UNKNOWN)) return outbound;
+  const inbound = portRowOf(key, port, true);
   return inbound ? inbound : outbound;
 }
 
-function portRowOf(port: u32, isInbound: bool): usize {
-  if (!mayHavePortRow(port, isInbound)) return 0;
-  const ports = load<u32>(STATE_CONNECTION_KEY, CONNECTION_PORTS_AT);
-  connectionKeyOfPort(isInbound);
-  const row = policyConnectionFind(policyEndpoint(port));
-  connectionKeySetPorts(ports);
+function portRowOf(key: usize, port: u32, isInbound: bool): usize {
+  if (!mayHavePortRow(key, port, isInbound)) return 0;
+  const ports = load<u32>(key, CONNECTION_PORTS_AT);
+  connectionKeyToPort(key, isInbound);
+  const row = policyConnectionFind(key, policyEndpoint(port));
+  connectionKeySetPorts(key, ports);
   return row;
 }
 
 /** A growing set allows an audited connection without a new generation. `row` may be 0. */
 export function reviewAudited(row: usize, port: u32, origin: u32): void {
   if (!row || verdictOf(policyConnectionOutcome(row)) != VERDICT_AUDITED) return;
-  connectionKeyOfRow(row);
-  const outcome = judgeRow(row, port, origin);
-  policyConnectionUpdate(row, outcome, currentPermit(port));
+  const judgement = judgeRow(row, connectionKeyOfRow(row), port, origin);
+  policyConnectionUpdate(row, outcomeIn(judgement), permitFor(port, judgement));
 }

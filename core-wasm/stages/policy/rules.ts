@@ -1,12 +1,11 @@
 /**
- * Judges the connection in the connection table's lookup key by the rules of a port. The key's local end is
- * the port's container.
+ * Judges a connection by the rules of a port. `key` is the connection's lookup key (tables/connection.ts),
+ * whose local end is the port's container.
  */
 import { word } from '../../formats/checksum';
 import { PROTOCOL_ICMP } from '../../formats/ipv4';
 import { NEXT_ICMPV6 } from '../../formats/ipv6';
 import { PROTOCOL_TCP } from '../../formats/tcp';
-import { STATE_CONNECTION_KEY } from '../../memory/layout';
 import {
   CAUSE_NO_RULE,
   CAUSE_OLD_HOST,
@@ -19,7 +18,7 @@ import {
   outcomeOf,
 } from '../../rings/verdict';
 import { OWNER_ANY, OWNER_NONE, OWNER_PEER, highMask, lowMask, setOwnerOf } from '../../tables/address-set';
-import { CONNECTION_KIND } from '../../tables/connection-state';
+import { CONNECTION_PORTS_AT, CONNECTION_REMOTE, connectionProtocol } from '../../tables/connection-state';
 import { isMapped } from '../../tables/neighbour';
 import {
   POLICY_AUDIT,
@@ -27,6 +26,7 @@ import {
   POLICY_INGRESS,
   POLICY_PENDING,
   POLICY_REFUSES_OLD_HOSTS,
+  RULE_HAIRPIN,
   RULE_HAS_SET,
   RULE_INGRESS,
   RULE_RUNNING,
@@ -43,18 +43,20 @@ import {
 export const ORIGIN_UNKNOWN: u32 = 0;
 export const ORIGIN_HOST_LINK: u32 = 1;
 
-/** The owner that the last judgement requires of the client's packets. */
-let requiredOwner: u32 = OWNER_ANY;
+/** In a judgement: the rule that matched has RULE_HAIRPIN. No outcome has this bit. */
+export const BY_HAIRPIN_RULE: u32 = 1 << 31;
 
-export function ownerOfLastJudgement(): u32 {
-  return requiredOwner;
+/** A judgement combines an outcome (rings/verdict.ts) and the origin that the client's packets must have. */
+export function judgementOf(outcome: u32, requiredOwner: u32): u64 {
+  return (outcome as u64) | ((requiredOwner as u64) << 32);
 }
 
-/** The flags of the rule that matched in the last judgement, or 0. */
-let matchedFlags: u32 = 0;
+export function outcomeIn(judgement: u64): u32 {
+  return (judgement as u32) & ~BY_HAIRPIN_RULE;
+}
 
-export function flagsOfLastJudgement(): u32 {
-  return matchedFlags;
+export function requiredOwnerIn(judgement: u64): u32 {
+  return (judgement >> 32) as u32;
 }
 
 export function originFits(origin: u32, owner: u32): bool {
@@ -65,39 +67,39 @@ export function isRefusedHost(port: u32, origin: u32): bool {
   return origin >= OWNER_PEER && policyHas(port, POLICY_REFUSES_OLD_HOSTS) && isOldHost(origin - OWNER_PEER);
 }
 
-/** Returns the outcome (rings/verdict.ts). `isInbound` is true if the other end is the client. */
-export function judge(port: u32, isInbound: bool, origin: u32): u32 {
-  requiredOwner = OWNER_ANY;
-  matchedFlags = 0;
-  if (policyHas(port, POLICY_PENDING)) return refusal(port, CAUSE_PENDING);
-  if (isRefusedHost(port, origin)) return refusal(port, CAUSE_OLD_HOST);
+/** Returns a judgement. `isInbound` is true if the other end is the client. */
+export function judge(key: usize, port: u32, isInbound: bool, origin: u32): u64 {
+  if (policyHas(port, POLICY_PENDING)) return judgementOf(refusal(port, CAUSE_PENDING), OWNER_ANY);
+  if (isRefusedHost(port, origin)) return judgementOf(refusal(port, CAUSE_OLD_HOST), OWNER_ANY);
   if (!policyHas(port, isInbound ? POLICY_INGRESS : POLICY_EGRESS))
-    return outcomeOf(VERDICT_ALLOWED, CAUSE_OPEN, 0);
-  let protocol: u32 = load<u8>(STATE_CONNECTION_KEY, CONNECTION_KIND + 3);
+    return judgementOf(outcomeOf(VERDICT_ALLOWED, CAUSE_OPEN, 0), OWNER_ANY);
+  let protocol = connectionProtocol(key);
   if (protocol == NEXT_ICMPV6) protocol = PROTOCOL_ICMP;
-  const serverPort = serverPortOf(isInbound);
+  const serverPort = serverPortOf(key, isInbound);
   for (let row = firstRule(port); row; row = changetype<RuleRow>(row).next) {
     const rule = changetype<RuleRow>(row);
     if (((rule.flags & RULE_INGRESS) != 0) != isInbound || rule.flags & RULE_RUNNING) continue;
     if (rule.protocol && rule.protocol != protocol) continue;
     if (serverPort < rule.firstPort || serverPort > rule.lastPort) continue;
-    const owner = ownerOfOtherEnd(rule);
+    const owner = ownerOfOtherEnd(key, rule);
     if (owner == OWNER_NONE || !originFits(origin, owner)) continue;
-    if (isInbound) requiredOwner = owner;
-    matchedFlags = rule.flags;
-    return outcomeOf(VERDICT_ALLOWED, CAUSE_RULE, rule.id);
+    const judgement = judgementOf(
+      outcomeOf(VERDICT_ALLOWED, CAUSE_RULE, rule.id),
+      isInbound ? owner : OWNER_ANY,
+    );
+    return rule.flags & RULE_HAIRPIN ? judgement | BY_HAIRPIN_RULE : judgement;
   }
-  return refusal(port, CAUSE_NO_RULE);
+  return judgementOf(refusal(port, CAUSE_NO_RULE), OWNER_ANY);
 }
 
 /** The TCP or UDP port of the local end if `isInbound`, and otherwise that of the other end. */
-export function serverPortOf(isInbound: bool): u32 {
-  return word(load<u16>(STATE_CONNECTION_KEY + (isInbound ? 32 : 34)));
+export function serverPortOf(key: usize, isInbound: bool): u32 {
+  return word(load<u16>(key + (isInbound ? 0 : 2), CONNECTION_PORTS_AT));
 }
 
 /** True if a rule of the direction is for exactly the server's TCP port, whichever peer it allows. */
-export function namesServerPort(port: u32, isInbound: bool): bool {
-  const serverPort = serverPortOf(isInbound);
+export function namesServerPort(key: usize, port: u32, isInbound: bool): bool {
+  const serverPort = serverPortOf(key, isInbound);
   for (let row = firstRule(port); row; row = changetype<RuleRow>(row).next) {
     const rule = changetype<RuleRow>(row);
     if (((rule.flags & RULE_INGRESS) != 0) != isInbound || rule.protocol != PROTOCOL_TCP) continue;
@@ -106,9 +108,9 @@ export function namesServerPort(port: u32, isInbound: bool): bool {
   return false;
 }
 
-export function ownerOfOtherEnd(rule: RuleRow): u32 {
-  const high = load<u64>(STATE_CONNECTION_KEY, 16);
-  const low = load<u64>(STATE_CONNECTION_KEY, 24);
+export function ownerOfOtherEnd(key: usize, rule: RuleRow): u32 {
+  const high = load<u64>(key, CONNECTION_REMOTE);
+  const low = load<u64>(key, CONNECTION_REMOTE + 8);
   if (rule.flags & RULE_HAS_SET) return setOwnerOf(rule.peer, high, low);
   const differs =
     ((high ^ rule.prefixHigh) & highMask(rule.peer)) | ((low ^ rule.prefixLow) & lowMask(rule.peer));
