@@ -117,6 +117,15 @@ export class ClusterView {
     );
   }
 
+  /**
+   * The member that has taken the name of a revoked key. Of two admitted keys with one name the older wins,
+   * so undoing the revocation would exclude that member.
+   */
+  successorOf({ name, keyHex }: Host): Host | undefined {
+    const member = this.members.get(this.membership.vouched.get(keyHex)?.name ?? name);
+    return member?.keyHex === keyHex ? undefined : member;
+  }
+
   dropped(): AdmittedHost[] {
     const hosts = Array.from(this.membership.origins.keys(), (keyHex) => ({
       name: this.nameOf(keyHex),

@@ -46,8 +46,10 @@ export function settle(now: number, deps: EnrolmentDeps, roster: Roster, differe
         );
         continue;
       }
+      // An undoing comes too late if the name has a new owner, so this host confirms the removal instead.
+      const isUndone = action === 'restore' && roster.view.successorOf({ name, keyHex }) === undefined;
       // Once its signer is gone, a revocation counts as a removal. Only a running host gets another day.
-      const isRemoval = action !== 'restore' && !isRunning(deps, roster, keyHex);
+      const isRemoval = !isUndone && !isRunning(deps, roster, keyHex);
       roster.revoke(now, { action: isRemoval ? 'forget' : action, name, keyHex }, false);
     }
   } catch (error) {

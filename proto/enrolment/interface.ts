@@ -344,6 +344,7 @@ export class EnrolmentError extends Error {
     | 'own-role'
     | 'demoted'
     | 'holds-token'
+    | 'name-taken'
     | 'older-members'
     | 'not-permanent'
     | 'no-such-host'

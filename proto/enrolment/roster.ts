@@ -237,6 +237,12 @@ export class Roster {
     this.checkAdmin();
     if (canonicalHex(content.keyHex) === canonicalHex(this.self.keyHex))
       throw new EnrolmentError('bad-request', 'a host cannot revoke itself');
+    const taken = content.action === 'restore' ? this.#view.successorOf(content)?.name : undefined;
+    if (taken !== undefined)
+      throw new EnrolmentError(
+        'name-taken',
+        `cannot undo the revocation of "${content.name}": another member is now named "${taken}", and would be excluded`,
+      );
     if (state.revocations.fitting([content]).length === 0)
       throw new EnrolmentError('full', `cannot revoke "${content.name}": the revocation table is full`);
     const { admissions } = this.#ledger;

@@ -8,8 +8,8 @@ import { Homes } from './homes.ts';
 const EPHEMERAL = { isReusable: true, isEphemeral: true, ttlMs: Infinity };
 
 class Cluster extends ClosedCluster {
-  override add(name: string): ClosedHost {
-    return super.add(name, { identity: cheapIdentity(name) });
+  override add(name: string, options = { identity: cheapIdentity(name) }): ClosedHost {
+    return super.add(name, options);
   }
 
   member(name: string, token: string): ClosedHost {
@@ -117,6 +117,26 @@ for (const action of ['revoke', 'restore'] as const) {
     t.same(b.saved!.revocations.toSorted(), c.saved!.revocations.toSorted());
   });
 }
+
+void t.test('a missed undoing does not exclude the host that has taken the name since', async (t) => {
+  const cluster = new Cluster();
+  const [b, c, x, signer] = cluster.chain('b', 'c', 'x', 'signer');
+  x.node.crash();
+  b.revoke(x, 'forget');
+  cluster.sim.run(40_000);
+  cluster.partition([c], [b, signer]);
+  signer.node.wallOffsetMs = 3_600_000;
+  signer.revoke(x, 'restore');
+  cluster.sim.run(40_000);
+  signer.node.crash();
+  c.revoke(signer);
+  const successor = cluster.add('x', { identity: cheapIdentity('x again') });
+  cluster.partition([c, successor], [b]);
+  t.equal(cluster.join(successor, c.invite().token), 'joined');
+  cluster.sim.network.heal();
+  t.ok(cluster.together([b, c, successor], 70_000));
+  for (const { enrolment } of [b, c]) t.equal(enrolment.members().get('x')?.keyHex, successor.keyHex);
+});
 
 void t.test('the removal of an ephemeral host counts although its keeper was removed before', async (t) => {
   const cluster = new Cluster();

@@ -186,6 +186,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       1,
       'Start these hosts with overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
     ],
+    'name-taken': ['OVL_REVOCATION_REFUSED', 1, 'Rename or remove that member first.'],
     'not-permanent': ['OVL_NOT_PERMANENT', 4, `Run this on a permanent host. ${NO_PERMANENT_HOST}`],
     'no-such-host': ['OVL_IDENTITY_NOT_FOUND', 5, 'List the members with "overlayd identities ls".'],
     'no-such-invitation': ['OVL_INVITATION_NOT_FOUND', 5, 'List the invitations with "overlayd invite ls".'],

@@ -174,7 +174,8 @@ export class IdentityControl {
         exitCode: 2,
       });
     }
-    if (undo) return this.#restore(this.#keyOf(node, fingerprint, ({ state }) => state === 'revoked'));
+    const isRevoked = ({ state }: Identity): boolean => state === 'revoked';
+    if (undo) return this.#publish('restore', this.#keyOf(node, fingerprint, isRevoked));
     // A host that was excluded from a closed cluster, or has dropped out of it, has a known key that is not
     // accepted.
     const hasMember = this.#options.enrolment.members().has(node);
@@ -248,24 +249,6 @@ export class IdentityControl {
     );
   }
 
-  /** Of two admitted keys with one name the older wins, so a restored key would exclude its successor. */
-  #restore(host: Identity): RevokeResult {
-    const members = this.#options.enrolment.members();
-    const keyHex = hexOf(host);
-    const taken = this.list().find(
-      ({ name, key, known }) =>
-        key === host.key && known !== 'seen' && (members.get(name)?.keyHex ?? keyHex) !== keyHex,
-    );
-    if (taken === undefined) return this.#publish('restore', host);
-    throw new OverlaydError(
-      'OVL_REVOCATION_REFUSED',
-      `cannot undo the revocation of "${host.name}": another member is now named "${taken.name}", and would be excluded`,
-      {
-        hint: `Rename or remove that member, and run "overlayd revoke --undo ${host.name} --fingerprint ${host.fingerprint}".`,
-      },
-    );
-  }
-
   #publish(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
     const { state, swim, enrolment, renewGossipKey } = this.#options;
     const keyHex = hexOf({ key });
@@ -323,10 +306,11 @@ export class IdentityControl {
       return enrolment.revoke(monotonicMs(), content, andInvited);
     } catch (cause) {
       if (!(cause instanceof EnrolmentError)) throw cause;
-      throw new OverlaydError('OVL_REVOCATION_REFUSED', cause.message, {
-        hint: '"overlayd identities ls" lists the members, and who invited them.',
-        cause,
-      });
+      const hint =
+        cause.code === 'name-taken'
+          ? `Rename or remove that member, and run "overlayd revoke --undo ${content.name} --fingerprint ${identityFingerprint(content.keyHex)}".`
+          : '"overlayd identities ls" lists the members, and who invited them.';
+      throw new OverlaydError('OVL_REVOCATION_REFUSED', cause.message, { hint, cause });
     }
   }
 
