@@ -2,6 +2,7 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
@@ -12,6 +13,7 @@ import { Operator, membersOn } from './operator.ts';
 import type { Access } from './operator.ts';
 import { join } from './steps.ts';
 
+const REJECTED = /rejecting b, whose key differs/;
 const RENAMED = { code: 'OVL_HOST_RENAMED', message: '"b2"' };
 
 /** Three hosts, of which b has a container. */
@@ -92,6 +94,19 @@ await t.test('in an open cluster, a former name is reserved until its key is for
   await user.ask(a, identityApi.forget, { name: 'b2' });
   await user.restart(second);
   test.equal(identitiesOn(a), 'a pinned,b pinned,b2 revoked,c pinned');
+});
+
+await t.test('a host that has left and joined again is not blamed for a second key', async (test) => {
+  const { user, a, b } = await cluster(test, 'open');
+  await user.ask(b, gossipApi.leave);
+  await user.wait(10);
+  const second = await user.add('b', a);
+  test.match(await user.doctor(a), REJECTED);
+  second.kill();
+  await user.wait(90);
+  await user.ask(b, gossipApi.join, { addresses: [a.ip] });
+  await user.wait(30);
+  test.notMatch(await user.doctor(a), REJECTED);
 });
 
 await t.test('a reused name means the new host, which no undone revocation excludes', async (test) => {

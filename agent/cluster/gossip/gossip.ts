@@ -11,7 +11,7 @@ import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Notices } from '../../platform/base/notices.ts';
-import { AwaitedSignal, Signal, polled, watchBatched } from '../../platform/base/signal.ts';
+import { AwaitedSignal, Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../../platform/config/address.ts';
 import { movedAddress } from '../../platform/config/node-defaults.ts';
@@ -140,10 +140,13 @@ export class Gossip implements Feature {
       // A correction of the date has brought hidden entries back.
       if (known.hosts.length > before && this.isAlone()) joinKnown();
     };
-    this.#unwatch = watchBatched([this.changed.members], note, {
-      seconds: NOTE_SECONDS,
-      isPending: () => known.hasHidden,
-    });
+    // The signature of a changed address covers the epoch, so such a host keeps the one that it has signed.
+    const announceEpoch = (): void =>
+      this.#announce(({ relocation }) => (relocation === undefined ? { epoch: state.epoch } : {}));
+    this.#unwatch = unwatchAll(
+      watchBatched([this.changed.members], note, { seconds: NOTE_SECONDS, isPending: () => known.hasHidden }),
+      polled(() => state.epoch).watch(announceEpoch),
+    );
     joinKnown();
   }
 
