@@ -30,10 +30,17 @@ export class SourcePortSearch {
   /** The peers that answer only on their uplink. */
   #silent = new Map<string, SilentPeer>();
   #port: SourcePort = 'data';
+  #ip: string | undefined;
 
   /** Several ports have not helped. */
   get isProlonged(): boolean {
     return this.#silent.size > 0 && [...this.#silent.values()].every(({ tries }) => tries > FEW_TRIES);
+  }
+
+  /** Call before `tick`. At a new address, the host sends from its data port again. */
+  noteAddress(ip: string): void {
+    if (ip !== this.#ip) this.#port = 'data';
+    this.#ip = ip;
   }
 
   /**

@@ -135,6 +135,7 @@ export class HomeRouter implements Feature {
     const { cluster, gossip, links, dataplane, running, log } = this.#parts;
     const hasUplink = (name: string): boolean =>
       cluster.node.uplinks().some(({ host, isOpen }) => isOpen && host === name);
+    this.#search.noteAddress(running.now.dataPathAddr);
     const choice = isStandIn(gossip.swim.self.addr.ip)
       ? this.#search.tick(links.keptMappings(), hasUplink)
       : this.#search.reset();

@@ -51,3 +51,13 @@ void t.test('a host that becomes reachable returns to the data port', async (t) 
   changesWith([badMapping], true, search);
   t.same([search.reset(), search.reset()], ['data', undefined]);
 });
+
+void t.test('at a new address, the search starts from the data port', async (t) => {
+  const search = new SourcePortSearch();
+  for (const ip of ['192.168.0.2', '192.168.1.2']) {
+    search.noteAddress(ip);
+    t.same(changesWith([badMapping], true, search), ['10 alternate']);
+  }
+  search.noteAddress('192.168.1.2');
+  t.equal(search.reset(), 'data', 'the same address keeps the other port');
+});
