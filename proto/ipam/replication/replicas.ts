@@ -120,9 +120,7 @@ export function takeOverAllocation(
     (backupHost) => backupHost.incarnation !== incarnation,
   );
   const isBackupHostOfOurs = backupHosts.length < state.allocation.backupHosts.length;
-  // An unbound root may drop its backup host. It must still be able to if that host died during a change.
-  const mayDrop = state.lease.wasUnbound || state.canKeep(backupHosts);
-  if (isBackupHostOfOurs && !isOurRoot && !mayDrop) return;
+  if (isBackupHostOfOurs && !isOurRoot && !state.mayDropTo(backupHosts)) return;
   const transfers = state.allocation.transfers.filter(
     (transfer) => !(transfer.isFirst && transfer.incarnation === incarnation),
   );

@@ -392,13 +392,19 @@ export class PoolState {
 
   /**
    * Whether `next` may replace our backup hosts. One backup host that all versions of our record name must
-   * remain, because a takeover based on any of these versions then needs its consent. The exception is a
-   * single, settled backup host, which may be removed without a replacement.
+   * remain, because a takeover based on any of these versions then needs its consent.
    */
-  canKeep(next: readonly BackupHost[]): boolean {
-    const { backupHosts } = this.allocation;
-    if (backupHosts.length === 0 || this.#kept(next).length > 0) return true;
-    return next.length === 0 && this.isSettled && backupHosts.length === 1;
+  #mayChangeTo(next: readonly BackupHost[]): boolean {
+    return this.allocation.backupHosts.length === 0 || this.#kept(next).length > 0;
+  }
+
+  /**
+   * Whether one of our backup hosts may go, so that only `rest` remains. A single, settled one needs no
+   * replacement. An unbound root may always drop one, because that host may have died during a change.
+   */
+  mayDropTo(rest: readonly BackupHost[]): boolean {
+    const isOnlyOne = this.isSettled && this.allocation.backupHosts.length === 1;
+    return isOnlyOne || this.lease.wasUnbound || this.#mayChangeTo(rest);
   }
 
   #kept(next: readonly BackupHost[]): BackupHost[] {
@@ -408,7 +414,7 @@ export class PoolState {
   }
 
   changeBackupHosts(now: number, next: readonly BackupHost[]): void {
-    if (!this.canKeep(next)) return;
+    if (!this.#mayChangeTo(next)) return;
     const kept = this.#kept(next);
     // A host that had no backup host retains none. Nobody can take it over yet, so it need not wait for them.
     const retained = kept.length > 0 || this.allocation.backupHosts.length === 0 ? kept : next;
