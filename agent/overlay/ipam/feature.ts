@@ -63,7 +63,7 @@ export class AddressesFeature implements Feature {
           definitions.configured().some(({ owner, value }) => owner === host && value.name === name)),
       checkDefined(id) {
         const { made, definers } = definitions.known(id);
-        const isKnown = state.administrators().length > 0 && state.hasAllRecordsIn(0);
+        const isKnown = state.hasRecordsOfAdministrators();
         if (isKnown && made === undefined && definers.every((host) => host === config.nodeName))
           definitions.role.checkCreate(definitions.find(id)!);
       },

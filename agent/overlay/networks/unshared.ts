@@ -3,7 +3,7 @@
  * only workers, or are this host's own from before its demotion. A worker announces none of them, so they
  * never spread, and no administrator can withdraw them.
  */
-import type { StateNode } from '../../../proto/state/interface.ts';
+import type { State } from '../../../proto/state/replica/state.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -14,7 +14,7 @@ import type { OwnRole } from './own-role.ts';
 export interface UnsharedOptions {
   readonly self: string;
   readonly role: Pick<OwnRole, 'isWorker' | 'networks'>;
-  readonly state: Pick<StateNode, 'rights' | 'administrators'> & { hasAllRecordsIn(scope: number): boolean };
+  readonly state: Pick<State, 'rights' | 'administrators' | 'hasRecordsOfAdministrators'>;
   /** Describes each record that this host has, and that no administrator announces. */
   readonly find: () => readonly string[];
 }
@@ -57,8 +57,7 @@ export class UnsharedRecords implements Feature {
 
   #check(): void {
     const { role, state, find } = this.#options;
-    const canTell = role.isWorker && state.administrators().length > 0 && state.hasAllRecordsIn(0);
-    const found = canTell ? find() : [];
+    const found = role.isWorker && state.hasRecordsOfAdministrators() ? find() : [];
     this.#sinceMs = new Map(found.map((what) => [what, this.#sinceMs.get(what) ?? monotonicMs()]));
   }
 }

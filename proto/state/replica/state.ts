@@ -537,6 +537,11 @@ export class State implements StateNode {
     return this.interested(scope).every((owner) => owner === this.#node || this.hasRecordsOf(scope, owner));
   }
 
+  /** Whether this host would know any cluster-wide record that an administrator announces. */
+  hasRecordsOfAdministrators(): boolean {
+    return this.administrators().length > 0 && this.hasAllRecordsIn(0);
+  }
+
   root(scope: number): bigint {
     return this.#parts.store.root(scope);
   }
