@@ -9,13 +9,14 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { stateDirectoryError, syncDirectory } from '../../platform/store/disk.ts';
+import { CLUSTER_RING_FILE } from '../keyring/cluster-ring-file.ts';
 
 const FILES = [
   'identity',
   'identities.json',
   'revocations.json',
   'keyring.json',
-  'cluster-keys.json',
+  CLUSTER_RING_FILE.name,
   'roster.json',
   'underlay.json',
   'address.json',

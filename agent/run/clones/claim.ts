@@ -13,6 +13,7 @@ import {
   withStoppedState,
 } from '../../cluster/enrolment/cli/daemon-access.ts';
 import type { EntryOptions } from '../../cluster/enrolment/cli/daemon-access.ts';
+import { CLUSTER_RING_FILE } from '../../cluster/keyring/cluster-ring-file.ts';
 import { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { clientVerb } from '../../platform/cli/client-command.ts';
@@ -100,7 +101,7 @@ function hasOwnCluster(stateDir: string): boolean {
 function putBack(aside: string, stateDir: string): void {
   // The members send the gossip keys again.
   new ClusterFile(stateDir).write({});
-  rmSync(join(stateDir, 'cluster-keys.json'), { force: true });
+  rmSync(join(stateDir, CLUSTER_RING_FILE.name), { force: true });
   for (const name of [...SHARED_FILES, ...HOST_FILES]) {
     const [from, to] = [join(aside, name), join(stateDir, name)];
     rmSync(to, { recursive: true, force: true });
