@@ -123,7 +123,10 @@ export function mayReceive(session: u32, counter: u64): bool {
 
 /** True if so many later datagrams have been received that the window no longer covers the counter. */
 export function isBelowWindow(session: u32, counter: u64): bool {
-  const highest = load<u64>(sessionAt(session), SESSION_HIGHEST);
+  return isTooOld(load<u64>(sessionAt(session), SESSION_HIGHEST), counter);
+}
+
+function isTooOld(highest: u64, counter: u64): bool {
   return counter < highest && highest - counter >= WINDOW;
 }
 
@@ -252,7 +255,7 @@ function wordAt(session: u32, counter: u64): usize {
  */
 function isFresh(session: u32, highest: u64, counter: u64): bool {
   if (counter > highest) return true;
-  if (highest - counter >= WINDOW) return false;
+  if (inline.always(isTooOld(highest, counter))) return false;
   return (load<u64>(wordAt(session, counter)) & ((1 as u64) << (counter & 63))) == 0;
 }
 
