@@ -41,14 +41,14 @@ export function portIsShared(port: u32): bool {
 
 /** Like `fromTap`, but the frame of a busy sender is copied to the backlog instead. */
 export function fromTapOrDefer(port: u32, slot: usize, length: u32): u32 {
+  const isShared = inline.always(portIsShared(port));
   // A port may cease to be shared while its frames wait.
-  const mayWait = inline.always(portIsShared(port)) || nextQueue(FRAME_LANE) != 0;
-  return mayWait && defer(port, slot, length) ? 0 : fromTap(port, slot, length);
+  const mayWait = isShared || nextQueue(FRAME_LANE) != 0;
+  return mayWait && defer(port, isShared, slot, length) ? 0 : fromTap(port, slot, length);
 }
 
 /** Returns true if the frame was queued or dropped. */
-function defer(port: u32, slot: usize, length: u32): bool {
-  const isShared = portIsShared(port);
+function defer(port: u32, isShared: bool, slot: usize, length: u32): bool {
   const work = workOf(1, length);
   if (isShared) noteRead(FRAME_LANE, work);
   const frame = slot + VNET_SIZE;
