@@ -27,7 +27,7 @@ import { isReportDue, reportPeriodically } from '../stages/policy/activity';
 import { reviewAudited } from '../stages/policy/rows';
 import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN } from '../stages/policy/rules';
 import { OWNER_LOCAL, OWNER_PEER } from '../tables/address-set';
-import { BALANCED_WAITING_MASK, balancedHas, balancedUnmark } from '../tables/balanced';
+import { BALANCED_WAITING_MASK, balancedUnmark } from '../tables/balanced';
 import { entryTouch, fdbFind, fdbKey } from '../tables/fdb';
 import {
   connectionAdvance,
@@ -61,7 +61,12 @@ import {
   SCOPE_EXACT,
 } from '../tables/flow-cache-layout';
 import { CACHE_PORT_QUOTA, quotaIsTight, quotaUsed } from '../tables/flow-cache-quota';
-import { CONNECTION_ANSWERED, CONNECTION_BALANCED, connectionProtocol } from '../tables/connection-state';
+import {
+  CONNECTION_ANSWERED,
+  CONNECTION_BALANCED,
+  connectionHas,
+  connectionProtocol,
+} from '../tables/connection-state';
 import { gatewayOf } from '../tables/gateway';
 import { gatewayCheckHolder } from '../tables/gateway-holder';
 import { scanMarks } from '../tables/mark-scan';
@@ -192,7 +197,7 @@ function touchPoliced(row: usize, port: u32): void {
 function touchConnection(record: CacheRecord): void {
   const row = record.connection;
   const isReply = recordHas(record, RECORD_REPLY);
-  if (balancedHas(row, CONNECTION_BALANCED) && connectionProtocol(row) == PROTOCOL_UDP) {
+  if (connectionHas(row, CONNECTION_BALANCED) && connectionProtocol(row) == PROTOCOL_UDP) {
     if (isReply) balancedUnmark(row, BALANCED_WAITING_MASK);
     else if (connectionIsIdle(row)) noteWaiting(record.network, row);
   }

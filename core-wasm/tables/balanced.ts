@@ -47,6 +47,7 @@ import {
   CONNECTION_BALANCED,
   CONNECTION_KIND,
   CONNECTION_STATE,
+  connectionHas,
   connectionProtocol,
 } from './connection-state';
 
@@ -94,21 +95,17 @@ export function balancedMarkServer(row: usize): void {
   markTracked(connectionProtocol(row), row + CONNECTION_HOST, row);
 }
 
-export function balancedHas(row: usize, flag: u32): bool {
-  return (load<u32>(row, CONNECTION_STATE) & flag) != 0;
-}
-
 export function balancedMark(row: usize, flag: u32): void {
   if (flag & BALANCED_REFUSED) connectionInvalidate(row);
   atomic.or<u32>(row + CONNECTION_STATE, flag);
 }
 
 export function balancedUnmark(row: usize, flags: u32): void {
-  if (balancedHas(row, flags)) atomic.and<u32>(row + CONNECTION_STATE, ~flags);
+  if (connectionHas(row, flags)) atomic.and<u32>(row + CONNECTION_STATE, ~flags);
 }
 
 export function balancedSetDirect(row: usize, isDirect: bool): void {
-  if (balancedHas(row, BALANCED_DIRECT) == isDirect) return;
+  if (connectionHas(row, BALANCED_DIRECT) == isDirect) return;
   connectionInvalidate(row);
   if (isDirect) balancedMark(row, BALANCED_DIRECT);
   else balancedUnmark(row, BALANCED_DIRECT);

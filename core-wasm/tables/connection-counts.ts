@@ -10,14 +10,14 @@ import {
   LAYOUT_END,
   STATE_SERVICES,
 } from '../memory/layout';
-import { BALANCED_HOST, balancedHas, balancedVni, serviceHigh, serviceLow, servicePort } from './balanced';
+import { BALANCED_HOST, balancedVni, serviceHigh, serviceLow, servicePort } from './balanced';
 import {
   CONNECTION_ROW_SIZE,
   balancedConnectionsExist,
   connectionIsAlive,
   connectionIsClosed,
 } from './connection';
-import { CONNECTION_BALANCED, CONNECTION_STATE, connectionProtocol } from './connection-state';
+import { CONNECTION_BALANCED, CONNECTION_STATE, connectionHas, connectionProtocol } from './connection-state';
 import { NO_NETWORK, findVni } from './network';
 import { SERVICE_OPEN, serviceAt, serviceFind } from './service';
 
@@ -36,7 +36,7 @@ export function countConnections(): void {
       !connectionIsAlive(row)
     )
       continue;
-    const network = balancedHas(row, BALANCED_HOST) ? HOST_NETWORK : findVni(balancedVni(row));
+    const network = connectionHas(row, BALANCED_HOST) ? HOST_NETWORK : findVni(balancedVni(row));
     if (network == NO_NETWORK) continue;
     const port = word(servicePort(row));
     const service = serviceFind(network, serviceHigh(row), serviceLow(row), connectionProtocol(row), port);

@@ -42,6 +42,11 @@ export function connectionProtocol(row: usize): u32 {
   return load<u8>(row, CONNECTION_KIND + 3);
 }
 
+/** True if the row has any of the flags. */
+export function connectionHas(row: usize, flags: u32): bool {
+  return (load<u32>(row, CONNECTION_STATE) & flags) != 0;
+}
+
 export function connectionIsPort(row: usize): bool {
   return (load<u32>(row, CONNECTION_STATE) & (CONNECTION_PORT | CONNECTION_BALANCED)) == CONNECTION_PORT;
 }

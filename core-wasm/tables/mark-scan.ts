@@ -11,7 +11,7 @@ import {
   CONNECTION_HEADER_SIZE,
   LAYOUT_END,
 } from '../memory/layout';
-import { balancedHas, balancedMarkServer } from './balanced';
+import { balancedMarkServer } from './balanced';
 import { policyConnectionMark, policyConnectionsExist } from './policy-connection';
 import {
   CONNECTION_ROW_SIZE,
@@ -23,7 +23,7 @@ import {
   connectionsExist,
 } from './connection';
 import { beginRemarking, finishRemarking } from './flow-cache-marks';
-import { CONNECTION_BALANCED } from './connection-state';
+import { CONNECTION_BALANCED, connectionHas } from './connection-state';
 import { hairpinMark, isHairpinRow } from './hairpin';
 
 const FIRST_POLICY_CONNECTION: usize = POLICY_CONNECTION_BASE + CONNECTION_HEADER_SIZE;
@@ -71,7 +71,7 @@ export function scanMarks(): void {
 function markRow(row: usize): void {
   if (row < POLICY_CONNECTION_END) {
     if (connectionIsAlive(row)) policyConnectionMark(row);
-  } else if (balancedHas(row, CONNECTION_BALANCED)) balancedMarkServer(row);
+  } else if (connectionHas(row, CONNECTION_BALANCED)) balancedMarkServer(row);
   else if (!isHairpinRow(row)) connectionMarkServer(row);
   else if (connectionIsAlive(row)) hairpinMark(row);
 }

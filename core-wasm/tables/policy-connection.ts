@@ -49,6 +49,7 @@ import {
   CONNECTION_PORTS_AT,
   CONNECTION_REMOTE,
   CONNECTION_STATE,
+  connectionHas,
   connectionIsPort,
   connectionProtocol,
 } from './connection-state';
@@ -107,13 +108,9 @@ export function policyConnectionFind(key: usize, endpoint: u32): usize {
   return 0;
 }
 
-export function policyConnectionHas(row: usize, flag: u32): bool {
-  return (load<u32>(row, CONNECTION_STATE) & flag) != 0;
-}
-
 /** Clears a flag. Returns true if it was set, which only one worker is told. */
 export function policyConnectionTakeFlag(row: usize, flag: u32): bool {
-  return policyConnectionHas(row, flag) && (atomic.and<u32>(row + CONNECTION_STATE, ~flag) & flag) != 0;
+  return connectionHas(row, flag) && (atomic.and<u32>(row + CONNECTION_STATE, ~flag) & flag) != 0;
 }
 
 export function policyConnectionOutcome(row: usize): u32 {
@@ -193,8 +190,8 @@ export function policyConnectionSetDirect(row: usize): void {
 }
 
 export function policyConnectionMark(row: usize): void {
-  if (policyConnectionHas(row, CONNECTION_ROUTED)) return;
-  const port: u32 = policyConnectionHas(row, CONNECTION_INBOUND)
+  if (connectionHas(row, CONNECTION_ROUTED)) return;
+  const port: u32 = connectionHas(row, CONNECTION_INBOUND)
     ? ANY_PORT
     : load<u16>(row, CONNECTION_PORTS_AT + 2);
   setMark(MARK_DIRECT, connectionProtocol(row), row, row + CONNECTION_REMOTE, port);
@@ -243,12 +240,12 @@ function evictionCandidate(start: usize, end: usize, key: usize, isInbound: bool
  * client's number decides.
  */
 function weightOf(start: usize, end: usize, row: usize, key: usize, isKeyInbound: bool): u32 {
-  const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
+  const isInbound = connectionHas(row, CONNECTION_INBOUND);
   const client = clientOf(row, isInbound);
   let ofClient = isSameAddress(client, clientOf(key, isKeyInbound)) as u32;
   let ofLocalEnd = (isKeyInbound == isInbound && isSameAddress(row, key)) as u32;
   for (let other = start; other < end; other += CONNECTION_ROW_SIZE) {
-    const isOtherInbound = policyConnectionHas(other, CONNECTION_INBOUND);
+    const isOtherInbound = connectionHas(other, CONNECTION_INBOUND);
     if (isSameAddress(client, clientOf(other, isOtherInbound))) ofClient++;
     if (isOtherInbound == isInbound && isSameAddress(row, other)) ofLocalEnd++;
   }

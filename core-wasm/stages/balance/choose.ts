@@ -16,13 +16,7 @@ import {
   firstBackend,
   nextBackend,
 } from '../../tables/backend';
-import {
-  BALANCED_REFUSED,
-  balancedBackendIs,
-  balancedByBackend,
-  balancedHas,
-  isUnanswered,
-} from '../../tables/balanced';
+import { BALANCED_REFUSED, balancedBackendIs, balancedByBackend, isUnanswered } from '../../tables/balanced';
 import {
   connectionFind,
   connectionHostHigh,
@@ -31,6 +25,7 @@ import {
   connectionKey,
   connectionsExist,
 } from '../../tables/connection';
+import { connectionHas } from '../../tables/connection-state';
 import { neighbourFind, neighbourIsLocal, neighbourPort } from '../../tables/neighbour';
 import { networkVni } from '../../tables/network';
 import { PORT_HAIRPIN, portHas } from '../../tables/port';
@@ -50,7 +45,7 @@ export function chooseBackend(packet: Packet, service: usize, row: usize): usize
   const isTcp = packet.tuple.protocol == PROTOCOL_TCP;
   const isLeaving = row != 0 && (!isTcp || isUnanswered(row));
   let backend = bestBackend(packet, service, row, isLeaving);
-  if (!backend && isLeaving && !(isTcp && balancedHas(row, BALANCED_REFUSED))) {
+  if (!backend && isLeaving && !(isTcp && connectionHas(row, BALANCED_REFUSED))) {
     backend = bestBackend(packet, service, row, false);
   }
   if (backend || packet.port == HOST_PORT) return backend;

@@ -35,7 +35,6 @@ import {
   BALANCED_WAITING,
   balancedByBackend,
   balancedByService,
-  balancedHas,
   balancedMark,
   balancedPut,
   balancedSetDirect,
@@ -55,7 +54,7 @@ import {
   connectionMayBegin,
   connectionTouch,
 } from '../../tables/connection';
-import { CONNECTION_ANSWERED, CONNECTION_CLIENT_DONE } from '../../tables/connection-state';
+import { CONNECTION_ANSWERED, CONNECTION_CLIENT_DONE, connectionHas } from '../../tables/connection-state';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { NO_NETWORK, findVni, networkVni } from '../../tables/network';
 import { serviceCount, serviceFind } from '../../tables/service';
@@ -111,7 +110,7 @@ export function loadBalance(packet: Packet, action: Action): u32 {
     if (own) return replyToSelf(packet, action, own);
   }
   // Most packets follow another packet of their connection within the same second, and skip this block.
-  if (!row || isOpening || connectionIsIdle(row) || balancedHas(row, BALANCED_REFUSED | BALANCED_DIRECT)) {
+  if (!row || isOpening || connectionIsIdle(row) || connectionHas(row, BALANCED_REFUSED | BALANCED_DIRECT)) {
     if (row && tuple.protocol != PROTOCOL_TCP && connectionIsIdle(row)) noteWaiting(packet.network, row);
     if (!row || needsBackend(packet, row, isOpening)) {
       if (!row && !connectionMayBegin()) return REASON_FLOW_RATE;
@@ -143,8 +142,8 @@ export function loadBalance(packet: Packet, action: Action): u32 {
  * or must leave its backend.
  */
 function needsBackend(packet: Packet, row: usize, isOpening: bool): bool {
-  if (packet.tuple.protocol != PROTOCOL_TCP) return balancedHas(row, BALANCED_REFUSED);
-  if (isUnanswered(row)) return balancedHas(row, BALANCED_REFUSED) || (isOpening && connectionIsIdle(row));
+  if (packet.tuple.protocol != PROTOCOL_TCP) return connectionHas(row, BALANCED_REFUSED);
+  if (isUnanswered(row)) return connectionHas(row, BALANCED_REFUSED) || (isOpening && connectionIsIdle(row));
   return isOpening ? !mayBeRunning(row) : connectionIsExpired(row);
 }
 
@@ -154,7 +153,7 @@ function needsBackend(packet: Packet, row: usize, isOpening: bool): bool {
  * connection only keeps its predecessor's backend.
  */
 function mayBeRunning(row: usize): bool {
-  return balancedHas(row, CONNECTION_ANSWERED) && connectionIsBusy(row);
+  return connectionHas(row, CONNECTION_ANSWERED) && connectionIsBusy(row);
 }
 
 /**
@@ -164,7 +163,7 @@ function mayBeRunning(row: usize): bool {
 function assignBackend(packet: Packet, backend: usize, row: usize, isOpening: bool): usize {
   let state: u32 = isOpening ? BALANCED_OPENING : 0;
   if (packet.tuple.protocol != PROTOCOL_TCP) state = BALANCED_OPENING | BALANCED_WAITING;
-  if (row && isUnanswered(row) && balancedHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
+  if (row && isUnanswered(row) && connectionHas(row, BALANCED_REFUSED_ONCE)) state |= BALANCED_REFUSED_ONCE;
   if (packet.port == HOST_PORT) state |= BALANCED_HOST;
   else if (isOwnClient(packet, backend)) state |= BALANCED_SELF;
   // The backend's replies can belong to only one connection, so the new connection replaces a conflicting
@@ -178,7 +177,7 @@ function assignBackend(packet: Packet, backend: usize, row: usize, isOpening: bo
 
 function toBackend(packet: Packet, action: Action, row: usize): u32 {
   natToBackend(packet, action, row);
-  if (balancedHas(row, BALANCED_SELF)) return toSender(packet, action);
+  if (connectionHas(row, BALANCED_SELF)) return toSender(packet, action);
   const hop = resolveBackend(packet, action, row);
   if (hop != HOP_FOUND) return dropForMissingBackend(packet, action, row, hop);
   if (packet.port == HOST_PORT) clearReturnPath(packet, action);
@@ -219,7 +218,7 @@ function findOwnConnection(packet: Packet, protocol: u32, ports: u32): usize {
   const vni = networkVni(packet.network);
   connectionKey(vni, protocol, ports, t.sourceHigh, t.sourceLow, t.sourceHigh, t.sourceLow);
   const row = balancedByBackend(false, vni);
-  return row && balancedHas(row, BALANCED_SELF) ? row : 0;
+  return row && connectionHas(row, BALANCED_SELF) ? row : 0;
 }
 
 /** Handles a reply of a backend that is its own client. */
@@ -263,7 +262,7 @@ function balanceIcmpError(packet: Packet, action: Action): u32 {
     return own ? replyToSelf(packet, action, own) : REASON_NOT_ROUTED;
   }
   natErrorToBackend(packet, action, row);
-  if (balancedHas(row, BALANCED_SELF)) return toSender(packet, action);
+  if (connectionHas(row, BALANCED_SELF)) return toSender(packet, action);
   return resolveBackend(packet, action, row) == HOP_FOUND
     ? forwardToNextHop(packet, action)
     : REASON_NOT_ROUTED;

@@ -17,7 +17,7 @@ import { nowSeconds } from '../../memory/config';
 import { count } from '../../memory/count';
 import { COUNTER_CACHE_FULL, COUNTER_CACHE_REFUSED } from '../../memory/counters';
 import { CACHE_PAIRS, CACHE_SLOTS, HOST_PORT } from '../../memory/layout';
-import { BALANCED_REFUSED, balancedHas, isUnanswered } from '../../tables/balanced';
+import { BALANCED_REFUSED, isUnanswered } from '../../tables/balanced';
 import { connectionIsInUse } from '../../tables/connection';
 import {
   RECORD_CHECKS_GATEWAY,
@@ -43,7 +43,7 @@ import {
 } from '../../tables/flow-cache-layout';
 import { portIfindex } from '../../tables/flow-cache-ports';
 import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache-quota';
-import { CONNECTION_BALANCED, CONNECTION_RESET } from '../../tables/connection-state';
+import { CONNECTION_BALANCED, CONNECTION_RESET, connectionHas } from '../../tables/connection-state';
 import { GATEWAY_RESERVED, ROUTER_MAC, gatewayCovers, gatewayHas, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted, networkVni } from '../../tables/network';
 import {
@@ -170,15 +170,15 @@ function isRepeatable(packet: Packet, action: Action): bool {
   if (action.connections == 0) return true;
   const row = action.connection;
   if (!connectionIsInUse(row) || isReset(row)) return false;
-  if (!balancedHas(row, CONNECTION_BALANCED)) return true;
+  if (!connectionHas(row, CONNECTION_BALANCED)) return true;
   // The next packet of a refused connection, or of an unanswered UDP connection, may have to go to another
   // backend.
-  return !balancedHas(row, BALANCED_REFUSED) && (packet.protocol == PROTOCOL_TCP || !isUnanswered(row));
+  return !connectionHas(row, BALANCED_REFUSED) && (packet.protocol == PROTOCOL_TCP || !isUnanswered(row));
 }
 
 /** After a reset, the core must see the sender's next segment, which shows that the reset was stale. */
 function isReset(row: usize): bool {
-  return row != 0 && balancedHas(row, CONNECTION_RESET);
+  return row != 0 && connectionHas(row, CONNECTION_RESET);
 }
 
 function pairOf(tuple: Tuple): u32 {

@@ -14,7 +14,6 @@ import {
   CONNECTION_INBOUND,
   CONNECTION_OPENED,
   CONNECTION_ROUTED,
-  policyConnectionHas,
   policyConnectionWiden,
 } from '../../tables/policy-connection';
 import { SCOPE_EXACT, SCOPE_PAIR, SCOPE_REPLY, SCOPE_REQUEST } from '../../tables/flow-cache-layout';
@@ -27,7 +26,7 @@ import {
   isMarked,
   markOf,
 } from '../../tables/flow-cache-marks';
-import { CONNECTION_ANSWERED } from '../../tables/connection-state';
+import { CONNECTION_ANSWERED, connectionHas } from '../../tables/connection-state';
 import { hairpinWiden } from '../../tables/hairpin';
 import { marksAreComplete, requestScan } from '../../tables/mark-scan';
 import { portHasPolicy } from '../../tables/policy';
@@ -69,14 +68,14 @@ function scopeOfPolicy(packet: Packet, action: Action): u32 {
 }
 
 function scopeOfRow(row: usize, port: u32, packet: Packet, isIncoming: bool): u32 {
-  if (!row || !policyConnectionHas(row, CONNECTION_OPENED)) return SCOPE_EXACT;
-  const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
+  if (!row || !connectionHas(row, CONNECTION_OPENED)) return SCOPE_EXACT;
+  const isInbound = connectionHas(row, CONNECTION_INBOUND);
   const key = keyOf(port, packet.tuple, isIncoming);
   // A port entry for a kept connection would let new connections pass.
   if (!mayHavePortRow(key, port, isInbound) || isKept(row, key, port)) return SCOPE_EXACT;
   if (isInbound == isIncoming) return SCOPE_REQUEST;
   // The core must see the first reply that is no reset, because that reply makes the row last.
-  return policyConnectionHas(row, CONNECTION_ANSWERED) ? SCOPE_REPLY : SCOPE_EXACT;
+  return connectionHas(row, CONNECTION_ANSWERED) ? SCOPE_REPLY : SCOPE_EXACT;
 }
 
 /**
@@ -101,7 +100,7 @@ function isOnlyDirect(packet: Packet, action: Action, scope: u32): bool {
   // Two pods may use each other's Services. Their requests come from the router, and so never look like
   // replies.
   const row = scope == SCOPE_REPLY ? action.senderConnection : 0;
-  if (row && policyConnectionHas(row, CONNECTION_ROUTED)) return true;
+  if (row && connectionHas(row, CONNECTION_ROUTED)) return true;
   return lacksMark(packet, MARK_HAIRPIN, true, scope == SCOPE_REQUEST);
 }
 

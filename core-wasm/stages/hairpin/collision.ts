@@ -16,14 +16,13 @@ import { PROTOCOL_TCP, TCP_ACK, TCP_FIN } from '../../formats/tcp';
 import { PROTOCOL_UDP } from '../../formats/udp';
 import { hash } from '../../memory/bytes';
 import { STATE_CONNECTION_KEY } from '../../memory/layout';
-import { balancedHas } from '../../tables/balanced';
 import {
   connectionFind,
   connectionForget,
   connectionIsClosed,
   connectionMayBegin,
 } from '../../tables/connection';
-import { connectionProtocol } from '../../tables/connection-state';
+import { connectionHas, connectionProtocol } from '../../tables/connection-state';
 import {
   HAIRPIN_SHARED,
   WAY_HAIRPIN,
@@ -38,12 +37,7 @@ import {
   wayOf,
 } from '../../tables/hairpin';
 import { policyEndpoint, portHasPolicy } from '../../tables/policy';
-import {
-  CONNECTION_INBOUND,
-  CONNECTION_ROUTED,
-  policyConnectionFind,
-  policyConnectionHas,
-} from '../../tables/policy-connection';
+import { CONNECTION_INBOUND, CONNECTION_ROUTED, policyConnectionFind } from '../../tables/policy-connection';
 import {
   Action,
   EXTRA_PROVISIONAL,
@@ -72,7 +66,7 @@ export function collides(packet: Packet, row: usize, way: u32, client: u32): boo
   if (!row) return way == WAY_HAIRPIN && policyHasDirectUdp(client) && !hairpinFindDefault();
   if (!isHairpinRow(row) || connectionIsClosed(row)) return false;
   if (originalPort(row)) return true;
-  return wayOf(row) != way && !(protocol == PROTOCOL_UDP && balancedHas(row, HAIRPIN_SHARED));
+  return wayOf(row) != way && !(protocol == PROTOCOL_UDP && connectionHas(row, HAIRPIN_SHARED));
 }
 
 /** True if the lookup key is a UDP connection in which the client sends without the host link. */
@@ -80,7 +74,7 @@ function policyHasDirectUdp(client: u32): bool {
   if (connectionProtocol(STATE_CONNECTION_KEY) != PROTOCOL_UDP || !portHasPolicy(client)) return false;
   const row = policyConnectionFind(STATE_CONNECTION_KEY, policyEndpoint(client));
   if (!row) return false;
-  return policyConnectionHas(row, CONNECTION_INBOUND) || !policyConnectionHas(row, CONNECTION_ROUTED);
+  return connectionHas(row, CONNECTION_INBOUND) || !connectionHas(row, CONNECTION_ROUTED);
 }
 
 /** Adds an alias for the connection in the lookup key, which it changes. Returns the alias's row, or 0. */

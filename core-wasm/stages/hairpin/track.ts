@@ -26,7 +26,7 @@ import { PROTOCOL_UDP } from '../../formats/udp';
 import { isGroup, loadMac } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
 import { REASON_FLOW_RATE, REASON_NONE, REASON_NOT_ROUTED } from '../../memory/reason';
-import { balancedHas, balancedMark } from '../../tables/balanced';
+import { balancedMark } from '../../tables/balanced';
 import { CLIENT_HAIRPIN, CLIENT_HAIRPIN_TCP, portHasClients } from '../../tables/clients';
 import {
   connectionFind,
@@ -40,6 +40,7 @@ import {
   CONNECTION_ANSWERED,
   CONNECTION_CLIENT_DONE,
   CONNECTION_CONTAINER_DONE,
+  connectionHas,
   connectionIsTcp,
 } from '../../tables/connection-state';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
@@ -260,7 +261,7 @@ function isSuperseded(packet: Packet, row: usize, way: u32): bool {
 
 /** True if a SYN of the row's client opens a new connection, and is no retransmission. */
 function hasEnded(row: usize): bool {
-  return !connectionIsBusy(row) || balancedHas(row, CONNECTION_CLIENT_DONE | CONNECTION_CONTAINER_DONE);
+  return !connectionIsBusy(row) || connectionHas(row, CONNECTION_CLIENT_DONE | CONNECTION_CONTAINER_DONE);
 }
 
 /**

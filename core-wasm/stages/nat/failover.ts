@@ -32,7 +32,6 @@ import {
   BALANCED_WAITING_MASK,
   balancedBackendIs,
   balancedBackendPort,
-  balancedHas,
   balancedMark,
   balancedUnmark,
   isUnanswered,
@@ -41,7 +40,7 @@ import {
   servicePort,
 } from '../../tables/balanced';
 import { connectionIdlePeriods } from '../../tables/connection';
-import { CONNECTION_STATE, connectionProtocol } from '../../tables/connection-state';
+import { CONNECTION_STATE, connectionHas, connectionProtocol } from '../../tables/connection-state';
 import { serviceFind } from '../../tables/service';
 
 /**
@@ -80,8 +79,8 @@ export function hidesRefusal(clients: u32, row: usize): bool {
   let isHidden = isNew && hasOther;
   // Refusals by draining backends are not counted, and neither are repeated refusals before the client's next
   // packet.
-  if (isNew && own && !balancedHas(row, BALANCED_REFUSED)) {
-    if (balancedHas(row, BALANCED_REFUSED_ONCE)) isHidden = false;
+  if (isNew && own && !connectionHas(row, BALANCED_REFUSED)) {
+    if (connectionHas(row, BALANCED_REFUSED_ONCE)) isHidden = false;
     balancedMark(row, BALANCED_REFUSED_ONCE);
   }
   if (isTcp ? isHidden : hasOther) balancedMark(row, BALANCED_REFUSED);

@@ -15,7 +15,6 @@ import {
   BALANCED_WAITING_MASK,
   balancedByBackend,
   balancedGeneration,
-  balancedHas,
   balancedIsBetween,
   balancedSetDirect,
   balancedUnmark,
@@ -35,6 +34,7 @@ import {
   CONNECTION_ANSWERED,
   CONNECTION_CONTAINER_DONE,
   CONNECTION_RESET,
+  connectionHas,
 } from '../../tables/connection-state';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { networkVni } from '../../tables/network';
@@ -211,7 +211,7 @@ function findConnection(packet: Packet, action: Action, network: u32, isHost: bo
     keyByDestination(clients, outgoingTuple(packet, action));
   }
   const row = balancedByBackend(isHost, networkVni(network));
-  return row && balancedHas(row, BALANCED_DIRECT) ? 0 : row;
+  return row && connectionHas(row, BALANCED_DIRECT) ? 0 : row;
 }
 
 /**

@@ -10,11 +10,11 @@
  * backend opened to another service. The second translation starts from the result of the first, and replaces
  * it.
  */
+import { connectionHas } from '../../tables/connection-state';
 import {
   BALANCED_SELF,
   balancedBackendIs,
   balancedBackendPort,
-  balancedHas,
   clientHigh,
   clientLow,
   clientPort,
@@ -30,7 +30,7 @@ import { Packet, Tuple } from '../parse/packet';
 export function natToBackend(packet: Packet, action: Action, row: usize): void {
   const tuple = beginNat(packet, action);
   action.balanced = row;
-  if (balancedHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
+  if (connectionHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
   else setSource(tuple, clientHigh(row), clientLow(row));
   setDestination(tuple, connectionHostHigh(row), connectionHostLow(row));
   tuple.ports = clientPort(row) | (balancedBackendPort(row) << 16);
@@ -48,7 +48,7 @@ export function natToClient(packet: Packet, action: Action, row: usize): void {
 export function natErrorToBackend(packet: Packet, action: Action, row: usize): void {
   const tuple = beginNat(packet, action);
   action.balanced = row;
-  const isSelf = balancedHas(row, BALANCED_SELF);
+  const isSelf = connectionHas(row, BALANCED_SELF);
   if (isSelf) setSource(tuple, serviceHigh(row), serviceLow(row));
   else setSource(tuple, packet.tuple.sourceHigh, packet.tuple.sourceLow);
   setDestination(tuple, connectionHostHigh(row), connectionHostLow(row));
@@ -67,7 +67,7 @@ export function natErrorToClient(packet: Packet, action: Action, row: usize): vo
   const before = outgoingTuple(packet, action);
   const isFromBackend = balancedBackendIs(row, before.sourceHigh, before.sourceLow);
   const tuple = beginNat(packet, action);
-  if (isFromBackend || balancedHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
+  if (isFromBackend || connectionHas(row, BALANCED_SELF)) setSource(tuple, serviceHigh(row), serviceLow(row));
   else setSource(tuple, before.sourceHigh, before.sourceLow);
   setDestination(tuple, clientHigh(row), clientLow(row));
   const quote = beginQuoteNat(packet, action);

@@ -9,11 +9,10 @@
 import { nowSeconds } from '../../memory/config';
 import { CAUSE_NO_RULE, CAUSE_OLD_HOST, causeOf } from '../../rings/verdict';
 import { connectionAge, connectionKey } from '../../tables/connection';
-import { CONNECTION_ANSWERED, CONNECTION_REMOTE } from '../../tables/connection-state';
+import { CONNECTION_ANSWERED, CONNECTION_REMOTE, connectionHas } from '../../tables/connection-state';
 import {
   CONNECTION_AWAITS_ANSWER,
   CONNECTION_INBOUND,
-  policyConnectionHas,
   policyConnectionOutcome,
 } from '../../tables/policy-connection';
 import { REPORT_ACTIVE, addToSums, draftVerdict, fieldsOf } from '../../tables/verdict-sums';
@@ -39,10 +38,9 @@ export function reportActivity(key: usize, port: u32, isInbound: bool, outcome: 
 /** Like `reportActivity`, for the connection's row. */
 export function reportRow(row: usize, key: usize, port: u32, outcome: u32): void {
   // A reset answers a connection too, but the row then still awaits its answer.
-  const hasReply =
-    policyConnectionHas(row, CONNECTION_ANSWERED) && !policyConnectionHas(row, CONNECTION_AWAITS_ANSWER);
+  const hasReply = connectionHas(row, CONNECTION_ANSWERED) && !connectionHas(row, CONNECTION_AWAITS_ANSWER);
   const senders = SENT_BY_CLIENT | (hasReply ? SENT_BY_SERVER : 0);
-  reportActivity(key, port, policyConnectionHas(row, CONNECTION_INBOUND), outcome, senders);
+  reportActivity(key, port, connectionHas(row, CONNECTION_INBOUND), outcome, senders);
 }
 
 /**

@@ -31,7 +31,6 @@ import {
   CONNECTION_OPENED,
   CONNECTION_ROUTED,
   policyConnectionFind,
-  policyConnectionHas,
   policyConnectionOutcome,
   policyConnectionPermit,
   policyConnectionPut,
@@ -51,6 +50,7 @@ import {
   CONNECTION_HANDSHAKE,
   CONNECTION_PORT,
   CONNECTION_RESET,
+  connectionHas,
   connectionIsPort,
   connectionIsTcp,
 } from '../../tables/connection-state';
@@ -155,9 +155,9 @@ function admitToConnection(action: Action, subject: Subject, port: u32, isIncomi
   if (row && !reason) return REASON_NONE;
   const portRow: usize = subject.isOpening ? 0 : findPortRow(key, port);
   // Each DNS query is a new connection.
-  if (portRow && (connectionIsTcp(portRow) || policyConnectionHas(portRow, CONNECTION_INBOUND) != isIncoming))
+  if (portRow && (connectionIsTcp(portRow) || connectionHas(portRow, CONNECTION_INBOUND) != isIncoming))
     return admitByRow(action, subject, portRow, key, port, isIncoming, origin);
-  if (row && !policyConnectionHas(row, CONNECTION_GUESSED)) return reason;
+  if (row && !connectionHas(row, CONNECTION_GUESSED)) return reason;
   // The present rules may show that the connection has the other direction.
   if (row) connectionForget(row);
   return admitUnknown(action, subject, key, port, isIncoming, origin, 0);
@@ -172,7 +172,7 @@ function admitByRow(
   isIncoming: bool,
   origin: u32,
 ): u32 {
-  const isFromClient = policyConnectionHas(row, CONNECTION_INBOUND) == isIncoming;
+  const isFromClient = connectionHas(row, CONNECTION_INBOUND) == isIncoming;
   const reason = inline.always(checkRow(row, key, port, isFromClient ? origin : ORIGIN_UNKNOWN));
   return reason ? reason : inline.always(track(action, subject, row, key, port, isIncoming));
 }
@@ -214,8 +214,7 @@ function admitUnknown(
   const reason = reasonFor(outcome, port, (state & CONNECTION_INBOUND) != 0);
   if (reason) return reason;
   // A direct connection may still be open when a hairpin flow tries its ports.
-  if (!row || connectionIsClosed(row) || policyConnectionHas(row, CONNECTION_ROUTED))
-    state |= CONNECTION_ROUTED;
+  if (!row || connectionIsClosed(row) || connectionHas(row, CONNECTION_ROUTED)) state |= CONNECTION_ROUTED;
   const needsRow = !isMidStream(subject) || !(isIcmp(subject) || flags & TCP_RST);
   const permit = permitFor(port, judgement);
   row = needsRow ? policyConnectionPut(row, key, policyEndpoint(port), outcome, permit, state) : 0;
@@ -238,12 +237,10 @@ function admitFromServer(key: usize, port: u32, isInbound: bool, flags: u32): u3
  */
 function reopens(subject: Subject, row: usize, isIncoming: bool): bool {
   if (!subject.isOpening) return false;
-  if (policyConnectionHas(row, CONNECTION_INBOUND) != isIncoming || policyConnectionPermit(row) == 0)
-    return true;
-  if (!policyConnectionHas(row, CONNECTION_OPENED)) return true;
+  if (connectionHas(row, CONNECTION_INBOUND) != isIncoming || policyConnectionPermit(row) == 0) return true;
+  if (!connectionHas(row, CONNECTION_OPENED)) return true;
   return (
-    !isIcmp(subject) &&
-    policyConnectionHas(row, CONNECTION_ANSWERED | CONNECTION_RESET | CONNECTION_CLIENT_DONE)
+    !isIcmp(subject) && connectionHas(row, CONNECTION_ANSWERED | CONNECTION_RESET | CONNECTION_CLIENT_DONE)
   );
 }
 
@@ -252,7 +249,7 @@ function reopens(subject: Subject, row: usize, isIncoming: bool): bool {
  * CONNECTION_CONTAINER_DONE refer to the server, on whichever side it is.
  */
 function track(action: Action, subject: Subject, row: usize, key: usize, port: u32, isIncoming: bool): u32 {
-  const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
+  const isInbound = connectionHas(row, CONNECTION_INBOUND);
   const isReply = isInbound != isIncoming;
   const flags = subject.tcpFlags;
   let state = isReply ? CONNECTION_ANSWERED : 0;
@@ -263,7 +260,7 @@ function track(action: Action, subject: Subject, row: usize, key: usize, port: u
   else if (
     !isReply &&
     subject.isDirect &&
-    (subject.isOpening || policyConnectionHas(row, CONNECTION_ROUTED | CONNECTION_PORT))
+    (subject.isOpening || connectionHas(row, CONNECTION_ROUTED | CONNECTION_PORT))
   )
     policyConnectionSetDirect(row);
   if (inline.always(connectionIsIdle(row)) && !(flags & TCP_RST) && isReportDue(row))
@@ -276,14 +273,13 @@ function track(action: Action, subject: Subject, row: usize, key: usize, port: u
 
 function reportAnswer(row: usize, key: usize, port: u32, isInbound: bool): void {
   const outcome = policyConnectionOutcome(row);
-  if (policyConnectionHas(row, CONNECTION_OPENED))
-    reportVerdict(key, port, REPORT_ANSWERED, isInbound, outcome, 0);
+  if (connectionHas(row, CONNECTION_OPENED)) reportVerdict(key, port, REPORT_ANSWERED, isInbound, outcome, 0);
   else reportActivity(key, port, isInbound, outcome, SENT_BY_CLIENT | SENT_BY_SERVER);
 }
 
 /** True for the first reply of a connection. A port row counts as its reply entry does. */
 function isAnswer(row: usize, flags: u32): bool {
-  if (!policyConnectionHas(row, CONNECTION_PORT | CONNECTION_AWAITS_ANSWER)) return false;
+  if (!connectionHas(row, CONNECTION_PORT | CONNECTION_AWAITS_ANSWER)) return false;
   if (!connectionIsPort(row)) return policyConnectionTakeFlag(row, CONNECTION_AWAITS_ANSWER);
   return !connectionIsTcp(row) || (flags & TCP_SYN) != 0;
 }

@@ -11,9 +11,8 @@
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import { HOST_PORT } from '../../memory/layout';
 import { REASON_NONE, REASON_POLICY_OUT, REASON_POLICY_PENDING } from '../../memory/reason';
-import { policyConnectionHas } from '../../tables/policy-connection';
 import { connectionForget } from '../../tables/connection';
-import { CONNECTION_ANSWERED } from '../../tables/connection-state';
+import { CONNECTION_ANSWERED, connectionHas } from '../../tables/connection-state';
 import { POLICY_PENDING, POLICY_REJECTS, policyDrops, policyHas, portHasPolicy } from '../../tables/policy';
 import { PORT_REFLECT, portHas } from '../../tables/port';
 import { Action, EXTRA_ICMP_ERROR, EXTRA_REJECT, OUTPUT_FLOOD, OUTPUT_PEER, OUTPUT_PORT } from '../action';
@@ -75,7 +74,7 @@ function isRejected(action: Action, sender: u32): bool {
 }
 
 function forgetIfUnanswered(row: usize): void {
-  if (!policyConnectionHas(row, CONNECTION_ANSWERED)) connectionForget(row);
+  if (!connectionHas(row, CONNECTION_ANSWERED)) connectionForget(row);
 }
 
 function isClosed(port: u32): bool {

@@ -19,14 +19,13 @@ import {
   CONNECTION_INBOUND,
   CONNECTION_OPENED,
   policyConnectionFind,
-  policyConnectionHas,
   policyConnectionOutcome,
   policyConnectionPermit,
   policyConnectionUpdate,
   permitOf,
 } from '../../tables/policy-connection';
 import { connectionKeyOfRow, connectionKeySetPorts, connectionKeyToPort } from '../../tables/connection';
-import { CONNECTION_PORTS_AT, connectionProtocol } from '../../tables/connection-state';
+import { CONNECTION_PORTS_AT, connectionHas, connectionProtocol } from '../../tables/connection-state';
 import {
   POLICY_EGRESS,
   POLICY_INGRESS,
@@ -77,16 +76,13 @@ export function checkRow(row: usize, key: usize, port: u32, origin: u32): u32 {
     !inline.always(isRefusedHost(port, origin))
   )
     return REASON_NONE;
-  const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
+  const isInbound = connectionHas(row, CONNECTION_INBOUND);
   const judgement = judgeRow(row, key, port, origin);
   const outcome = outcomeIn(judgement);
   const reason = reasonFor(outcome, port, isInbound);
   // A packet with the connection's addresses from a wrong origin says nothing about the connection.
   if (isCurrent) return reason;
-  if (
-    verdictOf(outcome) != verdictOf(policyConnectionOutcome(row)) &&
-    policyConnectionHas(row, CONNECTION_OPENED)
-  )
+  if (verdictOf(outcome) != verdictOf(policyConnectionOutcome(row)) && connectionHas(row, CONNECTION_OPENED))
     reportVerdict(key, port, REPORT_CHANGED, isInbound, outcome, 0);
   reportRow(row, key, port, outcome);
   policyConnectionUpdate(row, outcome, reason ? 0 : permitFor(port, judgement));

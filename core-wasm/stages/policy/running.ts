@@ -10,13 +10,12 @@
 import { CAUSE_NO_RULE, CAUSE_RULE, VERDICT_ALLOWED, causeOf, outcomeOf } from '../../rings/verdict';
 import { OWNER_ANY, OWNER_NONE } from '../../tables/address-set';
 import { CLIENT_HAIRPIN, portHasClients } from '../../tables/clients';
-import { CONNECTION_STATE } from '../../tables/connection-state';
+import { CONNECTION_STATE, connectionHas } from '../../tables/connection-state';
 import { RULE_RUNNING, RuleRow, firstRule } from '../../tables/policy';
 import {
   CONNECTION_INBOUND,
   CONNECTION_MAY_LEAVE,
   CONNECTION_VIA_HAIRPIN,
-  policyConnectionHas,
 } from '../../tables/policy-connection';
 import { BY_HAIRPIN_RULE, ORIGIN_UNKNOWN, judge, judgementOf, outcomeIn, ownerOfOtherEnd } from './rules';
 
@@ -30,7 +29,7 @@ export function hairpinState(key: usize, port: u32, judgement: u64): u32 {
 
 /** Like `judge`, for a connection that has a row. */
 export function judgeRow(row: usize, key: usize, port: u32, origin: u32): u64 {
-  const isInbound = policyConnectionHas(row, CONNECTION_INBOUND);
+  const isInbound = connectionHas(row, CONNECTION_INBOUND);
   const judgement = judge(key, port, isInbound, origin);
   if (isInbound) return judgement;
   const state = hairpinState(key, port, judgement);
@@ -46,8 +45,7 @@ export function isKept(row: usize, key: usize, port: u32): bool {
 }
 
 function mayKeep(row: usize, port: u32): bool {
-  if (!policyConnectionHas(row, CONNECTION_VIA_HAIRPIN) || policyConnectionHas(row, CONNECTION_MAY_LEAVE))
-    return false;
+  if (!connectionHas(row, CONNECTION_VIA_HAIRPIN) || connectionHas(row, CONNECTION_MAY_LEAVE)) return false;
   // A kernel that masquerades all connections to virtual IPs returns no hairpin flows.
   if (!firstRule(port) || !portHasClients(port, CLIENT_HAIRPIN)) return false;
   return (changetype<RuleRow>(firstRule(port)).flags & RULE_RUNNING) != 0;
