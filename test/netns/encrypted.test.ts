@@ -18,7 +18,8 @@ const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const VNI = 4096;
 const SPEC = `name=overlay,vni=${VNI},subnet=10.42.0.0/16,tap=tap0`;
 const KEY = randomBytes(32).toString('base64');
-const ENCRYPTED = '04';
+/** The type, the sender tag and a zero byte. */
+const ENCRYPTED = /^04.{4}00/;
 /**
  * And keepalives; 06 and 07 ask what the path takes, 10, 11 and 20, 40 and 60 with a relay, whether it is
  * open: they carry nothing.
@@ -85,12 +86,10 @@ netnsTest(
       t.equal(done?.status, 0, `${size} bytes with DF`);
     }
     const payloads = (await Promise.all(captures.map((capture) => capture.payloads()))).flat();
-    const data = payloads.filter((payload) => payload.startsWith(ENCRYPTED));
+    const data = payloads.filter((payload) => ENCRYPTED.test(payload));
     t.ok(data.length > 50, `${data.length} sealed datagrams`);
     t.strictSame(
-      payloads.filter(
-        (payload) => !payload.startsWith(ENCRYPTED) && !HANDSHAKES.includes(payload.slice(0, 2)),
-      ),
+      payloads.filter((payload) => !ENCRYPTED.test(payload) && !HANDSHAKES.includes(payload.slice(0, 2))),
       [],
       'nothing else on the data port, ever',
     );

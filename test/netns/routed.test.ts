@@ -24,7 +24,8 @@ const RED = { name: 'red', number: 80 };
 const BLUE = { name: 'blue', number: 81 };
 const PLAIN = { name: 'plain', number: 82 };
 const KEY = randomBytes(32).toString('base64');
-const ENCRYPTED = '04';
+/** The type, the sender tag and a zero byte. */
+const ENCRYPTED = /^04.{4}00/;
 
 interface Member {
   readonly name: string;
@@ -171,7 +172,7 @@ netnsTest(
     for (const address of clear.addresses) t.notOk(await pings(red.place, address));
     for (const address of red.addresses) t.notOk(await pings(clear.place, address));
     const payloads = (await Promise.all(captures.map((capture) => capture.payloads()))).flat();
-    t.ok(payloads.filter((payload) => payload.startsWith(ENCRYPTED)).length > 50);
+    t.ok(payloads.filter((payload) => ENCRYPTED.test(payload)).length > 50);
     const addresses = ['0a500009', '0a51000a'];
     // In so much ciphertext a single address is there by chance: MACs, and both ends of an IPv4 header, are
     // not.
@@ -179,7 +180,7 @@ netnsTest(
     const long = [...macs, addresses.join(''), addresses.toReversed().join('')];
     t.notOk(
       payloads.some((payload) =>
-        (payload.startsWith(ENCRYPTED) ? long : addresses).some((clue) => payload.includes(clue)),
+        (ENCRYPTED.test(payload) ? long : addresses).some((clue) => payload.includes(clue)),
       ),
       'no address can be read',
     );
