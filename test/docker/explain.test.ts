@@ -5,7 +5,7 @@
 import { until } from '../../agent/demo/process.ts';
 import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { hostInterfacesOf } from '../netns/endpoint-interfaces.ts';
-import { whileFrozen } from '../netns/fast-path-hosts.ts';
+import { whileFrozen } from '../netns/cluster.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 
 const DRIVER = ['network', 'create', '-d', 'overlayd', '--ipam-driver', 'overlayd'];

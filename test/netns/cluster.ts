@@ -1,5 +1,5 @@
 /** A cluster of real daemons in a test bed, with what the tests wait for. */
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
@@ -137,11 +137,24 @@ export async function unreachable(
 
 /**
  * Signals overlayd itself. In the PID namespace of a Docker engine it is a child of nsenter, which does not
- * forward signals.
+ * forward signals. Returns the id of the signalled process.
  */
-export function signalDaemon({ process: { pid } }: Daemon, signal: NodeJS.Signals): void {
+export function signalDaemon({ process: { pid } }: Daemon, signal: NodeJS.Signals): number {
   const isWrapped = runNow(['ps', '-p', `${pid}`, '-o', 'comm=']).trim() === 'nsenter';
-  process.kill(isWrapped ? Number(runNow(['ps', '--ppid', `${pid}`, '-o', 'pid='])) : pid, signal);
+  const target = isWrapped ? Number(runNow(['ps', '--ppid', `${pid}`, '-o', 'pid='])) : pid;
+  process.kill(target, signal);
   // nsenter stops itself when its child stops.
   if (isWrapped && signal === 'SIGCONT') process.kill(pid, signal);
+  return target;
+}
+
+/** Runs `work` while the daemon's process is stopped, so that only the kernel can forward. */
+export async function whileFrozen<T>(daemon: Daemon, work: () => Promise<T>): Promise<T> {
+  const status = `/proc/${signalDaemon(daemon, 'SIGSTOP')}/status`;
+  try {
+    await until('the daemon is stopped', 30_000, () => /^State:\s+T/m.test(readFileSync(status, 'utf8')));
+    return await work();
+  } finally {
+    signalDaemon(daemon, 'SIGCONT');
+  }
 }

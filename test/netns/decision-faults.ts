@@ -8,7 +8,6 @@ import {
   existsSync,
   mkdirSync,
   openSync,
-  readFileSync,
   readdirSync,
   rmSync,
   statSync,
@@ -25,8 +24,7 @@ import type { Testbed } from '../../agent/demo/testbed.ts';
 import type { ApiClient } from '../../agent/platform/api/client.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import { WAIT_MS, apiOf, isUp, partition, stateOf } from './closed-hosts.ts';
-import { testbedFor } from './cluster.ts';
-import { whileFrozen } from './fast-path-hosts.ts';
+import { testbedFor, whileFrozen } from './cluster.ts';
 
 export interface Faults {
   /** The error of the subject's date. */
@@ -79,9 +77,6 @@ function holdFiles(directory: string): () => void {
     for (const fd of descriptors) closeSync(fd);
   };
 }
-
-const isFrozen = ({ process: { pid } }: Daemon): boolean =>
-  /^State:\s+T/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
 
 export class DecisionBed {
   readonly testbed: Testbed;
@@ -160,7 +155,6 @@ export class DecisionBed {
     const state = stateOf(this.host);
     const filler = `${state}/../filler`;
     const [release, unpad] = await whileFrozen(this.subject, async () => {
-      await until('the subject is frozen', WAIT_MS, () => isFrozen(this.subject));
       this.#t.throws(() => writeFileSync(filler, Buffer.alloc(DISK_BYTES)), { code: 'ENOSPC' });
       return [holdFiles(state), padJournals(state)];
     });

@@ -7,7 +7,7 @@ import { servicesApi } from '../../agent/overlay/services/api.ts';
 import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { soakOk } from '../soak.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
-import { metricsOf, signalDaemon } from './cluster.ts';
+import { metricsOf } from './cluster.ts';
 import { ECHO_PORT } from './steady-connections.ts';
 import type { SteadyConnections } from './steady-connections.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
@@ -92,16 +92,6 @@ export async function cacheProgramOn(
 ): Promise<string | undefined> {
   const { stdout } = await host.exec(['tc', 'filter', 'show', 'dev', device, direction]);
   return /pref 4789 .* id (\d+)/.exec(stdout)?.[1];
-}
-
-/** Runs `work` while the daemon's process is stopped, so that only the kernel can forward. */
-export async function whileFrozen<T>(daemon: Daemon, work: () => Promise<T>): Promise<T> {
-  signalDaemon(daemon, 'SIGSTOP');
-  try {
-    return await work();
-  } finally {
-    signalDaemon(daemon, 'SIGCONT');
-  }
 }
 
 /** Waits until the daemon's host has no connection left that its packet core must forward. */

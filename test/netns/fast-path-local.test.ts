@@ -8,7 +8,7 @@ import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { startHost } from './attached.ts';
-import { testbedFor } from './cluster.ts';
+import { testbedFor, whileFrozen } from './cluster.ts';
 import {
   FAST_PATH_PROGRAMS,
   attach,
@@ -16,7 +16,6 @@ import {
   echoPublishedAs,
   readMetrics,
   virtualIpsOf,
-  whileFrozen,
 } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { ECHO_PORT, SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';

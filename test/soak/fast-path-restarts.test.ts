@@ -8,7 +8,7 @@ import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import { testbedFor } from '../netns/cluster.ts';
+import { testbedFor, whileFrozen } from '../netns/cluster.ts';
 import { DriverCalls } from '../netns/driver-containers.ts';
 import { Sandbox } from '../netns/driver-sandbox.ts';
 import {
@@ -18,7 +18,6 @@ import {
   checkSilence,
   createNetwork,
   untilAllCached,
-  whileFrozen,
 } from '../netns/fast-path-hosts.ts';
 import { missing, netnsTest, rootTest } from '../netns/guard.ts';
 import { SteadyConnections, connectionsTo, startEcho } from '../netns/steady-connections.ts';

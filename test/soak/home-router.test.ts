@@ -10,7 +10,8 @@ import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { together } from '../netns/closed-hosts.ts';
 import { cloudTestbed, joinThrough } from '../netns/clouds.ts';
-import { attach, createNetwork, whileFrozen } from '../netns/fast-path-hosts.ts';
+import { whileFrozen } from '../netns/cluster.ts';
+import { attach, createNetwork } from '../netns/fast-path-hosts.ts';
 import { missing, netnsTest, rootTest } from '../netns/guard.ts';
 import {
   HOME_PROGRAMS,
