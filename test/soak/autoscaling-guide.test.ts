@@ -1,7 +1,6 @@
 /** Runs an autoscaling group on the worker's token of the guide "Adding hosts", with Docker and Compose. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import type { Peer } from '../../agent/inspect/status/schemas.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
@@ -13,8 +12,6 @@ import { testbedFor } from '../netns/cluster.ts';
 import { rejoins } from '../netns/ephemeral-group.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
 import { problemsOf, startAlone } from '../netns/tokens.ts';
-
-tap.setTimeout(900_000);
 
 const COMPOSE_FILE = `services:
   job: { image: ${IMAGE}, command: [/bin/busybox, sleep, '9999'], networks: [jobs] }

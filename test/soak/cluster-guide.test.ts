@@ -5,7 +5,6 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -18,8 +17,6 @@ import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf } from '../netns/homes.ts';
 import type { SystemdHost } from '../netns/systemd-host.ts';
-
-tap.setTimeout(2_400_000);
 
 const PAGE = 'docs/guides/cluster.md';
 const PROBLEM =

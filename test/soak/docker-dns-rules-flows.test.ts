@@ -24,7 +24,6 @@ rootTest(
   'a job that ends at once gets rules for its names',
   problem ?? engineProblem() ?? clientsProblem(),
   async (t) => {
-    t.setTimeout(600_000);
     const hosts = await DriverHosts.start(t, { hosts: 1 });
     const [engine, daemon] = [hosts.engine(0), hosts.daemon(0)];
     const { host } = engine;

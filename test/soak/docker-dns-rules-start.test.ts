@@ -22,7 +22,6 @@ const ONE_ATTEMPT = '--env=RES_OPTIONS=attempts:1';
 const problem = testbedProblem()?.message ?? engineProblem() ?? dnsmasqProblem() ?? clientsProblem();
 
 rootTest('DNS queries while the rules of a container arrive', problem, async (t) => {
-  t.setTimeout(600_000);
   const hosts = await DriverHosts.start(t, { hosts: 1 });
   const engine = hosts.engine(0);
   await engine.host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);

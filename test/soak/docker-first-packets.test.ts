@@ -13,7 +13,6 @@ const SERVER = `require('http').createServer((request, response) => response.end
   require('dgram').createSocket('udp4', (data) => console.log('got ' + data)).bind(7, () => console.log('ready'));`;
 
 dockerTest('the first packets of allowed jobs', async (t) => {
-  t.setTimeout(600_000);
   const hosts = await DriverHosts.start(t, { hosts: 2 });
   const api = apiOf(hosts.daemon(0));
   await hosts.createNetwork('blue');

@@ -39,7 +39,6 @@ function untilShows(
 }
 
 rootTest('encryption beside a host of 0.4.0', problem, async (t) => {
-  t.setTimeout(900_000);
   const program = buildRelease(RELEASE);
   const { testbed, daemons } = testbedFor(t);
   const [host, oldHost] = [testbed.addHost(), testbed.addHost()];
@@ -100,7 +99,6 @@ rootTest('encryption beside a host of 0.4.0', problem, async (t) => {
 });
 
 rootTest('encryption beside a host with several workers', problem, async (t) => {
-  t.setTimeout(900_000);
   const { testbed, daemons } = testbedFor(t);
   const [host, busyHost] = [testbed.addHost(), testbed.addHost()];
   const single = await startHost(host, { args: keyringOn(host) });

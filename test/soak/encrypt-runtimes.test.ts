@@ -27,7 +27,6 @@ const problem =
   runtimeProblem('podman5');
 
 rootTest('an update encrypts a network of Compose and Podman', problem, async (t) => {
-  t.setTimeout(900_000);
   const { testbed, daemons } = testbedFor(t);
   const [first, second] = [testbed.addHost(), testbed.addHost()];
   const [docker, podman] = await Promise.all([

@@ -2,15 +2,12 @@
  * An ephemeral host with Docker keeps its containers after a removal in its absence, and detaches them if it
  * is removed while it is up.
  */
-import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { dockerTest } from '../docker/driver-hosts.ts';
 import { Engine } from '../docker/engine.ts';
 import { WAIT_MS, partition } from '../netns/closed-hosts.ts';
 import { EphemeralGroup, hasLosses, rejoins } from '../netns/ephemeral-group.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
-
-tap.setTimeout(900_000);
 
 for (const fastPath of ['on', 'off'])
   dockerTest(`a removed host with Docker recovers, with the fast path ${fastPath}`, async (t) => {

@@ -1,10 +1,7 @@
 /** Real daemons as an autoscaling group: many instances at once. */
 import { setPriority } from 'node:os';
-import tap from 'tap';
 import { EphemeralGroup } from '../netns/ephemeral-group.ts';
 import { netnsTest } from '../netns/guard.ts';
-
-tap.setTimeout(1_800_000);
 
 netnsTest(
   '30 hosts that join at once, and then attach at once, all succeed at the first try',

@@ -1,11 +1,8 @@
 /** Real daemons as an autoscaling group: many instances in turn. */
-import tap from 'tap';
 import { interfacesOf } from '../netns/attached.ts';
 import { EphemeralGroup } from '../netns/ephemeral-group.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
-
-tap.setTimeout(1_800_000);
 
 netnsTest('60 workers in turn join, run a container and vanish, on a /24', ['ping'], async (t) => {
   const group = await EphemeralGroup.open(t);

@@ -2,7 +2,6 @@
  * How long connections on the fast path are silent under the shipped unit and when two hosts restart
  * together, and how soon a revocation ends them.
  */
-import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
@@ -25,8 +24,6 @@ import { systemdProblem } from '../netns/systemd-host.ts';
 import { SystemdService } from '../netns/systemd-service.ts';
 import { WAIT_MS, command, invite, startAlone } from '../netns/tokens.ts';
 import { soakOk } from '../soak.ts';
-
-tap.setTimeout(900_000);
 
 rootTest(
   'systemctl restart, and a crash of the service',

@@ -1,7 +1,6 @@
 /** The audit of real daemons corrects nothing while containers with reused addresses come and go. */
 import { readdirSync } from 'node:fs';
 import { constants, setPriority } from 'node:os';
-import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
@@ -11,8 +10,6 @@ import { netnsTest } from '../netns/guard.ts';
 
 const CHURN_MS = 90_000;
 const CONTAINERS_PER_HOST = 4;
-
-tap.setTimeout(600_000);
 
 /** Lets the packet loop fall behind the main thread, as it does on an overloaded machine. */
 function slowDownWorkers({ process: { pid } }: Daemon): void {

@@ -4,7 +4,6 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -17,8 +16,6 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf } from '../netns/homes.ts';
 import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
-
-tap.setTimeout(1_200_000);
 
 const PAGE = 'docs/guides/home.md';
 const TEXT = readFileSync(new URL(PAGE, PROGRAM_ROOT), 'utf8');

@@ -11,7 +11,6 @@ import type { Layout } from '../netns/home-layouts.ts';
 import { HOME_PROGRAMS } from '../netns/homes.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
-tap.setTimeout(2_400_000);
 // The rows mostly wait.
 tap.jobs = 4;
 

@@ -1,6 +1,5 @@
 /** A server and a host at home each return from a backup, with real daemons and a real router. */
 import { cpSync, renameSync, rmSync } from 'node:fs';
-import tap from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -12,8 +11,6 @@ import { HOME_PROGRAMS, Home, addServer, attachEach, untilPath } from '../netns/
 import { pings } from '../netns/outside.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
 import { shiftedClock } from '../released/restored.ts';
-
-tap.setTimeout(900_000);
 
 netnsTest(
   'a server returns from its first backup, and a home from one with a slow clock',

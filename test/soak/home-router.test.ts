@@ -3,7 +3,6 @@
  * work.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -28,8 +27,6 @@ import { loaded, pings, serve } from '../netns/outside.ts';
 import { createPoliced } from '../netns/policy-bed.ts';
 import { WAIT_MS, problemsOf } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(900_000);
 
 /** Longer than the routers keep a mapping, and than membership remembers a dead host. */
 const LONG_MS = 45_000;

@@ -5,7 +5,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import tap from 'tap';
 import type { Container } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
@@ -14,8 +13,6 @@ import { FAST_PATH_PROGRAMS } from '../netns/fast-path-hosts.ts';
 import { NETWORKS, checkHealing, floatingHosts, reachAll } from '../netns/floating-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
-
-tap.setTimeout(600_000);
 
 /** Long enough for a virtual MAC to move more often than a duplicate MAC may. */
 const SPLIT_MS = 10_000;

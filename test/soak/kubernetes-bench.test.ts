@@ -3,7 +3,6 @@
  * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from
  * halting.
  */
-import tap from 'tap';
 import { commitComparisons } from '../../bench/targets/commits.ts';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
 import { runRounds } from '../../bench/targets/rounds.ts';
@@ -11,8 +10,6 @@ import { kubernetesProblem } from '../kubernetes/cluster.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { buildProblem } from '../released/build.ts';
-
-tap.setTimeout(600_000);
 
 rootTest(
   'the benchmark measures pods, applications, a busy host and the last release',

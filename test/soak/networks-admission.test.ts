@@ -1,7 +1,6 @@
 /**
  * Variants of test/netns/networks-admission.test.ts: a newcomer with Docker, and hosts of the last release.
  */
-import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
@@ -13,8 +12,6 @@ import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
 import { WAIT_MS, apiOf, command, invite, startAlone, tokenIn } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(900_000);
 
 const RELEASE = '23de7d0';
 

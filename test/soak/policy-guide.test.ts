@@ -5,15 +5,12 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import { stringify } from 'yaml';
 import { until } from '../../agent/demo/process.ts';
 import { bareHostsProblem, promptedCommands, shell, startBareHosts } from '../docker/bare-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { HERE, browserFor } from '../netns/pages.ts';
 import { tokenIn } from '../netns/tokens.ts';
-
-tap.setTimeout(1_200_000);
 
 const PICTURES = process.env['OVERLAYD_PICTURES'];
 const SETTLE_MS = 180_000;

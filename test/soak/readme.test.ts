@@ -1,12 +1,9 @@
 /**
  * Runs the README's commands on two hosts that have only systemd and Docker, and reports the seconds of each.
  */
-import tap from 'tap';
 import { bareHostsProblem, promptedCommands, shell, startBareHosts } from '../docker/bare-hosts.ts';
 import { rootTest } from '../netns/guard.ts';
 import { tokenIn } from '../netns/tokens.ts';
-
-tap.setTimeout(900_000);
 
 rootTest('from two bare hosts to a ping by name over an encrypted network', bareHostsProblem(), async (t) => {
   const hosts = await startBareHosts(t);

@@ -1,5 +1,4 @@
 /** Nodes of release 0.3.0 leave gossip port 7946 to MetalLB after their upgrade. */
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -9,8 +8,6 @@ import { rootTest } from '../netns/guard.ts';
 import { KubernetesNodes, holdPort, reaches } from '../netns/kubernetes-nodes.ts';
 import { invite } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(1_200_000);
 
 const RELEASE = '762d6c3';
 const CONFLICT = /two hosts|same name|name conflict/;

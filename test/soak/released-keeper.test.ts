@@ -1,5 +1,4 @@
 /** Ephemeral hosts and the keeper of the Nodes beside hosts of release 0.3.0. */
-import tap from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -10,8 +9,6 @@ import { rootTest } from '../netns/guard.ts';
 import { KubernetesNodes } from '../netns/kubernetes-nodes.ts';
 import { invite } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(900_000);
 
 const RELEASE = '762d6c3';
 

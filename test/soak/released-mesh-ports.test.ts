@@ -1,13 +1,10 @@
 /** Port ranges beside a host of 0.4.0, and the upgrade of a host whose program has a mesh port's number. */
-import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { WAIT_MS, serverAt, startBackend, startServer, tracesOf } from '../netns/mesh-owners.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(900_000);
 
 rootTest(
   'a host of 0.4.0 opens a range, is named as unknown, and keeps a port for its program once upgraded',

@@ -6,13 +6,10 @@ import { copyFileSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import tap from 'tap';
 import { run } from '../../agent/demo/process.ts';
 import { EVENTS, RequestScene, requestsProblem } from '../docker/steady-requests.ts';
 import type { InstalledHost, Setting } from '../docker/steady-requests.ts';
 import { missing, rootTest } from '../netns/guard.ts';
-
-tap.setTimeout(1_800_000);
 
 const BUILD = fileURLToPath(new URL('../../../packaging/deb.sh', import.meta.url));
 const APPLICATIONS: readonly Setting[] = [

@@ -10,7 +10,6 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
@@ -156,8 +155,6 @@ async function checkStarved(test: Test): Promise<void> {
       test.equal(deaths(starved, host), 0, `${starved.host.name} blames nobody for it, nor ${host.name}`);
   }
 }
-
-tap.setTimeout(600_000);
 
 netnsTest(
   'a daemon starved of CPU for a minute is not declared dead; a killed one is, in time',

@@ -1,5 +1,4 @@
 /** Further layouts of a cluster over a VPN. test/netns/vpn.test.ts has the common one. */
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -17,8 +16,6 @@ import {
   untilDropped,
   vpnAddress,
 } from '../netns/vpn-hosts.ts';
-
-tap.setTimeout(900_000);
 
 function twoHosts(t: Test) {
   const { testbed, daemons } = testbedFor(t);
