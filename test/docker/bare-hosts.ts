@@ -45,9 +45,10 @@ export function bareHostsProblem(): string | undefined {
   );
 }
 
-async function buildPackage(directory: string): Promise<void> {
-  const built = await run(['env', 'DPKG_DEB_COMPRESSOR_TYPE=none', BUILD_PACKAGE, directory], 600_000);
-  if (built.status !== 0) throw new Error(`${BUILD_PACKAGE}: ${built.stderr}`);
+/** `script` is the deb.sh of this checkout or of a release. */
+export async function buildPackage(directory: string, script = BUILD_PACKAGE): Promise<void> {
+  const built = await run(['env', 'DPKG_DEB_COMPRESSOR_TYPE=none', script, directory], 600_000);
+  if (built.status !== 0) throw new Error(`${script}: ${built.stderr}`);
 }
 
 /** `provide` writes the files of which each host gets a copy. */
