@@ -5,7 +5,6 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, until } from '../../agent/demo/process.ts';
@@ -20,8 +19,6 @@ import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 import type { Place } from '../netns/traffic.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-tap.setTimeout(2_400_000);
 
 const [RELEASE, RELEASED_VERSION] = ['a1cfed7', '0.4.0'] as const;
 const PUBLIC_HOSTS = ['server', 'instance'] as const;
