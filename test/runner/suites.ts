@@ -64,9 +64,10 @@ const GATING_REPEATS = [
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
 /**
  * The fleet's dozens of daemons and the benchmark's busy cgroups would make other files miss their bounds on
- * time. The other two files bound the duration of a restart, which depends on the machine's load.
+ * time. The other files bound the duration of a restart, which depends on the machine's load.
  */
-const RUNS_ALONE = /^test\/soak\/(encrypted-restart|ephemeral-fleet|kubernetes-bench|restart-requests)\./;
+const RUNS_ALONE =
+  /^test\/soak\/(encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|restart-requests)\./;
 const RELEASE_MODULE = 'test/released/build.ts';
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
