@@ -21,8 +21,8 @@ import { provideTools } from './tools.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const CACHE = join(ROOT, '.cache');
-/** The longest files of the soak suite compute for ten minutes, and may get only a third of a core. */
-const LIMIT_SECONDS = { quick: 1200, full: 1200, soak: 2400 };
+/** The longest files of the soak suite compute for twenty minutes, and may get only a third of a core. */
+const LIMIT_SECONDS = { quick: 1200, full: 1200, soak: 3600 };
 
 const command = new Command('npm test --')
   .addArgument(new Argument('<suite>', 'the npm script gives this').choices(['quick', 'full', 'soak']))
