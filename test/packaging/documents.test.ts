@@ -56,7 +56,7 @@ void tap.test('the documents that are not generated have one sentence to a line'
     withoutCode(read(path))
       .replaceAll(/`[^`\n]*`|"[^"\n]*"/g, 'code')
       .split('\n')
-      .filter((line) => !/^ *[|!]/.test(line) && /[a-z)][.?](\*\*)? \S/.test(line))
+      .filter((line) => !/^ *[|!<]/.test(line) && /[a-z)][.?](\*\*)? \S/.test(line))
       .map((line) => `${path}: ${line}`),
   );
   t.strictSame(lines, []);
