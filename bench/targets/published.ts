@@ -70,7 +70,7 @@ export function withHeadlines(readme: string, runs: readonly TargetsResult[]): s
   const rows = measured(runs, (id) => HEADLINES.includes(id)).map(([comparison, figure]) => [
     comparison.title,
     comparison.load.title,
-    `${ratioText(figure).split(' ')[0]} ×`,
+    `${figure.ratio!.median.toFixed(2)} ×`,
     referenceTitle(comparison),
   ]);
   return readme.replace(TABLE, tableOf([['Path', 'Load', 'Speed', 'Compared with'], ...rows]));
