@@ -13,6 +13,17 @@ const programOf = () => program;
 for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
+await t.test(
+  'of four hosts, the one without a range may refuse a container while it is alone',
+  async (test) => {
+    const lines: string[] = [];
+    const history =
+      'cluster 1 a b c e; create a red; wait 12; cut b; cut c; cut e; wait 110; run b red box1; run c red box2; run e red box3';
+    test.error(await runHistory(history, { programOf, trace: (line) => lines.push(line) }));
+    test.equal(lines.filter((line) => line.includes('no address for network')).length, 1);
+  },
+);
+
 await t.test('one history always has the same trace', async (test) => {
   const traces: string[][] = [[], []];
   for (const lines of traces) {

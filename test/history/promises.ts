@@ -37,6 +37,9 @@ export function optionsIn(network: { labels?: Labels | undefined }): Record<stri
 /** The refusals while two different networks have one name. */
 const CONFLICT_CODES = ['OVL_NETWORK_AMBIGUOUS', 'OVL_VNI_TAKEN'];
 
+/** So many permanent hosts have a range of a network, even if they do not use it. */
+const HOSTS_WITH_RANGES = 3;
+
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
 const rulesOn = ({ rules }: Daemon, name: string): string => rules.get(name)?.entries[0]?.allow ?? '';
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
@@ -121,18 +124,11 @@ export class Promises {
 
   /** Call before a container starts. Returns the check for its refusal. */
   expectStart(container: Container): (refusal: Refusal) => void {
-    const { knowledge, exceptions, isWhole, hosts, roles } = this.#world;
+    const { exceptions, isWhole, roles } = this.#world;
     const { host, network, isFixed } = container;
     const hasTwin = this.#twinsOf(network).length > 1;
-    const hasBlock = (other: Host): boolean =>
-      other === network.creator || (!other.isEphemeral && knowledge.knows(other.name, network));
-    const reachesBlock = hosts.some(
-      (other) =>
-        hasBlock(other) &&
-        (other === host || (!other.isEphemeral && knowledge.areInContact(host.name, other.name))),
-    );
     const hasSameOwners = [...exceptions].every((each) => each === 'damage');
-    const isHealthy = isWhole || (reachesBlock && hasSameOwners);
+    const isHealthy = isWhole || (this.#reachesRange(host, network) && hasSameOwners);
     return ({ code, message }) => {
       if (code === 'OVL_NOT_ADMIN' && roles.mayLack(host, network.name)) return;
       const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
@@ -197,6 +193,22 @@ export class Promises {
           throw new Broken('agreed', `${host.name} has no route to ${describe(container)}`);
       }
     }
+  }
+
+  /** Whether the host itself, or a permanent host in contact with it, must have a range of the network. */
+  #reachesRange(host: Host, network: Network): boolean {
+    const { hosts, containers, knowledge } = this.#world;
+    const permanent = hosts.filter(({ isEphemeral }) => !isEphemeral);
+    const reached = permanent.filter(
+      (other) => other === host || knowledge.areInContact(host.name, other.name),
+    );
+    if (host === network.creator || reached.includes(network.creator)) return true;
+    const informed = reached.filter(({ name }) => knowledge.knows(name, network));
+    const users = containers.flatMap((each) =>
+      each.network === network && each.attachment ? each.host : [],
+    );
+    const mostWithoutRange = Math.max(0, permanent.length - HOSTS_WITH_RANGES);
+    return informed.length > mostWithoutRange || informed.some((other) => users.includes(other));
   }
 
   #knowsEncryption(host: Host, { encryptions = [] }: Network): boolean {

@@ -14,6 +14,8 @@ const HISTORIES = {
     'cluster 1 a b; create a red; wait 12; backup b; demote b a red; wait 12; checkpoint b; restore b',
   'a network that is newer than the backup of the sole administrator makes the worker join again':
     'cluster 1 a p; backup a; create a red; run p red box1; wait 12; restore a',
+  'rules that the sole administrator has lost make an ephemeral worker join again':
+    'cluster 1 a y; create a red; rules a red 80; wait 12; damage a rules.json',
   'the undoing of a revocation after a checkpoint does not widen a list':
     'cluster 1 a p; create a red; demote a p -; wait 12; checkpoint a; wait 12; slip a p 40',
   'an ephemeral worker returns as a worker, and keeps its container':

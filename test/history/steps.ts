@@ -399,7 +399,7 @@ const MISHAPS: Record<string, Step> = {
     if (!host.isEphemeral) return 'impossible';
     wipe(world, host, false);
     world.backups.delete(host);
-    world.exceptions.add('removal');
+    world.exceptions.add('removal').add('replacement');
     world.knowledge.replace(host.name, []);
     await start(world, host);
     return world.wait(3 * CONTACT_MS, () => host.daemon?.cluster.control.isMember === true);

@@ -39,6 +39,8 @@ export class Refusal {
   }
 }
 
+type Exception = 'restore' | 'replacement' | 'removal' | 'admission' | 'damage' | 'roles' | 'checkpoint';
+
 const CHECK_EVERY_MS = 2_000;
 const COMMAND_MAX_MS = 60_000;
 
@@ -65,7 +67,7 @@ export class World {
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
   /** The kinds of events so far that the manual lists as exceptions to a promise. */
-  readonly exceptions = new Set<'restore' | 'removal' | 'admission' | 'damage' | 'roles' | 'checkpoint'>();
+  readonly exceptions = new Set<Exception>();
   check = async (): Promise<void> => {};
   readonly #rules = new Map<string, { readonly content: Setting; readonly exist: Setting }>();
 
@@ -131,10 +133,10 @@ export class World {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
-    // After a restore, an ephemeral host may wait for the removal of another key with its name.
+    // After a restore or a replacement, an ephemeral host may wait for the removal of another key with its name.
     const isWaiting = ({ daemon, isEphemeral }: Host): boolean =>
       isEphemeral &&
-      this.exceptions.has('restore') &&
+      (this.exceptions.has('restore') || this.exceptions.has('replacement')) &&
       (!daemon!.cluster.control.isMember || daemon!.cluster.node.joining !== undefined);
     const isOut = (host: Host): boolean => host === this.revoked || isWaiting(host);
     const groups = this.hosts.map((host) =>
