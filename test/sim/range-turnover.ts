@@ -93,6 +93,9 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
         fleet.settle(100);
       }
       fleet.checkDisks();
+      // A backup host whose record is full keeps replicas until a census, which waits for the absent member.
+      const sinceAbsence = index - replacements / 2;
+      if (permanent > 0 && sinceAbsence >= 0 && sinceAbsence <= 1.1 * absentFor) continue;
       const phase = Number(index >= replacements / 10);
       peaks[phase] = Math.max(peaks[phase]!, storedBytes(fleet));
     }
