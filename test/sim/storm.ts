@@ -48,6 +48,8 @@ const ACT_MS = 1500;
 const MACS = 6;
 const FIRST_MAC = 0x02_00_00_00_00_01;
 const ROTATE_MS = 60_000;
+/** The time for one rotation to reach all hosts. */
+const ROTATION_MS = 10_000;
 
 export function runStorm(options: StormOptions): StormResult {
   const { seed, hosts, minutes, calmMs, encrypt } = options;
@@ -95,6 +97,9 @@ export function runStorm(options: StormOptions): StormResult {
     if (missing !== undefined) agreedMs = undefined;
     else agreedMs ??= sim.now - FORM_MS - stormMs;
   }
+  // Keys rotate during the calm too, so the end may fall into a rotation.
+  while (key !== undefined && sim.now < endMs + ROTATION_MS && disagreement(nodes, truth) !== undefined)
+    sim.run(ACT_MS);
   return result(disagreement(nodes, truth));
 }
 
