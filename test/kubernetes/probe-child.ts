@@ -51,7 +51,8 @@ const CHUNK = Buffer.alloc(1 << 20);
 const [socketPath = '', optionsText = ''] = process.argv.slice(2);
 const options = JSON.parse(optionsText) as Options;
 const clients = new Set<string>();
-const keptConnection = new Agent({ keepAlive: true, maxSockets: 1 });
+/** The default keepalive probes would end the connection after 11 s of silence, as in two slow restarts. */
+const keptConnection = new Agent({ keepAlive: true, keepAliveMsecs: 600_000, maxSockets: 1 });
 let isReady = true;
 
 const udpTypeOf = (address: string): 'udp4' | 'udp6' => (address.includes(':') ? 'udp6' : 'udp4');
