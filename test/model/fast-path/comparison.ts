@@ -12,7 +12,7 @@
  *                kernel's frames a little later, so the two would disagree about a timeout that is just
  *                ending.
  */
-import { RST, SYN } from '../balanced.ts';
+import { RST, SYN, endsOf } from '../balanced.ts';
 import { Dice } from '../dice.ts';
 import { FIN, readVnet } from '../frame.ts';
 import { CorePath, segmentsOf } from './core-path.ts';
@@ -37,6 +37,9 @@ export interface ComparisonOptions extends Variant {
 
 type Sent = Pick<Departure, 'destination' | 'frame'>;
 
+/** An idle UDP connection keeps its row for at most this long. */
+const UDP_TIMEOUT_MS = 180_000;
+
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const textOf = (sent: readonly Sent[]): string =>
   sent.map(({ destination, frame }) => `${destination}: ${hex(frame)}`).join(', ') || 'nothing';
@@ -52,6 +55,9 @@ export class Comparison {
   readonly #topology: Topology;
   readonly #dice: Dice;
   readonly policies: Policies | undefined;
+  #nowMs = 0;
+  /** When the core last forwarded a datagram, by its addresses and ports. */
+  readonly #sentMs = new Map<string, number>();
 
   constructor(options: ComparisonOptions) {
     this.kernel = new KernelPath(options);
@@ -99,6 +105,7 @@ export class Comparison {
     if (this.cachingCore !== this.#referenceCore || !dice.oneIn(400)) return undefined;
     // The long pauses let closed connections, UDP connections and learnt MACs expire.
     const milliseconds = dice.oneIn(20) ? dice.pick([70_000, 400_000]) : dice.pick([10, 300, 1500, 5000]);
+    this.#nowMs += milliseconds;
     return (h) => {
       h.pass(milliseconds);
       h.events();
@@ -109,13 +116,28 @@ export class Comparison {
     const verdict = this.kernel.handle(arrival);
     const expected = this.#referenceCore.handle(arrival);
     noteReply(connection, arrival, expected);
+    const endsPause = !connection.isTcp && expected.length > 0 && this.#endsPause(connection, arrival);
     if (verdict.kind !== 'forwarded') return this.#compareMiss(connection, arrival, verdict, expected);
     this.#countHit(connection, arrival, verdict.destination);
     const sent = segmentsOf(arrival.vnet, verdict.frame).map((frame) => ({
       destination: verdict.destination,
       frame,
     }));
-    return differenceOf('the program', sent, expected);
+    const difference = differenceOf('the program', sent, expected);
+    // Such a datagram may move its connection away from a silent backend (nat/failover.ts). If a program has
+    // forwarded it, the daemon's core does that at its next tick, so this datagram still takes the old way.
+    const hasMoved = (): boolean =>
+      endsOf(verdict.frame).destination !== endsOf(expected[0]!.frame).destination;
+    return difference !== undefined && endsPause && hasMoved() ? undefined : difference;
+  }
+
+  /** Notes a datagram, and returns true if its connection has been idle, but not for long enough to expire. */
+  #endsPause(connection: Connection, { frame }: Arrival): boolean {
+    const ports = transportOffsetOf(connection);
+    const key = hex(frame.subarray(ports - (connection.ends.version === 4 ? 8 : 32), ports + 4));
+    const idleMs = this.#nowMs - (this.#sentMs.get(key) ?? this.#nowMs);
+    this.#sentMs.set(key, this.#nowMs);
+    return idleMs > 0 && idleMs < UDP_TIMEOUT_MS;
   }
 
   #compareMiss(

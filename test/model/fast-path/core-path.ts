@@ -34,8 +34,9 @@ export class CorePath {
     const h = this.harness;
     this.#underlay = underlay;
     // The core's clock is simulated. It starts ahead of the kernel's, so that the lease does not end while a
-    // test runs.
-    h.core.view.setUint32(h.constant('STATE_BOOT_SECONDS'), process.hrtime()[0] + 86_400, true);
+    // test runs. It starts at a full hour, so that a seed repeats the core's periods too.
+    const hours = Math.floor(process.hrtime()[0] / 3_600) + 24;
+    h.core.view.setUint32(h.constant('STATE_BOOT_SECONDS'), hours * 3_600, true);
     if (earlier !== undefined) h.inheritConnections(earlier.harness);
     if (maps !== undefined) {
       mapFlowCache(h.core, addressOf(h.core.bytes), maps);
