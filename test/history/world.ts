@@ -133,7 +133,7 @@ export class World {
     // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
     const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
     const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
-    // After a restore or a replacement, an ephemeral host may wait for the removal of another key with its name.
+    // After a restore or a replacement, an ephemeral host may wait until its name is free.
     const isWaiting = ({ daemon, isEphemeral }: Host): boolean =>
       isEphemeral &&
       (this.exceptions.has('restore') || this.exceptions.has('replacement')) &&

@@ -98,8 +98,8 @@ export function runStorm(options: StormOptions): StormResult {
     else agreedMs ??= sim.now - FORM_MS - stormMs;
   }
   // Keys rotate during the calm too, so the end may fall into a rotation.
-  while (key !== undefined && sim.now < endMs + ROTATION_MS && disagreement(nodes, truth) !== undefined)
-    sim.run(ACT_MS);
+  const latestMs = key === undefined ? endMs : endMs + ROTATION_MS;
+  while (sim.now < latestMs && disagreement(nodes, truth) !== undefined) sim.run(ACT_MS);
   return result(disagreement(nodes, truth));
 }
 

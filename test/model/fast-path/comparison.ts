@@ -131,7 +131,7 @@ export class Comparison {
     return difference !== undefined && endsPause && hasMoved() ? undefined : difference;
   }
 
-  /** Notes a datagram, and returns true if its connection has been idle, but not for long enough to expire. */
+  /** Notes a datagram, and returns true if its connection has been idle, but has not expired. */
   #endsPause(connection: Connection, { frame }: Arrival): boolean {
     const ports = transportOffsetOf(connection);
     const key = hex(frame.subarray(ports - (connection.ends.version === 4 ? 8 : 32), ports + 4));
