@@ -27,7 +27,8 @@ const ROUND_STEPS = 8_000;
 const GRPC = 50051;
 const PASSED = /^(kernel|port \d|host|peer)(,(port \d|host|peer))*$/;
 const DENIED = /^policy-(in|out|pending)$/;
-const CONNECTIONS = IS_SOAK ? 20_000 : 800;
+/** No connection closes, so each needs its own even port below 61,000. */
+const CONNECTIONS = IS_SOAK ? 14_000 : 800;
 
 interface Station {
   readonly origin: Origin;
@@ -335,7 +336,7 @@ for (const family of FAMILIES) {
       const seen = new Set<string>();
       for (let step = 0; step < CONNECTIONS; step++) {
         const [name, path] = dice.pick(paths);
-        const ports: Ports = [32768 + 2 * (step % 14_000), path[3] || dice.oneIn(2) ? PORT : GRPC];
+        const ports: Ports = [32768 + 2 * step, path[3] || dice.oneIn(2) ? PORT : GRPC];
         const send = (isReply: boolean, flags: number): string => {
           const { packet, frame } = packetOf(family, path, ports, isReply, flags);
           return core.outcome(path[0].isHairpin && !isReply ? HOST_PORT : packet.from.origin, frame);
