@@ -1,12 +1,13 @@
 /** A direct connection and a hairpin flow with the same ports, in the packet core and its flow cache. */
 import t from 'tap';
-import { endsOf, fragments } from '../model/balanced.ts';
+import type { PolicyRule } from '../../proto/policy/rows.ts';
+import { SYN, endsOf, fragments } from '../model/balanced.ts';
 import { CollisionBed, receiverOf } from '../model/collisions.ts';
-import type { Connection, Layout } from '../model/collisions.ts';
+import type { Connection, Layout, Way } from '../model/collisions.ts';
 import { Dice } from '../model/dice.ts';
-import { udpFrame } from '../model/flow-cache.ts';
+import { reversed, tcpFrame, udpFrame } from '../model/flow-cache.ts';
 import type { Fields } from '../model/flow-cache.ts';
-import { icmp, pattern } from '../model/frame.ts';
+import { ACK, icmp, pattern } from '../model/frame.ts';
 import { FAMILIES, HOST, ROUTER } from '../model/router.ts';
 import { testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
@@ -123,6 +124,40 @@ for (const { version, unreachable } of FAMILIES) {
         }
       }
     }
+  });
+
+  void t.test(`IPv${version}: a new policy judges an older connection by its alias`, async (sub) => {
+    const outcomeFor = (serverPort: number, port: number, ingress: 'open' | PolicyRule[]): string => {
+      const bed = new CollisionBed({ version, isLocal: true, hasPolicy: false, usesCache: false });
+      const { core } = bed;
+      const open = (way: Way, sourcePort: number): Fields => {
+        const [origin, ends] = bed.requestOf(way, sourcePort);
+        const request = { ...ends, destinationPort: serverPort };
+        core.outcome(origin, tcpFrame({ ...request, flags: SYN }));
+        const seen = bed.requestOf('direct', endsOf(bed.forwarded()).sourcePort)[1];
+        core.outcome(1, tcpFrame({ ...reversed(seen), sourcePort: serverPort, flags: SYN | ACK }));
+        return request;
+      };
+      open('hairpin', 40_000);
+      const direct = open('direct', port);
+      core.setPort(0, { ingress: 'open', egress: [] });
+      core.setPort(1, { ingress, egress: 'open' });
+      return core.outcome(0, tcpFrame({ ...direct, flags: ACK }));
+    };
+    const named: PolicyRule = {
+      id: 1,
+      peer: { prefix: '192.0.2.1' },
+      protocol: 'tcp',
+      ports: [50_051, 50_051],
+    };
+    sub.equal(
+      outcomeFor(8_080, 40_000, 'open'),
+      'policy-out',
+      'an alias is more typical of a client than 8080',
+    );
+    sub.equal(outcomeFor(50_051, 40_002, 'open'), 'policy-out', "and the client's own port more than 50051");
+    // An alias and 50051 are equally typical, so the client's host takes the segment for a server's.
+    sub.equal(outcomeFor(50_051, 40_000, [named]), 'policy-in', "the server's rule decides a tie");
   });
 
   void t.test(`IPv${version}: two UDP servers use each other's Services with the same ports`, async (sub) => {
