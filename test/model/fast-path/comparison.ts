@@ -39,6 +39,8 @@ type Sent = Pick<Departure, 'destination' | 'frame'>;
 
 /** An idle UDP connection keeps its row for at most this long. */
 const UDP_TIMEOUT_MS = 180_000;
+/** A UDP connection waits at least this long before it leaves a silent backend. */
+const FAILOVER_MS = 8_000;
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const textOf = (sent: readonly Sent[]): string =>
@@ -56,8 +58,8 @@ export class Comparison {
   readonly #dice: Dice;
   readonly policies: Policies | undefined;
   #nowMs = 0;
-  /** When the core last forwarded a datagram, by its addresses and ports. */
-  readonly #sentMs = new Map<string, number>();
+  /** When the core forwarded the first and the last datagram to a virtual IP, by its addresses and ports. */
+  readonly #sentMs = new Map<string, { readonly first: number; readonly last: number }>();
 
   constructor(options: ComparisonOptions) {
     this.kernel = new KernelPath(options);
@@ -116,7 +118,7 @@ export class Comparison {
     const verdict = this.kernel.handle(arrival);
     const expected = this.#referenceCore.handle(arrival);
     noteReply(connection, arrival, expected);
-    const endsPause = !connection.isTcp && expected.length > 0 && this.#endsPause(connection, arrival);
+    const mayMove = this.#mayMove(connection, arrival, expected);
     if (verdict.kind !== 'forwarded') return this.#compareMiss(connection, arrival, verdict, expected);
     this.#countHit(connection, arrival, verdict.destination);
     const sent = segmentsOf(arrival.vnet, verdict.frame).map((frame) => ({
@@ -128,16 +130,22 @@ export class Comparison {
     // forwarded it, the daemon's core does that at its next tick, so this datagram still takes the old way.
     const hasMoved = (): boolean =>
       endsOf(verdict.frame).destination !== endsOf(expected[0]!.frame).destination;
-    return difference !== undefined && endsPause && hasMoved() ? undefined : difference;
+    return difference !== undefined && mayMove && hasMoved() ? undefined : difference;
   }
 
-  /** Notes a datagram, and returns true if its connection has been idle, but has not expired. */
-  #endsPause(connection: Connection, { frame }: Arrival): boolean {
+  /** Notes a datagram to a virtual IP. Returns true if it ends a pause of a connection that may fail over. */
+  #mayMove(connection: Connection, { frame }: Arrival, [expected]: readonly Sent[]): boolean {
+    if (this.cachingCore !== this.#referenceCore || connection.isTcp || expected === undefined) return false;
     const ports = transportOffsetOf(connection);
-    const key = hex(frame.subarray(ports - (connection.ends.version === 4 ? 8 : 32), ports + 4));
-    const idleMs = this.#nowMs - (this.#sentMs.get(key) ?? this.#nowMs);
-    this.#sentMs.set(key, this.#nowMs);
-    return idleMs > 0 && idleMs < UDP_TIMEOUT_MS;
+    const addressSize = connection.ends.version === 4 ? 4 : 16;
+    const destinationOf = (bytes: Uint8Array): string => hex(bytes.subarray(ports - addressSize, ports));
+    if (destinationOf(frame) === destinationOf(expected.frame)) return false;
+    const key = hex(frame.subarray(ports - 2 * addressSize, ports + 4));
+    const now = this.#nowMs;
+    const known = this.#sentMs.get(key);
+    const { first, last } = known && now - known.last < UDP_TIMEOUT_MS ? known : { first: now, last: now };
+    this.#sentMs.set(key, { first, last: now });
+    return now > last && now - first >= FAILOVER_MS;
   }
 
   #compareMiss(
