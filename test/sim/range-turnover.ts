@@ -55,7 +55,7 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
     for (let i = 0; i < WORKERS; i++) addWorker(i);
     for (let i = 0; i < 3; i++) fleet.settle(4_000);
 
-    const peaks = [0, 0];
+    const peaks = { first: 0, later: 0, absence: 0 };
     for (let index = 0; index < replacements; index++) {
       const candidates = workers.filter((host) => host !== absent);
       const leaving = order === 'at random' ? any(candidates) : candidates[0]!;
@@ -95,17 +95,18 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
       fleet.checkDisks();
       // A backup host whose record is full keeps replicas until a census, which waits for the absent member.
       const sinceAbsence = index - replacements / 2;
-      if (permanent > 0 && sinceAbsence >= 0 && sinceAbsence <= 1.1 * absentFor) continue;
-      const phase = Number(index >= replacements / 10);
-      peaks[phase] = Math.max(peaks[phase]!, storedBytes(fleet));
+      const isAbsence = permanent > 0 && sinceAbsence >= 0 && sinceAbsence <= 1.1 * absentFor;
+      const phase = isAbsence ? 'absence' : index < replacements / 10 ? 'first' : 'later';
+      peaks[phase] = Math.max(peaks[phase], storedBytes(fleet));
     }
 
     for (let i = 0; i < 4; i++) fleet.settle(20_000);
     test.equal(fleet.unowned, 0n, 'a final census leaves no address without an owner');
     test.ok(
-      peaks[1]! <= 2 * peaks[0]!,
-      `the stored state peaks at ${peaks[0]} bytes at first, and at ${peaks[1]} later`,
+      peaks.later <= 2 * peaks.first,
+      `the stored state peaks at ${peaks.first} bytes at first, and at ${peaks.later} later`,
     );
+    test.ok(peaks.absence <= 4 * peaks.first, `it peaks at ${peaks.absence} bytes while a member is absent`);
     test.notOk(fleet.events.has('yielded'), 'no member had to give up a block that another one owned');
     if (role === 'ephemeral' && family === 4) {
       const largest = Math.max(...workers.map(({ disk }) => Number(total(disk!.saved.allocation.own))));
