@@ -49,7 +49,7 @@ const MACS = 6;
 const FIRST_MAC = 0x02_00_00_00_00_01;
 const ROTATE_MS = 60_000;
 /** The time for one rotation to reach all hosts. */
-const ROTATION_MS = 10_000;
+const KEY_SPREAD_MS = 10_000;
 
 export function runStorm(options: StormOptions): StormResult {
   const { seed, hosts, minutes, calmMs, encrypt } = options;
@@ -98,7 +98,7 @@ export function runStorm(options: StormOptions): StormResult {
     else agreedMs ??= sim.now - FORM_MS - stormMs;
   }
   // Keys rotate during the calm too, so the end may fall into a rotation.
-  const latestMs = key === undefined ? endMs : endMs + ROTATION_MS;
+  const latestMs = key === undefined ? endMs : endMs + KEY_SPREAD_MS;
   while (sim.now < latestMs && disagreement(nodes, truth) !== undefined) sim.run(ACT_MS);
   return result(disagreement(nodes, truth));
 }
