@@ -9,6 +9,8 @@ import { Homes, areAlive } from './homes.ts';
 const STEPS = 12;
 /** Longer than the 10 s of a single fault, because several faults overlap. */
 const ALIVE_MS = 20_000;
+/** Gossip may miss a host with a refutation. That host keeps its suspicion until its next push/pull. */
+const PUSH_PULL_MS = 30_000;
 /** Enough for the new gossip key after a removal. */
 const KEYS_MS = 60_000;
 
@@ -56,7 +58,9 @@ export function playCampaign(seed: number): string[] {
 
   const isRemoved = !members.includes(victim);
   const rules: Record<string, () => boolean> = {
-    'all members are alive': () => homes.until(() => areAlive(members), isRemoved ? KEYS_MS : ALIVE_MS),
+    'all members are connected': () =>
+      homes.until(() => areAlive(members, ['alive', 'suspect']), isRemoved ? KEYS_MS : ALIVE_MS),
+    'all suspicions end': () => homes.until(() => areAlive(members), PUSH_PULL_MS),
     'all members have the same key': () => homes.whole(KEYS_MS, members),
     'records reach all members': () => homes.sharesRecords(ALIVE_MS, members),
     'a removed host knows that': () =>

@@ -130,15 +130,15 @@ export class Homes extends ClosedCluster {
 
 /**
  * Whether each host sees all of them alive at their announced addresses, and has its uplinks to the servers
- * among them.
+ * among them. `states` are those that count as alive.
  */
-export function areAlive(hosts: readonly ClosedHost[]): boolean {
+export function areAlive(hosts: readonly ClosedHost[], states: readonly string[] = ['alive']): boolean {
   return hosts.every((host) =>
     hosts.every(({ name, node: { announced } }) => {
       const member = host.node.swim.member(name);
       const needsUplink = isStandIn(host.node.announced.ip) && !isStandIn(announced.ip);
       const isConnected = !needsUplink || openUplinks(host).includes(name);
-      return member?.state === 'alive' && member.addr.ip === announced.ip && isConnected;
+      return member?.addr.ip === announced.ip && states.includes(member.state) && isConnected;
     }),
   );
 }
