@@ -156,12 +156,15 @@ class Bed {
   }
 }
 
-for (const [name, path] of Object.entries(PATHS)) {
+for (const name of withSoak(
+  ['a virtual IP', 'two policies', 'a hairpin flow'],
+  ['a mesh port', 'a return path'],
+)) {
   for (const usesCache of name === 'a hairpin flow' ? [true] : withSoak([false], [true])) {
     void t.test(
       `short connections end no long one: ${name}, ${usesCache ? 'with' : 'without'} the cache`,
       async (sub) => {
-        const bed = new Bed(path, usesCache);
+        const bed = new Bed(PATHS[name], usesCache);
         const [idle, streams] = [longPorts(1000, 10_000), longPorts(200, 12_000)];
         bed.stream(streams);
         for (const ports of idle) bed.run(CONNECT, ports);

@@ -10,6 +10,7 @@ import { PATIENCE, run, until } from '../../agent/demo/process.ts';
 import { interfacesOf } from '../netns/attached.ts';
 import { TRANSPORTS } from '../netns/gateway-dns.ts';
 import { rootTest } from '../netns/guard.ts';
+import { withSoak } from '../soak.ts';
 import { DOCKER } from './docker-unit.ts';
 import { DOCKER_DNS, HOLD_FILE, RequestScene, WAIT_MS, requestsProblem } from './steady-requests.ts';
 import type { Disturbance, InstalledHost, Target } from './steady-requests.ts';
@@ -17,13 +18,17 @@ import type { Disturbance, InstalledHost, Target } from './steady-requests.ts';
 tap.setTimeout(900_000);
 
 const INSTALL = fileURLToPath(new URL('../../../packaging/install.sh', import.meta.url));
-const DISTURBANCES: readonly Disturbance[] = [
-  ['systemctl restart', 'clients'],
-  ['kill -9', 'clients'],
-  ['an upgrade', 'clients'],
-  ['a restart of dockerd', 'clients'],
-  ['systemctl restart', 'servers'],
-];
+const DISTURBANCES: readonly Disturbance[] = withSoak(
+  [
+    ['kill -9', 'clients'],
+    ['an upgrade', 'clients'],
+    ['systemctl restart', 'servers'],
+  ],
+  [
+    ['systemctl restart', 'clients'],
+    ['a restart of dockerd', 'clients'],
+  ],
+);
 
 const runIn = async (netns: string, ...argv: readonly string[]): Promise<string> =>
   (await run(['nsenter', `--net=${netns}`, '--', ...argv], 2 * WAIT_MS)).stdout.trim();

@@ -13,7 +13,7 @@ const loadRelease = () => loadProgram(join(buildRelease('a1cfed7'), '../../..'))
 
 await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
   const released = await loadRelease();
-  for (const [title, promise, history] of withSoak(CASES.slice(0, 6), CASES.slice(6))) {
+  for (const [title, promise, history] of withSoak(CASES.slice(0, 3), CASES.slice(3))) {
     const failure = await runHistory(history, { programOf: () => released });
     test.match(failure?.message, PROMISES[promise], `0.4.0 fails: ${title}`);
   }

@@ -63,8 +63,7 @@ void tap.test('the Docker engines of each suite', async (t) => {
   const on = (suite: Suite, engine: string): string[] =>
     jobsOf(suite, ROOT).flatMap(({ file, variant }) => (variant === engine ? file : []));
   t.strictSame(on('full', 'docker-newest'), files);
-  for (const name of ['driver', 'names'])
-    t.ok(on('full', 'docker-debian').includes(`test/docker/${name}.test.ts`), name);
+  t.strictSame(on('full', 'docker-debian'), ['test/docker/names.test.ts']);
   const all = [...files, ...testFiles(ROOT).filter((file) => file.startsWith('test/soak/docker-'))];
   t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [all, all]);
 });
@@ -72,7 +71,7 @@ void tap.test('the Docker engines of each suite', async (t) => {
 void tap.test('real daemons run with the fast path on, and the main paths also with it off', async (t) => {
   const modes = (name: string) =>
     jobsOf('full', ROOT).flatMap((job) => (job.file === `test/${name}.test.ts` ? [fastPathOf(job)] : []));
-  t.strictSame(modes('docker/driver'), ['on', 'on', 'off']);
+  t.strictSame(modes('docker/services'), ['on', 'off']);
   t.strictSame(modes('netns/endpoints'), ['on', 'off']);
   t.strictSame(modes('netns/relay'), ['on']);
   t.strictSame(modes('runner/suites'), [undefined]);

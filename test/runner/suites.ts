@@ -57,8 +57,8 @@ const ALSO_WITHOUT_FAST_PATH =
   /^test\/(docker\/(dns-rules|driver|driver-restart|guard|names|services)|netns\/(attach-(leaks|systemd)|dns-rules|endpoints|floating|host-link|mesh|node|policy-readme|published-ports))\./;
 /** The repeats in the full suite, besides those on Node.js 24. */
 const GATING_REPEATS = [
-  /^test\/docker\/(driver|names)\..*\(docker-debian\)$/,
-  /^test\/(docker\/driver|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
+  /^test\/docker\/names\..*\(docker-debian\)$/,
+  /^test\/(docker\/services|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
 ];
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
