@@ -9,7 +9,7 @@ import type { ApiClient } from '../../platform/api/client.ts';
 import { chooseConfigFile } from '../../platform/config/default-file.ts';
 import type { Environment } from '../../platform/config/environment.ts';
 import { loadConfig } from '../../platform/config/load.ts';
-import { DEFAULT_DOCKER_PLUGIN, HOST_LINK } from '../../platform/config/defaults.ts';
+import { DEFAULT_DOCKER_PLUGIN } from '../../platform/config/defaults.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
@@ -18,12 +18,10 @@ import { checkClusterFile } from '../../cluster/enrolment/findings.ts';
 import { startsClosed } from '../../cluster/enrolment/start.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
 import type { FdbEntry } from '../../overlay/networks/schemas.ts';
-import { interfaceIndex } from '../../platform/io/ifreq.ts';
 import type { Status } from '../status/schemas.ts';
 import { explainAbsence } from './absent-daemon.ts';
 import type { AbsenceOptions } from './absent-daemon.ts';
 import { CAUSE, withCauses } from '../../platform/base/causes.ts';
-import { output } from './command.ts';
 import { checkConfigFile, checkRefusedConfig, valueIn } from './config-checks.ts';
 import { checkDocker } from './docker-checks.ts';
 import type { OwnFacts } from './docker-checks.ts';
@@ -82,7 +80,6 @@ export async function examine(options: ExamineOptions): Promise<Finding[]> {
   const driverName = basename(plugin ?? DEFAULT_DOCKER_PLUGIN, '.sock');
   const socket = docker?.path ?? options.defaultDockerSocket;
   findings.push(...(await checkStarts(socket, { driverName, isDaemonUp })));
-  findings.push(...(await checkFirewalld()));
   return withCauses(sorted(findings));
 }
 
@@ -275,26 +272,4 @@ function nobodyAt(socket: string): Finding {
     what: `nothing responds on ${socket}, which the daemon is configured to use for Docker`,
     cure: 'Start Docker, or correct docker-socket (--docker-socket, OVERLAYD_DOCKER_SOCKET); set it to "none" on hosts without Docker.',
   };
-}
-
-// Detects that firewalld blocks the host link: it rejects traffic from an interface that is in none of its
-// zones, even if other firewall rules accept it.
-
-async function checkFirewalld(): Promise<Finding[]> {
-  return interfaceIndex(HOST_LINK) === undefined
-    ? []
-    : judgeZones(await output('firewall-cmd', ['--list-all-zones']));
-}
-
-/** `zones` is firewalld's list of zones; it is empty if firewalld is not running. */
-export function judgeZones(zones: string): Finding[] {
-  if (zones === '' || new RegExp(`^ *interfaces:.* ${HOST_LINK}( |$)`, 'm').test(zones)) return [];
-  return [
-    {
-      check: 'host-link',
-      severity: 'warn',
-      what: `containers have no outbound access: firewalld rejects traffic from ${HOST_LINK}`,
-      cure: `firewall-cmd --permanent --zone=trusted --add-interface=${HOST_LINK}; firewall-cmd --reload`,
-    },
-  ];
 }

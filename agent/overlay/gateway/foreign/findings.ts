@@ -11,7 +11,6 @@ import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { FAR_AWAY, thisMachine } from '../../../platform/config/underlay.ts';
 import { interfaceIndex } from '../../../platform/io/ifreq.ts';
 import { listLinks } from '../../../platform/io/links.ts';
-import { nftRules } from '../../../platform/io/nft-ruleset.ts';
 import { lookUpRoute } from '../../../platform/io/route-lookup.ts';
 import type { FoundRoute } from '../../../platform/io/route-lookup.ts';
 import { precedingRules } from '../../../platform/io/routing-rules.ts';
@@ -86,26 +85,12 @@ function outboundFindings(family: 4 | 6, links: readonly Link[], uplink: string)
     const probe = { family, from: HOST_LINK, to, protocol: PROTOCOL_NUMBERS.tcp, source, connection };
     return { name: subnet, blocker: chains.blocker(probe) };
   });
-  return byBlocker(blocked)
-    .filter(({ chain }) => chain !== 'firewalld' || isInFirewalldZone())
-    .map(({ names, chain, fix }) => ({
-      check: 'host-link',
-      severity: 'warn',
-      what: `containers in ${names} have no outbound access: ${chain} drops their packets`,
-      cure: fix,
-    }));
-}
-
-/**
- * Whether the host link is in a firewalld zone. If it is not, the doctor's own check of firewalld reports
- * that.
- */
-function isInFirewalldZone(): boolean {
-  return nftRules({ family: 'inet', table: 'firewalld' }).some(({ expressions }) =>
-    expressions.some(({ data }) =>
-      [...data.values()].some((bytes) => Buffer.from(bytes).includes(HOST_LINK)),
-    ),
-  );
+  return byBlocker(blocked).map(({ names, chain, fix }) => ({
+    check: 'host-link',
+    severity: 'warn',
+    what: `containers in ${names} have no outbound access: ${chain} drops their packets`,
+    cure: fix,
+  }));
 }
 
 function byBlocker(
