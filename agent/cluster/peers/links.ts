@@ -151,6 +151,8 @@ export class PeerLinks implements Feature {
   #add<T extends Driver>(driver: T): T {
     this.#drivers.push(driver);
     driver.bound.watch(() => this.#bound.emit());
+    // The socket was first bound in the driver's constructor, before anything could watch it.
+    this.#bound.emit();
     return driver;
   }
 }
