@@ -6,6 +6,7 @@
  */
 import { join } from 'node:path';
 import { claimSocket } from '../platform/io/unix-socket.ts';
+import { useSettingSources } from '../platform/base/setting.ts';
 import { chooseConfigFile } from '../platform/config/default-file.ts';
 import type { Environment } from '../platform/config/environment.ts';
 import { loadConfig, validOptions } from '../platform/config/load.ts';
@@ -72,6 +73,7 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
   // The file is chosen once, so that a reload fails if it has been deleted.
   const file = chooseConfigFile(given.configFile, given.environment);
   const sources = { ...given, configFile: file.path ?? '' };
+  useSettingSources({ flags: Object.keys(given.flags), environment: given.environment, file: file.path });
   // A signal during the start must not leave the host half configured.
   const signals = new StopSignals(context.err);
   const standby = new StandbyFiles(context.environment);

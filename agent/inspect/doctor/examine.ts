@@ -14,6 +14,7 @@ import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { useSettingSources } from '../../platform/base/setting.ts';
 import { checkClusterFile } from '../../cluster/enrolment/findings.ts';
 import { startsClosed } from '../../cluster/enrolment/start.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
@@ -65,6 +66,7 @@ interface Examined {
 
 export async function examine(options: ExamineOptions): Promise<Finding[]> {
   const configFile = chooseConfigFile(options.configFile, options.environment, options.unitConfig).path;
+  useSettingSources({ flags: [], environment: options.environment, file: configFile });
   const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
   const docker = dockerSocketOf(options, configFile);
   const plugin = options.environment['OVERLAYD_DOCKER_PLUGIN'] || valueIn(configFile, 'docker-plugin');

@@ -3,7 +3,8 @@
  * per flag.
  */
 import { nearest } from './nearest.ts';
-import { OPTIONS, environmentName } from './options.ts';
+import { environmentName } from '../base/setting.ts';
+import { OPTIONS } from './options.ts';
 import { checkLayer } from './layer.ts';
 import type { Locate } from './layer.ts';
 import type { RawConfig } from './options.ts';

@@ -405,8 +405,3 @@ export function optionValues(raw: RawConfig): OptionValues {
   });
   return Object.fromEntries(fields) as OptionValues;
 }
-
-/** `advertise-addr` → `OVERLAYD_ADVERTISE_ADDR`. */
-export function environmentName(flag: string): string {
-  return `OVERLAYD_${flag.toUpperCase().replaceAll('-', '_')}`;
-}

@@ -2,7 +2,8 @@
  * Generates the annotated configuration file packaging/overlayd.yaml (`npm run docs`) from the option table
  * and the schemas.
  */
-import { OPTIONS, environmentName } from './options.ts';
+import { environmentName } from '../base/setting.ts';
+import { OPTIONS } from './options.ts';
 import type { OptionRow } from './options.ts';
 import { networkSchema, staticPeerSchema } from './schema.ts';
 

@@ -2,7 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { loadConfig } from '../../../../agent/platform/config/load.ts';
-import { OPTIONS, environmentName } from '../../../../agent/platform/config/options.ts';
+import { environmentName } from '../../../../agent/platform/base/setting.ts';
+import { OPTIONS } from '../../../../agent/platform/config/options.ts';
 import { machine } from './machine.ts';
 
 const NOTHING = { flags: {}, environment: {}, configFile: undefined };

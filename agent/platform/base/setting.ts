@@ -1,0 +1,60 @@
+/**
+ * Names a setting of the daemon in a message, at the place where this user can change it with effect.
+ *
+ * A flag overrides a variable, which overrides the file, so a setting that was given is named where it was
+ * given. Any other is named where this daemon gets its other settings.
+ */
+import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
+
+export const DEFAULT_CONFIG = '/etc/overlayd/overlayd.yaml';
+
+export interface SettingSources {
+  /** The keys that were given as flags of `overlayd run`. */
+  readonly flags: readonly string[];
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  /** The configuration file in use. */
+  readonly file: string | undefined;
+}
+
+const SOURCES = 'overlayd setting sources';
+
+/** Applies to this thread, and to the worker threads that it starts later. */
+export function useSettingSources(sources: SettingSources): void {
+  setEnvironmentData(SOURCES, { ...sources, environment: { ...sources.environment } });
+}
+
+/** `advertise-addr` → `OVERLAYD_ADVERTISE_ADDR`. */
+export function environmentName(flag: string): string {
+  return `OVERLAYD_${flag.toUpperCase().replaceAll('-', '_')}`;
+}
+
+/**
+ * A noun phrase for "Set …", "Correct …" or "Remove …": `data-port in /etc/overlayd/overlayd.yaml`, or with
+ * a value `"io: batch" in /etc/overlayd/overlayd.yaml`. Call it when the message is made, not in a constant.
+ */
+export function setting(key: string, value?: string | number | true): string {
+  const { flags, environment, file } = (getEnvironmentData(SOURCES) as SettingSources | undefined) ?? {
+    flags: [],
+    environment: process.env,
+    file: process.env['OVERLAYD_CONFIG'] || undefined,
+  };
+  const flag = key.replace(/^(network|static-peer)s$/, '$1');
+  const name = environmentName(flag);
+  const variable = value === undefined ? name : `${name}=${value}`;
+  const asFlag =
+    value === undefined
+      ? `--${flag} of "overlayd run"`
+      : `--${flag}${value === true ? '' : ` ${value}`} for "overlayd run"`;
+  if (flags.includes(key)) return asFlag;
+  if (environment['DOCKER_MANAGED_PLUGIN']) return `${variable} with "docker plugin set"`;
+  if (file === undefined && environment['KUBERNETES_SERVICE_HOST'])
+    return `${variable} in the DaemonSet overlayd`;
+  if (environment[name]) return `${variable} in the daemon's environment`;
+  if (file === undefined && flags.length > 0) return asFlag;
+  return `${value === undefined ? key : `"${key}: ${value}"`} in ${file ?? DEFAULT_CONFIG}`;
+}
+
+/** A whole fix. A restart applies every setting, and containers keep their interfaces. */
+export function setAndRestart(key: string, value: string | number | true): string {
+  return `Set ${setting(key, value)}, and restart overlayd.`;
+}
