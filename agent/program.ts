@@ -9,9 +9,7 @@ import { DEFAULT_SOCKET } from './platform/config/defaults.ts';
 import { didYouMean } from './platform/config/nearest.ts';
 import { EXIT, renderError } from './platform/cli/context.ts';
 import type { CliContext } from './platform/cli/context.ts';
-
-/** The help has a fixed width, so that generated documents do not depend on the terminal. */
-const HELP_WIDTH = 110;
+import { helpLayout, helpWidth } from './platform/cli/help.ts';
 
 type Loader = (context: CliContext) => Promise<Command>;
 
@@ -93,6 +91,22 @@ const VERBS = new Map(
     Object.entries(verbs).map(([name, load]) => [name, { group, load }] as const),
   ),
 );
+/** The short help names these commands without describing them. */
+const RARE = [
+  'claim-state',
+  'fdb',
+  'attach',
+  'detach',
+  'cni-config',
+  'plugins',
+  'docker-command',
+  'docker-cleanup',
+  'identities',
+  'revoke',
+  'keyring',
+  'wait',
+  'completion',
+];
 /** Names that other tools use for the same commands. */
 const SYNONYMS: Readonly<Record<string, string>> = {
   ls: 'list',
@@ -106,9 +120,9 @@ const HELP = 'help';
 /** Builds the program with only the command `called`, or with all commands if that name is unknown. */
 export async function buildProgram(context: CliContext, called?: string): Promise<Command> {
   const program = verb('overlayd', 'One Ethernet for the containers of many hosts.', [
-    'overlayd init                   create a cluster on the first host; prints a token',
+    'overlayd init                   create a cluster, and print a token',
     'overlayd join TOKEN             join it from another host',
-    'overlayd networks create blue   create a network for the containers of all hosts',
+    'overlayd networks create blue   create a network for all hosts',
     'overlayd status                 show the state of this host and its peers',
     'overlayd doctor                 find problems and how to fix them',
   ]).version(`overlayd ${VERSION}`, '-V, --version', 'show the version of this program');
@@ -134,10 +148,12 @@ export async function buildProgram(context: CliContext, called?: string): Promis
 function configure(command: Command, context: CliContext): void {
   command
     .exitOverride()
-    .configureHelp({ helpWidth: HELP_WIDTH })
+    .configureHelp(helpLayout())
     .configureOutput({
       writeOut: context.out,
       writeErr: context.err,
+      getOutHelpWidth: () => helpWidth(context.width),
+      getErrHelpWidth: () => helpWidth(context.errWidth),
       outputError: (text) => context.err(renderError(usageError(command, text))),
     })
     .helpOption('-h, --help', 'show this help');
@@ -162,8 +178,11 @@ function usageError(command: Command, text: string): OverlaydError {
     .replace(/^error: /, '')
     .replace(/\s*\(did you mean (?:one of )?([^"?]+)\?\)$/i, ' (did you mean "$1"?)');
   const usage = command.createHelp().commandUsage(command);
-  const isAboutHosts = command.name() === 'leave' ? /too many arguments/ : /unknown command '(node|host)s?'/;
-  const hosts = isAboutHosts.test(message) ? 'To remove another host, run "overlayd peers rm HOST". ' : '';
+  const isLeaving = command.name() === 'leave' && message.includes('too many arguments');
+  const removal = isLeaving ? 'To remove another host, run "overlayd peers rm HOST". ' : '';
+  const hosts = /unknown command '(node|host)s?'/.test(message)
+    ? '"overlayd peers" lists the hosts. '
+    : removal;
   const isRotation = command.name() === 'keyring' && message.includes("'rotate'");
   const keys = isRotation ? 'Gossip keys rotate automatically, every --gossip-rekey-interval. ' : '';
   return new OverlaydError('OVL_USAGE', message, {
@@ -189,6 +208,11 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
   return isFirst ? command : undefined;
 }
 
+function shortenHelp(program: Command): void {
+  const more = `\nOther commands: ${RARE.join(', ')}.\n"overlayd help --all" describes all commands.`;
+  program.configureHelp(helpLayout(RARE)).addHelpText('after', more);
+}
+
 /** Prints the completion candidates for the scripts of `overlayd completion`. */
 async function complete(words: readonly string[], context: CliContext): Promise<void> {
   const { candidatesFor } = await import('./platform/cli/candidates.ts');
@@ -199,7 +223,10 @@ async function complete(words: readonly string[], context: CliContext): Promise<
   const program = await buildProgram(context, line.length > 1 ? line[0] : undefined);
   const names = knownNames(context.environment['OVERLAYD_SOCKET'] ?? DEFAULT_SOCKET);
   for (const { word, description = '' } of await candidatesFor(program, line, names))
-    context.out(`${[word, ...(description === '' ? [] : [printable(description)])].join('\t')}\n`);
+    context.out(
+      `${[word, ...(description === '' ? [] : [printable(description)])].join('\t')}\n`,
+      'verbatim',
+    );
 }
 
 const subcommandOf = ({ commands }: Command, word: string): Command | undefined =>
@@ -228,7 +255,9 @@ export async function runCli(argv: readonly string[], context: CliContext): Prom
       return EXIT.good;
     }
     const program = await buildProgram(context, argv[argv[0] === HELP ? 1 : 0]);
-    const asked = askedAbout(program, argv);
+    const wantsAll = /^(help|--help|-h) --all$/.test(argv.join(' '));
+    if (!wantsAll) shortenHelp(program);
+    const asked = wantsAll ? program : askedAbout(program, argv);
     if (asked !== undefined) {
       asked.outputHelp();
       return EXIT.good;

@@ -56,9 +56,10 @@ export async function cliPage(): Promise<string> {
   return [
     '# Command line',
     '`overlayd run` is the daemon; the other commands talk to it through its socket, or work without it. Data goes to standard output, messages to standard error.',
-    'On a terminal, tables are fitted to its width: less important columns are omitted, lists are wrapped, and long words are cut off with an ellipsis. ' +
+    'On a terminal, help and messages are wrapped, but never inside a command. ' +
+      'Tables are fitted to its width: less important columns are omitted, lists are wrapped, and long words are cut off with an ellipsis. ' +
       '`-o wide` shows everything. Output to a pipe is never cut, but lacks the columns that only `-o wide` has.',
-    '`overlayd help networks create` and `overlayd networks create --help` are the same.',
+    '`overlayd help networks create` and `overlayd networks create --help` are the same. `overlayd help --all` also describes the commands that few users need.',
     table(
       ['Command', 'What it does'],
       program.commands.map((command) => [

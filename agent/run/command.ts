@@ -8,7 +8,8 @@ import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
 
 const SPEC_HELP = `
-SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...
+       [,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
        subnet and gateway may each appear twice: once for IPv4, once for IPv6
 Flags override environment variables (OVERLAYD_ADVERTISE_ADDR, …; separate list items with spaces), which override the file.
 On SIGTERM or SIGINT, overlayd stops and keeps the interfaces of containers; a second signal stops it immediately. It leaves the cluster only if this host has no containers and no mesh ports. SIGHUP reloads the configuration.`;
@@ -17,7 +18,7 @@ export function runCommand(context: CliContext): Command {
   const run = verb('run', 'run the daemon in the foreground', [
     'overlayd run',
     'overlayd run --join 192.0.2.1',
-    'overlayd run --network name=web,vni=100,subnet=10.50.0.0/16 --network name=db,vni=101,subnet=10.51.0.0/16',
+    'overlayd run --network name=web,vni=100,subnet=10.50.0.0/16',
     'overlayd run --config ./overlayd.yaml',
   ]).addOption(
     new Option(

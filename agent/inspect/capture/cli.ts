@@ -64,7 +64,7 @@ async function run(
     const captured = await withClient(socket, (client) => client.ask(captureApi.read, { query }));
     const frames = captured.frames.slice(0, count - taken);
     for (const frame of frames) {
-      if (pcapng === undefined) context.out(lineOf(frame));
+      if (pcapng === undefined) context.out(lineOf(frame), 'verbatim');
       else pcapng.add(frame);
     }
     taken += frames.length;

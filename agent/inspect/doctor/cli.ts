@@ -8,12 +8,14 @@ import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
-import { colourer, printJson, printable, renderTable } from '../../platform/cli/output.ts';
+import { colourer, printJson, printRows, printable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
+import { wrapped } from '../../platform/cli/wrap.ts';
 import type { Group, GroupedFinding } from './all-hosts.ts';
 
 const DOCKER_SOCKET = '/var/run/docker.sock';
 const EFFECTS_SHOWN = 4;
+const INDENT = ' '.repeat('[error] '.length);
 
 interface DoctorOptions extends ClientOptions {
   readonly all?: true;
@@ -74,14 +76,15 @@ function print(context: CliContext, options: DoctorOptions, groups: readonly Gro
         cure: `This is an effect of "${printable(cause.check)}" above.`,
       })),
     ]);
-    context.out(renderTable(rows, columns(context, options), options));
+    printRows(context, options, rows, columns(context, options));
   } else {
     const colour = severityColour(context);
     for (const { cause, effects } of groups) {
-      context.out(`${colour(cause.severity)} ${printable(cause.check)}: ${printable(cause.what)}\n`);
+      const head = `${colour(cause.severity)} ${printable(cause.check)}: ${printable(cause.what)}\n`;
+      context.out(wrapped(head, context.width, INDENT.length));
       const hosts = cause.hosts ? `On ${listed(cause.hosts)}` : [];
       for (const line of [hosts, cause.cure ?? [], effectLines(effects, options)].flat())
-        context.out(`        ${printable(line)}\n`);
+        context.out(`${INDENT}${printable(line)}\n`);
     }
   }
   const count = (severity: Finding['severity']): number =>

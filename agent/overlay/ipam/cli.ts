@@ -5,7 +5,7 @@ import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
-import { printJson, printable, renderTable } from '../../platform/cli/output.ts';
+import { printJson, printRows, printable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
 import { networksApi } from '../networks/api.ts';
 import { ipamApi } from './api.ts';
@@ -51,7 +51,7 @@ export function rangesCommand(context: CliContext): Command {
       });
       if (options.output === 'json') return printJson(context, all);
       const rows = all.flatMap(({ network, ranges }) => ranges.map((range): Row => ({ network, range })));
-      context.out(renderTable(rows, COLUMNS, options, context.width));
+      printRows(context, options, rows, COLUMNS);
       for (const { network, collisions } of all) {
         for (const collision of collisions) context.err(`${printable(describe(network, collision))}\n`);
       }

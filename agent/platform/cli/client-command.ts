@@ -2,6 +2,7 @@
 import { Command, Option } from 'commander';
 import type { ApiClient } from '../api/client.ts';
 import { DEFAULT_SOCKET } from '../config/defaults.ts';
+import { examplesText } from './help.ts';
 
 export interface ClientOptions {
   readonly socket: string;
@@ -13,7 +14,7 @@ export interface ClientOptions {
 export function verb(name: string, description: string, examples: readonly string[]): Command {
   return new Command(name)
     .description(description)
-    .addHelpText('before', `Examples:\n${examples.map((example) => `  ${example}`).join('\n')}\n`);
+    .addHelpText('before', ({ command, error }) => examplesText(examples, command, error));
 }
 
 export function socketOption(): Option {

@@ -23,7 +23,7 @@ export function completionCommand(context: CliContext): Command {
     .addArgument(
       new Argument('<SHELL>', 'the shell to print the script for').choices(['bash', 'zsh', 'fish']),
     )
-    .action((shell: Shell) => context.out(SCRIPTS[shell]));
+    .action((shell: Shell) => context.out(SCRIPTS[shell], 'verbatim'));
 }
 
 /** The scripts never expand candidates, because other hosts choose these names. */

@@ -7,13 +7,16 @@ import Table from 'cli-table3';
 import { stripVTControlCharacters, styleText } from 'node:util';
 import type { CliContext } from './context.ts';
 import type { ClientOptions } from './client-command.ts';
+import { wrapped } from './wrap.ts';
 
 export interface Column<T> {
   readonly title: string;
   /** Only with `-o wide`. */
   readonly wide?: true;
   /** The column is omitted if the terminal is too narrow, starting with the rightmost such column. */
-  readonly spare?: true;
+  readonly spare?: boolean;
+  /** The column's words are never cut, even if the table then exceeds the terminal. */
+  readonly whole?: true;
   readonly align?: 'right';
   /** Undefined means unknown and is printed as a dash. */
   readonly value: (row: T) => string | number | boolean | undefined;
@@ -29,11 +32,16 @@ export function printRows<T>(
   columns: readonly Column<T>[],
 ): void {
   if (options.output === 'json') printJson(context, rows);
-  else context.out(renderTable(rows, columns, options, context.width));
+  else context.out(renderTable(rows, columns, options, context.width), 'verbatim');
+}
+
+/** Prints the lines of an `inspect` command, each a label and a value in the same column. */
+export function printFields(context: CliContext, text: string): void {
+  context.out(wrapped(text, context.width, FIELD_COLUMN));
 }
 
 export function printJson(context: CliContext, value: unknown): void {
-  context.out(jsonText(value));
+  context.out(jsonText(value), 'verbatim');
 }
 
 export function jsonText(value: unknown): string {
@@ -65,6 +73,7 @@ export function renderTable<T>(
         isCut: false,
         align: column.align ?? 'left',
         isSpare: column.spare === true,
+        least: column.whole ? word : CUT_MIN,
       };
     });
   const shown = isWide || terminalWidth === undefined ? filled : fitted(filled, terminalWidth);
@@ -92,8 +101,11 @@ interface Filled {
   readonly isCut: boolean;
   readonly align: 'left' | 'right';
   readonly isSpare: boolean;
+  /** The column's words are not cut below this width. */
+  readonly least: number;
 }
 
+const FIELD_COLUMN = 13;
 const GAP = 3;
 /** Columns are not cut below this width, because they would be unreadable. */
 const CUT_MIN = 12;
@@ -106,12 +118,11 @@ function fitted(columns: readonly Filled[], width: number): readonly Filled[] {
   if (excess <= 0) return columns;
   const spare = columns.findLastIndex(({ isSpare }) => isSpare);
   if (spare !== -1) return fitted(columns.toSpliced(spare, 1), width);
-  const wrapped = columns.filter((column) => column.width > column.word);
-  const widest = Math.max(...(wrapped.length > 0 ? wrapped : columns).map((column) => column.width));
-  if (wrapped.length === 0 && widest <= CUT_MIN) return columns;
-  const at = columns.findLastIndex(
-    (column) => column.width === widest && (wrapped.length === 0 || wrapped.includes(column)),
-  );
+  const wrappable = columns.filter((column) => column.width > column.word);
+  const narrowed = wrappable.length > 0 ? wrappable : columns.filter((column) => column.width > column.least);
+  if (narrowed.length === 0) return columns;
+  const widest = Math.max(...narrowed.map((column) => column.width));
+  const at = columns.findLastIndex((column) => column.width === widest && narrowed.includes(column));
   return fitted(columns.with(at, { ...columns[at]!, width: widest - 1, isCut: true }), width);
 }
 

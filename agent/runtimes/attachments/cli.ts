@@ -36,8 +36,8 @@ const PORT = /^(?:(?:(?:\[(.+)\]|([\d.]+)):)?(\d{1,5}):)?(\d{1,5})(?:\/(tcp|udp|
 export function attachCommand(context: CliContext): Command {
   return clientVerb('attach', 'connect a network namespace of this host to a network', [
     'overlayd attach blue --netns /run/netns/web',
-    'overlayd attach blue --netns /proc/4242/ns/net --name db --ip 10.42.0.9 -p 5432:5432',
-    'overlayd attach blue --netns /run/netns/api --allow web:3000 --allow-out db:5432',
+    'overlayd attach blue --netns /proc/4242/ns/net --name db -p 5432:5432',
+    'overlayd attach blue --netns /run/netns/api --ip 10.42.0.9 --allow web:3000',
   ])
     .argument('<NETWORK>', 'name or ID of the network')
     .requiredOption(...NETNS)

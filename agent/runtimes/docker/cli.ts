@@ -39,7 +39,7 @@ export function dockerCommand(context: CliContext): Command {
         return options.driver === OWN ? ownLine(network) : tapLine(client, withoutDefaultGateways(network));
       });
       if (options.output === 'json') printJson(context, { command: printable(line) });
-      else context.out(`${printable(line)}\n`);
+      else context.out(`${printable(line)}\n`, 'verbatim');
     });
 }
 

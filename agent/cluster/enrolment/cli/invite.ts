@@ -38,7 +38,7 @@ export function inviteCommand(context: CliContext): Command {
     'overlayd invite                         for one host, within an hour',
     'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
     'overlayd invite --replace host-c        for a host that was reinstalled',
-    'overlayd invite --worker --networks web for a host that cannot change the cluster',
+    'overlayd invite --worker --networks web    for a host that cannot change the cluster',
     'overlayd invite --worker --reusable --ephemeral    for an autoscaling group',
     'overlayd invite ls',
   ])

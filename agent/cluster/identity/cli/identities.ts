@@ -6,7 +6,7 @@ import { clientVerb, withClient } from '../../../platform/cli/client-command.ts'
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import { printFields, printJson, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { FINGERPRINT, reportRevoked } from './revoke.ts';
 import { identityApi } from '../api.ts';
@@ -40,7 +40,7 @@ function listCommand(context: CliContext): Command {
   ).action(async (_: unknown, command: Command) => {
     const options: ClientOptions = command.optsWithGlobals();
     const entries = await withClient(options.socket, (client) => client.ask(identityApi.list));
-    if (options.output === 'lines') context.out(linesOf(entries));
+    if (options.output === 'lines') context.out(linesOf(entries), 'verbatim');
     else printRows(context, options, entries, COLUMNS);
   });
 }
@@ -59,7 +59,7 @@ function showCommand(context: CliContext): Command {
           ? all.filter(({ known }) => known === 'self')
           : [...new Set(hosts.flatMap((host) => identitiesOf(all, host)))];
       if (options.output === 'json') printJson(context, entries);
-      else context.out(entries.map(textOf).join('\n'));
+      else printFields(context, entries.map(textOf).join('\n'));
     });
 }
 

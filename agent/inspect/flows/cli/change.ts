@@ -3,7 +3,7 @@ import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printable, renderTable } from '../../../platform/cli/output.ts';
+import { printJson, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { portText } from '../advice.ts';
 import { pathKey } from '../flow-log.ts';
@@ -33,7 +33,7 @@ export function printChange(context: CliContext, options: ClientOptions, change:
       context.out(
         `These rules deny ${denied.length} logged ${denied.length === 1 ? 'flow' : 'flows'}${under}:\n`,
       );
-      context.out(renderTable(denied.slice(0, FLOWS_SHOWN), COLUMNS, options, context.width));
+      printRows(context, options, denied.slice(0, FLOWS_SHOWN), COLUMNS);
       if (denied.length > FLOWS_SHOWN)
         context.out(`and ${denied.length - FLOWS_SHOWN} more; -o json lists all\n`);
     }
@@ -75,9 +75,9 @@ function byPath(denied: readonly Denial[]): Denial[] {
 
 const COLUMNS: Column<Denial>[] = [
   { title: 'FROM', value: ({ flow }) => printable(endText(flow.from)) },
-  { title: 'TO', value: ({ flow }) => printable(endText(flow.to)) },
+  { title: 'TO', whole: true, value: ({ flow }) => printable(endText(flow.to)) },
   { title: 'PORT', value: ({ flow }) => printable(portText(flow)) },
   { title: 'COUNT', align: 'right', value: ({ flow }) => flow.count },
-  { title: 'DENIED BY', value: ({ direction }) => (direction === 'in' ? 'allow' : 'allow-out') },
+  { title: 'DENIED AT', value: ({ direction }) => (direction === 'in' ? 'receiver' : 'sender') },
   { title: 'UNTIL NOW', value: ({ isAllowedNow }) => (isAllowedNow ? 'allowed' : 'no rule') },
 ];

@@ -5,7 +5,7 @@ import { clientVerb, withClient } from '../../../platform/cli/client-command.ts'
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
-import { colourer, humanDuration, printJson, printable, renderTable } from '../../../platform/cli/output.ts';
+import { colourer, humanDuration, printJson, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
@@ -17,6 +17,8 @@ import { durationText, endText, lossNote, modeNotes, printNotes } from './notes.
 
 /** A longer table takes seconds to lay out, and nobody reads it. */
 const TABLE_ROWS_MAX = 1_000;
+/** In a narrower terminal, wrapped reasons would take many lines for each flow. */
+const WHY_FROM_COLUMNS = 120;
 const POLL_INTERVAL_MS = 2_000;
 /**
  * A poll asks for this much time before the previous one, so that it has the lines of both ends of each
@@ -66,7 +68,7 @@ function show(context: CliContext, options: FlowsFlags, listing: FlowListing): v
   const notes = notesOf(listing);
   if (options.output === 'json') printJson(context, rows);
   else {
-    context.out(renderTable(rows.slice(0, TABLE_ROWS_MAX), columns(context), options, context.width));
+    printRows(context, options, rows.slice(0, TABLE_ROWS_MAX), columns(context, options));
     if (rows.length > TABLE_ROWS_MAX)
       notes.push(
         `${rows.length - TABLE_ROWS_MAX} older flows are not shown. Select a container, or use -o json.`,
@@ -79,21 +81,24 @@ function notesOf({ networks, lost, missing }: FlowListing): string[] {
   return [...modeNotes(networks), ...lossNote(lost), ...missing.map(({ message }) => message)];
 }
 
-function columns(context: CliContext): Column<Flow>[] {
+function columns(context: CliContext, { output }: FlowsFlags): Column<Flow>[] {
   const colour = colourer(context);
-  const ago = (time: string): string =>
-    `${humanDuration(Math.max(0, wallMs() - Date.parse(time)) / 1_000)} ago`;
+  const { width } = context;
+  const ago = (time: string): string => {
+    const age = humanDuration(Math.max(0, wallMs() - Date.parse(time)) / 1_000);
+    return width === undefined || output === 'wide' ? `${age} ago` : age.replace(/ .*/, '');
+  };
   return [
     { title: 'LAST', value: ({ last }) => ago(last) },
     { title: 'FIRST', wide: true, value: ({ first }) => ago(first) },
     { title: 'NETWORK', spare: true, value: ({ network }) => printable(network) },
-    { title: 'FROM', value: ({ from }) => printable(endText(from)) },
-    { title: 'TO', value: ({ to }) => printable(endText(to)) },
+    { title: 'FROM', whole: true, value: ({ from }) => printable(endText(from)) },
+    { title: 'TO', whole: true, value: ({ to }) => printable(endText(to)) },
     { title: 'PORT', value: (flow) => printable(portText(flow)) },
     { title: 'VERDICT', value: ({ verdict }) => colour(COLOURS[verdict], verdict) },
     { title: 'COUNT', align: 'right', value: ({ count }) => count },
     { title: 'ANSWERED', wide: true, align: 'right', value: ({ answered }) => answered },
-    { title: 'WHY', value: ({ why }) => printable(why) },
+    { title: 'WHY', spare: (width ?? Infinity) < WHY_FROM_COLUMNS, value: ({ why }) => printable(why) },
     { title: 'ALLOW WITH', wide: true, value: (flow) => printable(allowText(flow)) },
   ];
 }
@@ -122,7 +127,7 @@ async function follow(context: CliContext, options: FlowsFlags, list: List): Pro
       const key = keyOf(flow);
       if (Date.parse(flow.last) < recentMs || printed.get(key)?.count === flow.count) continue;
       printed.set(key, flow);
-      context.out(`${options.output === 'json' ? JSON.stringify(flow) : lineOf(flow)}\n`);
+      context.out(`${options.output === 'json' ? JSON.stringify(flow) : lineOf(flow)}\n`, 'verbatim');
     }
     for (const [key, { last }] of printed) if (Date.parse(last) < nowMs - OVERLAP_MS) printed.delete(key);
     const notes = notesOf({ ...listing, lost: before.lost === 0 ? listing.lost : 0 });

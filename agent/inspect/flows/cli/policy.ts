@@ -120,7 +120,7 @@ function suggestCommand(context: CliContext): Command {
       const { overrideFile, suggestionNotes } = await import('./override-file.ts');
       const notes = modeNotes([{ name: suggestion.network, mode: suggestion.mode }]);
       if (options.output === 'json') printJson(context, suggestion);
-      else context.out(overrideFile(suggestion));
+      else context.out(overrideFile(suggestion), 'verbatim');
       printNotes(context, [...notes, ...suggestionNotes(suggestion)]);
     });
 }

@@ -80,7 +80,7 @@ export function showCommand(context: CliContext): Command {
         client.ask(rulesApi.show, { parameters: { name }, query }),
       );
       if (options.output === 'json') printJson(context, set);
-      else context.out((await import('./override-file.ts')).storedFile(set, options.previous));
+      else context.out((await import('./override-file.ts')).storedFile(set, options.previous), 'verbatim');
     });
 }
 

@@ -5,7 +5,7 @@ import { listed } from '../../../platform/base/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printRows, printable, renderTable } from '../../../platform/cli/output.ts';
+import { printFields, printJson, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
 import { formatPorts, formatSpan, joinedPorts, portsOfRange } from '../../../platform/config/port-ranges.ts';
@@ -66,7 +66,6 @@ export function servicesCommand(context: CliContext, further: readonly Command[]
     printGaps(context, missing);
   };
   services
-    .usage(`[options] [${verbs.join('|')}]`)
     .option('--network <NAME>', 'only this network')
     .allowExcessArguments()
     .action(async (options: ServicesOptions) => {
@@ -94,7 +93,7 @@ function inspectCommand(context: CliContext): Command {
       const options: ServicesOptions = command.optsWithGlobals();
       const { rows, missing } = await ask(options, name);
       if (rows.length > 0 && options.output === 'json') printJson(context, rows);
-      else context.out(rows.map((service) => render(service, options)).join('\n'));
+      else rows.forEach((service, index) => print(context, options, service, index === 0 ? '' : '\n'));
       printGaps(context, missing);
       if (rows.length > 0) return;
       const none = missing.length === 0 ? 'no container' : 'no container that could be listed';
@@ -142,7 +141,7 @@ function askListing({ socket, network }: ServicesOptions, name?: string): Promis
   );
 }
 
-function render(service: Service, options: ServicesOptions): string {
+function print(context: CliContext, options: ServicesOptions, service: Service, gap: string): void {
   const { name, network, mode, members } = service;
   const rows: [string, string][] = [
     ['name', name],
@@ -151,7 +150,8 @@ function render(service: Service, options: ServicesOptions): string {
     ['addresses', addressesOf(service).join(', ')],
   ];
   const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
-  return `${head}\n${renderTable(members, BACKEND_COLUMNS, options)}`;
+  printFields(context, `${gap}${head}\n`);
+  printRows(context, options, members, BACKEND_COLUMNS);
 }
 
 /** The addresses that the name resolves to. */

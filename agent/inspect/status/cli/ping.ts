@@ -9,7 +9,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
-import { jsonText, printable } from '../../../platform/cli/output.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
 import { statusApi } from '../api.ts';
 import { isAcrossRouter } from '../schemas.ts';
@@ -40,7 +40,7 @@ export function pingCommand(context: CliContext): Command {
           client.ask(statusApi.ping, { parameters: { name: host } }),
         );
         pings.push(ping);
-        if (options.output === 'json') context.out(jsonText(ping));
+        if (options.output === 'json') printJson(context, ping);
         else {
           const before = advice;
           advice = adviceOf(ping);

@@ -21,6 +21,7 @@ import {
   renderTable,
 } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
+import { wrapped } from '../../../platform/cli/wrap.ts';
 import { NETWORK_COLUMNS } from '../../../overlay/networks/cli/networks.ts';
 import { statusApi } from '../api.ts';
 
@@ -32,17 +33,21 @@ export function statusCommand(context: CliContext): Command {
   ])
     .option('-w, --watch', 'refresh every two seconds, until Ctrl-C')
     .action(async (options: ClientOptions & { readonly watch?: true }) => {
-      if (options.watch !== true) return context.out(await statusText(context, options));
+      if (options.watch !== true) return context.out(await statusText(context, options), 'verbatim');
       let count = 0;
       await repeat(WATCH_MS, async () => {
-        const text = await statusText(context, options).catch(textOfError);
-        context.out(context.width === undefined ? `${count++ === 0 ? '' : '\n'}${text}` : redrawn(text));
+        const text = await statusText(context, options).catch((error: unknown) =>
+          wrapped(textOfError(error), context.width),
+        );
+        const screen = context.width === undefined ? `${count++ === 0 ? '' : '\n'}${text}` : redrawn(text);
+        context.out(screen, 'verbatim');
         return true;
       });
     });
 }
 
 const WATCH_MS = 2_000;
+const LABEL_WIDTH = 11;
 
 /** Sets the exit code, too. */
 async function statusText(context: CliContext, options: ClientOptions): Promise<string> {
@@ -126,7 +131,9 @@ const HOSTS_SHOWN_MAX = 5;
 function hostLines(label: string, texts: readonly string[]): string[] {
   const rest = texts.length - HOSTS_SHOWN_MAX;
   const more = rest > 0 ? [`${rest} more; "overlayd peers" lists all`] : [];
-  return [...texts.slice(0, HOSTS_SHOWN_MAX), ...more].map((text) => `${label.padEnd(11)}${printable(text)}`);
+  return [...texts.slice(0, HOSTS_SHOWN_MAX), ...more].map(
+    (text) => `${label.padEnd(LABEL_WIDTH)}${printable(text)}`,
+  );
 }
 
 function downLines({ down = [] }: Status): string[] {
@@ -166,7 +173,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
   const { fromTap, toTap, fromTunnel, toTunnel } = status.frames;
   const health = status.ready ? colour('green', 'ready') : colour('red', 'not ready');
   const workers = `${status.workers} ${status.workers === 1 ? 'worker' : 'workers'}`;
-  return [
+  const summary = [
     `node       ${printable(status.node)} (overlayd ${status.version}), up ${humanDuration(status.uptimeSeconds)}, ${health}`,
     ...revokedLine(status),
     ...lostInterfaceLines(status).map((line) => colour('red', line)),
@@ -184,7 +191,8 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...blockedLines(status).map((line) => colour('red', line)),
     `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
     ...dropLines(status),
-    '',
-    renderTable(status.networks, NETWORK_COLUMNS, options, context.width),
   ].join('\n');
+  const width = options.output === 'wide' ? undefined : context.width;
+  const networks = renderTable(status.networks, NETWORK_COLUMNS, options, width);
+  return `${wrapped(summary, width, LABEL_WIDTH)}\n\n${networks}`;
 }

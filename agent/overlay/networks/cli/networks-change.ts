@@ -46,9 +46,9 @@ const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
 export function createCommand(context: CliContext): Command {
   return clientVerb('create', 'create a network on all hosts', [
     'overlayd networks create blue',
-    'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1 --encrypted',
-    'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64 --label team=web',
-    'overlayd networks create blue --opt routed',
+    'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1',
+    'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64',
+    'overlayd networks create blue --encrypted --opt routed --label team=web',
   ])
     .argument('<NAME>', 'name of the network, the same on every host')
     .addOption(

@@ -9,7 +9,7 @@ import { attachCommand, createCommand, detachCommand, removeCommand } from './ne
 import { updateCommand } from './networks-update.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { describeUse } from '../uses.ts';
-import { printRows, printable } from '../../../platform/cli/output.ts';
+import { printFields, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { networksApi } from '../api.ts';
 
@@ -41,14 +41,11 @@ export function networksCommand(context: CliContext, further: readonly Command[]
     'overlayd networks inspect blue',
     'overlayd networks rm blue',
   ]);
-  networks
-    .usage(`[options] [${VERBS.join('|')}]`)
-    .allowExcessArguments()
-    .action(async (options: ClientOptions) => {
-      const [unknown] = networks.args;
-      if (unknown === undefined) return list(options);
-      return networks.error(`error: unknown command '${unknown}'${didYouMean(unknown, VERBS)}`);
-    });
+  networks.allowExcessArguments().action(async (options: ClientOptions) => {
+    const [unknown] = networks.args;
+    if (unknown === undefined) return list(options);
+    return networks.error(`error: unknown command '${unknown}'${didYouMean(unknown, VERBS)}`);
+  });
   networks.addCommand(
     clientVerb('ls', 'list networks', ['overlayd networks ls -o json']).action(
       (_: unknown, command: Command) => list(command.optsWithGlobals()),
@@ -75,7 +72,7 @@ function inspectCommand(context: CliContext): Command {
       await forEachName(context, command.optsWithGlobals(), names, {
         ask: (client, name) => client.ask(networksApi.show, { parameters: { name } }),
         show: (network) => {
-          context.out(gap + renderNetwork(network));
+          printFields(context, gap + renderNetwork(network));
           gap = '\n';
         },
       });

@@ -16,7 +16,7 @@ const SILENT: CliContext = {
 
 void tap.test('help of every verb, examples first', async (t) => {
   const verbs = (await buildProgram(SILENT)).commands.map((command) => command.name());
-  const { stdout: help } = await inProcess(['--help']);
+  const { stdout: help } = await inProcess(['help', '--all']);
   const groups = Array.from(help.matchAll(/^(\w.*):\n((?: {2}.*\n)+)/gm), ([, title, lines = '']) => [
     title,
     lines.match(/(?<=^ {2})[a-z-]+/gm)?.join(' '),
@@ -49,6 +49,30 @@ void tap.test('help of every verb, examples first', async (t) => {
     t.match({ status, stderr }, { status: 0, stderr: '' });
     t.match(stdout, /^Examples:\n/);
   }
+});
+
+void tap.test('the short help describes the everyday commands, and names the others', async (t) => {
+  const { stdout } = await inProcess(['--help']);
+  const [described = '', others = ''] = stdout.split('Other commands:');
+  t.match(described, /^ {2}status .*^ {2}flows /ms);
+  t.notMatch(described, /fdb|docker-command|docker-cleanup|plugins|revoke|keyring/);
+  t.match(others, /"overlayd help --all"/);
+  const completed = (await inProcess(['__complete', ''])).stdout;
+  for (const command of (await buildProgram(SILENT)).commands) {
+    const name = command.name();
+    t.not(
+      described.includes(`\n  ${name} `),
+      others.split(/[\s,.]+/).includes(name),
+      `${name} is listed once`,
+    );
+    t.match(completed, new RegExp(`^${name}\t`, 'm'));
+  }
+  t.match(await inProcess(['keyrin']), { status: 2, stderr: /did you mean "keyring"/ });
+});
+
+void tap.test('"hosts" and "node ls" lead to the list of hosts', async (t) => {
+  for (const words of [['hosts'], ['node', 'ls']])
+    t.match(await inProcess(words), { status: 2, stderr: /\n {2}"overlayd peers" lists the hosts\. Usage/ });
 });
 
 void tap.test('a verb that is called is built alone, and under its name', async (t) => {

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { cleanEnvironment } from '../../../../agent/demo/process.ts';
+import { wrapping } from '../../../../agent/platform/cli/context.ts';
 import { runCli } from '../../../../agent/program.ts';
 
 export const MAIN = fileURLToPath(new URL('../../../../agent/main.js', import.meta.url));
@@ -50,13 +51,17 @@ export async function inProcess(
 ): Promise<Finished> {
   let stdout = '';
   let stderr = '';
-  const status = await runCli(args, {
-    out: (text) => void (stdout += text),
-    err: (text) => void (stderr += text),
-    environment: { OVERLAYD_CONFIG: '', ...environment },
-    colour: false,
-    width,
-    exitCode: 0,
-  });
+  const status = await runCli(
+    args,
+    wrapping({
+      out: (text) => void (stdout += text),
+      err: (text) => void (stderr += text),
+      environment: { OVERLAYD_CONFIG: '', ...environment },
+      colour: false,
+      width,
+      errWidth: width,
+      exitCode: 0,
+    }),
+  );
   return { status, stdout, stderr };
 }
