@@ -318,12 +318,17 @@ export class ForwardingView {
 
   /** The IPs that a MAC claims. */
   ipsOf(vni: number, mac: number): readonly ClaimedIp[] {
-    return this.#networks.get(vni)?.winner(mac)?.ips ?? [];
+    return this.endpointAt(vni, mac)?.ips ?? [];
   }
 
   /** The endpoints of a network that have this name or alias. `name` must be in lower case. */
   named(vni: number, name: string): readonly Winner[] {
     return this.#networks.get(vni)?.named(name) ?? [];
+  }
+
+  /** The endpoint that owns a MAC. */
+  endpointAt(vni: number, mac: number): Winner | undefined {
+    return this.#networks.get(vni)?.winner(mac);
   }
 
   /** The endpoint that owns an IP address. */

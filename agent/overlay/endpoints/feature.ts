@@ -3,6 +3,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { checkContainers } from './container-checks.ts';
+import { checkDisplaced } from './displaced.ts';
 import type { Endpoint } from './endpoint.ts';
 import { Endpoints } from './endpoints.ts';
 import type { EndpointsOptions } from './endpoints.ts';
@@ -41,6 +42,7 @@ export interface EndpointsFeatureOptions extends Pick<
   EndpointsOptions,
   'journal' | 'losses' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
 > {
+  readonly self: string;
   readonly runtimes: readonly Runtime[];
   readonly networks: LinksOptions['networks'];
   readonly portPolicy: LinksOptions['portPolicy'];
@@ -52,11 +54,12 @@ export interface EndpointsFeatureOptions extends Pick<
 export class EndpointsFeature implements Feature {
   readonly endpoints: Endpoints;
   readonly links: Links;
+  readonly #options: EndpointsFeatureOptions;
   readonly #guard: PortGuard;
   readonly #unwatch: Unwatch;
 
   constructor(options: EndpointsFeatureOptions) {
-    const { runtimes, networks, addresses } = options;
+    const { runtimes, networks, addresses } = (this.#options = options);
     const links = (this.links = new Links(options));
     const endpoints = (this.endpoints = new Endpoints({ ...options, links, networks: networks.local }));
     addresses.restore([
@@ -70,7 +73,9 @@ export class EndpointsFeature implements Feature {
   }
 
   async findings(): Promise<Finding[]> {
-    return [...this.#guard.findings(), ...(await checkContainers(this.links))];
+    const { reconciler, self } = this.#options;
+    const checks = [checkContainers(this.links), checkDisplaced(this.links, reconciler.view, self)];
+    return [...this.#guard.findings(), ...(await Promise.all(checks)).flat()];
   }
 
   /** The TAPs stay, so that containers keep their interfaces. */

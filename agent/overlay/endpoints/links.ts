@@ -116,6 +116,17 @@ export class Links {
     return [...this.#byPort].flatMap(([port, { endpoint }]) => (filter(endpoint) && this.onPort(port)) || []);
   }
 
+  /** The connected endpoints that are inside a container, also on a shared TAP. */
+  listRunning(): Omit<OpenLink, 'port'>[] {
+    return [...this.#links.values()].flatMap((link) => {
+      const { endpoint, mac, port } = link;
+      const network = endpoint.netns === undefined ? undefined : this.#networkOf(link);
+      if (network === undefined) return [];
+      const isRunning = endpoint.link === 'shared' ? namespaceExists(endpoint.netns!) : port !== undefined;
+      return isRunning ? { endpoint, mac, network } : [];
+    });
+  }
+
   /**
    * Opens the endpoint's TAP unless it is open, and announces the endpoint. Throws OverlaydError and then
    * changes nothing.
@@ -178,15 +189,7 @@ export class Links {
     }
     this.#forget(link);
     if (isPresent) this.#announce({ ...link, endpoint: { ...link.endpoint, workload: undefined } });
-    else if (!this.#hasSuccessor(link)) this.#withdraw(link, true);
-  }
-
-  /** A restarted container has a new endpoint with the same MAC, whose announcement must stay. */
-  #hasSuccessor({ endpoint: { runtime, network }, mac }: Link): boolean {
-    return [...this.#links.values()].some(
-      (other) =>
-        other.mac === mac && other.endpoint.network === network && other.endpoint.runtime === runtime,
-    );
+    else this.#withdraw(link, true);
   }
 
   #add(endpoint: Endpoint): Link {
@@ -359,11 +362,23 @@ export class Links {
       for (const ip of floating) reconciler.restoreIp(vni, link.mac, ip);
   }
 
+  /**
+   * Another connected endpoint with the same MAC takes over the announcement. That is the next endpoint of a
+   * restarted container, or a container that had lost its MAC to this one.
+   */
   #withdraw(link: Link, forgetsMac: boolean): void {
     const { reconciler } = this.#options;
     const network = this.#networkOf(link);
     if (network === undefined) return;
-    if (forgetsMac) reconciler.remove(network.index, link.mac);
+    const twin = [...this.#links.values()].find(
+      (other) =>
+        other.mac === link.mac &&
+        other !== link &&
+        other.vni === network.vni &&
+        (other.port !== undefined || other.endpoint.link === 'shared'),
+    );
+    if (twin !== undefined) this.#announce(twin);
+    else if (forgetsMac) reconciler.remove(network.index, link.mac);
     else reconciler.withdraw(network.vni, link.mac);
   }
 }

@@ -1,4 +1,4 @@
-/** Doctor checks of networks: different definitions, overlapping routes, duplicate addresses and MACs. */
+/** Doctor checks of networks: different definitions, overlapping routes, duplicate addresses. */
 import type { NetworkConflict } from '../../../proto/networks/resolve.ts';
 import { describeConflict, isHalfEncrypted } from './conflicts.ts';
 import type { IsInUse } from './conflicts.ts';
@@ -7,6 +7,7 @@ import type { AddressedNetwork } from './route-overlaps.ts';
 import { READ_ENDPOINTS_MAX, describeRefused } from './routing.ts';
 import type { RefusedRouting } from './routing.ts';
 import type { FdbEntry, NetworkSummary } from './schemas.ts';
+import { duplicateIp } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 
@@ -63,17 +64,10 @@ export function checkRoutes(
   return limited(findings);
 }
 
-export function checkDuplicates(
-  entries: readonly FdbEntry[],
-  claims: readonly { readonly network: string; readonly mac: string; readonly owners: readonly string[] }[],
-): Finding[] {
-  return [...limited(duplicateIps(entries)), ...limited(duplicateMacs(claims))];
-}
-
 /**
  * Finds IP addresses that have two MACs in one network, so that one container receives the other's traffic.
  */
-function duplicateIps(entries: readonly FdbEntry[]): Finding[] {
+export function checkDuplicates(entries: readonly FdbEntry[]): Finding[] {
   const holders = new Map<string, FdbEntry[]>();
   for (const entry of entries) {
     for (const ip of entry.ips) {
@@ -81,25 +75,17 @@ function duplicateIps(entries: readonly FdbEntry[]): Finding[] {
       holders.set(key, [...(holders.get(key) ?? []), entry]);
     }
   }
-  return [...holders]
-    .filter(([, found]) => found.length > 1)
-    .map(([key, found]) => ({
+  const findings = [...holders].flatMap(([key, found]): Finding | [] => {
+    if (found.length < 2) return [];
+    const [{ network }, ip] = [found[0]!, key.split(' ')[1]!];
+    const users = found.map(({ mac, name = mac, owner }) => `${name} on ${owner ?? 'a static peer'}`);
+    return {
       check: 'duplicate-ip',
-      severity: 'error' as const,
-      what: `address ${key.split(' ')[1]} of network "${found[0]?.network}" is used twice: ${found
-        .map(({ mac, owner }) => `${mac} on ${owner ?? 'a static peer'}`)
-        .join(' and ')}`,
-      cure: 'Restart one of the containers with another address. With macvlan, give each host its own --ip-range ("overlayd docker-command NETWORK" prints it).',
-    }));
-}
-
-function duplicateMacs(
-  claims: readonly { readonly network: string; readonly mac: string; readonly owners: readonly string[] }[],
-): Finding[] {
-  return claims.map(({ network, mac, owners }) => ({
-    check: 'duplicate-mac',
-    severity: 'error',
-    what: `MAC ${mac} of network "${network}" is claimed by ${owners.join(' and ')}`,
-    cure: 'Docker derives MACs from IP addresses. Give each host its own --ip-range, and restart one of the containers.',
-  }));
+      severity: 'error',
+      what: `address ${ip} of network "${network}" is used twice: ${users.join(' and ')}`,
+      cure: 'Remove one of the two from the network, or recreate it with another address.',
+      possibleCauses: [duplicateIp(network, ip)],
+    };
+  });
+  return limited(findings);
 }

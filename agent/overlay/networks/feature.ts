@@ -3,8 +3,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
-import { TABLE } from '../../../proto/state/interface.ts';
-import { macKeyHex, macText } from '../../../proto/state/values/mac.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -33,8 +31,6 @@ import { strandedWarnings, withStranded } from './stranded.ts';
 import { runUpdate } from './update-command.ts';
 import type { ModeChanges } from './update-command.ts';
 
-/** The doctor compares at most this many endpoints, so that it does not block the daemon. */
-const CLAIMS_MAX = 20_000;
 const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
   'Remove unused networks.',
@@ -171,7 +167,7 @@ export class NetworksFeature implements Feature {
         running.now.isKubernetes,
       ),
       ...checkMtu(await this.#mtuFacts(running.now)),
-      ...checkDuplicates(this.fdb.entries(), this.#contested()),
+      ...checkDuplicates(this.fdb.entries()),
       ...checkTaps(running.now),
       ...this.open.networkd.findings(),
     ];
@@ -233,23 +229,6 @@ export class NetworksFeature implements Feature {
       underlayMtu: underlay === undefined ? undefined : await thisMachine.mtu(underlay),
       taps: await Promise.all(taps.map(async (row) => ({ ...row, mtu: await thisMachine.mtu(row.tap) }))),
     };
-  }
-
-  /** MACs that more than one live host claims. */
-  #contested(): { network: string; mac: string; owners: string[] }[] {
-    const { reconciler, state } = this.#options;
-    const names = new Map(this.view.list().map(({ vni, name }) => [vni, name]));
-    const found: { network: string; mac: string; owners: string[] }[] = [];
-    let looked = 0;
-    for (const { vni, mac } of reconciler.view.endpoints()) {
-      if (++looked > CLAIMS_MAX) break;
-      const claims = state.claims(vni, TABLE.endpoint, macKeyHex(mac));
-      if (claims.length < 2) continue;
-      const owners = [...new Set(claims.filter(({ held }) => !held).map(({ owner }) => owner))].sort();
-      if (owners.length > 1)
-        found.push({ network: names.get(vni) ?? `vni-${vni}`, mac: macText(mac), owners });
-    }
-    return found;
   }
 }
 

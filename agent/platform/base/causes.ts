@@ -41,6 +41,7 @@ export const CAUSE = {
 } as const;
 
 export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`;
+export const duplicateIp = (network: string, ip: string): string => `duplicate-ip/${network}/${ip}`;
 export const uplinkUnsteady = (name: string): string => `uplink/${name}`;
 export const dataPortBlocked = (name: string): string => `${CAUSE.anyDataPort}/${name}`;
 

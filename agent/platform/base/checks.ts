@@ -88,12 +88,12 @@ export const CHECKS = {
     'Recreate the network with the command that the finding prints.',
   ],
   'duplicate-ip': [
-    'Two containers of a network have the same IP address.',
-    'Restart one container with another address, and give each host its own `--ip-range`.',
+    'Two containers of a network have the same IP address, so one of them is not reachable.',
+    'Recreate one of them with another address. With macvlan, give each host its own `--ip-range`.',
   ],
   'duplicate-mac': [
-    'Two hosts announce the same MAC address.',
-    'Restart one of the containers with another address or MAC.',
+    'Two containers or machines of a network have the same MAC, so only one of them is reachable at a time.',
+    'Recreate one of them with another MAC. The other one needs no restart.',
   ],
   'duplicate-name': [
     'Containers on different hosts have the same name, so their names and aliases resolve to all of them.',

@@ -189,6 +189,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,
+      self: config.nodeName,
       losses: new Losses(log, new StateFile(config.stateDir, LOSSES_FILE, log)),
       wantsVeth: () => below.fastPath.mode !== 'off',
       networks: networks.open,

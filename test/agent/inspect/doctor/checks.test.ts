@@ -319,16 +319,12 @@ void tap.test('networks that differ, keys that lack, addresses that are there tw
     { ...entry, mac: '02:00:00:00:00:01', owner: 'a' },
     { ...entry, mac: '02:00:00:00:00:02', owner: 'b' },
   ];
-  only(t, checkDuplicates(twice, []), {
+  only(t, checkDuplicates(twice), {
     check: 'duplicate-ip',
     severity: 'error',
     what: /10\.0\.0\.5.*02:00:00:00:00:01 on a and 02:00:00:00:00:02 on b/,
   });
-  t.strictSame(checkDuplicates([twice[0]!, { ...twice[1]!, vni: 8 }], []), [], 'of different networks');
-  only(t, checkDuplicates([], [{ network: 'blue', mac: '02:00:00:00:00:01', owners: ['a', 'b'] }]), {
-    check: 'duplicate-mac',
-    what: /claimed by a and b/,
-  });
+  t.strictSame(checkDuplicates([twice[0]!, { ...twice[1]!, vni: 8 }]), [], 'of different networks');
 });
 
 void tap.test('cloned hosts: two that share one identity, and one that took its own', async (t) => {

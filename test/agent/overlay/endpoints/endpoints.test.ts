@@ -184,6 +184,9 @@ void tap.test('a shared endpoint is announced while the host is attached to its 
   await networks.attach('blue', 'ovd-test-blue');
   t.strictSame(host.records(VNI), [RECORD]);
 
+  await endpoints.create({ ...MACVLAN, id: 'copy', ips: ['10.43.0.9'], workload: { name: 'copy' } });
+  await endpoints.remove('copy');
+  t.strictSame(host.records(VNI), [RECORD], 'the record returns when another user of the MAC has gone');
   await endpoints.create({ ...MACVLAN, id: 'restarted' });
   await endpoints.remove(MACVLAN.id);
   t.strictSame(host.records(VNI), [RECORD], 'a successor with the same MAC keeps the record');
