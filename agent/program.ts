@@ -184,7 +184,9 @@ function usageError(command: Command, text: string): OverlaydError {
     ? '"overlayd peers" lists the hosts. '
     : removal;
   const isRotation = command.name() === 'keyring' && message.includes("'rotate'");
-  const keys = isRotation ? 'Gossip keys rotate automatically, every --gossip-rekey-interval. ' : '';
+  const keys = isRotation
+    ? 'Gossip keys rotate automatically, at the interval of the setting "gossip-rekey-interval". '
+    : '';
   return new OverlaydError('OVL_USAGE', message, {
     hint: `${hosts}${keys}Usage: ${usage}; see --help for details.`,
   });

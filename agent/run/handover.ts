@@ -18,6 +18,7 @@ import { monotonicMs } from '../platform/base/clock.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import type { Log } from '../platform/base/log.ts';
 import { reasonOf } from '../platform/base/reason.ts';
+import { setting } from '../platform/base/setting.ts';
 import { claimSocket } from '../platform/io/unix-socket.ts';
 import { lockDirectory } from '../platform/store/directory-lock.ts';
 import { makeDirectory } from '../platform/store/disk.ts';
@@ -82,7 +83,7 @@ export class Handover {
     } catch (cause) {
       if (cause instanceof OverlaydError) throw cause;
       throw new OverlaydError('OVL_SOCKET_FAILED', `cannot use ${this.#directory}: ${reasonOf(cause)}`, {
-        hint: 'Run as root, or set a writable path with --socket.',
+        hint: `Run as root, or set ${setting('socket')} to a writable path.`,
         cause,
       });
     }

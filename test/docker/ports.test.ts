@@ -239,7 +239,7 @@ dockerTest('published ports without the host link', async (t) => {
   await hosts.createNetwork('blue', ['--subnet', '10.55.0.0/16']);
   await hosts.engine(0).run('web', 'blue', { args: ['-p', '8080:80'] });
   await until('the doctor says why they are closed', 10_000, async () =>
-    (await hosts.daemon(0).client('doctor')).stdout.includes('this host runs with --host-link off'),
+    (await hosts.daemon(0).client('doctor')).stdout.includes('the host link is off on this host'),
   );
   t.equal(await seenByTcp(hosts.host(0), '127.0.0.1'), 'ECONNREFUSED');
 });

@@ -275,7 +275,7 @@ await t.test('the last administrator keeps its key, and a renamed worker is told
   await test.rejects(checkStoppedHost(a.daemon!.config.stateDir), { code: 'OVL_LAST_PERMANENT' });
   await checkStoppedHost(b.daemon!.config.stateDir);
   await user.restart(b, 'c');
-  test.match(await user.doctor(b), /error: this host has joined as the worker "b".*--node-name b/);
+  test.match(await user.doctor(b), /error: this host has joined as the worker "b".*"node-name: b" in /);
   test.match(clusterText(await user.ask(b, clusterApi.show)), '--node-name b');
   await user.restart(b, 'b');
   await user.start(b, 'red');

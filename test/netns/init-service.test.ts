@@ -79,7 +79,10 @@ rootTest(
     const script = `require('dgram').createSocket('udp4').bind(4789, () => console.log('bound'))`;
     const holder = a.host.spawn([process.execPath, '-e', script]);
     await until('the data port is taken', WAIT_MS, () => holder.log().includes('bound'));
-    t.match(await overlayd(a, 'init'), { status: 1, stderr: /UDP port 4789 is in use.*--data-port/ });
+    t.match(await overlayd(a, 'init'), {
+      status: 1,
+      stderr: /UDP port 4789 is in use.*data-port in \/etc\/overlayd\/overlayd\.yaml/s,
+    });
     await holder.stop();
 
     const init = await overlayd(a, 'init', '--encrypted');

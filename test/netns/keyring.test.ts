@@ -77,7 +77,10 @@ function ask(socketPath: string, path: string, body?: string): Promise<{ status:
 netnsTest('off, transition, required: nobody is lost on the way', [], async (t) => {
   const cluster = await startCluster(t, { hosts: 3 });
   t.match(await cluster.daemons[0]!.status(), { gossipEncryption: { mode: 'off' } });
-  t.match(await cluster.daemons[0]!.client('keyring', 'ls'), { status: 1, stderr: /--keyring FILE/ });
+  t.match(await cluster.daemons[0]!.client('keyring', 'ls'), {
+    status: 1,
+    stderr: /Set --keyring of "overlayd run"/,
+  });
   const files = cluster.testbed.hosts.map((host) => writeKey(host, 'keyring', PLANTED));
   for (const mode of ['transition', 'required'] as const) {
     for (const [i, host] of cluster.testbed.hosts.entries()) {

@@ -209,7 +209,7 @@ netnsTest('join and doctor name an announced address that does not work', CLOUD_
   );
   const joined = await joinThrough(inviter, newcomer, '--advertise-addr', wrong);
   t.match(joined, { status: 1, stdout: /^$/, stderr: `but cannot work yet: ${unreachable(wrong)}` });
-  t.match(joined.stderr, `Set --advertise-addr to ${b.publicIp}`);
+  t.match(joined.stderr, `Set --advertise-addr of "overlayd run" to ${b.publicIp}`);
   t.match(await newcomer.client('doctor'), { status: 1, stdout: `[error] address: ${unreachable(wrong)}` });
 
   t.match(await joinThrough(inviter, newcomer, '--advertise-addr', b.publicIp), { status: 0, stderr: /^$/ });

@@ -54,7 +54,7 @@ netnsTest('a key on one host only, then a reinstalled host', [], async (t) => {
     (await findingsOf(first, 'seed')).some(({ what }) => !what.includes('accepts no TCP connection')),
   );
   t.match(await reported(first, 'seed'), [
-    { what: /gossips without encryption/, cure: /^Start that host with the same --keyring/ },
+    { what: /gossips without encryption/, cure: /^Give that host the same key file/ },
   ]);
   t.match(await reported(first, 'keyring'), [{ severity: 'warn', what: /cannot be decrypted/ }]);
 

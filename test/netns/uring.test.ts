@@ -84,7 +84,7 @@ netnsTest('where io_uring is refused, TAPs are read without it', ['ping'], async
   await t.rejects(dataplane.open({ io: 'uring', taps: [] }), {
     code: 'OVL_URING',
     message: /EPERM/,
-    hint: /kernel.io_uring_disabled=0.*seccomp.*--io batch/,
+    hint: /kernel.io_uring_disabled=0.*seccomp.*"io: batch" in /,
   });
   t.match((await dataplane.open({ io: 'batch', taps: [] })).io, /^batch \(FFI, TSO.*, no io_uring: EPERM\)$/);
   await dataplane.join([]);

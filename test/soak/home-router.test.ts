@@ -212,7 +212,7 @@ netnsTest('join fails for a host behind a router that cannot work', HOME_PROGRAM
     status: 1,
     stdout: /^$/,
     stderr:
-      /cannot work yet: .* a router that forwards no port to it\n {2}Set --advertise-addr to the name of the interface/,
+      /cannot work yet: .* a router that forwards no port to it\n {2}Set --advertise-addr of "overlayd run" to the name of the interface/,
   });
   await home.drop('udp dport 4789');
   t.match(await joinThrough(server, a, '--advertise-addr', 'eth0'), {

@@ -12,7 +12,10 @@ const OBSTACLES: Partial<Record<AdoptedHost['state'], readonly [what: string, fi
     'runs a version of overlayd that does not support closed clusters',
     'Upgrade the hosts that run 0.1.0.',
   ],
-  foreign: ['does not run overlayd', 'A cluster with Serf or memberlist members needs --keyring instead.'],
+  foreign: [
+    'does not run overlayd',
+    'A cluster with Serf or memberlist members needs the setting "keyring" instead.',
+  ],
   unverified: ['has no accepted key', '"overlayd doctor" says why a key is not accepted.'],
 };
 

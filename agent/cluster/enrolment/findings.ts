@@ -3,6 +3,7 @@ import type { Dispute, EnrolmentNode } from '../../../proto/enrolment/interface.
 import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { findingOf, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { identityFingerprint } from '../identity/identity-names.ts';
@@ -25,7 +26,7 @@ export function checkMembership(node: Node, self: string, token: string | undefi
     const what = `"${name}" is not a member, because ${inviter} was revoked or another host has its name`;
     const isTaken = node.members().has(name);
     if (name === self && node.phase === 'excluded') {
-      const cure = `${isTaken ? 'Set another --node-name. If this host then is still no member, it needs a token. ' : ''}${newTokenFix(isEphemeral)}`;
+      const cure = `${isTaken ? `Set another ${setting('node-name')}, and restart overlayd. If this host then is still no member, it needs a token. ` : ''}${newTokenFix(isEphemeral)}`;
       return { check: 'membership', severity: 'error', what, cure, ...EXCLUDED };
     }
     return {
@@ -35,7 +36,7 @@ export function checkMembership(node: Node, self: string, token: string | undefi
       possibleCauses: CUT_OFF,
       // `peers rm` would remove the member that has the name.
       cure: isTaken
-        ? `If it belongs to the cluster, give it another --node-name. Otherwise run "overlayd revoke ${name} --fingerprint ${identityFingerprint(keyHex)}" on a member.`
+        ? `If it belongs to the cluster, change its setting "node-name". Otherwise run "overlayd revoke ${name} --fingerprint ${identityFingerprint(keyHex)}" on a member.`
         : `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
     };
   });

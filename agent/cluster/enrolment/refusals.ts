@@ -4,6 +4,7 @@ import type { JoinStatus, Objection, Refusal } from '../../../proto/enrolment/in
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { NO_SERVER_FIX } from '../../platform/base/routers.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { membersBefore } from '../../platform/store/known-peers.ts';
 import { NEW_GROUP_TOKEN, NO_PERMANENT_HOST } from '../identity/group-advice.ts';
@@ -83,7 +84,7 @@ export function describeJoin(
     invitation: tokenId,
     code: 'OVL_ISSUER_UNREACHABLE',
     error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
-    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite [--addr HOST]".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral --worker.' : ''}`,
+    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite --addr HOST".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral --worker.' : ''}`,
   };
 }
 
@@ -126,19 +127,19 @@ export function refusalText(
     ],
     'name-taken': [
       `the cluster already has a host named "${host}"`,
-      `The token is still valid. Set another --node-name. If this host was reinstalled, use a token from "overlayd invite --replace ${host}".`,
+      `The token is still valid. Set another ${setting('node-name')}, and restart overlayd. If this host was reinstalled, use a token from "overlayd invite --replace ${host}".`,
     ],
     'name-pending': [
       `an earlier ephemeral host named "${host}" is still a member`,
-      `The daemon joins when that host has been removed: within seconds if it has left, and otherwise by default ten minutes after it went down. If it still runs, set another --node-name. If it is gone, "overlayd peers rm ${host}" on a member ends the wait.`,
+      `The daemon joins when that host has been removed: within seconds if it has left, and otherwise by default ten minutes after it went down. If it still runs, set another ${setting('node-name')}. If it is gone, "overlayd peers rm ${host}" on a member ends the wait.`,
     ],
     'other-name': [
       `the token is for replacing ${by}, but this host is named "${host}"`,
-      `The token is still valid. If this host replaces ${by}, set --node-name ${detail || 'NAME'}. Otherwise use a token from "overlayd invite" without --replace.`,
+      `The token is still valid. If this host replaces ${by}, set ${setting('node-name', detail || 'NAME')}, and restart overlayd. Otherwise use a token from "overlayd invite" without --replace.`,
     ],
     unlisted: [
       `the cluster's list of identities does not contain the key of "${host}"`,
-      'Add the output of "overlayd identities ls -o lines" to the --identities file of the members, and join again.',
+      'Add the output of "overlayd identities ls -o lines" to the identities file of the members, and join again.',
     ],
     'not-member': [`"${host}" is not a member of the cluster`, newTokenFix(mayBeEphemeral)],
     outdated: [
@@ -147,7 +148,7 @@ export function refusalText(
     ],
     'older-members': [
       `the token admits workers, but ${by} has not announced a version with roles`,
-      'The daemon keeps trying. Start and upgrade that host, or remove it with "overlayd peers rm".',
+      `The daemon keeps trying. Start and upgrade that host, or remove it with "overlayd peers rm ${detail || 'HOST'}".`,
     ],
     'worker-token': [
       'the token admits workers, but a Kubernetes Node must be an administrator',
@@ -168,7 +169,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       4,
       'Run this on a member. "overlayd init" creates a closed cluster, and "overlayd init --adopt" closes a running one.',
     ],
-    'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the file of --identities.'],
+    'not-admin': ['OVL_NOT_ADMIN', 4, 'Run this on a host marked "admin" in the identities file.'],
     worker: ['OVL_NOT_ADMIN', 4, 'Run this on an administrator. "overlayd peers" shows the roles.'],
     'own-role': ['OVL_BAD_REQUEST', 2, 'Run this on another administrator, so that the cluster keeps one.'],
     demoted: [

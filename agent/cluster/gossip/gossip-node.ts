@@ -17,6 +17,7 @@ import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../../platform/base/notices.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { shownIp } from '../../platform/base/routers.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { SharedAddresses } from './shared-addresses.ts';
 import { openGossipTransport, type GossipTransport } from './transport.ts';
 
@@ -229,13 +230,13 @@ export class GossipNode {
             check: 'identity',
             severity: 'error',
             what: `two hosts use the node name "${event.existing.name}": ${shown(event.existing.addr)} and ${shown(event.other)}`,
-            cure: 'Set another --node-name on one of them.',
+            cure: `Set another ${setting('node-name')} on one of them, and restart overlayd there.`,
           },
           { isOver: () => isNameConflictOver(this.swim, event.existing, event.other) },
         );
         this.#log.warn(
           { peer: event.existing.name, addr: shown(event.existing.addr), other: shown(event.other) },
-          'two hosts use the same node name; set another --node-name on one of them',
+          `two hosts use the same node name; set another ${setting('node-name')} on one of them`,
         );
         break;
       case 'shared-address':

@@ -6,6 +6,7 @@ import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { parseHostPort } from '../../platform/config/address.ts';
 import { closedFix, revokedFix, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
@@ -115,7 +116,11 @@ export class JoinProblems {
     if (UNENCRYPTED.test(error))
       return {
         what: `${addr} gossips without encryption, but this host has a keyring`,
-        cure: unlessRevoked('Start that host with the same --keyring file.', ip, revoked),
+        cure: unlessRevoked(
+          'Give that host the same key file in its setting "keyring", and restart overlayd there.',
+          ip,
+          revoked,
+        ),
       };
     if (!CLOSED.test(error))
       return {
@@ -126,7 +131,7 @@ export class JoinProblems {
       ? {
           what: `${addr} closes the connection: it probably knows none of the gossip keys of this host`,
           cure: unlessRevoked(
-            'Compare "overlayd keyring ls" on both hosts, and start both with the same --keyring file.',
+            'Compare "overlayd keyring ls" on both hosts, and give both the same key file in the setting "keyring".',
             ip,
             revoked,
           ),
@@ -135,7 +140,7 @@ export class JoinProblems {
           what: `${addr} closes the connection: its gossip is probably encrypted, and this host has no keyring`,
           cure:
             'Run "overlayd invite" on that host, and run the printed command on this host. If that cluster uses a keyring, ' +
-            'start this host with --keyring FILE and the keyring of the other hosts.',
+            `copy the key file of the other hosts, set ${setting('keyring')} to the copy, and restart overlayd.`,
         };
   }
 }

@@ -10,6 +10,7 @@ import { describeHolders, tcpPortHolders, udpPortHolders } from '../../platform/
 import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
+import { setting } from '../../platform/base/setting.ts';
 
 const SEED_PATIENCE_MS = 2_000;
 const SEEDS_MAX = 16;
@@ -29,16 +30,12 @@ export interface Ports {
 export async function checkPortsFree(ports: Ports): Promise<Finding[]> {
   const { advertiseAddr, dataPathAddr, gossipPort, dataPort, metricsAddr } = ports;
   const found = await Promise.all([
-    udpTrouble(dataPathAddr, dataPort).then((code) => portFinding(code, 'UDP', dataPort, '--data-port')),
-    udpTrouble(advertiseAddr, gossipPort).then((code) =>
-      portFinding(code, 'UDP', gossipPort, '--gossip-port'),
-    ),
-    tcpTrouble(advertiseAddr, gossipPort).then((code) =>
-      portFinding(code, 'TCP', gossipPort, '--gossip-port'),
-    ),
+    udpTrouble(dataPathAddr, dataPort).then((code) => portFinding(code, 'UDP', dataPort, 'data-port')),
+    udpTrouble(advertiseAddr, gossipPort).then((code) => portFinding(code, 'UDP', gossipPort, 'gossip-port')),
+    tcpTrouble(advertiseAddr, gossipPort).then((code) => portFinding(code, 'TCP', gossipPort, 'gossip-port')),
     metricsAddr &&
       tcpTrouble(metricsAddr.host, metricsAddr.port).then((code) =>
-        portFinding(code, 'TCP', metricsAddr.port, '--metrics-addr'),
+        portFinding(code, 'TCP', metricsAddr.port, 'metrics-addr'),
       ),
   ]);
   return found.filter((finding) => finding !== undefined);
@@ -53,9 +50,9 @@ function portFinding(
   code: string | undefined,
   transport: 'UDP' | 'TCP',
   port: number,
-  flag: '--data-port' | '--gossip-port' | '--metrics-addr',
+  key: 'data-port' | 'gossip-port' | 'metrics-addr',
 ): Finding | undefined {
-  const isOfHostAlone = flag === '--metrics-addr';
+  const isOfHostAlone = key === 'metrics-addr';
   if (code === undefined) return undefined;
   if (code !== 'EADDRINUSE') {
     return {
@@ -64,8 +61,8 @@ function portFinding(
       what: `${transport} port ${port} cannot be bound: ${reasonOf({ code })}`,
       cure:
         code === 'EADDRNOTAVAIL'
-          ? `Set an address of this host with ${isOfHostAlone ? flag : '--advertise-addr or --data-path-addr'}.`
-          : `Set another port with ${flag}.`,
+          ? `Set ${setting(isOfHostAlone ? key : 'advertise-addr')} to an address of this host${key === 'data-port' ? ', and also data-path-addr if it is set' : ''}.`
+          : `Set ${setting(key)} to another port.`,
     };
   }
   const holders = (transport === 'UDP' ? udpPortHolders : tcpPortHolders)(port);
@@ -80,7 +77,7 @@ function portFinding(
     check: 'port',
     severity: 'error',
     what: `${transport} port ${port} is in use by ${who}`,
-    cure: `Stop ${holder}, or set ${flag}${isOfHostAlone ? ' to another port or none' : ' on all hosts'}.`,
+    cure: `Stop ${holder}, or set ${setting(key)}${isOfHostAlone ? ' to another port or none' : ' on all hosts'}.`,
   };
 }
 
@@ -129,8 +126,8 @@ export async function checkSeeds(
         severity: 'error' as const,
         what: `the seed ${where} accepts no TCP connection: ${reasonOf({ code: trouble })}`,
         cure: blocked
-          ? `Check that ${host} is up, and that ${trouble === 'ENETUNREACH' ? 'this host has a route to it' : `firewalls and security groups pass TCP and UDP ${port}`}, or correct --join.`
-          : `Start overlayd on ${host}, or correct --join. If it already runs there, check its address with "overlayd status" and start it with --advertise-addr ${host}.`,
+          ? `Check that ${host} is up, and that ${trouble === 'ENETUNREACH' ? 'this host has a route to it' : `firewalls and security groups pass TCP and UDP ${port}`}, or correct ${setting('join')}.`
+          : `Start overlayd on ${host}, or correct ${setting('join')}. If it already runs there, check its address with "overlayd status" and change its setting "advertise-addr" to ${host}.`,
       },
     ];
   });

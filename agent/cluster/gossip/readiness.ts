@@ -5,7 +5,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 export const NOT_READY = {
   alone: {
     what: 'no other host has been found yet',
-    cure: 'Check that overlayd runs on the hosts given with --join, and that their gossip port is open. The first host of a cluster needs no --join.',
+    cure: 'Check that overlayd runs on the hosts in the setting "join", and that their gossip port is open. The first host of a cluster does not need that setting.',
   },
   left: {
     what: 'it has left the cluster, so its view of other hosts is outdated',
@@ -21,7 +21,7 @@ export const NOT_READY = {
   },
   revoked: {
     what: 'it is revoked, so other hosts reject it',
-    cure: 'If this is a mistake, run "overlayd revoke --undo" on a host that is a member.',
+    cure: 'If this is a mistake, run "overlayd revoke --undo HOST" with the name of this host on an administrator.',
   },
 } as const;
 

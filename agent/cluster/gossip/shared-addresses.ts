@@ -74,7 +74,7 @@ export class SharedAddresses {
     const names = owners.sort();
     const what = `${names.join(' and ')} both announce the address ${ip}, so other hosts can reach at most one of them`;
     const atHome = isPrivateIp(ip) ? `If a host is behind a router, ${ROUTER_OBSTACLE_FIX}. Otherwise: ` : '';
-    const fix = `${atHome}Start each with --advertise-addr and the address at which the other hosts reach it.`;
+    const fix = `${atHome}On each, change the setting "advertise-addr" to the address at which the other hosts reach it, and restart overlayd.`;
     const isOver = (): boolean => isAddressConflictOver(this.#table, names, addr);
     this.#notices?.note(now, { check: 'address', severity: 'error', what, cure: fix }, { isOver });
     if (now - place.reportedMs < REPORTED_EVERY_MS) return;

@@ -12,6 +12,7 @@ import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { AddressMap, Arrival } from './address-map.ts';
 import { GossipStreams } from './streams.ts';
 
@@ -321,7 +322,7 @@ function gossipBindError(
       'OVL_PORT_TAKEN',
       `${transport} port ${port} on ${bindAddr} is in use by ${who}`,
       {
-        hint: 'Stop the process that uses the port (dockerd in swarm mode, Serf and MetalLB use 7946; "ss -lntup" shows it), or set --gossip-port.',
+        hint: `Stop the process that uses the port (dockerd in swarm mode, Serf and MetalLB use 7946; "ss -lntup" shows it), or set ${setting('gossip-port')}.`,
         details: { ...details, ...(holder !== undefined && { holder }) },
         cause,
       },
@@ -329,7 +330,7 @@ function gossipBindError(
   }
   if (code === 'EADDRNOTAVAIL') {
     return new OverlaydError('OVL_ADDRESS_UNAVAILABLE', `this host has no address ${bindAddr}`, {
-      hint: 'Set --advertise-addr to an address that "ip address" shows.',
+      hint: `Set ${setting('advertise-addr')} to an address that "ip address" shows.`,
       details,
       cause,
     });

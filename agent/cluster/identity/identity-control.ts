@@ -236,7 +236,7 @@ export class IdentityControl {
         'OVL_IDENTITY_LISTED',
         `the key of "${name}" is set by the list of identities`,
         {
-          hint: 'Change its line in the file of --identities on every host, and reload with SIGHUP.',
+          hint: 'Change its line in the identities file on every host, and reload with SIGHUP.',
           exitCode: 2,
         },
       );
@@ -334,7 +334,7 @@ export class IdentityControl {
       'OVL_NOT_ADMIN',
       'the list of identities does not allow this host to revoke others',
       {
-        hint: 'Run this on a host marked "admin" in the file of --identities.',
+        hint: 'Run this on a host marked "admin" in the identities file.',
         exitCode: 4,
       },
     );

@@ -31,7 +31,7 @@ export function checkSelfListed({ listed }: Identities, self: string, keyHex: st
   return [
     finding(
       'the list of identities does not contain this host with its current key, so hosts with such a list reject it',
-      `Add this line to the file of --identities: ${self} ${keyText(keyHex)}`,
+      `Add this line to the identities file: ${self} ${keyText(keyHex)}`,
     ),
   ];
 }
@@ -51,14 +51,14 @@ export function rejectedFinding(identities: Identities, peer: string, keyHex: st
     const fix =
       holder === peer
         ? `If it was reinstalled, run: overlayd identities forget ${peer}`
-        : `Give it another --node-name, because "${peer}" stays reserved as a former name of "${holder}".`;
+        : `Change its setting "node-name", because "${peer}" stays reserved as a former name of "${holder}".`;
     return finding(rejecting('whose key differs from the one first seen'), fix);
   }
   const line = `"${peer} ${keyText(keyHex)}"`;
   const [why, edit] = listed.has(peer)
     ? ['whose key differs from the one in the list of identities', `replace its line with ${line} in`]
     : ['which is not in the list of identities', `add the line ${line} to`];
-  return finding(rejecting(why), `To accept it, ${edit} the file of --identities and send SIGHUP.`);
+  return finding(rejecting(why), `To accept it, ${edit} the identities file and send SIGHUP.`);
 }
 
 /**

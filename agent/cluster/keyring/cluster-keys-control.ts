@@ -125,6 +125,6 @@ export class ClusterKeysControl {
 
 function refusal(): OverlaydError {
   return new OverlaydError('OVL_KEYRING_REFUSED', 'a closed cluster manages its gossip keys itself', {
-    hint: 'Keys change every --gossip-rekey-interval, and when a host is removed with "overlayd peers rm HOST".',
+    hint: 'Keys change at the interval of the setting "gossip-rekey-interval", and when a host is removed with "overlayd peers rm HOST".',
   });
 }

@@ -17,6 +17,7 @@ import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import { shownIp } from '../../platform/base/routers.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { readKeyringFile } from '../../platform/config/keyring-file.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
@@ -201,7 +202,7 @@ export class KeyringFeature implements Feature {
     const control = this.#control();
     if (control !== undefined) return control;
     throw new OverlaydError('OVL_NO_KEYRING', 'this host has no keyring, so its gossip is not encrypted', {
-      hint: 'Start overlayd with --keyring FILE (and --gossip-encryption transition while other hosts have none).',
+      hint: `Set ${setting('keyring')} to a key file, and restart overlayd. While other hosts have none, also set ${setting('gossip-encryption', 'transition')}.`,
     });
   }
 }

@@ -7,6 +7,7 @@ import { CUT_OFF } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { aged } from '../../platform/base/notices.ts';
+import { setting } from '../../platform/base/setting.ts';
 
 export interface KeySource {
   readonly isEncrypted: boolean;
@@ -23,7 +24,7 @@ export function checkUndecryptable(
   shown = (ip: string): string => ip,
 ): Finding[] {
   const sharing =
-    'That host has no keyring, or other keys. Start it with the same --keyring file, or compare "overlayd keyring ls" on both hosts.';
+    'That host has no keyring, or other keys. Give it the same key file in its setting "keyring", or compare "overlayd keyring ls" on both hosts.';
   const findings = [...senders].flatMap(([ip, atMs]) => {
     const what = `gossip from ${shown(ip)} cannot be decrypted with any key of this host`;
     const fix = isClosed ? closedFix(ip, revoked) : unlessRevoked(sharing, ip, revoked);
@@ -54,5 +55,5 @@ export function revokedFix(name: string, isClosed = false): string {
   const again = isClosed
     ? 'give it a token from "overlayd invite"'
     : `run "overlayd identities forget ${name}"`;
-  return `That host is revoked: stop overlayd there, and remove it from --join. If it was reinstalled, ${again}.`;
+  return `That host is revoked: stop overlayd there, and remove it from ${setting('join')}. If it was reinstalled, ${again}.`;
 }

@@ -2,11 +2,10 @@
  * The warning that a cluster is open: without a required gossip key, nothing decides which machines may join.
  */
 import type { Finding } from '../../platform/base/finding.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 
 export type Admission = Pick<RunConfig, 'gossipEncryption' | 'gossipPort' | 'identitiesFile' | 'isOpen'>;
-
-const SILENCE = 'If the cluster is meant to be open, set --open ("open: true" in the configuration file).';
 
 export function checkOpenCluster(config: Admission): Finding[] {
   const { gossipEncryption, gossipPort, identitiesFile, isOpen } = config;
@@ -15,11 +14,11 @@ export function checkOpenCluster(config: Admission): Finding[] {
     gossipEncryption === 'off'
       ? [
           'this host has no keyring',
-          'Close it with "overlayd init --adopt" (docs/reference/open-clusters.md), or give all hosts the same key file with --keyring FILE.',
+          `Close it with "overlayd init --adopt" (docs/reference/open-clusters.md), or give all hosts the same key file with ${setting('keyring')}.`,
         ]
       : [
-          '--gossip-encryption transition accepts gossip without a key',
-          'When all hosts have the keyring, remove --gossip-encryption transition and restart overlayd.',
+          'gossip encryption is in transition and accepts gossip without a key',
+          `When all hosts have the keyring, remove ${setting('gossip-encryption')}, and restart overlayd.`,
         ];
   // An identities file rejects the records of unlisted hosts, but membership messages are not signed.
   const effect =
@@ -29,7 +28,7 @@ export function checkOpenCluster(config: Admission): Finding[] {
       check: 'open-cluster',
       severity: 'warn',
       what: `this cluster is open: ${cause}, so any machine that reaches port ${gossipPort} can ${effect}`,
-      cure: `${fix} ${SILENCE}`,
+      cure: `${fix} If the cluster is meant to be open, set ${setting('open', true)}.`,
     },
   ];
 }

@@ -1,16 +1,19 @@
 /** The explanation and the fix that users see for each handshake error (proto/tunnel/interface.ts). */
-const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string]>> = {
+import { quoted } from '../../platform/base/shell.ts';
+import { setting } from '../../platform/base/setting.ts';
+
+const causesWith = (host: string): Record<string, readonly [why: string, fix: string]> => ({
   'no answer': [
     'its handshakes get no answer',
-    'Check the data path with "overlayd ping". If it answers, check that the network is encrypted on that host too, and see its log.',
+    `Check the data path with "overlayd ping ${host}". If it answers, check that the network is encrypted on that host too, and see its log.`,
   ],
   'no common version': [
     'the two hosts have no version of the tunnel protocol in common',
-    'Upgrade the older one, or remove --wire-version.',
+    'Upgrade the older one, or remove the setting "wire-version".',
   ],
   'no cluster key': [
     'this host holds no cluster key',
-    'Set --keyring FILE with the keys of the other hosts; "overlayd keyring ls" shows which keys it has.',
+    `Set ${setting('keyring')} to a file with the keys of the other hosts, and restart overlayd.`,
   ],
   'no common cluster key': [
     'the two hosts have no cluster key in common',
@@ -18,23 +21,27 @@ const SESSION_CAUSES: Readonly<Record<string, readonly [why: string, fix: string
   ],
   'identity unknown': [
     'it does not accept the identity of this host',
-    'If this host was reinstalled, run "overlayd identities forget" with its name on the other host.',
+    'If this host was reinstalled, run "overlayd identities forget HOST" with its name on the other host.',
   ],
   'unusable identity': [
     'its identity key is unusable',
-    'Remove the file "identity" (not identities.json) in its --state-dir, restart it, and run "overlayd identities forget" with its name here.',
+    `Remove the file "identity" (not identities.json) in its state directory, restart it, and run "overlayd identities forget ${host}" here.`,
   ],
   'wrong address': [
     'it sends from a different address than it announces',
-    'If there is NAT between the hosts, set --data-path-addr to the address that other hosts see.',
+    'If there is NAT between the hosts, change its setting "data-path-addr" to the address that other hosts see.',
   ],
-};
+});
 
-export function sessionCause(error: string, isAcrossRouter = false): readonly [why: string, fix: string] {
+export function sessionCause(
+  error: string,
+  host: string,
+  isAcrossRouter = false,
+): readonly [why: string, fix: string] {
   if (error === 'no answer' && isAcrossRouter)
     return [
       'its handshakes get no answer through the router',
       'Run "overlayd doctor" on the other host, and on the relay if there is one.',
     ];
-  return SESSION_CAUSES[error] ?? [error, 'See the logs of both hosts.'];
+  return causesWith(quoted(host))[error] ?? [error, 'See the logs of both hosts.'];
 }

@@ -16,6 +16,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
+import { setAndRestart, setting } from '../../platform/base/setting.ts';
 import type { UnderlayMemory } from './underlay-memory.ts';
 
 /**
@@ -439,7 +440,7 @@ export class HostAddress {
     if (choice?.isProven !== true || leadsThere === true) return undefined;
     return {
       what: `this host announces ${advertiseAddr}, but reaches the seeds from ${choice.ip}`,
-      cure: `Set --advertise-addr to ${choice.ip}, or omit it to detect the address automatically.`,
+      cure: setAndRestart('advertise-addr', choice.ip),
     };
   }
 
@@ -449,14 +450,16 @@ export class HostAddress {
     const own = underlayAddresses(machine);
     const has = own.map((address) => `${address.ip} (${address.interfaceName})`).join(', ') || 'no other';
     const isAdvertised = ip === advertiseAddr;
-    const flag = isAdvertised ? '--advertise-addr' : '--data-path-addr';
+    const follow = isAdvertised
+      ? `set ${setting('advertise-addr')} to the name of an interface`
+      : `remove ${setting('data-path-addr')}`;
     const where = isAdvertised && this.#interfaceName !== undefined ? ` on ${this.#interfaceName}` : '';
     return {
       what: `this host lost its address ${ip}${where}, so other hosts cannot reach it; it has ${has}`,
       cure:
         isAdvertised && isAddrChosen.advertise
-          ? 'Bring the interface up again, for example by starting the VPN. overlayd uses another interface only after a member has answered there; to move this host yourself, set --advertise-addr.'
-          : `Assign ${ip} to an interface again, or start overlayd without ${flag} to follow address changes automatically.`,
+          ? `Bring the interface up again, for example by starting the VPN. overlayd uses another interface only after a member has answered there; to move this host yourself, set ${setting('advertise-addr')} and restart overlayd.`
+          : `Assign ${ip} to an interface again, or ${follow} and restart overlayd, to follow address changes automatically.`,
     };
   }
 }

@@ -16,6 +16,7 @@ import { isUp } from '../../../proto/swim/peer.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { formatHostPort, ipFamily, isPrivateIp } from '../../platform/config/address.ts';
 import { announcedAddresses, isAnnouncedFixed } from '../../platform/config/advertise.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
@@ -264,7 +265,7 @@ export class PublicAddress {
   #obstacle(ip: string): string | undefined {
     const config = this.#options.config();
     if (isAnnouncedFixed(config) || ipFamily(ip) !== ipFamily(config.advertiseAddr))
-      return `Set --advertise-addr to ${ip}, at which this host was reached, or omit the option.`;
+      return `Set ${setting('advertise-addr')} to ${ip}, at which this host was reached, and restart overlayd.`;
     if (config.publicAddr !== undefined) return undefined;
     // An earlier release would not recognize this host by its local address any more.
     const older = this.#options

@@ -8,6 +8,7 @@ import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { listed } from '../../platform/base/limits.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { isAnnouncedFixed } from '../../platform/config/advertise.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
@@ -50,12 +51,14 @@ function tooManyBehind(members: readonly Peer[]): string | undefined {
 }
 
 function ownObstacle(config: RouterConfig): string | undefined {
-  const omit = (options: string): string => `Omit ${options}, so that this host can work behind its router.`;
+  const omit = (key: string): string =>
+    `Remove ${setting(key)} and restart overlayd, so that this host can work behind its router.`;
   if (ipFamily(config.advertiseAddr) === 6) return 'Only IPv4 works through a router that translates ports.';
   if (isAnnouncedFixed(config))
-    return 'Set --advertise-addr to the name of the interface instead, so that this host can work behind its router.';
-  if (config.dataPathAddr !== config.advertiseAddr) return omit('--data-path-addr');
-  return supportsUplinks(config) ? undefined : omit('--workers and --wire-version');
+    return `Set ${setting('advertise-addr')} to the name of the interface instead and restart overlayd, so that this host can work behind its router.`;
+  if (config.dataPathAddr !== config.advertiseAddr) return omit('data-path-addr');
+  if (supportsUplinks(config)) return undefined;
+  return omit(config.workers > 1 ? 'workers' : 'wire-version');
 }
 
 /** The members that are up, and cannot connect with a host behind a router. */
@@ -65,5 +68,5 @@ export function olderMembers(members: readonly Peer[]): Peer[] {
 
 export function upgradeFix(older: readonly Peer[]): string {
   const names = listed(older.map(({ name }) => name).sort(), NAMED_MAX);
-  return `Upgrade ${names} to 0.4.0 or newer, without --workers and --wire-version. Hosts behind a router then start to work within two minutes.`;
+  return `Upgrade ${names} to 0.4.0 or newer, without the settings "workers" and "wire-version". Hosts behind a router then start to work within two minutes.`;
 }

@@ -7,6 +7,7 @@ import { holdsCapability } from '../../platform/io/system-error.ts';
 import type { Capability } from '../../platform/io/system-error.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { aged } from '../../platform/base/notices.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { Dataplane } from './dataplane.ts';
 import { uringFix } from './uring-choice.ts';
 
@@ -45,8 +46,8 @@ export function checkTun(path: string = TUN_DEVICE): Finding[] {
   } catch (error) {
     const missing = (error as NodeJS.ErrnoException).code === 'ENOENT';
     const fix = missing
-      ? 'Load the driver with "modprobe tun"; in a container add "--device /dev/net/tun".'
-      : 'Run as root; in a container add "--device /dev/net/tun".';
+      ? 'Load the driver with "modprobe tun"; for a Docker container, add "--device /dev/net/tun".'
+      : 'Run as root; for a Docker container, add "--device /dev/net/tun".';
     const what = missing
       ? `${path} is missing, so overlayd cannot create TAP devices`
       : `this process has no permission to open ${path}`;
@@ -79,7 +80,7 @@ export function checkOffloads(io: string, release: string): Finding[] {
         check: 'kernel',
         severity: 'warn',
         what: 'the slow I/O path is in use, with one system call per packet and no offloads',
-        cure: 'Start without "--io dgram".',
+        cure: `Remove ${setting('io')}, and restart overlayd.`,
       },
     ];
   }

@@ -1,5 +1,6 @@
 /** Decides at start-up whether TAPs use io_uring, based on --io and on what the kernel allows. */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { uringProblem } from '../../platform/io/uring.ts';
 import type { DataplaneOptions } from './dataplane.ts';
 
@@ -14,9 +15,13 @@ export function chooseUring(io: DataplaneOptions['io']): UringChoice {
   if (io === 'read' || io === 'dgram') return { isUsed: false, problem: undefined };
   const problem = uringProblem();
   if (problem === undefined || io === 'batch') return { isUsed: problem === undefined, problem };
-  throw new OverlaydError('OVL_URING', `the kernel refuses io_uring (${problem}), which --io uring needs`, {
-    hint: `${uringFix(problem)} Or use "--io batch", which falls back to plain system calls.`,
-  });
+  throw new OverlaydError(
+    'OVL_URING',
+    `the kernel refuses io_uring (${problem}), which the setting "io" requires`,
+    {
+      hint: `${uringFix(problem)} Or set ${setting('io', 'batch')}, which falls back to plain system calls.`,
+    },
+  );
 }
 
 export function uringFix(problem: string): string {

@@ -3,6 +3,7 @@
  * kernel.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { FastPathMode, RunConfig } from '../../platform/config/run-config.ts';
 
 /** Why the fast path does less than was asked for. */
@@ -49,8 +50,15 @@ export function knownRefusal(
   // The programs keep their variables in a per-CPU map, so one run must not preempt another.
   if (/\bPREEMPT_RT\b/.test(kernelVersion)) return { reason: 'kernels with PREEMPT_RT are not supported' };
   if (workers > 1)
-    return { reason: `it needs a single worker, and there are ${workers}`, fix: 'Remove --workers.' };
-  if (io === 'dgram') return { reason: 'it does not work with --io dgram', fix: 'Remove --io.' };
+    return {
+      reason: `it needs a single worker, and there are ${workers}`,
+      fix: `Remove ${setting('workers')}, and restart overlayd.`,
+    };
+  if (io === 'dgram')
+    return {
+      reason: 'it does not work while the setting "io" is dgram',
+      fix: `Remove ${setting('io')}, and restart overlayd.`,
+    };
   return undefined;
 }
 

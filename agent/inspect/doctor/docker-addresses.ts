@@ -62,7 +62,7 @@ function gatewayFlaws(gateway: string | undefined, own: OwnSubnet, name: string)
   const ours = `that of network "${name}" is ${own.gateway}`;
   const what =
     gateway === undefined
-      ? `it was created without --gateway, so its gateway is the first address of its range; ${ours}`
+      ? `it was created without Docker's --gateway, so its gateway is the first address of its range; ${ours}`
       : `its gateway is ${gateway}, but ${ours}`;
   return [{ check: 'docker-t6', severity: 'warn', what }];
 }
@@ -78,7 +78,7 @@ function reservedFlaws({ reserved }: DockerSubnet, own: OwnSubnet, name: string)
         check: 'docker-t8',
         severity: 'warn',
         what: `it reserves ${ip} (--aux-address ${label}), but Docker on ${owner.host} may allocate it`,
-        cure: `Choose one of this host's addresses ("overlayd networks ranges ${name}"), or set the same --aux-address on ${owner.host}.`,
+        cure: `Choose one of this host's addresses ("overlayd networks ranges ${name}"), or set the same --aux-address in Docker on ${owner.host}.`,
       },
     ];
   });

@@ -9,6 +9,7 @@ import { isDriver } from '../../runtimes/docker/driver/deps.ts';
 import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { OwnNetwork } from './own-networks.ts';
 
 export interface OwnFacts {
@@ -71,7 +72,7 @@ function checkSwarm({ swarmDataPort }: DockerFacts, ports: readonly number[]): F
       check: 'docker-t3',
       severity: 'error',
       what: `dockerd is in swarm mode and uses port ${shared.join(' and ')}, which overlayd uses too`,
-      cure: 'Set other ports with --data-port and --gossip-port on all hosts, run "docker swarm leave", or recreate the swarm with --data-path-port.',
+      cure: `Change ${setting('data-port')} and ${setting('gossip-port')} on all hosts, run "docker swarm leave", or recreate the swarm with Docker's --data-path-port.`,
     },
   ];
 }
@@ -149,7 +150,7 @@ function checkVlan(
       check: 'docker-t7',
       severity: 'warn',
       what: `Docker network "${name}" is on VLAN ${vlan} of ${tap}: the VLAN tag adds four bytes, so full-sized packets no longer fit`,
-      cure: `Use a separate network (--network name=…,vni=…,tap=…), or set MTU ${mtu - 4} inside its containers.`,
+      cure: `Use a separate network with a TAP of its own (${setting('networks')}), or set MTU ${mtu - 4} inside its containers.`,
     },
   ];
 }
@@ -302,9 +303,9 @@ function replacement(option: string, value: string): string | undefined {
   if (option === 'host_binding_ipv4' && !['0.0.0.0', '::'].includes(value))
     return "The network's ports are open on all addresses of the host. Publish them with -p ADDRESS:PORT:PORT, and remove the option.";
   if (option === 'enable_icc' && FALSE.test(value))
-    return "The network's containers can reach each other. Recreate it with --opt policy=deny instead, and list the allowed traffic in overlayd.allow labels.";
+    return "The network's containers can reach each other. Recreate it in Docker with --opt policy=deny instead, and list the allowed traffic in overlayd.allow labels.";
   if (option === 'enable_ip_masquerade' && FALSE.test(value))
-    return 'Recreate the network with --opt masquerade=false instead.';
+    return 'Recreate the Docker network with --opt masquerade=false instead.';
   return undefined;
 }
 

@@ -14,7 +14,7 @@ import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { useSettingSources } from '../../platform/base/setting.ts';
+import { setting, useSettingSources } from '../../platform/base/setting.ts';
 import { checkClusterFile } from '../../cluster/enrolment/findings.ts';
 import { startsClosed } from '../../cluster/enrolment/start.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
@@ -198,7 +198,7 @@ async function withoutDaemon(
 ): Promise<{ findings: Finding[]; own: OwnFacts }> {
   const what = `no daemon is running; checked whether one could start with ${configFile ?? 'the defaults'}`;
   const fix =
-    'Use --config FILE to check another configuration. Flags of the daemon are not taken into account.';
+    'Use "overlayd doctor --config FILE" to check another configuration. Flags of the daemon are not taken into account.';
   const findings: Finding[] = [
     { check: 'examined', severity: 'info', what, cure: fix },
     ...checkTun(),
@@ -261,7 +261,7 @@ async function checkDockerAt(docker: DockerSocket, own: OwnFacts): Promise<Findi
         what: `Docker was not examined: ${denied ? `no permission to open ${socket}` : message}`,
         cure: denied
           ? 'Run the doctor as root, or as a member of the group docker.'
-          : 'Set its socket with --docker-socket.',
+          : 'Name its socket with "overlayd doctor --docker-socket PATH".',
       },
     ];
   }
@@ -272,6 +272,6 @@ function nobodyAt(socket: string): Finding {
     check: 'docker',
     severity: 'warn',
     what: `nothing responds on ${socket}, which the daemon is configured to use for Docker`,
-    cure: 'Start Docker, or correct docker-socket (--docker-socket, OVERLAYD_DOCKER_SOCKET); set it to "none" on hosts without Docker.',
+    cure: `Start Docker, or correct ${setting('docker-socket')}; set it to "none" on hosts without Docker.`,
   };
 }

@@ -7,6 +7,7 @@ import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { DROP_REASONS } from '../../platform/base/drop-reasons.ts';
 import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
@@ -59,7 +60,7 @@ export function noSession(host: string, error: string | undefined, isAcrossRoute
   const [why, fix] =
     error === undefined
       ? ['the handshake has not finished', 'Try again in a few seconds.']
-      : sessionCause(error, isAcrossRouter);
+      : sessionCause(error, host, isAcrossRouter);
   return { cause: 'no-session', detail: `There is no encrypted session with ${host}: ${why}.`, fix };
 }
 
@@ -117,7 +118,7 @@ export function differentNetworks(from: Party, to: Party): Cause | undefined {
   return {
     cause: 'different-networks',
     detail: `${places}. ${unrouted.length === 1 ? `${unrouted[0]} is not routed` : 'Neither network is routed'}.`,
-    fix: `${connect}, or create both networks with --opt routed.`,
+    fix: `${connect}, or run "overlayd networks update NETWORK --opt routed" for both networks.`,
   };
 }
 
@@ -150,12 +151,12 @@ export function noGateway(
   const outside = `${ip} is outside network "${network.name}"`;
   const cause = 'no-gateway';
   if (network.internal)
-    return { cause, detail: `${outside}, which is internal.`, fix: 'Use a network without --internal.' };
+    return { cause, detail: `${outside}, which is internal.`, fix: 'Use a network that is not internal.' };
   if (!hasHostLink)
     return {
       cause,
-      detail: `${outside}, and this host runs with --host-link off.`,
-      fix: 'Start overlayd without --host-link off.',
+      detail: `${outside}, and the host link is off on this host.`,
+      fix: `Remove ${setting('host-link')}, and restart overlayd.`,
     };
   if (userGateway === undefined) {
     return {
@@ -167,7 +168,7 @@ export function noGateway(
   return {
     cause,
     detail: `${outside}, and no container is known to have the address of its gateway, ${userGateway}.`,
-    fix: 'Start your router with that address, or create the network without --opt host-gateway=false.',
+    fix: 'Start your router with that address, or create the network without the option host-gateway=false.',
   };
 }
 
@@ -186,7 +187,7 @@ export function noInboundAccess({ name, internal }: ExplainNetwork, ip: string):
       ? `Network "${name}" is internal, so no outside address reaches it. Its hosts connect from the gateway address.`
       : `This host does not route IPv${ipFamily(ip)} from outside into network "${name}".`,
     fix: internal
-      ? 'Use a network without --internal.'
+      ? 'Use a network that is not internal.'
       : 'Run "overlayd doctor" on that host, and follow its host-link finding.',
   };
 }

@@ -123,7 +123,7 @@ function withinProject(request: RulesRequest, project: string, input: ScopeInput
     skipped.length > 0 &&
       `the file's entries ${listed(skipped)} are not applied, because they are for no running service of project "${project}".`,
     leftovers.length > 0 &&
-      `the entries ${listed(leftovers)} have no project, so they stay, and also apply to the containers of "${project}". Remove them with "overlayd policy show" and "apply".`,
+      `the entries ${listed(leftovers)} have no project, so they stay, and also apply to the containers of "${project}". Remove them from the output of "overlayd policy show NETWORK", and apply that file.`,
   ];
   return {
     given: all.filter(isInScope),

@@ -90,7 +90,7 @@ export const decisionSchema = z.object({
 const allowanceSchema = z.object({
   end: z.enum(['from', 'to']).describe('The container that needs the rule'),
   setting: text.describe(
-    'Where its runtime takes the rule: overlayd.allow (Docker), allow (Podman), ALLOW (CNI) or --allow (attach), or the same for allow-out',
+    'Where its runtime takes the rule: overlayd.allow (Docker), allow (Podman), ALLOW (CNI) or "attach --allow RULES", or the same for allow-out',
   ),
   rule: text,
 });

@@ -158,7 +158,7 @@ const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
   id: hostDown(name),
   severity: 'error',
   what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
-  cure: `Start ${name} with --advertise-addr and the address at which this host reaches it. If it is behind another router, ${ROUTER_OBSTACLE_FIX}.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
+  cure: `On ${name}, change the setting "advertise-addr" to the address at which this host reaches it, and restart overlayd. If it is behind another router, ${ROUTER_OBSTACLE_FIX}.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
 });
 
 const incompatible = ({ name }: Peer, why: string): Finding => ({
@@ -262,7 +262,7 @@ function sessionFindings(peer: Peer, encrypted: ReadonlySet<string>): Finding[] 
       },
     ];
   }
-  const [why, fix] = sessionCause(error, isAcrossRouter(peer));
+  const [why, fix] = sessionCause(error, peer.name, isAcrossRouter(peer));
   return [
     {
       check: 'session',

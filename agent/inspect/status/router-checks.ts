@@ -65,7 +65,7 @@ export function checkUnencrypted(
         severity: 'error',
         what: `network "${name}" carries no traffic between this host and ${listed(cutOff.sort(), NAMES_SHOWN)}: it is not encrypted, and only encrypted traffic crosses a router (drop reason router-unencrypted)`,
         cure: isConfigured
-          ? `Create a network with --opt encrypted, and move the containers of "${name}" to it.`
+          ? `Create a network with "overlayd networks create NAME --encrypted", and move the containers of "${name}" to it.`
           : `Run ${encryptCommand(name)}. Its containers keep running.`,
       },
     ];

@@ -62,7 +62,7 @@ export const statusSchema = z.object({
       problem: z.string().optional().describe('The first problem of this Node, and its fix'),
     })
     .optional()
-    .describe('Present with --kubernetes'),
+    .describe('Present on a Kubernetes Node'),
   /** Absent from older daemons. */
   cluster: clusterSchema.optional(),
   priority: z

@@ -103,7 +103,7 @@ export class PortGuard {
   }
 
   #whyNever({ endpoint, network }: OpenLink, ip: string): string | undefined {
-    if (network.guard === 'strict') return 'the network has --opt guard=strict';
+    if (network.guard === 'strict') return 'the network has the option guard=strict';
     const subnet = this.#subnets(endpoint.network).find((cidr) => cidrContains(cidr, ip));
     if (subnet === undefined) return 'it is not in the subnet';
     return isReservedIn(subnet, ip) ? 'it is the network or broadcast address' : undefined;
@@ -117,7 +117,7 @@ export class PortGuard {
     }
     return (await answer.isNetAdmin)
       ? undefined
-      : 'a container needs --cap-add NET_ADMIN to take a free address';
+      : 'a container needs the capability NET_ADMIN to take a free address';
   }
 
   /**

@@ -30,7 +30,7 @@ interface Entry {
 const KEPT_MS = 10 * 60_000;
 /** Limit for all containers; the oldest entry is removed first. */
 const ENTRIES_MAX = 1_024;
-const ALLOW_ALL = 'To allow this, create the network with --opt guard=off.';
+const ALLOW_ALL = 'To allow this, create the network with the option guard=off.';
 
 export class Refusals {
   readonly #log: Pick<Log, 'warn' | 'info'>;
@@ -105,6 +105,6 @@ function findingOf(
   const what = `address ${ip}, which is not its own, is refused`;
   if (why !== undefined) return finding(`${what}: ${why}`, ALLOW_ALL);
   const fix =
-    'A container with --cap-add NET_ADMIN may take a free address, once it announces it (arping -U).';
+    'A container with the capability NET_ADMIN may take a free address, once it announces it (arping -U).';
   return finding(what, `${fix} ${ALLOW_ALL}`);
 }

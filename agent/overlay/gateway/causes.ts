@@ -107,18 +107,18 @@ export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: 
       }
     : {
         why: `no container or machine has the gateway address ${userGateway} that was given for network "${name}"`,
-        fix: `Run your own gateway at ${userGateway}, or create the network again without --opt host-gateway=false.`,
+        fix: `Run your own gateway at ${userGateway}, or create the network again without the option host-gateway=false.`,
       };
 }
 
 export const NO_HOST_LINK: Cause = {
-  why: 'this host runs with --host-link off',
-  fix: 'Restart overlayd without --host-link off.',
+  why: 'the host link is off on this host',
+  fix: 'Remove the setting "host-link", and restart overlayd.',
 };
 
 export function noGatewayCause(name: string): Cause {
   return {
     why: `this host is not the gateway of network "${name}", which has no gateway`,
-    fix: `Create the network again without --internal, --gateway none and --opt host-gateway=false. ${USE_A_BRIDGE}`,
+    fix: `Create the network again, not internal, with a gateway, and without the option host-gateway=false. ${USE_A_BRIDGE}`,
   };
 }

@@ -8,6 +8,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setAndRestart, setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
@@ -207,7 +208,7 @@ export class Egress {
     const command = forwardingFix(family);
     if (command === undefined) return found;
     const why = this.#options.isolation.whyNotForwarding(family);
-    const option = why === undefined ? 'Start overlayd with --ip-forward on. Or turn' : 'Turn';
+    const option = why === undefined ? `${setAndRestart('ip-forward', 'on')} Or turn` : 'Turn';
     // Without a default route, the host itself has no IPv6 beyond its own networks.
     const isMissed =
       outbound(this.#working).some(({ id }) => isUsed(id)) &&
@@ -260,13 +261,13 @@ function meshFinding(family: 4 | 6, error: Error): Finding {
       check: 'published-ports',
       severity: 'warn',
       what: `${meshFailure(family)}, also in DOCKER-USER: the kernel does not let nftables rewrite packets in ${USER_NAMESPACE}`,
-      cure: 'Match the host\'s port in such rules, with "-m conntrack --ctorigdstport PORT". If clients connect only to other hosts, start overlayd with --ingress off.',
+      cure: `Match the host's port in such rules, with "-m conntrack --ctorigdstport PORT". If clients connect only to other hosts, set ${setting('ingress', 'off')} and restart overlayd.`,
     };
   return {
     check: 'published-ports',
     severity: 'error',
     what: `${meshFailure(family)}: ${error.message}`,
-    cure: 'Load the kernel modules nf_tables and nft_ct, or start overlayd with --ingress off.',
+    cure: `Load the kernel modules nf_tables and nft_ct, or set ${setting('ingress', 'off')} and restart overlayd.`,
   };
 }
 

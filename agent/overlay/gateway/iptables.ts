@@ -7,6 +7,7 @@
  */
 import { execFile } from 'node:child_process';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { textOf } from '../../platform/io/netlink.ts';
 import {
   nftChains,
@@ -157,7 +158,7 @@ function failure(
 ): OverlaydError {
   if (cause.code === 'ENOENT') {
     return new OverlaydError(IPTABLES_MISSING, `the program ${program} is not installed`, {
-      hint: 'Install iptables, or start overlayd with --host-link off.',
+      hint: `Install iptables, or set ${setting('host-link', 'off')} and restart overlayd.`,
     });
   }
   const lines = stderr.split('\n').filter((line) => line !== '' && !/^(Error occurred|Try|#) /.test(line));
@@ -167,13 +168,11 @@ function failure(
     cause.killed === true ? `no result after ${LIMIT_MS / 1000} s` : output || cause.message.trim();
   const message = `${program} failed: ${reason}`;
   if (/Cannot initialize|Permission denied/.test(output)) {
-    const hint =
-      'Use the nf_tables variant of iptables (see "iptables --version"), or start overlayd with --host-link off.';
+    const hint = `Use the nf_tables variant of iptables (see "iptables --version"), or set ${setting('host-link', 'off')} and restart overlayd.`;
     return new OverlaydError(IPTABLES_UNUSABLE, message, { hint, cause });
   }
   if (/missing kernel module|Protocol not supported|Couldn't load (match|target)/.test(output)) {
-    const hint =
-      'Install the kernel modules of iptables (on RHEL 10: kernel-modules-extra), or start overlayd with --host-link off.';
+    const hint = `Install the kernel modules of iptables (on RHEL 10: kernel-modules-extra), or set ${setting('host-link', 'off')} and restart overlayd.`;
     return new OverlaydError(IPTABLES_UNUSABLE, message, { hint, cause });
   }
   const hint = `overlayd tries again every five seconds. If the error persists, check that "${program}" works on this host.`;

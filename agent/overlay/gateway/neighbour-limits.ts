@@ -11,6 +11,7 @@ import type { Finding } from '../../platform/base/finding.ts';
 import { WARN_SHARE, limitFinding } from '../../platform/base/limits.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { readNeighbourTables, setNeighbourLimits } from '../../platform/io/neighbour-tables.ts';
 import type { NeighbourTable } from '../../platform/io/neighbour-tables.ts';
@@ -74,7 +75,7 @@ export class NeighbourLimitsFeature implements Feature {
     if (soft === table.soft && hard === table.hard) return table;
     const obstacle = this.#mayRaise
       ? this.#machine.set(table.family, { soft, hard })
-      : 'it runs with --raise-neighbour-limits off';
+      : `${setting('raise-neighbour-limits')} is off`;
     if (obstacle !== undefined) return { ...table, obstacle };
     this.#log.info(
       {},

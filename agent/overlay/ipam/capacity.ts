@@ -52,7 +52,8 @@ export function pausedHint(pool: NetworkPool): string | undefined {
   return [
     absent.length > 0 &&
       `Start ${listed(absent)}, or remove the hosts that are gone with "overlayd peers rm HOST".`,
-    older.length > 0 && `Upgrade ${listed(older)} to 0.4.0 or newer, and do not set --range-lease there.`,
+    older.length > 0 &&
+      `Upgrade ${listed(older)} to 0.4.0 or newer, and do not use the setting "range-lease" there.`,
     removed &&
       `To free the addresses of the removed host now, run "overlayd networks reclaim ${removed.name}".`,
   ]
@@ -91,7 +92,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
       check: 'addresses',
       severity: 'warn',
       what: `the list of this host's IPv${pool.family} ranges in ${where} takes ${percent(record)} of its size limit, with ${view.allocation.own.length} ranges and ${view.allocation.takenOver.length} takeovers`,
-      cure: 'At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without --range-lease. Otherwise remove the network and create it again.',
+      cure: 'At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without the setting "range-lease". Otherwise remove the network and create it again.',
     });
   return findings;
 }

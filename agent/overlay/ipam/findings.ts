@@ -45,7 +45,7 @@ export function awaitingMembers({ pool, network }: NetworkPool, what: string): O
 function explain(obstacle: Obstacle): [cause: string, fix: string] {
   switch (obstacle.reason) {
     case 'no-lease':
-      return [', and this host has no valid lease (--range-lease)', ''];
+      return [', and this host has no valid lease (see the setting "range-lease")', ''];
     case 'clock':
       return [", and this host's clock has gone back since the lease was saved", 'Correct the clock. Or: '];
     case 'no-witness':

@@ -290,7 +290,7 @@ export class NetworkPool {
     else if (event.type === 'docker-lost')
       log.warn(
         { network: name },
-        `this host no longer owns Docker's --ip-range ${this.#listed(event.blocks)}. Recreate the Docker network with "overlayd docker-command"`,
+        `this host no longer owns Docker's --ip-range ${this.#listed(event.blocks)}. Recreate the Docker network with the command that "overlayd docker-command ${name}" prints`,
       );
     else if (event.type === 'freed')
       log.info({ network: name }, `took the addresses that no member owned: ${this.#listed(event.blocks)}`);

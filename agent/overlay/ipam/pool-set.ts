@@ -11,6 +11,7 @@ import { parseSubnet } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { checkGranted } from '../../cluster/identity/worker-refusal.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import { networkNotFound } from '../networks/not-found.ts';
@@ -315,7 +316,9 @@ export class PoolSet {
     throw new OverlaydError(
       'OVL_NETWORK_WITHOUT_SUBNET',
       `network "${network.name}" has no IPv${family} subnet`,
-      { hint: 'Set one with subnet=CIDR, or with "overlayd networks create --subnet".' },
+      {
+        hint: `Create the network with one, as in "overlayd networks create NAME --subnet CIDR", or add it to ${setting('networks')}.`,
+      },
     );
   }
 

@@ -18,7 +18,7 @@ const REASON_TEXTS = {
   'address-taken': 'has it in use',
   'other-lineage': 'has a pool that was created separately',
   'copy-unsure':
-    'has a copy of the range from before the disk of this host was lost, but the copy may be outdated; if no other host has joined since, run "overlayd networks reclaim" with the name of this host there',
+    'has a copy of the range from before the disk of this host was lost, but the copy may be outdated; if no other host has joined since, run "overlayd networks reclaim HOST" with the name of this host there',
   silent: 'did not answer',
 } as const;
 
@@ -94,7 +94,7 @@ export function reclaimRefusal(
     'OVL_RECLAIM_WAITING',
     `the ranges of "${host}" in network "${name}" were not taken over`,
     {
-      hint: "The host with the second copy, or this host's own backup host, has not answered. Bring it back, or wait for --range-lease.",
+      hint: "The host with the second copy, or this host's own backup host, has not answered. Bring it back, or wait until its lease ends.",
     },
   );
 }

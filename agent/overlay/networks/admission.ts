@@ -20,6 +20,7 @@ import type { NetworkValue } from '../../../proto/state/values/network.ts';
 import type { GrantableNetwork } from '../../cluster/enrolment/roles.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { lostProtection, protectionOf } from './conflicts.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import type { JoinedNetworks } from './joined.ts';
@@ -181,7 +182,7 @@ export class NetworkAdmission implements NetworkPort {
     if (made === undefined) {
       return {
         what: `network "${name}" is in the configuration of this host, but ${causeOf(clash)}`,
-        fix: `Give "${name}" the cluster's settings, or another name and VNI (--network, networks:), and restart overlayd.`,
+        fix: `Give "${name}" the cluster's settings, or another name and VNI (${setting('networks')}), and restart overlayd.`,
       };
     }
     const network = definitions.resolve(made.id);

@@ -38,7 +38,7 @@ export function checkUnread(unread: readonly string[]): Finding[] {
       what:
         `containers on this host cannot reach ${unread.length} routed networks, such as "${first}": ` +
         `a host tracks at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
-      cure: 'Remove unused routed networks, or create some without --opt routed.',
+      cure: 'Remove unused routed networks, or run "overlayd networks update NETWORK --opt routed=false" for some.',
     },
   ];
 }

@@ -71,7 +71,7 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
       reason === 'same-vni'
         ? 'Give one of them another VNI'
         : 'Use the same name, VNI, subnet, gateway and encryption on all hosts';
-    return `${goal}: change or remove --network name=${rejected.name} on ${owner}.`;
+    return `${goal}: change or remove "${rejected.name}" in the setting "networks" on ${owner}.`;
   }
   if (reason === 'same-subnet') return 'Ignore this, unless a container needs both networks.';
   const show = '"overlayd networks ls" shows the IDs, and "overlayd networks inspect ID" the containers';
@@ -97,7 +97,7 @@ function differing(rejected: NetworkValue, standing: NetworkValue): string {
     (field) => rejected[field] !== standing[field] && (field !== 'mtu' || isMtuGiven),
   );
   const texts = differ.map((field) => `${field} ${rejected[field] || '-'} and ${standing[field] || '-'}`);
-  return texts.join(', ') || 'labels, options, IPv6 or --internal';
+  return texts.join(', ') || 'labels, options, IPv6 or being internal';
 }
 
 function authorOf({ made, definers }: ResolvedNetwork): string {

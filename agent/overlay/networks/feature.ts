@@ -10,6 +10,7 @@ import { limitFinding } from '../../platform/base/limits.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
 import { polled, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { CloseOptions, Feature, ReloadStep } from '../../platform/feature/feature.ts';
@@ -245,7 +246,7 @@ function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {
       check: 'docker-t5',
       // The user asked for this behaviour, so it is information and not a problem.
       severity: 'info',
-      what: 'with --remove-taps-on-exit, containers lose their interfaces whenever overlayd stops',
+      what: `${setting('remove-taps-on-exit')} is set, so containers lose their interfaces whenever overlayd stops`,
       cure: 'Remove this flag, unless no container uses the TAPs.',
     },
   ];

@@ -126,7 +126,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       check: 'network',
       severity: 'info',
       what: `network "${name}" has kept the encryption of the removed network of that name`,
-      cure: `If you do not want that, create it again with --opt encrypted=false. Otherwise ${encryptCommand(name)} on this host ends this note.`,
+      cure: `If you do not want that, create it again with the option encrypted=false. Otherwise ${encryptCommand(name)} on this host ends this note.`,
     };
   }
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${key}=${to}"`;

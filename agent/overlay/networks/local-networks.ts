@@ -13,6 +13,7 @@ import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { KeyedQueue } from '../../platform/base/serial-queue.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { NetworkRemoval } from './schemas.ts';
 import { Attachments, tapFor } from './attachments.ts';
 import type { NetworkDefinitions } from './definitions.ts';
@@ -188,8 +189,8 @@ export class LocalNetworks implements Networks {
       const here = this.joinedAs(id);
       if (here === undefined || !this.#attachments.has(here.index)) throw notAttached(value.name, here);
       if (this.#options.joinAll) {
-        throw new OverlaydError('OVL_JOIN_ALL', 'this host attaches every network (--join-all)', {
-          hint: 'Restart overlayd without --join-all first.',
+        throw new OverlaydError('OVL_JOIN_ALL', 'this host attaches every network', {
+          hint: `First remove ${setting('join-all')}, and restart overlayd.`,
         });
       }
       if (!force) this.#refuseDetach(here);
@@ -278,7 +279,8 @@ export class LocalNetworks implements Networks {
   #tapGone(port: number): void {
     const tap = this.#attachments.gone(port);
     if (tap === undefined) return;
-    const fix = 'free its name, run "overlayd networks detach" and "attach", and restart its containers';
+    const fix =
+      'free its name, run "overlayd networks detach NETWORK" and "overlayd networks attach NETWORK", and restart its containers';
     this.#options.log.error({ tap }, `the TAP of a network was deleted and cannot be recreated: ${fix}`);
     void this.#options.ports.releaseDeleted(port, tap);
   }
@@ -443,7 +445,11 @@ export class LocalNetworks implements Networks {
         this.#attach(definition, tapFor(definition, undefined), false);
         this.#logged.delete(id);
       } catch (err) {
-        this.#logOnce(id, { err, network: name, vni }, 'a network cannot be joined (--join-all)');
+        this.#logOnce(
+          id,
+          { err, network: name, vni },
+          'a network cannot be joined for the setting "join-all"',
+        );
       }
     }
   }
@@ -484,7 +490,7 @@ function notAttached(name: string, here: JoinedNetwork | undefined): OverlaydErr
   const isConfigured = here?.isConfigured === true;
   return new OverlaydError('OVL_NETWORK_NOT_ATTACHED', `network "${name}" is not attached on this host`, {
     hint: isConfigured
-      ? 'This network comes from the configuration, or is the default network. Change the configured networks instead (--network, networks:).'
+      ? `This network comes from the configuration, or is the default network. Change ${setting('networks')} instead.`
       : '"overlayd networks ls" lists the TAPs.',
   });
 }

@@ -5,6 +5,7 @@ import { ipFamily } from '../../platform/config/address.ts';
 import { networkCreateSchema } from '../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../platform/config/schema.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { checkHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
 import { plainLabels, withLabelOptions } from './option-labels.ts';
@@ -59,7 +60,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
       'OVL_KEYRING_MISSING',
       `network "${spec.name}" cannot be encrypted: this host has no keyring`,
       {
-        hint: 'Close the cluster with "overlayd init --adopt", start all hosts with --keyring FILE, or omit --encrypted.',
+        hint: `Close the cluster with "overlayd init --adopt", set ${setting('keyring')} on all hosts, or omit --encrypted.`,
         exitCode: 2,
       },
     );

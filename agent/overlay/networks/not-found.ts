@@ -1,5 +1,6 @@
 /** Error for an unknown network name or id. */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { quoted } from '../../platform/base/shell.ts';
 
 /** The hint lists at most this many names. */
 const SHOWN_MAX = 32;
@@ -10,7 +11,7 @@ export function networkNotFound(nameOrId: string, known: readonly string[]): Ove
   return new OverlaydError('OVL_NETWORK_NOT_FOUND', `there is no network ${JSON.stringify(nameOrId)}`, {
     hint:
       names.length === 0
-        ? 'Create it with "overlayd networks create".'
+        ? `Create it with "overlayd networks create ${quoted(nameOrId)}".`
         : `Known networks: ${names.slice(0, SHOWN_MAX).join(', ')}${more}.`,
     exitCode: 5,
   });

@@ -18,6 +18,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { interfaceMac } from '../../platform/io/ifreq.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { ATTACHMENT_FILE } from './attachment-file.ts';
 import { ConfiguredNetworks } from './configured-networks.ts';
@@ -211,7 +212,7 @@ function prepareEncryption(network: string, { config, keys }: NetworkParts): voi
       'OVL_WORKERS_SEALED',
       `network "${network}" is encrypted, but there are ${config.workers} workers`,
       {
-        hint: 'Encrypted networks need a single worker: remove --workers.',
+        hint: `Encrypted networks need a single worker: remove ${setting('workers')}.`,
       },
     );
   }
@@ -220,7 +221,7 @@ function prepareEncryption(network: string, { config, keys }: NetworkParts): voi
     'OVL_KEYRING_MISSING',
     `network "${network}" is encrypted, and this host has no keyring`,
     {
-      hint: 'Close the cluster with "overlayd init --adopt", or start overlayd with --keyring FILE, using the same key on all hosts.',
+      hint: `Close the cluster with "overlayd init --adopt", or set ${setting('keyring')} and restart overlayd, using the same key on all hosts.`,
     },
   );
 }

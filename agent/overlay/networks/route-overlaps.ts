@@ -5,6 +5,7 @@
 import { readdirSync } from 'node:fs';
 import { addressOf, cidrsOverlap, lengthOf } from '../../../proto/prefix.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { ipKind } from '../../platform/config/address.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import { listSubnets } from './host-gateway.ts';
@@ -37,8 +38,8 @@ export const RECREATE_POD_NETWORK = `When all Nodes run with the new setting, ru
 /** How to give the network another subnet, as the end of a sentence. */
 export function otherSubnetFix(name: string, isKubernetes: boolean): string {
   return isKubernetes && name === POD_NETWORK
-    ? `set --pod-subnet in the manifest, and kube-proxy's clusterCIDR, to another subnet. ${RECREATE_POD_NETWORK}`
-    : 'remove the network and create it with another --subnet. For a network in the configuration, change subnet= on all hosts.';
+    ? `set ${setting('pod-subnet')}, and kube-proxy's clusterCIDR, to another subnet. ${RECREATE_POD_NETWORK}`
+    : 'remove the network and create it with another subnet. For a network in the configuration, change subnet= on all hosts.';
 }
 
 /** Tests pass `routes` and `uppersOf`. */

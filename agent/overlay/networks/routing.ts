@@ -97,7 +97,7 @@ export function describeRefused({ network, by }: RefusedRouting): { message: str
   const subnets = [subnet, made?.subnet6 ?? ''].filter((each) => each !== '').join(', ');
   return {
     message: `network "${name}" (${subnets}) is not routed to others: it overlaps the older network "${by.value.name}"`,
-    hint: 'Remove it and create it with another --subnet.',
+    hint: 'Remove it and create it with another subnet.',
   };
 }
 

@@ -17,6 +17,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { PolicyProblem } from '../../datapath/dataplane/policy.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
@@ -247,7 +248,7 @@ export class PolicyReport implements Feature {
         finding(
           all.some(({ mode }) => isEnforcing(mode)) ? 'error' : 'warn',
           `containers on this host can bypass network policy, because the nftables table "inet overlayd" does not keep them from the data ports of the hosts`,
-          'Run overlayd without "--host-link off", and fix any finding of the check "isolation".',
+          `If ${setting('host-link')} is off, remove it and restart overlayd. Otherwise fix any finding of the check "isolation".`,
         ),
       );
     }
@@ -256,7 +257,7 @@ export class PolicyReport implements Feature {
         finding(
           'warn',
           `any machine can join this open cluster and give its containers any name, which bypasses network policy`,
-          'Close the cluster with "overlayd init --adopt", or give all hosts the same key file with --keyring FILE.',
+          `Close the cluster with "overlayd init --adopt", or give all hosts the same key file with ${setting('keyring')}.`,
         ),
       );
     }
@@ -336,7 +337,7 @@ function lateFinding(policed: PolicedEndpoint): Finding {
   return closedFinding(
     policed,
     'Docker has not reported its labels',
-    'Check that Docker responds on the socket of --docker-socket, and lets overlayd read its networks, containers and images.',
+    `Check that Docker responds on its socket (${setting('docker-socket')}), and lets overlayd read its networks, containers and images.`,
   );
 }
 

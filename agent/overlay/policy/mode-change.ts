@@ -132,7 +132,7 @@ export class ModeChange implements ModeChanges {
     if (taps.flat().length === 0) return;
     throw refusal(
       `it has a shared TAP on ${taps.flat().join(', ')}, and machines on such a TAP can use any address`,
-      `Run "overlayd networks detach ${network.name}" there, or remove its VNI from that host's configuration. A host with --join-all must first be restarted without that flag.`,
+      `Run "overlayd networks detach ${network.name}" there, or remove its VNI from that host's configuration. A host with the setting "join-all" must first be restarted without it.`,
     );
   }
 
@@ -190,7 +190,7 @@ export class ModeChange implements ModeChanges {
     throw encryptionObstacle(
       name,
       `overlayd on ${unable.join(', ')} has no keyring, or has several workers`,
-      'Close the cluster with "overlayd init --adopt", or start all hosts with --keyring FILE. Remove --workers.',
+      'Close the cluster with "overlayd init --adopt", or give all hosts the setting "keyring". Remove the setting "workers".',
     );
   }
 

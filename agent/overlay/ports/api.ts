@@ -92,7 +92,7 @@ export const portsApi = {
   publish: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/publish',
-    summary: 'Open mesh ports for running containers of a network with --opt mesh',
+    summary: 'Open mesh ports for running containers of a network with the option mesh',
     response: servicePortsSchema,
     parameters,
     body: changeSchema,

@@ -29,7 +29,7 @@ export function publishCommand(context: CliContext): Command {
     'overlayd services publish sip 10000-10100:10000-10100/udp',
     'overlayd services publish dns 53:53/udp 53:53 --network blue',
   ])
-    .argument('<NAME>', 'name or alias of the containers, on a network with --opt mesh')
+    .argument('<NAME>', 'name or alias of the containers, on a network with the option mesh')
     .argument('<PORT...>', 'host port and container port: 8080:80, 8080:80/udp or 8000-8010:9000-9010')
     .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {

@@ -30,7 +30,8 @@ export function causeOf(closure: Closure, ports: readonly string[]): Cause {
   if (closure.reason !== 'in-use') {
     const fixes = {
       excluded: 'If the port should be open, add it to ingress-ports and reload overlayd.',
-      'ingress-off': 'If the port should be open, start overlayd with --ingress on and --host-link on.',
+      'ingress-off':
+        'If the port should be open, turn the settings "ingress" and "host-link" on, and restart overlayd.',
       failed: 'Run "overlayd doctor".',
     };
     return { why: reasonText(closure.reason), fix: fixes[closure.reason] };

@@ -296,7 +296,7 @@ export class PortsFeature implements Feature {
     const { hasHostLink, gateway } = this.#options;
     if (hasHostLink) return gateway.whyNoGateway(network);
     return {
-      why: 'this host runs with --host-link off',
+      why: 'the host link is off on this host',
       fix: 'Start overlayd without that option and restart the container. Or start the container on a bridge network, and connect it to this one.',
     };
   }

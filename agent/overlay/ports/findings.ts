@@ -3,6 +3,7 @@ import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { Cause } from '../gateway/causes.ts';
 import { MOVE_DEFAULT } from '../gateway/overruled.ts';
 import { parseRule } from '../gateway/saved-rules.ts';
@@ -136,8 +137,8 @@ function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Findi
     severity: 'warn',
     what: `mesh ports of network "${name}" are not open on this host: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
     cure: encrypted
-      ? 'Start overlayd with --keyring and one worker, or with --ingress off.'
-      : 'Remove unused networks, or start overlayd with --ingress off.',
+      ? `Set ${setting('keyring')} and use one worker, or set ${setting('ingress', 'off')}. Then restart overlayd.`
+      : `Remove unused networks, or set ${setting('ingress', 'off')} and restart overlayd.`,
   };
 }
 

@@ -115,7 +115,7 @@ function problemsOf(left: Removal): string[] {
   const ranges = pending.map(({ network, backupHost }) => {
     if (backupHost === undefined)
       return `its addresses in network ${network} are not free yet. "overlayd doctor" shows the cause.`;
-    return `its addresses in network ${network} are not free yet: ${backupHost} has to take them over. Start that host, or run "overlayd networks reclaim" there to see the cause.`;
+    return `its addresses in network ${network} are not free yet: ${backupHost} has to take them over. Start that host, or run "overlayd networks reclaim HOST" there to see the cause.`;
   });
   if (!hasOldKey(left)) return [...new Set(ranges)];
   const key = `the old gossip key is still accepted on ${left.oldKeyOn?.join(', ')}. Run "overlayd doctor" there.`;

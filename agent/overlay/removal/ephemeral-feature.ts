@@ -114,7 +114,7 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
     return {
       ...finding,
       what: `${paused}, because the permanent hosts that are up are workers, run 0.3.0 or earlier, or may not revoke`,
-      cure: 'Start or upgrade a permanent administrator. With --identities, that host must be an admin.',
+      cure: 'Start or upgrade a permanent administrator. With an identities file, that host must be an admin.',
     };
   }
   const { down, voters } = pause;

@@ -189,5 +189,5 @@ const REMOVAL_FILE: StateFormat<readonly RemovedHost[]> = {
   ...listUnder('hosts', z.array(removedSchema)),
   writing: 'durable',
   ifDamaged: 'set-aside',
-  consequence: 'run "overlayd peers rm" again for hosts that still own addresses',
+  consequence: 'run "overlayd peers rm HOST" again for hosts that still own addresses',
 };

@@ -32,7 +32,7 @@ export class ApiClient {
   readonly #patienceMs: number;
 
   constructor(socket: string, patienceMs = Infinity) {
-    checkSocketPath(socket);
+    checkSocketPath(socket, '--socket');
     this.#socket = socket;
     this.#patienceMs = patienceMs;
   }
@@ -110,7 +110,7 @@ export class ApiClient {
     const { code = '' } = error as NodeJS.ErrnoException;
     if (code === 'EACCES' || code === 'EPERM') {
       return new OverlaydError('OVL_NOT_PERMITTED', `no permission to open ${this.#socket}`, {
-        hint: 'Run as root, or as a member of the group that owns the socket (--socket-group).',
+        hint: 'Run as root, or as a member of the group that owns the socket.',
         cause: error,
         exitCode: 4,
       });

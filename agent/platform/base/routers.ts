@@ -35,4 +35,5 @@ export const NO_SERVER_FIX =
 export const STALL_FIX =
   "The path may drop large packets: lower the MTU of this host's interface, or turn on MSS clamping in the router.";
 
-export const NO_RELAY_FIX = 'Run overlayd without "--relay off" on a member that has a public address.';
+export const NO_RELAY_FIX =
+  'On a member that has a public address, remove the setting "relay", and restart overlayd.';

@@ -9,6 +9,7 @@
 import { cidrContains } from '../../../proto/prefix.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { setting } from '../base/setting.ts';
 import type { AddressPlace } from '../store/underlay-file.ts';
 import { ADVERTISE_VALUES, canonicalIp, ipFamily, isPrivateIp, parseAdvertise } from './address.ts';
 import { interfaceOf, interfaceWith, ownAddresses, resumeAddress, underlayAddresses } from './own-address.ts';
@@ -16,6 +17,9 @@ import type { RunConfig } from './run-config.ts';
 import type { Machine } from './underlay.ts';
 
 export type Advertised = Pick<RunConfig, 'advertiseAddr' | 'advertiseFrom' | 'publicAddr'>;
+
+/** The flag of `init`, `join` and `claim-state`. */
+const GIVEN = '--advertise-addr';
 
 /** The addresses of an earlier run. */
 export interface AdvertisedBefore {
@@ -28,8 +32,9 @@ export async function resolveAdvertise(
   option: string,
   machine: Machine,
   before: AdvertisedBefore,
+  name = setting('advertise-addr'),
 ): Promise<Advertised> {
-  if (canonicalIp(option) === undefined) return resolveSelector(option, machine, before);
+  if (canonicalIp(option) === undefined) return resolveSelector(option, machine, before, name);
   const isLocal =
     interfaceWith(machine, option) !== undefined ||
     option === before.local?.ip ||
@@ -42,7 +47,7 @@ export async function resolveAdvertise(
       : ((await machine.sourceTo(option)) ?? (await machine.defaultAddress(ipFamily(option))));
   const interfaceName = advertiseAddr && (interfaceWith(machine, advertiseAddr) ?? local?.interfaceName);
   if (advertiseAddr === undefined || interfaceName === undefined)
-    throw notLocal(`${option} is not an address of this machine, and no route leads to it`, machine);
+    throw notLocal(`${option} is not an address of this machine, and no route leads to it`, machine, name);
   return { advertiseAddr, advertiseFrom: interfaceName, publicAddr: { ip: option, interfaceName } };
 }
 
@@ -54,14 +59,15 @@ export async function resolveGivenAdvertise(
 ): Promise<Advertised & { readonly advertiseOption: string }> {
   const advertiseOption = parseAdvertise(text);
   if (advertiseOption === undefined) {
-    const message = `--advertise-addr: expected ${ADVERTISE_VALUES}, got ${JSON.stringify(text)}`;
+    const message = `${GIVEN}: expected ${ADVERTISE_VALUES}, got ${JSON.stringify(text)}`;
     throw new OverlaydError('OVL_USAGE', message, { exitCode: 2 });
   }
-  const advertised = await resolveAdvertise(advertiseOption, machine, before);
+  const advertised = await resolveAdvertise(advertiseOption, machine, before, GIVEN);
   if (interfaceWith(machine, advertised.advertiseAddr) === undefined)
     throw notLocal(
       `${advertised.advertiseAddr} is not an address of this machine, or its interface is down`,
       machine,
+      GIVEN,
     );
   return { ...advertised, advertiseOption };
 }
@@ -111,15 +117,20 @@ export function isAnnouncedFixed({ advertiseOption }: Pick<RunConfig, 'advertise
   return advertiseOption !== undefined && canonicalIp(advertiseOption) !== undefined;
 }
 
-export function notLocal(message: string, machine: Machine): OverlaydError {
+export function notLocal(message: string, machine: Machine, name = setting('advertise-addr')): OverlaydError {
   return new OverlaydError('OVL_ADDR_NOT_LOCAL', message, {
-    hint: `Set --advertise-addr to an address, interface or subnet of this host, or to its public address behind 1:1 NAT; ${ownAddresses(machine)}.`,
+    hint: `Set ${name} to an address, interface or subnet of this host, or to its public address behind 1:1 NAT; ${ownAddresses(machine)}.`,
     exitCode: 2,
   });
 }
 
 /** An earlier address is kept while it matches, and is awaited while nothing else matches. */
-function resolveSelector(selector: string, machine: Machine, before: AdvertisedBefore): Advertised {
+function resolveSelector(
+  selector: string,
+  machine: Machine,
+  before: AdvertisedBefore,
+  name: string,
+): Advertised {
   const former =
     before.local !== undefined && isSelected(selector, before.local) ? before.local.ip : undefined;
   const found = selectAddresses(machine, selector).filter(
@@ -128,7 +139,7 @@ function resolveSelector(selector: string, machine: Machine, before: AdvertisedB
   const advertiseAddr = found.find((ip) => ip === former) ?? found[0] ?? former;
   if (advertiseAddr === undefined) {
     const where = selector.includes('/') ? 'in the subnet' : 'on the interface';
-    throw notLocal(`this machine has no address ${where} ${selector}`, machine);
+    throw notLocal(`this machine has no address ${where} ${selector}`, machine, name);
   }
   const publicAddr = publicAddrFor(machine, advertiseAddr, before.publicAddr);
   return { advertiseAddr, advertiseFrom: selector, publicAddr };

@@ -4,6 +4,7 @@ import { DEFAULT_GOSSIP_PORT, NODE_GOSSIP_PORT, POD_NETWORK } from './defaults.t
 import { configError } from './layer.ts';
 import type { RawConfig } from './options.ts';
 import { isTokenText } from './token.ts';
+import { setting } from '../base/setting.ts';
 
 /** A Node has no default network, which would be the pod range of k3s, and no other container runtime. */
 const KUBERNETES_DEFAULTS: RawConfig = {
@@ -45,7 +46,7 @@ export function withNodeDefaults(raw: RawConfig, locate: (key: keyof RawConfig) 
     refuse(
       'networks',
       `with kubernetes, the Nodes create network "${POD_NETWORK}"`,
-      'Use --pod-subnet instead.',
+      `Set ${setting('pod-subnet')} instead.`,
     );
   return { ...KUBERNETES_DEFAULTS, ...raw };
 }

@@ -246,7 +246,7 @@ const TABLE = {
   }),
   ingress: option('isIngress', ['on', 'off'], {
     description:
-      'open mesh ports (the published ports of networks with --opt mesh) on this host; with "off", this host is not an ingress host',
+      'open mesh ports (the published ports of networks with the option mesh) on this host; with "off", this host is not an ingress host',
     default: 'on',
     read: isOn,
   }),
@@ -276,7 +276,7 @@ const TABLE = {
     example: 'local',
   }),
   'fast-path-port': option('fastPathPort', 'port', {
-    description: 'port for VXLAN between kernels with "--fast-path on", UDP; the same on all hosts',
+    description: 'port for VXLAN between kernels while fast-path is on, UDP; the same on all hosts',
     defaultText: 'the data port + 10',
     example: '4799',
   }),

@@ -4,6 +4,7 @@
  * refused; there is no fallback to unencrypted traffic.
  */
 import { OverlaydError } from '../base/errors.ts';
+import { setting } from '../base/setting.ts';
 import { ClusterFile } from '../store/cluster-file.ts';
 import type { StoredUnderlay } from '../store/underlay-file.ts';
 import { ipFamily, parseAdvertise, parseHostPort } from './address.ts';
@@ -158,7 +159,7 @@ function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof 
       'OVL_KEYRING_MISSING',
       first,
       'but there is no keyring',
-      'Create a closed cluster with "overlayd init", or set --keyring FILE, with a key that all hosts have.',
+      `Create a closed cluster with "overlayd init", or set ${setting('keyring')} to a file with a key that all hosts have.`,
     );
   }
   if ((raw.workers ?? 1) > 1) {
@@ -168,7 +169,7 @@ function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof 
       'OVL_WORKERS_SEALED',
       first,
       `but there are ${raw.workers} workers`,
-      'Encrypted networks need a single worker: remove --workers.',
+      `Encrypted networks need a single worker: remove ${setting('workers')}.`,
     );
   }
   for (const { ip, network } of raw['static-peers'] ?? []) {
@@ -185,7 +186,10 @@ function gossipEncryption(
   const { keyring: keyringFile, 'gossip-encryption': mode } = raw;
   if (keyringFile === undefined && mode !== undefined) {
     const message = `gossip encryption is ${mode}, but there is no keyring`;
-    throw configError([{ where: locate('gossip-encryption'), message }], 'Set --keyring FILE.');
+    throw configError(
+      [{ where: locate('gossip-encryption'), message }],
+      `Set ${setting('keyring')} to a key file.`,
+    );
   }
   return keyringFile === undefined ? 'off' : (mode ?? 'required');
 }
@@ -195,7 +199,7 @@ function defaultNodeName(machine: Machine): string {
   if (/^[A-Za-z0-9._-]{1,128}$/.test(name)) return name;
   throw configError(
     [{ where: '', message: `the host name "${name}" cannot be a node name` }],
-    'Set --node-name NAME, unique in the cluster.',
+    `Set ${setting('node-name')} to a name that is unique in the cluster.`,
   );
 }
 
@@ -213,7 +217,7 @@ async function defaultAdvertiseAddr(
   throw new OverlaydError(
     'OVL_NO_ADVERTISE_ADDR',
     'cannot determine the address of this host: there is no default route',
-    { hint: `Set --advertise-addr IP; ${ownAddresses(machine)}.`, exitCode: 2 },
+    { hint: `Set ${setting('advertise-addr')}; ${ownAddresses(machine)}.`, exitCode: 2 },
   );
 }
 
@@ -242,7 +246,7 @@ async function underlayMtuOf(ip: string, machine: Machine, given: boolean): Prom
   }
   if (!given) throw notLocal(`the advertise address ${ip} is not an address of this machine`, machine);
   throw new OverlaydError('OVL_ADDR_NOT_LOCAL', `the ${which} ${ip} is not an address of this machine`, {
-    hint: `Set --data-path-addr IP; ${ownAddresses(machine)}.`,
+    hint: `Set ${setting('data-path-addr')} to an address of this host; ${ownAddresses(machine)}.`,
     details: { ip },
     exitCode: 2,
   });

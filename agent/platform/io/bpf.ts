@@ -274,7 +274,7 @@ function lockedMemoryHint(): string | undefined {
     .map((part) => Number.parseInt(part, 10));
   const { soft } = readLimits();
   if (major > 5 || (major === 5 && minor >= 11) || soft === UNLIMITED) return undefined;
-  return `Before Linux 5.11, eBPF counts as locked memory, and this process may lock only ${soft / 1024n} KiB. Remove the limit: systemd LimitMEMLOCK=infinity, docker run --ulimit memlock=-1, or grant CAP_SYS_RESOURCE.`;
+  return `Before Linux 5.11, eBPF counts as locked memory, and this process may lock only ${soft / 1024n} KiB. Remove the limit: systemd LimitMEMLOCK=infinity, "docker run --ulimit memlock=-1", or grant CAP_SYS_RESOURCE.`;
 }
 
 function readLimits(): { soft: bigint; hard: bigint } {

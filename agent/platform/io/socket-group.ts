@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { chown } from 'node:fs/promises';
 import { OverlaydError, sentence } from '../base/errors.ts';
 import type { Log } from '../base/log.ts';
+import { setting } from '../base/setting.ts';
 
 /** This group is used if it exists and no other is configured. */
 const DEFAULT_GROUP = 'overlayd';
@@ -30,8 +31,8 @@ export function socketGroup(
   const id = Number(fields.find(([group]) => group === name)?.[2] || Number.NaN);
   if (Number.isInteger(id)) return { name, id, isDefault };
   if (isDefault) return undefined;
-  throw new OverlaydError('OVL_SOCKET_GROUP', `--socket-group: there is no group "${name}" in /etc/group`, {
-    hint: `Create it (groupadd --system ${name}), or specify its numeric ID.`,
+  throw new OverlaydError('OVL_SOCKET_GROUP', `there is no group "${name}" in /etc/group`, {
+    hint: `Create it with "groupadd --system ${name}", or set ${setting('socket-group')} to its numeric ID.`,
     exitCode: 2,
   });
 }

@@ -6,6 +6,7 @@
  * before that.
  */
 import { OverlaydError } from '../base/errors.ts';
+import { setting } from '../base/setting.ts';
 import { describeHolders, tapHolders } from './holders.ts';
 import * as libc from './libc.ts';
 import type { Link } from './links.ts';
@@ -56,9 +57,9 @@ function checkUsable(request: AttachRequest, link: Link): void {
   if (tap.isMultiQueue === queues > 1) return;
   throw new OverlaydError(
     'OVL_TAP_MODE',
-    `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but --workers ${queues} needs ${queues > 1 ? 'several' : 'one'}`,
+    `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but ${queues > 1 ? `${queues} workers need several` : 'a single worker needs one'}`,
     {
-      hint: `Restore the previous --workers, or run "ip link delete ${name}" and restart the containers on it.`,
+      hint: `Restore the previous value of ${setting('workers')}, or run "ip link delete ${name}" and restart the containers on it.`,
       details,
     },
   );
@@ -87,14 +88,14 @@ function openTunDevice(): number {
     throw systemError(
       'OVL_TUN_MISSING',
       `cannot open ${tun.TUN_DEVICE}`,
-      'Load the driver with "modprobe tun"; in a container add "--device /dev/net/tun".',
+      'Load the driver with "modprobe tun"; for a Docker container, add "--device /dev/net/tun".',
       number,
     );
   }
   throw systemError(
     'OVL_TUN_OPEN',
     `cannot open ${tun.TUN_DEVICE}`,
-    'Run as root; in a container add "--device /dev/net/tun --cap-add NET_ADMIN".',
+    'Run as root; for a Docker container, add "--device /dev/net/tun --cap-add NET_ADMIN".',
     number,
   );
 }

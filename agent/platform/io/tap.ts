@@ -12,6 +12,7 @@
 import { close } from 'node:fs';
 import { promisify } from 'node:util';
 import { OverlaydError } from '../base/errors.ts';
+import { setting } from '../base/setting.ts';
 import { interfaceMtu, isInterfaceName, setInterfaceMtu, setInterfaceUp } from './ifreq.ts';
 import * as libc from './libc.ts';
 import { readLink, setGsoMaxSegs, setQueueLength } from './links.ts';
@@ -121,7 +122,7 @@ function open(request: TapRequest, existing: Link | undefined): Tap {
       'OVL_TAP_BUSY',
       `interface ${request.name} exists, and overlayd did not create it`,
       {
-        hint: 'Rename or delete that interface, or run overlayd with "--host-link off".',
+        hint: `Rename or delete that interface, or set ${setting('host-link', 'off')}.`,
         details: { tap: request.name },
       },
     );

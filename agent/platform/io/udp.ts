@@ -14,6 +14,7 @@
 import type { Address } from '../../../proto/env.ts';
 import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { setting } from '../base/setting.ts';
 import { describeHolders, udpPortHolders } from './holders.ts';
 import * as libc from './libc.ts';
 import { addressFamily, readSockaddr, sockaddr } from './sockaddr.ts';
@@ -210,7 +211,7 @@ function bindOrExplain(fd: number, addr: string, port: number): void {
   if (number === libc.EADDRINUSE) throw portTaken(addr, port);
   if (number === libc.EADDRNOTAVAIL) {
     throw new OverlaydError('OVL_ADDRESS_UNAVAILABLE', `this host has no address ${addr} (EADDRNOTAVAIL)`, {
-      hint: 'Set --data-path-addr to an address that "ip address" shows.',
+      hint: `Set ${setting('data-path-addr')} to an address that "ip address" shows.`,
       details: { addr },
     });
   }
@@ -235,7 +236,7 @@ export function portTaken(addr: string, port: number): OverlaydError {
   const holder = describeHolders(udpPortHolders(port));
   const who = holder ?? 'a kernel vxlan device or a process in another container';
   return new OverlaydError('OVL_PORT_TAKEN', `UDP port ${port} on ${addr} is in use by ${who}`, {
-    hint: 'Stop the process or device that uses the port (dockerd in swarm mode and kernel vxlan devices use 4789), or set --data-port on all hosts.',
+    hint: `Stop the process or device that uses the port (dockerd in swarm mode and kernel vxlan devices use 4789), or set ${setting('data-port')} on all hosts.`,
     details: { addr, port, ...(holder === undefined ? {} : { holder }) },
   });
 }

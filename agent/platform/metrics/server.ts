@@ -10,6 +10,7 @@ import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
 import { describeHolders, tcpPortHolders } from '../io/holders.ts';
 import type { Log } from '../base/log.ts';
+import { setting } from '../base/setting.ts';
 import type { Metrics } from './registry.ts';
 
 /** The packet loop is considered hung after this time without a heartbeat; it sends several a second. */
@@ -85,7 +86,7 @@ function listen(server: Server, { host, port }: { host: string; port: number }):
 
 function listenError(error: NodeJS.ErrnoException, host: string, port: number): OverlaydError {
   const where = formatHostPort(host, port);
-  const options = { hint: 'Set another --metrics-addr IP:PORT, or --metrics-addr none.', cause: error };
+  const options = { hint: `Set ${setting('metrics-addr')} to another IP:PORT, or to none.`, cause: error };
   if (error.code !== 'EADDRINUSE') {
     return new OverlaydError(
       'OVL_METRICS_ADDR_FAILED',

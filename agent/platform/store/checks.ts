@@ -3,6 +3,7 @@ import { accessSync, constants, statSync, statfsSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Finding } from '../base/finding.ts';
+import { setting } from '../base/setting.ts';
 
 const SPACE_MIN_BYTES = 1 << 20;
 const SPACE_SCARCE_BYTES = 64 << 20;
@@ -16,7 +17,11 @@ export function checkStateDir(path: string): Finding[] {
     return (error as NodeJS.ErrnoException).code === 'ENOENT' ? checkSpace(path) : notWritable(path, error);
   }
   if (!stat.isDirectory())
-    return finding('error', `${path} is not a directory`, 'Remove it, or set another --state-dir.');
+    return finding(
+      'error',
+      `${path} is not a directory`,
+      `Remove it, or set another ${setting('state-dir')}.`,
+    );
   return [...checkAccess(path), ...checkMode(path, stat.mode), ...checkSpace(path)];
 }
 
@@ -33,7 +38,7 @@ function notWritable(path: string, error: unknown): Finding[] {
   const { code, message } = error as NodeJS.ErrnoException;
   const fix =
     code === 'EROFS'
-      ? 'Mount its file system read-write, or set another --state-dir.'
+      ? `Mount its file system read-write, or set another ${setting('state-dir')}.`
       : 'Run as its owner, or as root.';
   return finding('error', `${path} is not writable: ${message}`, fix);
 }

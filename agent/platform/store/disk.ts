@@ -12,6 +12,7 @@ import {
 import { dirname, join, resolve } from 'node:path';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
+import { setting } from '../base/setting.ts';
 
 /**
  * Writes a temporary file and renames it, so that a crash of the daemon leaves the old or the new file, never
@@ -109,7 +110,7 @@ export function stateDirectoryError(what: string, cause: unknown): OverlaydError
   const isFull = ['ENOSPC', 'EDQUOT'].includes((cause as NodeJS.ErrnoException).code ?? '');
   const fix = isFull ? 'Free some space' : 'Make the directory writable for overlayd';
   return new OverlaydError('OVL_STATE_DIR', `cannot store ${what}: ${reasonOf(cause)}`, {
-    hint: `${fix}, or set another one with --state-dir.`,
+    hint: `${fix}, or set another ${setting('state-dir')}.`,
     cause,
   });
 }

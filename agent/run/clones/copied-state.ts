@@ -24,6 +24,7 @@ import { forgetContainers } from '../../runtimes/docker/driver/driver-store.ts';
 import { CONTAINERS_FILE } from '../../runtimes/docker/watcher/container-file.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { GossipKeys } from '../../cluster/keyring/gossip-keys.ts';
 import { loadIdentity } from '../../cluster/identity/identity-file.ts';
 import type { HostIdentity } from '../../cluster/identity/identity-file.ts';
@@ -140,7 +141,7 @@ function copiedState(stateDir: string, { name, addr }: LiveMember): OverlaydErro
   const asClone =
     readOrigin(stateDir)?.isClaimed === true
       ? `Otherwise delete ${stateDir} on this machine.`
-      : 'Otherwise give this host a unique name (host name or --node-name) and restart it: it then gets its own identity and addresses.';
+      : `Otherwise give this host a unique name (its host name, or ${setting('node-name')}) and restart it: it then gets its own identity and addresses.`;
   return new OverlaydError(
     'OVL_STATE_COPIED',
     `"${name}" runs at ${addr.ip}, and the state in ${stateDir} is a copy of its state`,
@@ -155,7 +156,7 @@ function unsureState(stateDir: string, before: string, now: string): OverlaydErr
     'OVL_STATE_UNSURE',
     `the state in ${stateDir} belongs to "${before}", but this host is "${now}": it was renamed or cloned`,
     {
-      hint: `Renamed: start overlayd once with --node-name ${before}, then with the new name. Cloned: move ${stateDir} away, and start again.`,
+      hint: `Renamed: start overlayd once with ${setting('node-name', before)}, then with the new name. Cloned: move ${stateDir} away, and start again.`,
     },
   );
 }

@@ -5,6 +5,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Notices } from '../../platform/base/notices.ts';
 import { Signal } from '../../platform/base/signal.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
@@ -60,7 +61,7 @@ function claimStateDirectory({ stateDir: directory, isKubernetes }: RunConfig): 
     'OVL_STATE_DIR_TAKEN',
     `another overlayd is using the state directory ${directory}`,
     {
-      hint: 'Stop it first, or set a separate --state-dir for this one.',
+      hint: `Stop it first, or set a separate ${setting('state-dir')} for this one.`,
     },
   );
 }

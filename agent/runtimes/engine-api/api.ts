@@ -10,6 +10,7 @@
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { checkSocketPath } from '../../platform/io/unix-socket.ts';
 import { Requests } from './requests.ts';
 import {
@@ -58,7 +59,7 @@ export class DockerApi {
   #version: Promise<string> | undefined;
 
   constructor(socket: string, answerMs = ANSWER_MS) {
-    checkSocketPath(socket, '--docker-socket');
+    checkSocketPath(socket, setting('docker-socket'));
     this.socket = socket;
     this.#requests = new Requests(socket, answerMs);
   }
@@ -263,7 +264,7 @@ export class DockerApi {
       {
         hint: denied
           ? 'Run as root, or as a member of the group "docker".'
-          : 'Start Docker, or set its socket with --docker-socket ("none" if this host has no Docker).',
+          : `Start Docker, or set ${setting('docker-socket')} to its socket ("none" if this host has no Docker).`,
         cause: error,
       },
     );

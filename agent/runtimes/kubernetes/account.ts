@@ -24,7 +24,7 @@ export function readAccount(accountDir: string, environment: Environment): Accou
 }
 
 function notInPod(why: string): OverlaydError {
-  return new OverlaydError('OVL_KUBERNETES_ACCOUNT', `--kubernetes is set, but ${why}`, {
+  return new OverlaydError('OVL_KUBERNETES_ACCOUNT', `the setting "kubernetes" is on, but ${why}`, {
     hint: 'Run overlayd from its manifest, in a pod that mounts the token of its service account.',
     exitCode: 2,
   });

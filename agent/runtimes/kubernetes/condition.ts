@@ -170,7 +170,7 @@ export class OwnCondition {
         check: 'kubernetes',
         severity: 'warn',
         what: `another program has overwritten this Node's condition ${NETWORK_UNAVAILABLE} with ${this.#rival.text}, so the scheduler is misinformed at times`,
-        cure: 'Run the cloud controller manager with --configure-cloud-routes=false, and remove any other pod network.',
+        cure: "Set the cloud controller manager's --configure-cloud-routes=false, and remove any other pod network.",
       },
     ];
   }

@@ -12,6 +12,7 @@ import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { listed } from '../../platform/base/limits.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import { nftChains, nftGeneration, nftRules } from '../../platform/io/nft-ruleset.ts';
 
@@ -32,7 +33,7 @@ export function masqueradeFindings(pool: NetworkPool): Finding[] {
       check: 'kubernetes',
       severity: 'error',
       what: `kube-proxy masquerades the connections from pods of this Node to ClusterIPs, so NetworkPolicy takes them for those of a Node: ${listed(masqueraded)}`,
-      cure: `Make kube-proxy's clusterCIDR contain ${pool.network.subnet}, and turn masqueradeAll off. Or set --pod-subnet to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
+      cure: `Make kube-proxy's clusterCIDR contain ${pool.network.subnet}, and turn masqueradeAll off. Or set ${setting('pod-subnet')} to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
     },
   ];
 }

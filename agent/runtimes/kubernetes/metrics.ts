@@ -11,22 +11,22 @@ export interface MetricSources {
 
 export function kubernetesMetrics(sources: MetricSources): Metric[] {
   return [
-    gauge('kubernetes_failing_watches', 'With --kubernetes: watches of the API server that do not work', () =>
+    gauge('kubernetes_failing_watches', 'On Kubernetes: watches of the API server that do not work', () =>
       sources.failingWatches(),
     ),
     gauge(
       'kubernetes_keeper',
-      'With --kubernetes: 1 if this Node renews the token and removes hosts, otherwise 0',
+      'On Kubernetes: 1 if this Node renews the token and removes hosts, otherwise 0',
       () => Number(sources.isKeeper()),
     ),
     gauge(
       'kubernetes_token_remaining_seconds',
-      'With --kubernetes: time until the token in the Secret expires; 0 if this Node knows no valid one',
+      'On Kubernetes: time until the token in the Secret expires; 0 if this Node knows no valid one',
       () => sources.tokenSecondsLeft(),
     ),
     counter(
       'kubernetes_removed_hosts_total',
-      'With --kubernetes: hosts of deleted or re-imaged Nodes that this Node has removed',
+      'On Kubernetes: hosts of deleted or re-imaged Nodes that this Node has removed',
       () => sources.removedHosts(),
     ),
   ];

@@ -19,6 +19,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
@@ -151,7 +152,7 @@ export class PodCidr implements PodCidrs {
         check: 'kubernetes',
         severity: 'warn',
         what: `the podCIDR ${pool.blockText(block)} of this Node is outside the pod subnet ${pool.network.subnet}, and the pods of all such Nodes must fit into ${pool.blockText(pool.shared!)}`,
-        cure: `If that is too small, set --pod-subnet to kube-proxy's clusterCIDR. ${RECREATE_POD_NETWORK}`,
+        cure: `If that is too small, set ${setting('pod-subnet')} to kube-proxy's clusterCIDR. ${RECREATE_POD_NETWORK}`,
       };
     });
   }

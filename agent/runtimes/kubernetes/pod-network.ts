@@ -22,9 +22,10 @@ import { encryptCommand, optionLabels, optionOf } from '../../overlay/networks/o
 import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import type { KubernetesNode } from './nodes.ts';
-import { USE_CLUSTER_CIDR, describeServices } from './service-subnets.ts';
+import { clusterCidrFix, describeServices } from './service-subnets.ts';
 
 /** The default of flannel, and the usual value for kubeadm. */
 const FALLBACK_SUBNET = '10.244.0.0/16';
@@ -77,7 +78,7 @@ export class PodNetwork {
       throw new OverlaydError(
         'OVL_POD_SUBNET',
         `cannot create network "${POD_NETWORK}": ${subnets.join(', ')} overlaps ${describeServices(taken)}`,
-        { hint: USE_CLUSTER_CIDR },
+        { hint: clusterCidrFix() },
       );
     }
     const [subnet, subnet6] = [subnets.find((cidr) => !isIpv6(cidr)), subnets.find(isIpv6)];
@@ -172,7 +173,7 @@ export class PodNetwork {
         check: 'kubernetes',
         severity: 'warn',
         what: `the podCIDR ${own} of this Node is outside the pod subnet ${subnet}, so kube-proxy probably hides the addresses of pods that connect to Services`,
-        cure: `Make kube-proxy's clusterCIDR contain ${subnet}, or set --pod-subnet to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
+        cure: `Make kube-proxy's clusterCIDR contain ${subnet}, or set ${setting('pod-subnet')} to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
       };
     });
   }

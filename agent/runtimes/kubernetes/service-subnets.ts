@@ -23,6 +23,7 @@ import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Collection, Resource } from './api/interface.ts';
@@ -30,7 +31,7 @@ import type { Service } from './policy/objects.ts';
 
 /** An API server without ServiceCIDR objects accepts at most a /12, or a /108 for IPv6. */
 const SUBNET_MAX_BITS = 20;
-export const USE_CLUSTER_CIDR = "Set --pod-subnet in the manifest to kube-proxy's clusterCIDR.";
+export const clusterCidrFix = (): string => `Set ${setting('pod-subnet')} to kube-proxy's clusterCIDR.`;
 
 /** Kubernetes has this kind since 1.33. */
 export const SERVICE_CIDRS: Resource<string[]> = {
@@ -84,7 +85,7 @@ export class ServiceSubnets implements Feature {
         what: `network "${name}" overlaps ${describeServices(taken)}, so a container and a Service can have the same address`,
         cure:
           name === POD_NETWORK
-            ? `${USE_CLUSTER_CIDR} ${RECREATE_POD_NETWORK}`
+            ? `${clusterCidrFix()} ${RECREATE_POD_NETWORK}`
             : 'Remove the network, and create it again with another subnet.',
       };
     });

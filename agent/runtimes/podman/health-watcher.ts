@@ -18,6 +18,7 @@ import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { checkSocketPath } from '../../platform/io/unix-socket.ts';
 import type { Attachments } from '../attachments/interface.ts';
@@ -70,7 +71,7 @@ export class HealthWatcher implements Feature {
   #isClosed = false;
 
   constructor({ socket, attachments, log }: HealthWatcherOptions) {
-    if (socket !== undefined) checkSocketPath(socket, '--podman-socket');
+    if (socket !== undefined) checkSocketPath(socket, setting('podman-socket'));
     this.#api = socket === undefined ? undefined : new DockerApi(socket);
     this.#attachments = attachments;
     this.#log = log;
@@ -216,7 +217,7 @@ export class HealthWatcher implements Feature {
       POLICY_LISTS.flatMap((list): Finding | [] => {
         const label = POLICY_LABELS[list];
         if (labels[label] === undefined || attachment[list] !== undefined) return [];
-        const option = `--network ${attachment.network}:${label.replace('overlayd.', '')}=A+B`;
+        const option = `podman run --network ${attachment.network}:${label.replace('overlayd.', '')}=A+B`;
         return {
           check: 'labels',
           severity: list === 'groups' ? 'warn' : 'error',

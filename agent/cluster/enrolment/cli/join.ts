@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
@@ -65,7 +66,7 @@ export function joinCommand(context: CliContext): Command {
       return joinWithToken(context, options, findToken(token === '-' ? await readStdin() : words.join(' ')));
     }
     if (options.advertiseAddr !== undefined)
-      join.error('error: --advertise-addr needs a token; set it for the daemon instead');
+      join.error(`error: --advertise-addr needs a token; without one, set ${setting('advertise-addr')}`);
     const wrong = words.find((address) => parseHostPort(address, 1) === undefined);
     if (wrong !== undefined) join.error(`error: '${wrong}' is not HOST or HOST:PORT`);
     return joinThrough(context, options, words);

@@ -14,7 +14,7 @@ import { identityApi } from '../api.ts';
 export function identitiesCommand(context: CliContext): Command {
   const examples = [
     'overlayd identities ls',
-    'overlayd identities ls -o lines > identities     as a file for --identities',
+    'overlayd identities ls -o lines > identities     as a file for the setting "identities"',
     'overlayd identities show host-c',
     'overlayd identities forget host-c                after a reinstallation: accept its next key',
   ];
@@ -34,7 +34,7 @@ function listCommand(context: CliContext): Command {
   ];
   return clientVerb(
     'ls',
-    'list all keys; with -o lines, the accepted ones in the format of --identities',
+    'list all keys; with -o lines, the accepted ones in the format of the identities file',
     examples,
     ['lines'],
   ).action(async (_: unknown, command: Command) => {

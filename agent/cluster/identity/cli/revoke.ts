@@ -99,8 +99,8 @@ export function revocationLimit({
     return `these invitations stay open: ${printable(openInvitations.join(', '))}. If the revoked machine has one of their tokens, for example in its configuration, it can join again with a new key. Cancel such a token with: overlayd invite rm ID`;
   if (invited !== undefined) return undefined;
   const still = 'the revoked host still has the keys of the keyring files and could join under another name';
-  const replace = 'replace them with overlayd keyring add, use, remove';
-  const close = 'close the cluster with overlayd init --adopt';
+  const replace = 'replace them (see "overlayd keyring --help")';
+  const close = 'close the cluster with "overlayd init --adopt"';
   if (gossipKey === 'rotating')
     return `the cluster switches to a new gossip key; ${still}; ${replace}, or ${close}`;
   if (gossipKey === 'kept') return `automatic rotation of gossip keys is off; ${replace}, or ${close}`;

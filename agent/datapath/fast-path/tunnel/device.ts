@@ -5,6 +5,7 @@
  * kernel merges received segments (GRO) only on a port that a vxlan device owns.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import { setInterfaceUp } from '../../../platform/io/ifreq.ts';
 import { deleteLinkSync, disableAddressGeneration, readLink } from '../../../platform/io/links.ts';
 import type { Link } from '../../../platform/io/links.ts';
@@ -68,8 +69,7 @@ function explainingErrors(port: number, step: () => void): void {
     const errno = cause instanceof OverlaydError ? cause.details['errno'] : undefined;
     // The kernel reports EEXIST if another device in external mode has the port.
     if (errno === 'EADDRINUSE' || errno === 'EEXIST') {
-      const hint =
-        'Stop the program that uses the port, or set another --fast-path-port on all hosts. Then restart overlayd.';
+      const hint = `Stop the program that uses the port, or set another ${setting('fast-path-port')} on all hosts. Then restart overlayd.`;
       throw new OverlaydError('OVL_FAST_PATH', `UDP port ${port} is in use`, { hint, cause });
     }
     if (errno !== 'EOPNOTSUPP' && errno !== 'ENOTSUP') throw cause;

@@ -13,6 +13,7 @@ import { PROBE_CHECKSUM } from '../../../../proto/fast-path/frames.ts';
 import { viewOf } from '../../../../proto/bytes.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Log } from '../../../platform/base/log.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import type { RunConfig } from '../../../platform/config/run-config.ts';
 import { loadProgram } from '../../../platform/io/bpf.ts';
 import { close } from '../../../platform/io/libc.ts';
@@ -143,7 +144,7 @@ export class VxlanTunnel implements KernelTunnel {
     } catch (cause) {
       if (!isBusy(cause)) throw cause;
       throw new OverlaydError('OVL_FAST_PATH', `another overlayd on this host has ${PUNT_TAP} open`, {
-        hint: 'Only one daemon of a host can have "--fast-path on". Give the others "--fast-path local".',
+        hint: `Only one daemon of a host can use the fast path between hosts. Set ${setting('fast-path', 'local')}, and restart overlayd.`,
         cause,
       });
     }

@@ -51,7 +51,7 @@ const RUNTIMES = /^(docker|podman|cni|nomad|attach|stored|own)$/;
 const JSON_KEYS = ['network', 'entries', 'declined', 'changedAt', 'changedBy', 'revision'];
 const LABEL_ITEM = /^\s*overlayd\.(allow[\w-]*|groups?)\s*(=|$)/i;
 const NO_RULES_HINT =
-  'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm".';
+  'Write the rules as "overlayd policy suggest" does. To remove all rules, run "overlayd policy rm NETWORK".';
 const INDENTATION_HINT =
   'Check the indentation. Rules belong under "services", a service\'s name, and "labels".';
 

@@ -177,7 +177,7 @@ export function detachCommand(context: CliContext): Command {
 }
 
 /** Builds the request. The daemon validates it too, but only the CLI can name the flag in an error. */
-function createSpec(name: string, flags: CreateFlags): NetworkCreate {
+export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   const { subnet: subnets, gateway, vni, mtu, internal, label = [], opt = [] } = flags;
   const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
   if (hasNoGateway && gateway.length > 1) {

@@ -63,7 +63,7 @@ export function updateCommand(context: CliContext): Command {
     });
 }
 
-function updateOf({ opt = [], policy, encrypted, confirm }: UpdateFlags): NetworkUpdate {
+export function updateOf({ opt = [], policy, encrypted, confirm }: UpdateFlags): NetworkUpdate {
   const updates = [...opt, ...(policy === undefined ? [] : [`policy=${policy}`])].map(readOption);
   if (encrypted === true) updates.push({ encrypted });
   if (confirm === true) updates.push({ confirm });

@@ -10,6 +10,7 @@ import { addressOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
 import { RemoteInterfaces } from '../../../platform/io/remote-interfaces.ts';
 import { SocketSource } from '../../../platform/io/socket-source.ts';
@@ -224,7 +225,7 @@ export class DockerEndpoints {
     throw new OverlaydError(
       'OVL_DOCKER_ABSENT',
       `network "${network.name}" has the policy mode ${mode}, but overlayd runs without Docker's API and cannot read the container's labels`,
-      { hint: "Set --docker-socket to the path of Docker's socket, and restart overlayd." },
+      { hint: `Set ${setting('docker-socket')} to the path of Docker's socket, and restart overlayd.` },
     );
   }
 

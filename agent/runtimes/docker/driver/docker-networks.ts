@@ -9,6 +9,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import { checkHostGateway } from '../../../overlay/networks/host-gateway.ts';
 import type { AddressPlan, NetworkRecord, PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
@@ -167,7 +168,7 @@ export class DockerNetworks {
         'OVL_KEYRING_MISSING',
         `encrypted networks are not available: ${encryptionProblem}`,
         {
-          hint: 'Close the cluster with "overlayd init --adopt", or start overlayd on all hosts with --keyring FILE.',
+          hint: `Close the cluster with "overlayd init --adopt", or set ${setting('keyring')} on all hosts and restart overlayd.`,
         },
       );
     }

@@ -56,8 +56,8 @@ export class Reservations {
       if (!isNews || store.address(pool, ip)?.claimedIn === id) return;
       const fields = { err, network: name, ip };
       if (err instanceof OverlaydError && err.code === 'OVL_ADDRESS_TAKEN') {
-        log.info(fields, 'an --aux-address is already reserved or used by another host');
-      } else log.warn(fields, 'an --aux-address could not be reserved');
+        log.info(fields, 'an --aux-address of Docker is already reserved or used by another host');
+      } else log.warn(fields, 'an --aux-address of Docker could not be reserved');
     }
   }
 

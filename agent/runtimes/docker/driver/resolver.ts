@@ -17,6 +17,7 @@ import { addressOf, firstAddress } from '../../../../proto/prefix.ts';
 import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import { checkHostGateway, subnetOf } from '../../../overlay/networks/host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from '../../../overlay/networks/interface.ts';
 import { withLabelOptions } from '../../../overlay/networks/option-labels.ts';
@@ -343,7 +344,7 @@ function nameless(id: string): OverlaydError {
     'OVL_DOCKER_NAME',
     `overlayd cannot determine the name of Docker network ${id.slice(0, 12)}`,
     {
-      hint: "Set Docker's socket with --docker-socket, or create the network with --opt name=NAME.",
+      hint: `Set ${setting('docker-socket')} to Docker's socket, or create the network with --opt name=NAME.`,
     },
   );
 }

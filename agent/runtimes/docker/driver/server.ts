@@ -24,7 +24,7 @@ const PLUGIN_TYPE = 'application/vnd.docker.plugins.v1.2+json';
 const BODY_MAX_BYTES = 1 << 20;
 /** Docker lists each port of a published range twice, in some 100 bytes: enough for all 65,535. */
 const PORTS_MAX_BYTES = 8 << 20;
-const SOCKET = { mode: 0o600, connectionsMax: 1024, flag: '--docker-plugin' };
+const SOCKET = { mode: 0o600, connectionsMax: 1024, key: 'docker-plugin' };
 const REQUEST_TIMEOUT_MS = 30_000;
 
 export interface PluginDrivers {

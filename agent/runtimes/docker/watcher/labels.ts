@@ -124,7 +124,7 @@ export function ignoredLabels({ labels, imageLabels, isImageGone = false }: Sort
     const problem = `${OPT_IN}=${JSON.stringify(optIn)} has an unknown value`;
     invalid.push({
       problem,
-      fix: `Recreate the container with "--label ${OPT_IN}=${TRUST}", or without the label.`,
+      fix: `Recreate the container with the label "${OPT_IN}=${TRUST}", or without the label.`,
     });
   }
   const inherited = Object.entries(imageLabels)
@@ -139,8 +139,8 @@ export function ignoredLabels({ labels, imageLabels, isImageGone = false }: Sort
   }
   const fix =
     imageLabels[OPT_IN] === TRUST
-      ? 'An image cannot declare itself trusted. Remove the labels from the image, or use --network-alias.'
-      : `To apply the labels of this image, recreate the container with "--label ${OPT_IN}=${TRUST}".`;
+      ? "An image cannot declare itself trusted. Remove the labels from the image, or use Docker's --network-alias."
+      : `To apply the labels of this image, recreate the container with the label "${OPT_IN}=${TRUST}".`;
   return [...invalid, { problem: `its image sets ${inherited.join(', ')}${effect}`, fix }];
 }
 

@@ -14,6 +14,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
+import { setting } from '../../../platform/base/setting.ts';
 import {
   KubernetesError,
   UNTRUSTED,
@@ -240,7 +241,7 @@ export class Transport {
       throw new KubernetesError(
         'OVL_KUBERNETES_ACCOUNT',
         `cannot read ${path} of the service account: ${reasonOf(cause)}`,
-        'Run overlayd in a pod that mounts the token of its service account, or set --kubernetes-account.',
+        `Run overlayd in a pod that mounts the token of its service account, or set ${setting('kubernetes-account')}.`,
       );
     }
   }

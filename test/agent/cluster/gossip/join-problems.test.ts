@@ -7,9 +7,13 @@ const CLOSED = 'the peer closed the stream early';
 
 void tap.test('who is reached and does not let us join is named, with the likely cause', async (t) => {
   const cases: [hasKeyring: boolean, error: string, fix: RegExp][] = [
-    [false, CLOSED, /--keyring FILE/],
+    [false, CLOSED, /set keyring in /],
     [true, CLOSED, /keyring ls/],
-    [true, 'the peer refuses: Remote state is encrypted and encryption is not configured', /same --keyring/],
+    [
+      true,
+      'the peer refuses: Remote state is encrypted and encryption is not configured',
+      /same key file in the setting "keyring"/,
+    ],
     [false, 'the members speak other delegate versions', /upgrade/],
   ];
   for (const [hasKeyring, error, fix] of cases) {

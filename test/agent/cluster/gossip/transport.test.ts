@@ -66,7 +66,7 @@ void t.test('a taken port is named with its holder, and nothing stays bound', as
   const busyUdp = await opening('127.74.2.1', 7946);
   test.equal(busyUdp.code, 'OVL_PORT_TAKEN');
   test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.74.2.1 is in use by .*pid ${process.pid}`));
-  test.match(busyUdp.hint, /--gossip-port/);
+  test.match(busyUdp.hint, /set gossip-port in /);
   udp.close();
 
   const tcp = createServer().listen(7946, '127.74.2.1');

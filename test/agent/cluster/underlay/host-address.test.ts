@@ -197,7 +197,7 @@ void tap.test('a configured address that is gone is reported and not replaced', 
   await look(5000);
   const reports = host.lines.filter(({ message }) => message.includes('lost its address 10.0.0.1'));
   t.equal(reports.length, 1);
-  t.match(reports[0]?.message, /it has 10\.0\.0\.9 \(eth0\).*--advertise-addr/);
+  t.match(reports[0]?.message, /it has 10\.0\.0\.9 \(eth0\).*advertise-addr in /);
   t.match(await address.findings(), [{ check: 'address', severity: 'error', what: /10\.0\.0\.1/ }]);
   host.addresses = [eth('10.0.0.1')];
   t.strictSame(await look(1000), ['bind 10.0.0.1'], 'a socket that was opened meanwhile is not bound');

@@ -130,7 +130,7 @@ void tap.test('a public address is learned only where that is safe', async (t) =
   t.match(await check(OWN_PUBLIC, []), stays(/^Upgrade b /), 'the router translates ports, and b is older');
   t.match(
     await check(OWN_PUBLIC, [OWN_PUBLIC], { advertiseOption: OWN_LOCAL }),
-    stays(/^Set --advertise-addr/),
+    stays(/^Set advertise-addr in /),
   );
   t.match(
     await check(OWN_PUBLIC, [OWN_PUBLIC], {}, [member('old', LOCAL, undefined, 0)]),
@@ -172,9 +172,9 @@ void tap.test('a host that no witness reaches takes a stand-in, unless an obstac
   );
   t.strictSame(await behindRouter({}, crowd.slice(1)), { announced: STAND_IN, problem: 'none' });
   for (const [fix, config, others] of [
-    [/^Set --advertise-addr to the name of the interface/, { advertiseOption: OWN_LOCAL }],
-    [/^Omit --data-path-addr/, { dataPathAddr: '10.0.0.1' }],
-    [/^Omit --workers/, { workers: 2 }],
+    [/^Set advertise-addr in \S+ to the name of the interface/, { advertiseOption: OWN_LOCAL }],
+    [/^Remove data-path-addr in /, { dataPathAddr: '10.0.0.1' }],
+    [/^Remove workers in /, { workers: 2 }],
     [/^Upgrade old /, {}, [member('old', '203.0.113.1')]],
     [/at most 64 reachable members, and this cluster has 65/, {}, crowd],
   ] as const)

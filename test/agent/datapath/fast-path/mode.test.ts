@@ -18,6 +18,9 @@ void tap.test('machines and options that rule the fast path out are named', asyn
   t.equal(knownRefusal(CONFIG, { ...MACHINE, arch: 'arm64' }), undefined);
   t.match(knownRefusal(CONFIG, { ...MACHINE, arch: 'riscv64' }), { reason: /riscv64/ });
   t.match(knownRefusal(CONFIG, { ...MACHINE, kernelVersion: '#1 SMP PREEMPT_RT' }), { reason: /PREEMPT_RT/ });
-  t.match(knownRefusal({ ...CONFIG, workers: 2 }, MACHINE), { reason: /single worker/, fix: /--workers/ });
-  t.match(knownRefusal({ ...CONFIG, io: 'dgram' }, MACHINE), { reason: /--io dgram/ });
+  t.match(knownRefusal({ ...CONFIG, workers: 2 }, MACHINE), {
+    reason: /single worker/,
+    fix: /Remove workers in /,
+  });
+  t.match(knownRefusal({ ...CONFIG, io: 'dgram' }, MACHINE), { reason: /"io" is dgram/ });
 });

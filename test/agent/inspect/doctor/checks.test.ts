@@ -160,9 +160,12 @@ void tap.test('T3 ports taken, and by whom; seeds that do not answer', async (t)
       check: 'port',
       severity: 'error',
       what: new RegExp(`UDP port ${ports.dataPort} is in use by .*pid ${process.pid}`),
-      cure: /--data-port/,
+      cure: /set data-port in /,
     },
-    { what: new RegExp(`TCP port ${tcpPort} is in use by .*pid ${process.pid}`), cure: /--gossip-port/ },
+    {
+      what: new RegExp(`TCP port ${tcpPort} is in use by .*pid ${process.pid}`),
+      cure: /set gossip-port in /,
+    },
   ]);
   t.strictSame(await checkSeeds([{ host: '127.0.0.1', port: tcpPort }]), []);
   udp.close();
@@ -189,7 +192,7 @@ void tap.test('T2 another program of this name has the port: it is not taken for
     check: 'port',
     severity: 'error',
     what: new RegExp(`UDP port ${dataPort} is in use by overlayd \\(pid ${holder.pid}\\)`),
-    cure: /unrelated program .*\(such as that of Junos.*--data-port/,
+    cure: /unrelated program .*\(such as that of Junos.*set data-port in /,
   });
 });
 
@@ -277,7 +280,7 @@ void tap.test('4.6 a peer without a sealed session, and why', async (t) => {
   only(t, of(session('no answer')), { severity: 'error', what: /get no answer/ });
   only(t, of(session('no common cluster key')), { severity: 'error', cure: /keyring ls/ });
   only(t, of(session('identity unknown')), { severity: 'error', cure: /identities forget/ });
-  only(t, of(session('wrong address')), { severity: 'error', cure: /--data-path-addr/ });
+  only(t, of(session('wrong address')), { severity: 'error', cure: /setting "data-path-addr"/ });
   t.match(withCauses(of(session('no answer'), { ...ECHO, state: 'silent' }))[1], {
     check: 'session',
     causedBy: 'data-port/b',

@@ -213,7 +213,7 @@ void tap.test('another gateway, and none at all', async (t) => {
     },
   ]);
   t.match(check({ docker: { gateway: undefined } }), [
-    { check: 'docker-t6', severity: 'warn', what: /created without --gateway/ },
+    { check: 'docker-t6', severity: 'warn', what: /created without Docker's --gateway/ },
   ]);
   t.strictSame(check({ docker: { gateway: '10.42.1.1' }, gateway: undefined }), []);
 });
@@ -225,7 +225,7 @@ void tap.test('an address that is kept free here and handed out by Docker elsewh
       check: 'docker-t8',
       severity: 'warn',
       what: 'Docker network "ov": it reserves 10.42.255.7 (--aux-address router), but Docker on b may allocate it',
-      cure: 'Choose one of this host\'s addresses ("overlayd networks ranges overlay"), or set the same --aux-address on b.',
+      cure: 'Choose one of this host\'s addresses ("overlayd networks ranges overlay"), or set the same --aux-address in Docker on b.',
     },
   ]);
   t.strictSame(kept('10.42.127.7'), []);

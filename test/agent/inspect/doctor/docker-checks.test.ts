@@ -81,7 +81,7 @@ const CASES: [
     'docker-t3',
     'error',
     /port 4789 and 7946/,
-    /--data-port/,
+    /Change data-port in /,
   ],
   [
     'passthru',

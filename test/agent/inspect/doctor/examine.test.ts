@@ -50,7 +50,7 @@ void tap.test('the port of the metrics', async (t) => {
   t.match(of(await findings(t, { 'metrics-addr': `127.0.0.1:${port}` }), 'port'), {
     severity: 'error',
     what: new RegExp(`^TCP port ${port} is in use`),
-    cure: /--metrics-addr/,
+    cure: /set metrics-addr in /,
   });
 });
 

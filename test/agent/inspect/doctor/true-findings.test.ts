@@ -99,7 +99,7 @@ void tap.test('the fix for different keys, and for a revoked host', async (t) =>
     t.strictSame(problems.findings(5 * MINUTE_MS), [], 'an address that is not tried any more is no problem');
     return problems.findings(2_000)[0]?.cure;
   };
-  t.match(fixFor('stream is not encrypted'), /^Start that host with the same --keyring/);
+  t.match(fixFor('stream is not encrypted'), /^Give that host the same key file/);
   t.match(fixFor('this host is revoked', addr), /overlayd identities forget h3/);
   t.match(fixFor('the peer closed the stream early', 'unknown'), /^If that machine is a revoked host \(h3\)/);
   const [finding] = checkUndecryptable(0, new Map([[addr.ip, 0]]), [{ name: 'h3', addr }]);

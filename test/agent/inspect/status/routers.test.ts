@@ -288,7 +288,7 @@ void t.test('a missing relay, and the loss of the only server, are one finding e
   for (const far of ['alive', 'dead'] as const)
     test.match(await hostOf('nas', { isRelayOff: true, states: { far } }).causes(), {
       length: 1,
-      0: { what: /^no member relays .*\(far\)/, cure: /--relay off/ },
+      0: { what: /^no member relays .*\(far\)/, cure: /remove the setting "relay"/ },
     });
   const down = { length: 1, 0: { what: /^server \(198\.51\.100\.1\) is down/ } };
   test.match(await hostOf('nas', { states: { server: 'dead', far: 'dead' } }).causes(), down);

@@ -119,7 +119,7 @@ void tap.test('what is not to be taken', async (t) => {
   t.match(await refused('10.55.0.3'), /^container web on network "blue": address 10\.55\.0\.3.*another/);
   for (const ip of ['10.55.255.255', '10.56.0.1']) await refused(ip);
   t.equal(host.lines.length, 1, 'one line a container and kind');
-  t.match(host.guard.findings(), [{ check: 'guard', severity: 'warn', cure: /--opt guard=off/ }]);
+  t.match(host.guard.findings(), [{ check: 'guard', severity: 'warn', cure: /option guard=off/ }]);
   for (let i = 1; i < 9; i++) await host.refuse({ ip: `10.55.9.${i}` });
   t.equal(host.ips()?.length, host.dataplane.limits.bindingIps, 'no more than a port has room for');
 });
@@ -128,7 +128,7 @@ void tap.test('without NET_ADMIN, and on a strict network, none', async (t) => {
   const plain = await scene(t, t.testdir({}), undefined, false);
   for (let i = 1; i < 100; i++) await plain.refuse({ ip: `10.55.9.${i}` });
   t.same(plain.ips(), ['10.55.0.2']);
-  t.match(plain.lines, [{ level: 'warn', message: /web.*10\.55\.9\.1,.*--cap-add NET_ADMIN/ }]);
+  t.match(plain.lines, [{ level: 'warn', message: /web.*10\.55\.9\.1,.*capability NET_ADMIN/ }]);
   t.same(plain.asked, ['e1'], 'Docker is not asked for every frame');
 
   const strict = await scene(t, t.testdir({}), 'strict');

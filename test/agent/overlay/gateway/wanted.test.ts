@@ -124,8 +124,8 @@ void t.test('each address family has a row and a link of its own', async (sub) =
 void t.test('the fix for the pod network of a Node names the manifest', async (sub) => {
   const pods = { ...network(1, '10.244.0.0/16', '10.244.0.1'), name: 'pods' };
   const [refusal] = plan([pods], { hosts: ['10.244.0.9'] }).refused;
-  sub.match(refusalCause(refusal!, true).fix, /--pod-subnet in the manifest/);
-  sub.match(refusalCause(refusal!, false).fix, /another --subnet/);
+  sub.match(refusalCause(refusal!, true).fix, /set pod-subnet in /);
+  sub.match(refusalCause(refusal!, false).fix, /create it with another subnet/);
 });
 
 void t.test('whom the host talks to', async (sub) => {

@@ -140,7 +140,7 @@ void t.test('a routed network has a gateway, and addresses that no older one has
   const said = /"late" \(10\.50\.7\.0\/24\) is not routed.*older network "red"/;
   test.match(lines.at(-1), { level: 'warn', message: said });
   const [finding, ...others] = checkRouting(definitions.routing.refused);
-  test.match(finding, { check: 'routed', severity: 'warn', what: said, cure: /--subnet/ });
+  test.match(finding, { check: 'routed', severity: 'warn', what: said, cure: /another subnet/ });
   test.same(others, []);
   definitions.remove('red', false);
   test.ok(definitions.isRouted(late.id), 'as soon as the older one is gone');

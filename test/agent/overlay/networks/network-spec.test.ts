@@ -50,7 +50,7 @@ void t.test('what can never be is refused, with the reason', async (test) => {
     [{ name: 'blue', mtu: 1_451 }, /the maximum is 1450/],
     [{ name: 'blue', mtu: 1_000, subnet6: 'fd00::/64' }, /the minimum is 1280/],
     [{ name: 'blue', labels: { a: 'x'.repeat(500) } }, /labels/],
-    [{ name: 'blue', encrypted: true }, /no keyring.*--keyring FILE/],
+    [{ name: 'blue', encrypted: true }, /no keyring.*set keyring in /],
   ];
   for (const [spec, expected] of cases) test.match(refusal(spec), expected, JSON.stringify(spec));
   test.equal(refusal({ name: 'blue', encrypted: true }, true), '');

@@ -90,7 +90,7 @@ void t.test('a container starts without its ports, and log and doctor say why', 
   await start('a1', 'blue');
   sub.match(lines.at(-1), {
     level: 'warn',
-    message: 'published ports (-p) are not open: 8080:80/tcp; this host runs with --host-link off',
+    message: 'published ports (-p) are not open: 8080:80/tcp; the host link is off on this host',
     fields: { container: 'c-a1', network: 'blue' },
   });
   sub.match(await feature.findings(), [

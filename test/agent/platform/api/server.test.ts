@@ -209,7 +209,7 @@ void tap.test('a socket that nobody answers on is taken over, a live one is not'
   await t.rejects(startApi(routesOf(fakeView()), daemon.socket, silentLog), {
     code: 'OVL_ALREADY_RUNNING',
     message: new RegExp(daemon.socket),
-    hint: /--socket and --state-dir/,
+    hint: /separate socket in .* separate state directory/,
   });
   t.equal((await getStatus(daemon.socket)).statusCode, 200, 'and the other one still answers');
 

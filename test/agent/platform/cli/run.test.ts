@@ -29,7 +29,7 @@ void tap.test('an unknown key in the file: file, line and the nearest known key'
 void tap.test('what cannot be kept is refused before anything is touched', async (t) => {
   const cases: [string[], number, RegExp][] = [
     [['--network', 'name=a,vni=1,encrypted', '--advertise-addr', '127.0.0.1'], 2, /OVL_KEYRING_MISSING/],
-    [['--gossip-encryption', 'required'], 2, /there is no keyring\n {2}Set --keyring FILE/],
+    [['--gossip-encryption', 'required'], 2, /there is no keyring\n {2}Set --keyring of "overlayd run"/],
     [['--gossip-port', '99999'], 2, /--gossip-port: expected an integer from 1 to 65535, got 99999/],
     [['--network', 'name=a,vmi=1'], 2, /unknown key "vmi".*did you mean "vni"/],
     [
@@ -61,7 +61,7 @@ rootTest('no default route: says so, and which addresses there are', unshareProb
   t.match(await finished(child), {
     status: 2,
     stderr:
-      /there is no default route\n {2}Set --advertise-addr IP; this machine has no address .*OVL_NO_ADVERTISE_ADDR/s,
+      /there is no default route\n {2}Set --advertise-addr of "overlayd run"; this machine has no address .*OVL_NO_ADVERTISE_ADDR/s,
   });
 });
 

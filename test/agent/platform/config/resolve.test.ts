@@ -36,7 +36,7 @@ void tap.test('control and data may go apart', async (t) => {
   t.equal(config.underlayMtu, 9000);
   await t.rejects(load({ 'data-path-addr': '203.0.113.7' }), {
     code: 'OVL_ADDR_NOT_LOCAL',
-    hint: /--data-path-addr IP; this machine has .*192\.0\.2\.1 \(eth0\)/,
+    hint: /Set data-path-addr in .*; this machine has .*192\.0\.2\.1 \(eth0\)/,
   });
 });
 
@@ -65,7 +65,7 @@ void tap.test('no default route, no usable host name: the fix is said', async (t
   const lonely = machine({ defaultAddress: () => Promise.resolve(undefined) });
   await t.rejects(load({}, lonely), {
     code: 'OVL_NO_ADVERTISE_ADDR',
-    hint: /--advertise-addr IP; .*192\.0\.2\.1/,
+    hint: /Set advertise-addr in .*; .*192\.0\.2\.1/,
   });
   t.equal((await load({ 'advertise-addr': '192.0.2.1' }, lonely)).advertiseAddr, '192.0.2.1');
   await t.rejects(load({}, machine({ hostName: () => 'my host' })), /--node-name|cannot be a node name/);
@@ -175,7 +175,7 @@ void tap.test('sealing of gossip', async (t) => {
     t.equal((await load({ keyring, 'gossip-rekey-interval': never })).gossipRekeyMs, Infinity);
   await t.rejects(load({ 'gossip-encryption': 'required' }), {
     message: /--gossip-encryption: gossip encryption is required, but there is no keyring/,
-    hint: /--keyring FILE/,
+    hint: /Set keyring in /,
   });
   await t.rejects(
     load({ keyring, 'gossip-rekey-interval': '1s' }),

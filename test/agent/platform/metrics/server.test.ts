@@ -181,7 +181,7 @@ void tap.test('a taken port, and an address that is not ours', async (t) => {
     message: new RegExp(
       String.raw`^TCP port ${port} on 127\.0\.0\.1 \(metrics\) is in use by .* \(pid ${process.pid}\)$`,
     ),
-    hint: /--metrics-addr/,
+    hint: /Set metrics-addr in /,
   });
   await t.rejects(startMetrics({ host: '192.0.2.77', port: 0 }, OPTIONS), {
     code: 'OVL_METRICS_ADDR_FAILED',

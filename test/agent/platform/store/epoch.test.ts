@@ -29,6 +29,6 @@ void t.test('a folder that cannot be used is an error with a fix', (t) => {
   chmodSync(dir, 0o700);
   const error = t.throws(() => nextEpoch(join(dir, 'file', 'state'), 1)) as OverlaydError;
   t.equal(error.code, 'OVL_STATE_DIR');
-  t.match(error.hint, /--state-dir/);
+  t.match(error.hint, /state-dir in /);
   t.end();
 });

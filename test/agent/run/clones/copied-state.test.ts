@@ -190,7 +190,7 @@ void t.test('the same name on another machine: moved, unless the original is ali
   await test.rejects(start(dir, 'a', ['127.0.0.2']), {
     code: 'OVL_STATE_COPIED',
     message: /"a" runs at 127\.0\.0\.2/,
-    hint: /--node-name/,
+    hint: /node-name in /,
   });
   test.same(readdirSync(dir).sort(), before, 'nothing is touched');
 });
@@ -255,7 +255,11 @@ void t.test('state of earlier versions, which does not name its machine', async 
   const key = await livedBefore(dir, 'a');
   test.equal(await start(dir, 'a'), key, 'opens whole');
   unlinkSync(join(dir, 'machine.json'));
-  await test.rejects(start(dir, 'b'), { code: 'OVL_STATE_UNSURE', hint: /--node-name a/ }, 'nobody knows');
+  await test.rejects(
+    start(dir, 'b'),
+    { code: 'OVL_STATE_UNSURE', hint: /"node-name: a" in / },
+    'nobody knows',
+  );
   test.equal(await start(dir, 'a'), key);
   test.equal(await start(dir, 'b'), key, 'that fix is right');
 

@@ -153,7 +153,7 @@ void tap.test(
 void tap.test('a socket that somebody else has', async (t) => {
   const scene = setUp(t);
   await scene.open();
-  await t.rejects(scene.open(), { code: 'OVL_ALREADY_RUNNING', hint: /--docker-plugin/ });
+  await t.rejects(scene.open(), { code: 'OVL_ALREADY_RUNNING', hint: /docker-plugin in / });
   await scene.open({ isDefault: true });
   t.match(scene.lines.at(-1), { level: 'warn', message: 'the Docker driver is not available on this host' });
 });

@@ -56,6 +56,6 @@ void tap.test('nobody there, refusals and nonsense are errors that name the fix'
   docker.strange = '[{"Id": 5}]';
   await t.rejects(api.networks(), { code: 'OVL_DOCKER_ANSWER' });
   await docker.stop();
-  await t.rejects(api.networks(), { code: 'OVL_DOCKER_ABSENT', hint: /--docker-socket/ });
+  await t.rejects(api.networks(), { code: 'OVL_DOCKER_ABSENT', hint: /set docker-socket in / });
   t.throws(() => new DockerApi(`/${'x'.repeat(200)}`), { code: 'OVL_SOCKET_PATH_TOO_LONG' });
 });

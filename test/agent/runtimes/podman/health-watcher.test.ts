@@ -68,7 +68,7 @@ void tap.test('a policy label is reported, unless an option replaces it', async 
       .findings()
       .flatMap(({ check, severity, cure }) => (check === 'labels' ? `${severity} ${cure}` : []));
   t.strictSame(found(), [
-    'error Recreate the container with the list as an option, as in "--network blue:allow-out=A+B".',
+    'error Recreate the container with the list as an option, as in "podman run --network blue:allow-out=A+B".',
   ]);
   list.length = 0;
   t.strictSame(found(), []);

@@ -153,7 +153,7 @@ void tap.test('options are read strictly', async (t) => {
   });
   scene.encryptionProblem = 'there is no keyring';
   scene.start();
-  await t.rejects(create({ encrypted: '' }), { message: /there is no keyring\. .*--keyring FILE/ });
+  await t.rejects(create({ encrypted: '' }), { message: /there is no keyring\. .*set keyring in / });
 });
 
 void tap.test('--ip, --mac-address, --internal, --aux-address, --ipv6', async (t) => {
@@ -315,7 +315,9 @@ void tap.test('without a way to learn the name the fix is said', async (t) => {
   const scene = setUp(t);
   const blue = await scene.createNetwork('blue', { subnet: '10.55.0.0/24' });
   scene.shown.clear();
-  await t.rejects(scene.startContainer(blue), { message: /cannot determine the name.*--docker-socket/ });
+  await t.rejects(scene.startContainer(blue), {
+    message: /cannot determine the name.*Set docker-socket in /,
+  });
   const named = await scene.createNetwork('green', { options: { name: 'green' } });
   scene.shown.clear();
   const container = await scene.startContainer(named);

@@ -1,0 +1,65 @@
+/** Says which command the reader of a message has typed, and so which flags the message may name. */
+
+/**
+ * The commands that print the errors of a file, for files that define no command themselves. "docker" stands
+ * for `network create` and `run` of Docker and Podman, which print the errors of the drivers.
+ */
+const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
+  [/^agent\/program\./, ''],
+  [/enrolment\/(adoption|adoption-checks|cli\/adopt)\./, 'init'],
+  [/enrolment\/invitations\./, 'invite'],
+  [/enrolment\/roles\./, 'peers demote'],
+  [/enrolment\/last-administrator\./, 'leave'],
+  [/identity\/identity-control\./, 'revoke', 'peers rm'],
+  [/underlay\/own-address-port\./, 'init'],
+  [/inspect\/explain\//, 'explain'],
+  [/inspect\/flows\/rule-/, 'policy apply'],
+  [
+    /networks\/(definitions|encryption|host-gateway|network-spec|options|update|uses)\./,
+    'networks create',
+    'networks update',
+    'networks rm',
+  ],
+  [/networks\/(attachments|local-networks)\./, 'networks attach', 'networks detach'],
+  [/networks\/given-options\.|docker\/driver\/|netavark\/|ports\/publisher\./, 'docker'],
+  [/ports\/service-publisher\./, 'services publish'],
+  [/flows\/cli\/override-file\./, 'policy suggest', 'docker'],
+  [/listings\/cli\/listing\./, 'containers', 'services'],
+  [/config\/(default-file|options|reference)\./, 'run'],
+  [/config\/advertise\./, 'init'],
+  [/api\/client\.|doctor\/absent-daemon\./, 'status'],
+  [/^agent\/demo\//, 'demo'],
+  [/plugins\/installation\./, 'plugins install'],
+];
+
+export const readersOf = (file: string): string[] =>
+  READERS.flatMap(([pattern, ...commands]) => (pattern.test(file) ? commands : []));
+
+/** The flags of Docker and Podman that messages name. */
+export const DOCKER_FLAGS: ReadonlySet<string> = new Set(
+  [
+    'aux-address',
+    'cap-add',
+    'device',
+    'gateway',
+    'internal',
+    'ip',
+    'ip-range',
+    'ip6',
+    'ipam-driver',
+    'ipam-opt',
+    'ipv6',
+  ]
+    .concat(['label', 'mac-address', 'network', 'network-alias', 'opt', 'subnet'])
+    .map((name) => `--${name}`),
+);
+
+/** The demo and the completion build or read command lines, and `setting` names the flags that were given. */
+export const FOREIGN_TEXTS =
+  /^agent\/(demo\/(daemon-command|hosts|tour)|platform\/(base\/setting|cli\/candidates))\./;
+
+/** These pages describe the flags of `overlayd run`, or what a release changed. */
+export const PAGES_OF_FLAGS = /^(docs\/reference\/configuration|CHANGELOG)\.md$/;
+
+/** The variables of the tests, the installer and the CNI plugin. Matches `PLACE NAME`. */
+export const OTHER_VARIABLES = /^CONTRIBUTING| OVERLAYD_(FORCE|PATIENCE|RETRY)$/;
