@@ -4,6 +4,8 @@ import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
+import type { Release } from '../released/samples.ts';
+import { withSoak } from '../soak.ts';
 import { KubernetesCluster, kubernetesProblem } from './cluster.ts';
 import { PODS } from './daemon-set.ts';
 import { helmProblem } from './helm.ts';
@@ -11,7 +13,6 @@ import { STEP_MS } from './node.ts';
 import { ScriptedNodes } from './scripted-nodes.ts';
 import { isReady } from './workloads.ts';
 
-const RELEASE = 'a1cfed7';
 const DAEMON_SET = '/apis/apps/v1/namespaces/kube-system/daemonsets/overlayd';
 const SECRET = '/api/v1/namespaces/kube-system/secrets/overlayd';
 /** overlayd's pod and one of the user's fill each of these Nodes. */
@@ -21,8 +22,12 @@ const FULL_NODES = {
   slots: { allocatable: { pods: '2' }, requests: {}, clockOffsetMs: 0 },
 };
 
-const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(RELEASE);
-rootTest('rollouts on full Nodes', problem, async (t) => {
+for (const release of withSoak(['71c9094'], ['a1cfed7'])) {
+  const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(release);
+  rootTest(`rollouts on full Nodes, from ${release} on`, problem, (t) => rollouts(t, release));
+}
+
+async function rollouts(t: Test, release: Release): Promise<void> {
   const cluster = new KubernetesCluster(t, { proxyMode: 'iptables' });
   await cluster.nodes[0].boot();
   await cluster.startControlPlane();
@@ -47,7 +52,7 @@ rootTest('rollouts on full Nodes', problem, async (t) => {
       );
     });
 
-  await cluster.helm(['install', 'overlayd', join(buildRelease(RELEASE), '../../../packaging/helm')]);
+  await cluster.helm(['install', 'overlayd', join(buildRelease(release), '../../../packaging/helm')]);
   await rolledOut(3);
   await cluster.apply(
     ...Object.entries(FULL_NODES).map(([name, { requests }]) => userPod(name, name, requests)),
@@ -61,7 +66,7 @@ rootTest('rollouts on full Nodes', problem, async (t) => {
   await until("the user's pods run", STEP_MS, async () => (await userPods()).length === 3);
   const running = await userPods();
 
-  await t.test('the upgrade from 0.4.0 evicts no pod, also with its values', async (t) => {
+  await t.test('the upgrade evicts no pod, also with the values of the release', async (t) => {
     await cluster.installChart({ podAnnotations: { round: '1' } }, '--reuse-values');
     await rolledOut(3, '1');
     t.strictSame(await userPods(), running);
@@ -95,7 +100,7 @@ rootTest('rollouts on full Nodes', problem, async (t) => {
       [],
     );
   });
-});
+}
 
 function userPod(name: string, node: string, requests: object, app = 'db'): object {
   return {

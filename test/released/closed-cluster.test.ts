@@ -11,13 +11,13 @@ import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Status } from '../../agent/inspect/status/schemas.ts';
+import type { Peer, Status } from '../../agent/inspect/status/schemas.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { isAnswered } from '../netns/answers.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { attach } from '../netns/fast-path-pair.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { WAIT_MS, apiOf, invite, startAlone } from '../netns/tokens.ts';
+import { WAIT_MS, apiOf, clusterOf, invite, startAlone } from '../netns/tokens.ts';
 import { withSoak } from '../soak.ts';
 import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
@@ -25,11 +25,16 @@ import type { Release } from './samples.ts';
 
 tap.setTimeout(600_000);
 
-const AFTER_THE_CRASH = [
-  ['23de7d0', '2026-12-26T16:20:10Z'],
-  ['762d6c3', '2026-12-27T11:58:05Z'],
-  ['a1cfed7', '2026-12-29T19:55:45Z'],
-] as const;
+const AFTER_THE_CRASH = withSoak(
+  [
+    ['23de7d0', '2026-12-26T16:20:10Z'],
+    ['71c9094', '2026-12-31T12:27:15Z'],
+  ],
+  [
+    ['762d6c3', '2026-12-27T11:58:05Z'],
+    ['a1cfed7', '2026-12-29T19:55:45Z'],
+  ],
+);
 /** The settings of both namespaces in the releases that have network policy. */
 const RULES = ['--service', 'app', '--allow', 'app:80,outside:80'];
 const AFTER_THE_EXPIRY = '2027-04-01T00:00:00Z';
@@ -43,11 +48,18 @@ async function restoreCluster(t: Test, release: Release, date: string) {
   const offsetMs = Date.parse(date) - Date.now();
   const start = (host: Host): Promise<Daemon> =>
     startAlone(daemons, host, [], { wrapper: shiftedClock(host, offsetMs) });
-  const hosts = [testbed.addHost(), testbed.addHost()] as const;
-  for (const host of hosts) restoreState(host, samplePath(release, `closed/state-${host.name}.tgz`));
-  const members = await Promise.all([start(hosts[0]), start(hosts[1])]);
-  await Promise.all(members.map((daemon) => allKnown(daemon, 2)));
-  return { testbed, members, start };
+  const restore = (host: Host): Promise<Daemon> => {
+    restoreState(host, samplePath(release, `closed/state-${host.name}.tgz`));
+    return start(host);
+  };
+  const members = await Promise.all([restore(testbed.addHost()), restore(testbed.addHost())]);
+  // The name and the address of the third host belong to the removed member.
+  testbed.addHost();
+  const workers = await Promise.all(
+    release === '71c9094' ? [testbed.addHost(), testbed.addHost()].map(restore) : [],
+  );
+  await Promise.all(daemons.map((daemon) => allKnown(daemon, daemons.length)));
+  return { testbed, members, workers, start };
 }
 
 function showsPrinted(
@@ -70,7 +82,7 @@ async function checkMember(t: Test, release: Release, daemon: Daemon): Promise<v
   t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
 }
 
-/** Checks the flow log, the rules in force, and for 0.4.0 the stored rules and pools without leases. */
+/** Checks the flow log, the rules in force, and since 0.4.0 the stored rules and pools without leases. */
 async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<void> {
   const prints = (name: string, ...command: string[]): Promise<void> =>
     showsPrinted(t, release, daemon, name, () => daemon.json<object>(...command));
@@ -81,8 +93,39 @@ async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<v
   await prints('ranges-teal', 'networks', 'ranges', 'teal');
 }
 
+/** The sample has a worker with the network teal, and a demoted host without networks. */
+async function checkWorkers(
+  t: Test,
+  release: Release,
+  admin: Daemon,
+  workers: readonly Daemon[],
+): Promise<void> {
+  const roles = (peers: readonly Peer[]): object[] =>
+    peers.map(({ name, role, allowedNetworks }) => ({ name, role, allowedNetworks }));
+  const expected = roles(printed(release, 'peers', admin) as Peer[]);
+  await shows(t, 'the roles', async () => roles(await admin.peers()), expected);
+  for (const [index, worker] of workers.entries()) {
+    const { role, allowedNetworks } = await clusterOf(worker);
+    t.strictSame(
+      [role, allowedNetworks],
+      ['worker', [['teal'], []][index]],
+      `${worker.host.name} is a worker`,
+    );
+    await t.rejects(invite(worker), { code: 'OVL_NOT_ADMIN' });
+    t.match(await apiOf(worker).ask(networksApi.list), [{ name: 'late', encrypted: true }]);
+    t.match(
+      await worker.json('policy', 'show', 'teal'),
+      { entries: [{}, { allowOut: ['dns:git.example.com:443'] }] },
+      'it has the stored rule with a DNS name',
+    );
+    t.notMatch(worker.log(), REFUSED_FILE, 'no file was refused');
+  }
+  await t.resolves(attach(workers[0]!, 'teal', 'job4'), 'the worker can use its network');
+  await t.rejects(attach(workers[1]!, 'teal', 'job5'), /may not use network "teal"/);
+}
+
 async function afterTheCrash(t: Test, release: Release, date: string): Promise<void> {
-  const { testbed, members, start } = await restoreCluster(t, release, date);
+  const { testbed, members, workers, start } = await restoreCluster(t, release, date);
   const [first, second] = members;
   const hasPolicy = release !== '23de7d0';
   const rules = hasPolicy ? RULES : [];
@@ -116,12 +159,15 @@ async function afterTheCrash(t: Test, release: Release, date: string): Promise<v
     await shows(t, `${daemon.host.name}: networks`, withoutMacs, networks);
   }
 
-  // The name and the address of the third host belong to the removed member.
-  testbed.addHost();
+  if (workers.length > 0) await checkWorkers(t, release, first, workers);
+
   const joiner = await start(testbed.addHost());
   const { token } = await invite(second);
   await apiOf(joiner).ask(clusterApi.join, { body: { token } });
-  await t.resolves(allKnown(first, 3), 'a member that the release admitted can invite another host');
+  await t.resolves(
+    allKnown(first, 3 + workers.length),
+    'a member that the release admitted can invite another host',
+  );
 }
 
 async function afterTheExpiry(t: Test, release: Release): Promise<void> {
@@ -130,8 +176,8 @@ async function afterTheExpiry(t: Test, release: Release): Promise<void> {
     await checkMember(t, release, daemon);
     const open = (list: readonly Invitation[]): Invitation[] =>
       list.filter(({ state, ephemeral }) => state === 'open' && ephemeral !== true);
-    t.equal(open(printed(release, 'invitations', daemon) as Invitation[]).length, 1);
-    t.strictSame(open(await apiOf(daemon).ask(clusterApi.invitations)), [], 'the invitation has expired');
+    t.not(open(printed(release, 'invitations', daemon) as Invitation[]).length, 0);
+    t.strictSame(open(await apiOf(daemon).ask(clusterApi.invitations)), [], 'the invitations have expired');
   }
 }
 
@@ -139,7 +185,7 @@ for (const [release, date] of AFTER_THE_CRASH)
   netnsTest(`the closed cluster of ${release}`, ['iptables', 'ping', 'sysctl'], (t) =>
     afterTheCrash(t, release, date),
   );
-for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7']))
+for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094']))
   netnsTest(`the closed cluster of ${release} after its invitation has expired`, ['sysctl'], (t) =>
     afterTheExpiry(t, release),
   );

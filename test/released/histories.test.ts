@@ -1,4 +1,4 @@
-/** Runs the source of release 0.4.0 on the simulator of test/history. */
+/** Runs the source of releases 0.4.0 and 0.5.0 on the simulator of test/history. */
 import { join } from 'node:path';
 import t from 'tap';
 import { CASES } from '../history/cases.ts';
@@ -7,9 +7,10 @@ import { loadProgram } from '../history/program.ts';
 import { PROMISES } from '../history/promises.ts';
 import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
+import type { Release } from './samples.ts';
 
-const skip = buildProblem('a1cfed7') ?? false;
-const loadRelease = () => loadProgram(join(buildRelease('a1cfed7'), '../../..'));
+const skip = buildProblem('a1cfed7') ?? buildProblem('71c9094') ?? false;
+const loadRelease = (release: Release = 'a1cfed7') => loadProgram(join(buildRelease(release), '../../..'));
 
 await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
   const released = await loadRelease();
@@ -41,12 +42,21 @@ const MIXED = {
     'cluster 1 a b; create b red; wait 3; run a red box1; wait 12; cut a; restart b; rm b red',
 };
 
-await t.test('the promises hold beside a host of 0.4.0', { skip }, async (test) => {
-  const [released, current] = [await loadRelease(), await loadProgram()];
-  const programOf = (host: string) => (host === 'a' ? released : current);
-  for (const [title, history] of Object.entries(MIXED))
-    test.error(await runHistory(history, { programOf }), title);
-});
+/** Release 0.4.0 has no roles. Host p is a worker, and runs the release too. */
+const WITH_WORKERS = {
+  'workers of both versions follow an encryption in place':
+    'cluster 1 a b p y; create b red; run p red box1; run y red box2; wait 12; encrypt b red',
+  'each version applies a demotion by the other':
+    'cluster 1 a b c p; create a red; create b blue; wait 12; demote a c red; demote b p blue,red',
+};
+
+for (const release of withSoak(['71c9094'], ['a1cfed7']))
+  await t.test(`the promises hold beside a host of ${release}`, { skip }, async (test) => {
+    const [released, current] = [await loadRelease(release), await loadProgram()];
+    const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);
+    for (const [title, history] of Object.entries({ ...MIXED, ...(release !== 'a1cfed7' && WITH_WORKERS) }))
+      test.error(await runHistory(history, { programOf }), title);
+  });
 
 await t.test('lost encryption is reported beside a host of 0.4.0', { skip }, async (test) => {
   const [released, current] = [await loadRelease(), await loadProgram()];

@@ -1,51 +1,55 @@
-/** Two current daemons open the state directories and the Secret of two Kubernetes Nodes of release 0.4.0. */
+/** Two current daemons open the state directories and the Secret of two Kubernetes Nodes of a release. */
 import { networksApi } from '../../agent/overlay/networks/api.ts';
 import { nodeObject, putSecret } from '../agent/runtimes/kubernetes/objects.ts';
 import { apiOf } from '../netns/closed-hosts.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { KubernetesNodes, reaches } from '../netns/kubernetes-nodes.ts';
+import { withSoak } from '../soak.ts';
 import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
 
-const RELEASE = 'a1cfed7';
-const AFTER_THE_CRASH = '2026-12-29T19:58:05Z';
+const AFTER_THE_CRASH = withSoak(
+  [['71c9094', '2026-12-31T12:28:10Z']],
+  [['a1cfed7', '2026-12-29T19:58:05Z']],
+);
 
-const printed = (name: string): unknown => JSON.parse(sample(RELEASE, `nodes/${name}.json`));
 const withoutMacs = (networks: readonly object[]): object[] => networks.map((each) => ({ ...each, macs: 0 }));
 
-netnsTest(
-  `the Nodes of ${RELEASE} keep their keys, their network and their podCIDRs`,
-  ['iptables', 'ping', 'sysctl'],
-  async (t) => {
-    const nodes = await KubernetesNodes.open(t, { firstHosts: 2 });
-    const { data } = printed('secret') as { data: Record<string, string> };
-    const secret = Object.fromEntries(Object.entries(data).map(([key, value]) => [key, atob(value)]));
-    putSecret(nodes.server, secret);
-    nodes.wrapper = shiftedClock(nodes.firstHosts[0]!, Date.parse(AFTER_THE_CRASH) - Date.now());
-    for (const host of nodes.firstHosts) {
-      nodes.server.put('nodes', nodeObject(host.name, { podCidrs: [`10.244.${host.number}.0/24`] }));
-      restoreState(host, samplePath(RELEASE, `nodes/state-${host.name}.tgz`));
-    }
-    const daemons = nodes.firstHosts.map((host) => nodes.start(host));
-    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
-    const pods = await Promise.all(daemons.map((daemon) => nodes.addPod(daemon)));
-    t.match(
-      pods,
-      [{ ip: /^10\.244\.1\./ }, { ip: /^10\.244\.2\./ }],
-      'each pod has an address of its podCIDR',
-    );
-    await reaches(pods[0]!.namespace, pods[1]!.ip);
-    for (const daemon of daemons) {
-      const { name } = daemon.host;
-      const networks = async (): Promise<object> => withoutMacs(await apiOf(daemon).ask(networksApi.list));
-      await shows(t, `${name}: networks`, networks, withoutMacs(printed(`networks-${name}`) as object[]));
-      t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
-    }
-    // The keeper may renew the token, so that it names more issuers.
-    t.same(
-      { ...nodes.secret(), token: '' },
-      { ...secret, token: '' },
-      'the Secret has the same keys and podCIDRs',
-    );
-  },
-);
+for (const [release, date] of AFTER_THE_CRASH)
+  netnsTest(
+    `the Nodes of ${release} keep their keys, their network and their podCIDRs`,
+    ['iptables', 'ping', 'sysctl'],
+    async (t) => {
+      const printed = (name: string): unknown => JSON.parse(sample(release, `nodes/${name}.json`));
+      const nodes = await KubernetesNodes.open(t, { firstHosts: 2 });
+      const { data } = printed('secret') as { data: Record<string, string> };
+      const secret = Object.fromEntries(Object.entries(data).map(([key, value]) => [key, atob(value)]));
+      putSecret(nodes.server, secret);
+      nodes.wrapper = shiftedClock(nodes.firstHosts[0]!, Date.parse(date) - Date.now());
+      for (const host of nodes.firstHosts) {
+        nodes.server.put('nodes', nodeObject(host.name, { podCidrs: [`10.244.${host.number}.0/24`] }));
+        restoreState(host, samplePath(release, `nodes/state-${host.name}.tgz`));
+      }
+      const daemons = nodes.firstHosts.map((host) => nodes.start(host));
+      await Promise.all(daemons.map((daemon) => daemon.ready(1)));
+      const pods = await Promise.all(daemons.map((daemon) => nodes.addPod(daemon)));
+      t.match(
+        pods,
+        [{ ip: /^10\.244\.1\./ }, { ip: /^10\.244\.2\./ }],
+        'each pod has an address of its podCIDR',
+      );
+      await reaches(pods[0]!.namespace, pods[1]!.ip);
+      for (const daemon of daemons) {
+        const { name } = daemon.host;
+        const networks = async (): Promise<object> => withoutMacs(await apiOf(daemon).ask(networksApi.list));
+        await shows(t, `${name}: networks`, networks, withoutMacs(printed(`networks-${name}`) as object[]));
+        t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+      }
+      // The keeper may renew the token, so that it names more issuers.
+      t.same(
+        { ...nodes.secret(), token: '' },
+        { ...secret, token: '' },
+        'the Secret has the same keys and podCIDRs',
+      );
+    },
+  );

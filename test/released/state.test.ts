@@ -29,6 +29,7 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   '23de7d0': Date.parse('2026-12-26T16:18:35Z'),
   '762d6c3': Date.parse('2026-12-27T11:57:05Z'),
   a1cfed7: Date.parse('2026-12-29T19:54:30Z'),
+  '71c9094': Date.parse('2026-12-31T12:24:45Z'),
 };
 
 function start(release: Release, host: Host, offsetMs: number): Daemon {

@@ -13,10 +13,10 @@ import { buildProblem } from '../released/build.ts';
 
 rootTest(
   'the benchmark measures pods, applications, a busy host and the last release',
-  kubernetesProblem() ?? buildProblem('a1cfed7') ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
+  kubernetesProblem() ?? buildProblem('71c9094') ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
   async (t) => {
     const rows = COMPARISONS.filter(({ id }) => /^(pods|apps-encrypted|busy)\//.test(id));
-    rows.push(...commitComparisons([], 'a1cfed7f').filter(({ id }) => id === 'encrypted/tcp1'));
+    rows.push(...commitComparisons([], '71c9094a').filter(({ id }) => id === 'encrypted/tcp1'));
     const { values, failures } = await runRounds(rows, {
       runs: 1,
       seconds: 1,

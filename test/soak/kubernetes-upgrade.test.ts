@@ -1,6 +1,6 @@
 /**
- * Helm upgrades a real installation of 0.4.0 under traffic, and then rolls out with each strategy. The output
- * has the pauses of the traffic.
+ * Helm upgrades a real installation of a release under traffic, and then rolls out with each strategy.
+ * The output has the pauses of the traffic.
  */
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -15,50 +15,58 @@ import type { Pod } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
-const RELEASE = 'a1cfed7';
+const CASES = [
+  ['a1cfed7', false],
+  ['a1cfed7', true],
+  ['71c9094', true],
+] as const;
 const REQUEST_PAUSE_MS = 100;
 
-const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(RELEASE);
-for (const encrypted of [false, true]) {
-  rootTest(`rollouts of ${encrypted ? 'an encrypted' : 'an unencrypted'} pod network`, problem, async (t) => {
-    const packaging = join(buildRelease(RELEASE), '../../../packaging');
-    const cluster = await new KubernetesCluster(t, { proxyMode: 'iptables' }).start();
-    const [earlier, current] = ['release.tar', 'overlayd.tar'].map((name) =>
-      join(cluster.testbed.scratch, name),
-    );
-    runNow([join(packaging, 'image.sh'), earlier!]);
-    for (const node of cluster.nodes) await node.importImage(earlier!);
-    await cluster.helm(['install', 'overlayd', join(packaging, 'helm'), `--set=encrypted=${encrypted}`]);
-    await rolledOut(cluster);
-    for (const node of cluster.nodes) await node.importImage(current!);
-    const pods = await startPods(cluster, [
-      { name: 'client', node: cluster.nodes[0] },
-      { name: 'far', node: cluster.nodes[1] },
-    ]);
+for (const [release, encrypted] of CASES) {
+  const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(release);
+  rootTest(
+    `rollouts of ${encrypted ? 'an encrypted' : 'an unencrypted'} pod network of ${release}`,
+    problem,
+    async (t) => {
+      const packaging = join(buildRelease(release), '../../../packaging');
+      const cluster = await new KubernetesCluster(t, { proxyMode: 'iptables' }).start();
+      const [earlier, current] = ['release.tar', 'overlayd.tar'].map((name) =>
+        join(cluster.testbed.scratch, name),
+      );
+      runNow([join(packaging, 'image.sh'), earlier!]);
+      for (const node of cluster.nodes) await node.importImage(earlier!);
+      await cluster.helm(['install', 'overlayd', join(packaging, 'helm'), `--set=encrypted=${encrypted}`]);
+      await rolledOut(cluster);
+      for (const node of cluster.nodes) await node.importImage(current!);
+      const pods = await startPods(cluster, [
+        { name: 'client', node: cluster.nodes[0] },
+        { name: 'far', node: cluster.nodes[1] },
+      ]);
 
-    const rounds = {
-      'the upgrade': {},
-      'the default strategy': {},
-      'the handover': { updateStrategy: HANDOVER },
-    };
-    for (const [round, values] of Object.entries(rounds))
-      await t.test(`a connection survives ${round}`, async (t) => {
-        const old = namesOf(await daemonPods(cluster));
-        await underTraffic(t, pods, async () => {
-          await cluster.installChart({ encrypted, podAnnotations: { round }, ...values });
-          await rolledOut(cluster);
+      const rounds = {
+        'the upgrade': {},
+        'the default strategy': {},
+        'the handover': { updateStrategy: HANDOVER },
+      };
+      for (const [round, values] of Object.entries(rounds))
+        await t.test(`a connection survives ${round}`, async (t) => {
+          const old = namesOf(await daemonPods(cluster));
+          await underTraffic(t, pods, async () => {
+            await cluster.installChart({ encrypted, podAnnotations: { round }, ...values });
+            await rolledOut(cluster);
+          });
+          t.strictSame(
+            namesOf(await daemonPods(cluster)).filter((name) => old.includes(name)),
+            [],
+            'all pods are new',
+          );
         });
-        t.strictSame(
-          namesOf(await daemonPods(cluster)).filter((name) => old.includes(name)),
-          [],
-          'all pods are new',
-        );
-      });
-    t.match(
-      await cluster.installChart({ encrypted: !encrypted }, '--dry-run=server'),
-      /WARNING: encrypted=\w+ has no effect/,
-    );
-  });
+      t.match(
+        await cluster.installChart({ encrypted: !encrypted }, '--dry-run=server'),
+        /WARNING: encrypted=\w+ has no effect/,
+      );
+    },
+  );
 }
 
 /** One TCP connection carries requests during the rollout. A new UDP flow always needs both daemons. */
