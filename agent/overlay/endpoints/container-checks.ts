@@ -1,7 +1,9 @@
 /**
- * Reports containers whose interface is down or lacks its address. These settings are not repaired, because a
- * container with CAP_NET_ADMIN may change them on purpose, as DHCP clients, routers and failover daemons do.
+ * Reports containers whose interface is down, or lacks its address or MAC. These settings are not repaired,
+ * because a container with CAP_NET_ADMIN may change them on purpose, as DHCP clients, routers and failover
+ * daemons do.
  */
+import { parseMac } from '../../../proto/state/values/mac.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
@@ -27,11 +29,13 @@ export async function checkContainers(links: Pick<Links, 'listOpen'>): Promise<F
     try {
       const problem = await problemOf(endpoint, sockets);
       if (problem === undefined) continue;
+      const restart =
+        endpoint.runtime === 'docker' ? `run "docker restart ${nameOf(endpoint)}"` : 'restart the container';
       findings.push({
         check: 'interface-changed',
         severity: 'warn',
         what: `container "${nameOf(endpoint)}" is not reachable on network "${network.name}": ${problem}`,
-        cure: 'Undo that change in the container, or restart the container.',
+        cure: `Undo that change in the container, or ${restart}.`,
       });
     } catch (error) {
       if (isHelperAbsent(error)) break;
@@ -48,6 +52,8 @@ async function problemOf(endpoint: Endpoint, sockets: SocketSource): Promise<str
     const link = findInterface(interfaces, endpoint);
     if (link === undefined) return undefined;
     if (!link.isUp) return `its interface ${link.name} is down`;
+    if (link.mac !== parseMac(endpoint.mac))
+      return `its interface ${link.name} has lost the MAC ${endpoint.mac}`;
     const present = interfaces.addressesOf(link);
     const lost = endpoint.ips.find((ip) => !present.includes(ip));
     return lost && `its interface ${link.name} has lost the address ${lost}`;

@@ -18,6 +18,7 @@ import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Dataplane, RefusedFrame } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { optionOf } from '../networks/options.ts';
 import type { GuardMode } from '../networks/options.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { nameOf } from './endpoint.ts';
@@ -68,7 +69,11 @@ export class PortGuard {
   }
 
   findings(): Finding[] {
-    return this.#refusals.findings((id) => this.#options.endpoints.get(id));
+    const { endpoints, networks } = this.#options;
+    return this.#refusals.findings((id) => {
+      const endpoint = endpoints.get(id);
+      return endpoint && networks.local.joinedAs(endpoint.network)?.guard !== 'off' ? endpoint : undefined;
+    });
   }
 
   #refused(event: RefusedFrame): void {
@@ -194,7 +199,9 @@ export class PortGuard {
     const link = this.#options.links.onPort(port);
     if (link === undefined) return;
     const refusal = { reason, mac: macText(mac), ip, ...(why !== undefined && { why }) };
-    this.#refusals.note(link, refusal, this.#subnets(link.endpoint.network));
+    const { network } = link.endpoint;
+    const hasPolicy = optionOf(this.#options.networks.local.find(network) ?? {}, 'policy') !== 'off';
+    this.#refusals.note(link, refusal, this.#subnets(network), hasPolicy);
   }
 
   #subnets(network: string): string[] {

@@ -30,7 +30,6 @@ interface Entry {
 const KEPT_MS = 10 * 60_000;
 /** Limit for all containers; the oldest entry is removed first. */
 const ENTRIES_MAX = 1_024;
-const ALLOW_ALL = 'To allow this, create the network with the option guard=off.';
 
 export class Refusals {
   readonly #log: Pick<Log, 'warn' | 'info'>;
@@ -44,8 +43,8 @@ export class Refusals {
   }
 
   /** `subnets`: the subnets of the endpoint's network. */
-  note(link: OpenLink, refusal: Refusal, subnets: readonly string[]): void {
-    const finding = findingOf(link, refusal, subnets);
+  note(link: OpenLink, refusal: Refusal, subnets: readonly string[], hasPolicy = false): void {
+    const finding = findingOf(link, refusal, subnets, hasPolicy);
     const key = `${link.endpoint.id} ${refusal.reason}`;
     const before = this.#entries.get(key);
     const earlier = before === undefined || this.#isOver(before) ? undefined : before.finding.severity;
@@ -81,7 +80,12 @@ function findingOf(
   { endpoint, network }: OpenLink,
   { reason, mac, ip, why }: Refusal,
   subnets: readonly string[],
+  hasPolicy: boolean,
 ): Finding & { readonly cure: string } {
+  const update = (mode: string): string => `"overlayd networks update ${network.name} --opt guard=${mode}"`;
+  const allowAll = hasPolicy
+    ? "The network's policy needs the guard, so such a container needs another network."
+    : `To let all containers of the network send anything, run ${update('off')}.`;
   const finding = (what: string, fix: string, severity: Finding['severity'] = 'warn') => ({
     check: 'guard' as const,
     severity,
@@ -90,21 +94,26 @@ function findingOf(
   });
   switch (reason) {
     case 'guard-dhcp':
-      return finding('its DHCP server replies are refused', ALLOW_ALL);
+      return finding('its DHCP server replies are refused', allowAll);
     case 'guard-ra':
-      return finding('its IPv6 router advertisements are refused', ALLOW_ALL);
+      return finding('its IPv6 router advertisements are refused', allowAll);
     case 'guard-mac':
-      return finding(`frames from MAC ${mac}, which is not its own, are refused`, ALLOW_ALL);
+      return finding(`frames from MAC ${mac}, which is not its own, are refused`, allowAll);
     default:
   }
-  if (ip === undefined) return finding('frames that hide their address are refused', ALLOW_ALL);
+  if (ip === undefined) return finding('frames that hide their address are refused', allowAll);
   // This happens when a container on several networks replies on the wrong interface. Such frames could not
   // have worked anyway.
   if (!subnets.some((cidr) => cidrContains(cidr, ip)))
-    return finding(`packets from ${ip}, which is outside this network, are refused`, ALLOW_ALL, 'info');
+    return finding(`packets from ${ip}, which is outside this network, are refused`, allowAll, 'info');
   const what = `address ${ip}, which is not its own, is refused`;
-  if (why !== undefined) return finding(`${what}: ${why}`, ALLOW_ALL);
+  if (network.guard === 'strict')
+    return finding(
+      `${what}: the network has the option guard=strict`,
+      `To let its containers with CAP_NET_ADMIN take free addresses, run ${update('default')}.`,
+    );
+  if (why !== undefined) return finding(`${what}: ${why}`, allowAll);
   const fix =
     'A container with the capability NET_ADMIN may take a free address, once it announces it (arping -U).';
-  return finding(what, `${fix} ${ALLOW_ALL}`);
+  return finding(what, `${fix} ${allowAll}`);
 }
