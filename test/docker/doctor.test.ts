@@ -6,6 +6,8 @@ import tap from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import type { HostRange } from '../../agent/overlay/ipam/interface.ts';
 import type { Finding } from '../../agent/platform/base/finding.ts';
+import { dockerTerminal, reaches, reconnecting } from '../drills/docker-terminal.ts';
+import { Fix, runDrill } from '../drills/drill.ts';
 import { startCluster } from '../netns/cluster.ts';
 import { dockerTest } from './driver-hosts.ts';
 import { Engine } from './engine.ts';
@@ -39,14 +41,6 @@ dockerTest('each trap is found, with its fix; what docker-command prints is soun
   };
   t.strictSame(await doctor(), []);
 
-  // A common mistake leaves out "-d macvlan".
-  t.match(await anew('-o', 'parent=tap0'), [
-    {
-      check: 'docker-t1',
-      severity: 'error',
-      cure: /docker network create -d macvlan -o parent=tap0 .* ov$/,
-    },
-  ]);
   const macvlan = ['-d', 'macvlan', '-o', 'parent=tap0', ...SUBNET];
   const range = ['--ip-range', '10.42.1.0/24'];
   t.match(await anew(...macvlan, '-o', 'macvlan_mode=vepa'), [
@@ -60,9 +54,21 @@ dockerTest('each trap is found, with its fix; what docker-command prints is soun
     [{ check: 'docker-t6', severity: 'warn', what: /MTU 1300, which macvlan ignores/ }],
   );
 
-  // As overlayd prints it, with a container on it.
-  const [, ...words] = (await daemon.client('docker-command', 'overlay')).stdout.trim().split(/\s+/);
-  await engine.docker(...words);
+  // A common mistake leaves out "-d macvlan".
+  const at = dockerTerminal(engine);
+  const peer = testbed.hosts[1]!.addContainer({ ipv4: '10.42.2.2' });
+  const works = (): Promise<boolean> => reaches(engine, 'web', peer.ipv4);
+  await at.type('docker network create -o parent=tap0 overlay');
+  await engine.run('web', 'overlay');
+  await runDrill(t, {
+    check: 'docker-t1',
+    what: /"overlay" is a bridge/,
+    at,
+    works,
+    follow: (fix) => reconnecting(fix, at, 'overlay'),
+  });
+  const printed = (await daemon.client('docker-command', 'overlay')).stdout;
+  await at.type(`docker rm -f web; docker network rm overlay; ${printed}`);
   await engine.run('web', 'overlay');
   t.strictSame(
     (await doctor()).filter(({ severity }) => severity !== 'info'),
@@ -76,12 +82,18 @@ dockerTest('each trap is found, with its fix; what docker-command prints is soun
       ({ check, what }) => check === 'docker-t6' && what.startsWith('web on "overlay" still has MTU 1400'),
     ),
   );
-  host.ip('link', 'del', 'tap0');
-  await until('the TAP is recreated', 20_000, () => daemon.log().includes('restored the TAP of a network'));
-  const lost = async (): Promise<Finding[]> => (await doctor()).filter(({ check }) => check === 'interface');
-  t.match(await lost(), [{ severity: 'error', what: /macvlan .*: web$/, cure: 'docker restart web' }]);
-  await engine.docker('restart', '-t', '0', 'web');
-  t.strictSame(await lost(), [], 'the fix works');
+  await runDrill(t, {
+    check: 'interface',
+    what: /macvlan .*: web$/,
+    at,
+    mishap: async () => {
+      await at.type('ip link del tap0');
+      await until('the TAP is recreated', 20_000, () => daemon.log().includes('restored the TAP'));
+    },
+    works,
+    // The daemon remembers for some minutes that it had to recreate the TAP.
+    unrelated: ['tap'],
+  });
   await daemon.stop();
   host.ip('link', 'del', 'tap0');
   const verb = [process.execPath, MAIN, 'doctor', '--socket', daemon.socket, '-o', 'json'];
@@ -128,7 +140,7 @@ dockerTest('Docker hands out what is another host’s, also while no daemon runs
       check: 'docker-t8',
       severity: 'warn',
       what: /"ov": without --ip-range, Docker allocates the same addresses on every host/,
-      cure: 'docker network rm ov; sh -c "$(overlayd docker-command overlay)"',
+      cure: /^Reserve .* "overlayd docker-command overlay"/,
     },
   ]);
   await remove();
@@ -143,7 +155,7 @@ dockerTest('Docker hands out what is another host’s, also while no daemon runs
     )[0]!;
     return ranges.some(({ host: name, docker }) => name === 'h2' && docker.includes(theirs));
   });
-  const fix = `docker network rm ov; docker network create -d macvlan -o parent=tap0 -o macvlan_mode=vepa --subnet 10.42.0.0/16 --gateway 10.42.255.254 --ip-range ${mine} ov`;
+  const fix = `Recreate the network: docker network rm ov && docker network create -d macvlan -o parent=tap0 -o macvlan_mode=vepa --subnet 10.42.0.0/16 --gateway 10.42.255.254 --ip-range ${mine} ov`;
   t.strictSame(await found(...gateway), [{ ...unmarked[0], cure: fix }]);
   await remove();
   const [a, b, c] = theirs.split('.');
@@ -175,6 +187,6 @@ dockerTest('Docker hands out what is another host’s, also while no daemon runs
   t.strictSame(await found(...gateway, '--ip-range', theirs), [belongs]);
   await daemon.stop();
   t.strictSame(await doctor(), [belongs], 'from the files alone');
-  for (const command of fix.split('; ')) await engine.docker(...command.split(' ').slice(1));
+  await new Fix(fix, dockerTerminal(engine)).typeAll();
   t.strictSame(await doctor(), []);
 });

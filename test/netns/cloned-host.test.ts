@@ -80,7 +80,7 @@ netnsTest('a cloned host: the original keeps identity, addresses and traffic', [
   t.equal(new Set(ranges).size, ranges.length, `${ranges.join(', ')}: each once`);
   t.not(await fingerprint(clone), before.fingerprint, 'the clone has an identity of its own');
   t.ok(existsSync(join(stateOf(h3), 'copied-from-h2', 'identity')), 'nothing is deleted');
-  const findings = await clone.json<Finding[]>('doctor', '--docker-socket', '/nowhere');
+  const findings = await clone.json<Finding[]>('doctor', '--docker-socket', 'none');
   t.match(
     findings.find(({ check }) => check === 'clone'),
     { severity: 'info', what: /from "h2"/ },

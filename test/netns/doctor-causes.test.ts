@@ -23,7 +23,7 @@ async function foldedProblems(daemon: Daemon, ...texts: RegExp[]): Promise<Findi
   let last: Finding[] = [];
   await until('the findings are folded', WAIT_MS, async () => {
     if (!isFolded((last = await problemsOf(daemon)))) return false;
-    const found = await daemon.json<Finding[]>('doctor', '--docker-socket', '/nowhere');
+    const found = await daemon.json<Finding[]>('doctor', '--docker-socket', 'none');
     return isFolded((last = found.filter(({ severity }) => severity !== 'info')));
   }).catch((cause: unknown) => {
     throw new Error(`${daemon.host.name} reports ${JSON.stringify(last, undefined, 1)}`, { cause });

@@ -13,7 +13,7 @@ import { netnsTest } from './guard.ts';
 
 tap.setTimeout(600_000);
 
-const NO_DOCKER = ['--docker-socket', '/nowhere'];
+const NO_DOCKER = ['--docker-socket', 'none'];
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const KEY = randomBytes(32).toString('base64');
 

@@ -193,7 +193,7 @@ netnsTest('run --init prints a token on a terminal, and nowhere else', ['script'
   const broken = hb.startDaemon({ join: [] });
   await until('the daemon ends', WAIT_MS, () => !broken.process.running);
   t.match(broken.log(), /cluster\.json is damaged\n.*leave --forget.*\n.*OVL_CLUSTER_DAMAGED/);
-  const doctor = ['doctor', '--docker-socket', '/nowhere', '--socket', b.socket];
+  const doctor = ['doctor', '--docker-socket', 'none', '--socket', b.socket];
   const environment = ['env', `OVERLAYD_STATE_DIR=${stateOf(hb)}`, `OVERLAYD_ADVERTISE_ADDR=${hb.ipv4}`];
   const { stdout } = await hb.exec([...environment, process.execPath, MAIN, ...doctor], WAIT_MS);
   t.match(stdout, /membership: .*is damaged/);

@@ -82,7 +82,7 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
     host.ip('addr', 'show', 'dev', 'green0').includes('inet6 fe80:'),
   );
   const socket = join(systemd.directory, 'sock');
-  const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', '/nowhere'];
+  const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', 'none'];
   const { stdout } = await host.exec(doctor);
   t.same(
     [...stdout.matchAll(/systemd-networkd manages (\w+) through (\S+):/g)].map(([, tap, file]) => [

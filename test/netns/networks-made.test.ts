@@ -46,7 +46,7 @@ netnsTest('made on one host, known on all, over restarts and deaths', [], async 
   const named =
     /10\.77\.0\.0\/16 of network \\?"lan\\?" overlaps 10\.77\.0\.0\/24, which this host reaches through eth0/;
   t.match(onLan, { status: 0, stderr: named }, 'made as asked for, with a warning');
-  t.match((await b.client('doctor', '--docker-socket', '/nowhere')).stdout, named, 'as the doctor finds it');
+  t.match((await b.client('doctor', '--docker-socket', 'none')).stdout, named, 'as the doctor finds it');
   t.match(daemons[1]!.log(), named, 'and the log');
   t.equal((await b.client('networks', 'rm', 'lan')).status, 0);
 

@@ -20,7 +20,7 @@ tap.setTimeout(600_000);
 const WARNING = /any machine that reaches port 7946 can join and control the cluster/;
 
 async function doctor(daemon: Daemon): Promise<{ status: number | undefined; problems: Finding[] }> {
-  const { status, stdout } = await daemon.client('doctor', '--docker-socket', '/nowhere', '-o', 'json');
+  const { status, stdout } = await daemon.client('doctor', '--docker-socket', 'none', '-o', 'json');
   return {
     status,
     problems: (JSON.parse(stdout) as Finding[]).filter(({ severity }) => severity !== 'info'),

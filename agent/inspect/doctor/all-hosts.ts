@@ -27,6 +27,13 @@ const ONLY_HERE: Finding = {
   cure: 'To check them on another host, run "overlayd doctor" there.',
 };
 
+/** Whether a host or a container engine gave no answer, so that no findings do not mean no problems. */
+export function isIncomplete(findings: readonly Finding[]): boolean {
+  return findings.some(
+    ({ check, what }) => ['unchecked', 'docker', 'podman'].includes(check) && what !== ONLY_HERE.what,
+  );
+}
+
 /** `own` are the findings of this host. They come first. */
 export async function withOtherHosts(client: ApiClient, own: readonly Finding[]): Promise<HostFinding[]> {
   let self = hostname();

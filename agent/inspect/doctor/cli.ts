@@ -11,9 +11,9 @@ import type { CliContext } from '../../platform/cli/context.ts';
 import { colourer, printJson, printRows, printable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
 import { wrapped } from '../../platform/cli/wrap.ts';
+import { DEFAULT_DOCKER_SOCKET } from '../../platform/config/defaults.ts';
 import type { Group, GroupedFinding } from './all-hosts.ts';
 
-const DOCKER_SOCKET = '/var/run/docker.sock';
 const EFFECTS_SHOWN = 4;
 const INDENT = ' '.repeat('[error] '.length);
 
@@ -39,7 +39,7 @@ export function doctorCommand(context: CliContext): Command {
     )
     .option(
       '--docker-socket <PATH>',
-      `Docker's API socket (default: the configured socket, DOCKER_HOST, or ${DOCKER_SOCKET})`,
+      `Docker's API socket, or "none" (default: the configured socket, DOCKER_HOST, or ${DEFAULT_DOCKER_SOCKET})`,
     )
     .action(async (options: DoctorOptions) => {
       const { examine } = await import('./examine.ts');
@@ -53,21 +53,26 @@ export function doctorCommand(context: CliContext): Command {
           defaultDockerSocket: dockerHost(context.environment['DOCKER_HOST']),
         }),
       );
-      const { grouped, withOtherHosts } = await import('./all-hosts.ts');
+      const { grouped, isIncomplete, withOtherHosts } = await import('./all-hosts.ts');
       const all = options.all && (await withClient(options.socket, (client) => withOtherHosts(client, own)));
       const findings = all ?? own;
       if (options.output === 'json') printJson(context, findings);
-      else print(context, options, all ? grouped(all) : foldWorstFirst(own));
+      else print(context, options, all ? grouped(all) : foldWorstFirst(own), isIncomplete(findings));
       if (degraded(findings)) context.exitCode = EXIT.failed;
     });
 }
 
 function dockerHost(url: string | undefined): string {
-  return url?.startsWith('unix://') === true ? url.slice('unix://'.length) : DOCKER_SOCKET;
+  return url?.startsWith('unix://') === true ? url.slice('unix://'.length) : DEFAULT_DOCKER_SOCKET;
 }
 
 /** Most severe first, each cause with its effects. The fix is on a separate line, for copying. */
-function print(context: CliContext, options: DoctorOptions, groups: readonly Group[]): void {
+function print(
+  context: CliContext,
+  options: DoctorOptions,
+  groups: readonly Group[],
+  hasGaps: boolean,
+): void {
   if (options.output === 'wide') {
     const rows = groups.flatMap(({ cause, effects }) => [
       cause,
@@ -92,7 +97,7 @@ function print(context: CliContext, options: DoctorOptions, groups: readonly Gro
   const [errors, warnings] = [count('error'), count('warn')];
   context.err(
     errors + warnings === 0
-      ? 'overlayd: no problems found\n'
+      ? `overlayd: ${hasGaps ? 'not everything could be checked; see the notes' : 'no problems found'}\n`
       : `overlayd: ${counted(errors, 'error')}, ${counted(warnings, 'warning')}\n`,
   );
 }

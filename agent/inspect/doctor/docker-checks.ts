@@ -3,13 +3,15 @@
  * allocation.
  */
 import { canonicalCidr } from '../../../proto/prefix.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { quoted } from '../../platform/base/shell.ts';
-import { driverLine, macvlanLine } from '../../runtimes/docker/command-line.ts';
+import { optionOf } from '../../overlay/networks/options.ts';
 import { isDriver } from '../../runtimes/docker/driver/deps.ts';
 import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
+import { recreateMacvlan, recreateWithDriver } from './docker-recreate.ts';
+import type { KnownNetwork } from './docker-recreate.ts';
 import type { Finding } from '../../platform/base/finding.ts';
-import { setting } from '../../platform/base/setting.ts';
 import type { OwnNetwork } from './own-networks.ts';
 
 export interface OwnFacts {
@@ -17,13 +19,6 @@ export interface OwnFacts {
   /** All networks of the cluster, including those to which this host is not attached. */
   readonly known: readonly KnownNetwork[];
   readonly ports: readonly number[];
-  /** Endpoints on other hosts. */
-  readonly remote: readonly {
-    readonly network: string;
-    readonly mac: string;
-    readonly ips: readonly string[];
-    readonly owner: string;
-  }[];
 }
 
 const DOCKER_MTU = 'com.docker.network.driver.mtu';
@@ -34,25 +29,24 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
   return [
     ...checkSwarm(docker, own.ports),
     ...checkSkipped(docker),
-    ...docker.networks.flatMap(checkBridgeOptions),
-    ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known)),
+    ...docker.networks.flatMap((network) => checkBridgeOptions(network, own.known)),
+    ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known, docker.endpoints)),
     ...docker.networks.flatMap((network) => {
       const { parent } = network.options;
       if (parent === undefined) return [];
       const [tap = parent, vlan] = parent.split('.');
       const ours = byTap.get(tap);
-      if (network.driver === 'bridge') return [bridgeWithParent(network, parent, ours)];
-      if (network.driver !== 'macvlan' || ours === undefined) return [];
       const endpoints = docker.endpoints.filter((endpoint) => endpoint.network === network.name);
+      if (network.driver === 'bridge') return [bridgeWithParent(network, ours, endpoints)];
+      if (network.driver !== 'macvlan' || ours === undefined) return [];
       return [
-        ...checkMode(network),
+        ...checkMode(network, ours, endpoints),
         ...checkTap(network, ours),
         ...checkInterfaces(ours, endpoints),
         ...checkVlan(network, ours, vlan),
         ...checkMtuOf(network, ours, endpoints),
         ...checkAddresses(network, ours, endpoints),
         ...checkEgress(network, ours, endpoints, docker.endpoints),
-        ...checkTwins(ours, endpoints, own),
       ];
     }),
   ];
@@ -72,49 +66,58 @@ function checkSwarm({ swarmDataPort }: DockerFacts, ports: readonly number[]): F
       check: 'docker-t3',
       severity: 'error',
       what: `dockerd is in swarm mode and uses port ${shared.join(' and ')}, which overlayd uses too`,
-      cure: `Change ${setting('data-port')} and ${setting('gossip-port')} on all hosts, run "docker swarm leave", or recreate the swarm with Docker's --data-path-port.`,
+      cure: `Change ${setting('data-port')} and ${setting('gossip-port')} on all hosts, and restart overlayd.`,
     },
   ];
 }
 
-function bridgeWithParent(network: DockerNetwork, parent: string, ours: OwnNetwork | undefined): Finding {
-  const { name } = network;
-  const subnet = network.ipam[0]?.subnet ?? 'CIDR';
-  const line =
-    ours === undefined
-      ? `docker network rm ${quoted(name)}; ${macvlanLine({ name, tap: parent, subnet, hasEgress: true })}`
-      : recreateCommand(network, ours);
+function bridgeWithParent(
+  network: DockerNetwork,
+  ours: OwnNetwork | undefined,
+  endpoints: readonly DockerEndpoint[],
+): Finding {
+  const { name, options } = network;
   return {
     check: 'docker-t1',
     severity: 'error',
-    what: `Docker network "${name}" is a bridge. The bridge driver ignores parent=${parent}, so its containers are not on the overlay`,
-    cure: `Recreate it with "-d macvlan": ${line}`,
+    what: `Docker network "${name}" is a bridge. The bridge driver ignores parent=${options['parent']}, so its containers are not on the overlay`,
+    // With macvlan on another interface, the containers would be on that LAN.
+    cure:
+      ours === undefined
+        ? 'The parent is no TAP of overlayd. Recreate the network without it, or with the command that "overlayd docker-command NETWORK" prints.'
+        : recreateMacvlan(network, ours, endpoints),
   };
 }
 
-function checkMode({ name, options }: DockerNetwork): Finding[] {
-  const mode = options['macvlan_mode'] ?? DEFAULT_MODE;
-  const finding = (severity: Finding['severity'], what: string, fix: string): Finding[] => [
-    { check: 'docker-t4', severity, what: `Docker network "${name}": ${what}`, cure: fix },
-  ];
-  if (mode === 'passthru')
-    return finding(
-      'warn',
-      'mode passthru allows only one container',
-      'Recreate it with -o macvlan_mode=bridge or vepa.',
-    );
-  if (mode === 'private')
-    return finding(
-      'warn',
-      'in mode private, containers of one host cannot reach each other',
-      'Recreate it with -o macvlan_mode=bridge or vepa.',
-    );
-  if (mode !== DEFAULT_MODE) return [];
-  return finding(
-    'info',
+const MODE_FLAWS = new Map([
+  ['passthru', 'mode passthru allows only one container'],
+  ['private', 'in mode private, containers of one host cannot reach each other'],
+  [
+    DEFAULT_MODE,
     'in mode bridge, the kernel switches traffic between containers of this host, bypassing overlayd',
-    'To count and filter this traffic too, recreate it with -o macvlan_mode=vepa.',
+  ],
+]);
+
+function checkMode(
+  network: DockerNetwork,
+  ours: OwnNetwork,
+  endpoints: readonly DockerEndpoint[],
+): Finding[] {
+  const { name, options } = network;
+  const mode = options['macvlan_mode'] ?? DEFAULT_MODE;
+  const flaw = MODE_FLAWS.get(mode);
+  if (flaw === undefined) return [];
+  const what = `Docker network "${name}": ${flaw}`;
+  if (mode === DEFAULT_MODE) {
+    const cure = 'To count and filter this traffic too, recreate it with -o macvlan_mode=vepa.';
+    return [{ check: 'docker-t4', severity: 'info', what, cure }];
+  }
+  const cure = recreateMacvlan(
+    { ...network, options: { ...options, macvlan_mode: 'vepa' } },
+    ours,
+    endpoints,
   );
+  return [{ check: 'docker-t4', severity: 'warn', what, cure }];
 }
 
 function checkTap({ name }: DockerNetwork, { tap, mtu, persistent }: OwnNetwork): Finding[] {
@@ -150,7 +153,7 @@ function checkVlan(
       check: 'docker-t7',
       severity: 'warn',
       what: `Docker network "${name}" is on VLAN ${vlan} of ${tap}: the VLAN tag adds four bytes, so full-sized packets no longer fit`,
-      cure: `Use a separate network with a TAP of its own (${setting('networks')}), or set MTU ${mtu - 4} inside its containers.`,
+      cure: `Use a separate overlayd network instead of the VLAN, or set MTU ${mtu - 4} inside its containers.`,
     },
   ];
 }
@@ -204,7 +207,7 @@ function checkAddresses(
   ours: OwnNetwork,
   endpoints: readonly DockerEndpoint[],
 ): Finding[] {
-  const again = emptyAndRecreate(network, ours, endpoints);
+  const again = recreateMacvlan(network, ours, endpoints);
   return flawsOf(network, ours).map(({ what, cure = again, ...rest }) => ({
     ...rest,
     what: `Docker network "${network.name}": ${what}`,
@@ -234,61 +237,9 @@ function checkEgress(
         names === ''
           ? `${what}: containers that are also on another network may lose their default route`
           : `${what}: ${names}, also on another network, may have lost the default route`,
-      cure: emptyAndRecreate(network, ours, endpoints),
+      cure: recreateMacvlan(network, ours, endpoints),
     },
   ];
-}
-
-function emptyAndRecreate(
-  network: DockerNetwork,
-  ours: OwnNetwork,
-  endpoints: readonly DockerEndpoint[],
-): string {
-  const containers = endpoints.map(({ container }) => container).join(', ');
-  const first = containers === '' ? '' : `Remove its containers (${containers}), then: `;
-  return first + recreateCommand(network, ours);
-}
-
-/**
- * The command that recreates the network correctly. While this host has no range for Docker, only `overlayd
- * docker-command` can reserve one, because the doctor changes nothing.
- */
-function recreateCommand({ name, options, ipam }: DockerNetwork, ours: OwnNetwork): string {
-  const rm = `docker network rm ${quoted(name)}; `;
-  const { hasEgress } = ours;
-  const tap = options['parent'] ?? ours.tap;
-  const [first, second] = ours.subnets.filter(
-    ({ subnet }, i) => i === 0 || ipam.some((each) => each.subnet?.includes(':') === subnet.includes(':')),
-  );
-  if (first === undefined) return rm + macvlanLine({ name, tap, subnet: 'CIDR', hasEgress });
-  if (first.ipRange === undefined) return `${rm}sh -c "$(overlayd docker-command ${quoted(ours.name)})"`;
-  const mode = options['macvlan_mode'];
-  const words = [
-    ...(mode === undefined ? [] : ['-o', `macvlan_mode=${mode}`]),
-    ...ipam.flatMap(({ reserved }) =>
-      reserved.flatMap((each) => ['--aux-address', `${each.name}=${each.ip}`]),
-    ),
-  ];
-  return rm + macvlanLine({ ...first, second, words, name, tap, hasEgress });
-}
-
-/** Containers on this host whose address or MAC is also in use on another host. */
-function checkTwins(ours: OwnNetwork, endpoints: readonly DockerEndpoint[], { remote }: OwnFacts): Finding[] {
-  const there = remote.filter(({ network }) => network === ours.name);
-  return endpoints.flatMap(({ container, ips, mac }) =>
-    there
-      .filter((other) => other.mac === mac || other.ips.some((ip) => ips.includes(ip)))
-      .map((other): Finding => {
-        const sharedIp = other.ips.find((ip) => ips.includes(ip));
-        const shared = sharedIp === undefined ? `MAC ${mac}` : `address ${sharedIp}`;
-        return {
-          check: 'docker-t8',
-          severity: 'error',
-          what: `container ${container} has ${shared}, which ${other.mac} on ${other.owner} has too`,
-          cure: `Use a separate --ip-range on each host ("overlayd docker-command ${ours.name}" prints it), and recreate one of the two containers.`,
-        };
-      }),
-  );
 }
 
 // Finds options of Docker's bridge driver on overlayd networks, where they remain from a Compose file and
@@ -299,21 +250,23 @@ const PREFIX = 'com.docker.network.bridge.';
 const FALSE = /^(0|f|false)$/i;
 
 /** The fix for an option that restricts traffic on a bridge; undefined for other options. */
-function replacement(option: string, value: string): string | undefined {
+function replacement(option: string, value: string, ours: KnownNetwork): string | undefined {
   if (option === 'host_binding_ipv4' && !['0.0.0.0', '::'].includes(value))
     return "The network's ports are open on all addresses of the host. Publish them with -p ADDRESS:PORT:PORT, and remove the option.";
-  if (option === 'enable_icc' && FALSE.test(value))
-    return "The network's containers can reach each other. Recreate it in Docker with --opt policy=deny instead, and list the allowed traffic in overlayd.allow labels.";
-  if (option === 'enable_ip_masquerade' && FALSE.test(value))
+  if (option === 'enable_icc' && FALSE.test(value) && ours.policy !== 'deny')
+    return `The network's containers can reach each other. To let them accept only what their overlayd.allow labels list, on all hosts and at published ports too, run "overlayd networks update ${quoted(ours.name)} --policy deny".`;
+  if (option === 'enable_ip_masquerade' && FALSE.test(value) && optionOf(ours, 'masquerade'))
     return 'Recreate the Docker network with --opt masquerade=false instead.';
   return undefined;
 }
 
-function checkBridgeOptions({ name, driver, options }: DockerNetwork): Finding[] {
+function checkBridgeOptions(network: DockerNetwork, known: readonly KnownNetwork[]): Finding[] {
+  const { name, driver, options, overlay } = network;
   if (!isDriver(driver, 'overlayd')) return [];
+  const ours = known.find((each) => each.name === overlay) ?? { name: overlay };
   return Object.entries(options).flatMap(([key, value]): Finding | [] => {
     if (!key.startsWith(PREFIX)) return [];
-    const fix = replacement(key.slice(PREFIX.length), value);
+    const fix = replacement(key.slice(PREFIX.length), value, ours);
     return {
       check: 'docker-option',
       severity: fix === undefined ? 'info' : 'warn',
@@ -329,32 +282,30 @@ function checkBridgeOptions({ name, driver, options }: DockerNetwork): Finding[]
 // subnet permanently. Without --subnet it may be another network's. Containers still get correct addresses,
 // but `docker network inspect` is wrong and --ip is refused.
 
-interface KnownNetwork {
-  readonly name: string;
-  readonly subnet?: string | undefined;
-  readonly subnet6?: string | undefined;
-}
-
 /** Default name of the driver. */
 const OWN = 'overlayd';
 
-function checkShownSubnets(network: DockerNetwork, known: readonly KnownNetwork[]): Finding[] {
+function checkShownSubnets(
+  network: DockerNetwork,
+  known: readonly KnownNetwork[],
+  endpoints: readonly DockerEndpoint[],
+): Finding[] {
   const { name, driver, ipamDriver, ipam, overlay } = network;
   if (!isDriver(driver, OWN) || !isDriver(ipamDriver, OWN)) return [];
   const ours = known.find((each) => each.name === overlay);
-  const has = [ours?.subnet, ours?.subnet6].flatMap((subnet) => subnet ?? []);
+  if (ours === undefined) return [];
+  const has = [ours.subnet, ours.subnet6].flatMap((subnet) => subnet ?? []);
   const wrong = ipam.flatMap(({ subnet = '' }) => {
     const right = has.find((each) => each.includes(':') === subnet.includes(':'));
     return right === undefined || canonicalCidr(subnet) === right ? [] : [{ subnet, right }];
   });
   if (wrong.length === 0) return [];
-  const more = overlay === name ? [] : ['--opt', `name=${overlay}`];
   return [
     {
       check: 'docker-subnet',
       severity: 'warn',
       what: `Docker shows ${wrong.map(({ subnet }) => subnet).join(' and ')} for network "${name}", but its containers are in ${wrong.map(({ right }) => right).join(' and ')}; Docker refuses --ip`,
-      cure: `Remove its containers, then: docker network rm ${quoted(name)}; ${driverLine(driver, name, has, more)}`,
+      cure: recreateWithDriver(network, ours, endpoints),
     },
   ];
 }

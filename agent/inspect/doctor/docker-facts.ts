@@ -21,6 +21,7 @@ export interface DockerNetwork {
   readonly driver: string;
   readonly internal: boolean;
   readonly options: Readonly<Record<string, string>>;
+  readonly labels: Readonly<Record<string, string>>;
   /** Name of the network in the cluster, for networks of overlayd's driver. */
   readonly overlay: string;
   readonly ipamDriver: string;
@@ -84,6 +85,7 @@ function networkOf({ IPAM, ...network }: AnsweredNetwork): DockerNetwork {
     driver: network.Driver,
     internal: network.Internal,
     options: network.Options,
+    labels: network.Labels,
     overlay: network.Options['name'] ?? IPAM.Options['name'] ?? network.Name,
     ipamDriver: IPAM.Driver || 'default',
     ipam: IPAM.Config.map(({ Subnet, Gateway, IPRange, AuxiliaryAddresses }) => ({

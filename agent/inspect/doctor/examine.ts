@@ -9,16 +9,15 @@ import type { ApiClient } from '../../platform/api/client.ts';
 import { chooseConfigFile } from '../../platform/config/default-file.ts';
 import type { Environment } from '../../platform/config/environment.ts';
 import { loadConfig } from '../../platform/config/load.ts';
-import { DEFAULT_DOCKER_PLUGIN } from '../../platform/config/defaults.ts';
+import { DEFAULT_DOCKER_PLUGIN, DEFAULT_DOCKER_SOCKET } from '../../platform/config/defaults.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { setting, useSettingSources } from '../../platform/base/setting.ts';
+import { useSettingSources } from '../../platform/base/setting.ts';
 import { checkClusterFile } from '../../cluster/enrolment/findings.ts';
 import { startsClosed } from '../../cluster/enrolment/start.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
-import type { FdbEntry } from '../../overlay/networks/schemas.ts';
 import type { Status } from '../status/schemas.ts';
 import { explainAbsence } from './absent-daemon.ts';
 import type { AbsenceOptions } from './absent-daemon.ts';
@@ -50,13 +49,13 @@ export interface ExamineOptions extends Pick<AbsenceOptions, 'unitConfig' | 'has
   readonly environment: Environment;
   /** Used when no daemon answers. Undefined: that of the systemd unit, if it exists. */
   readonly configFile: string | undefined;
-  /** From the command line; undefined: the configured one, or Docker's default. */
+  /** From the command line; undefined: the configured one, or Docker's default. "none" skips Docker. */
   readonly dockerSocket: string | undefined;
   /** Docker's default socket. */
   readonly defaultDockerSocket: string;
 }
 
-const NO_FACTS: OwnFacts = { networks: [], known: [], ports: [], remote: [] };
+const NO_FACTS: OwnFacts = { networks: [], known: [], ports: [] };
 
 interface Examined {
   readonly findings: Finding[];
@@ -68,19 +67,29 @@ export async function examine(options: ExamineOptions): Promise<Finding[]> {
   const configFile = chooseConfigFile(options.configFile, options.environment, options.unitConfig).path;
   useSettingSources({ flags: [], environment: options.environment, file: configFile });
   const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
-  const docker = dockerSocketOf(options, configFile);
+  if (options.dockerSocket === 'none') return withCauses(sorted(findings));
+  const configured = options.environment['OVERLAYD_DOCKER_SOCKET'] || valueIn(configFile, 'docker-socket');
+  const usesDocker = options.dockerSocket !== undefined || configured !== 'none';
+  const named = options.dockerSocket ?? (usesDocker ? configured : undefined);
+  const socket = named ?? options.defaultDockerSocket;
   const plugin = options.environment['OVERLAYD_DOCKER_PLUGIN'] || valueIn(configFile, 'docker-plugin');
-  if (docker !== undefined) {
-    const hasDriver = plugin === undefined || plugin === DEFAULT_DOCKER_PLUGIN;
-    findings.push(...(await checkDockerAt(docker, own)));
-    // Also while dockerd is down, unless the socket is not that of the system's Docker.
-    if (existsSync(docker.path) || docker.path === options.defaultDockerSocket)
-      findings.push(...(await checkUnits({ hasDriver, isDaemonUp })));
+  // A daemon reports this itself. DOCKER_HOST is no setting of the daemon.
+  const isDaemonsSocket = socket === configured || socket === DEFAULT_DOCKER_SOCKET;
+  if (usesDocker && isDaemonsSocket && !isDaemonUp) {
+    const { checkAvailability } = await import('../../runtimes/docker/availability.ts');
+    findings.push(...(await checkAvailability(socket)));
   }
+  // Also while dockerd is down, unless the socket is not that of the system's Docker.
+  if (usesDocker && (existsSync(socket) || socket === options.defaultDockerSocket)) {
+    const hasDriver = plugin === undefined || plugin === DEFAULT_DOCKER_PLUGIN;
+    findings.push(...(await checkUnits({ hasDriver, isDaemonUp })));
+  }
+  const isSilent = options.dockerSocket === undefined && findings.some(({ check }) => check === 'docker');
+  if (isSilent) return withCauses(sorted(findings));
+  if (usesDocker) findings.push(...(await checkDockerAt(socket, named !== undefined, own, options.client)));
   // Independent of the configuration, even of docker-socket "none", which only applies to the daemon.
   const { checkStarts } = await import('./start-checks.ts');
   const driverName = basename(plugin ?? DEFAULT_DOCKER_PLUGIN, '.sock');
-  const socket = docker?.path ?? options.defaultDockerSocket;
   findings.push(...(await checkStarts(socket, { driverName, isDaemonUp })));
   return withCauses(sorted(findings));
 }
@@ -144,29 +153,12 @@ export async function startProblems(
   return (await withoutDaemon(environment, configFile)).findings.filter(preventsStart);
 }
 
-interface DockerSocket {
-  readonly path: string;
-  /** Set in the daemon's configuration, so it is an error if nothing answers there. */
-  readonly isConfigured: boolean;
-}
-
-/** Undefined: the daemon is configured not to use Docker. */
-function dockerSocketOf(
-  { dockerSocket, environment, defaultDockerSocket }: ExamineOptions,
-  configFile: string | undefined,
-): DockerSocket | undefined {
-  if (dockerSocket !== undefined) return { path: dockerSocket, isConfigured: false };
-  const configured = environment['OVERLAYD_DOCKER_SOCKET'] || valueIn(configFile, 'docker-socket');
-  if (configured === undefined) return { path: defaultDockerSocket, isConfigured: false };
-  return configured === 'none' ? undefined : { path: configured, isConfigured: true };
-}
-
 function readiness({ ready, notReady = 'alone' }: Status): Finding[] {
   return ready ? [] : [notReadyFinding(notReady)];
 }
 
 async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {
-  const [networks, fdb] = await Promise.all([client.ask(networksApi.list), client.ask(networksApi.fdb)]);
+  const networks = await client.ask(networksApi.list);
   const own: OwnNetwork[] = [];
   for (const { name, tap, peers, subnet } of networks) {
     if (tap === undefined) continue;
@@ -181,14 +173,7 @@ async function factsOf(client: ApiClient, status: Status): Promise<OwnFacts> {
     networks: own,
     known: networks,
     ports: [status.dataPort, status.gossipPort],
-    remote: remoteOf(fdb),
   };
-}
-
-function remoteOf(fdb: readonly FdbEntry[]): OwnFacts['remote'] {
-  return fdb.flatMap(({ network, mac, ips, owner, local }) =>
-    local || owner === undefined ? [] : [{ network, mac, ips, owner }],
-  );
 }
 
 /** Checks what the daemon would find at its start. */
@@ -239,20 +224,29 @@ async function withoutDaemon(
       : [{ network, tap, mtu, encrypted: config.networks[i]?.encrypted === true }];
   });
   findings.push(...checkMtu({ dataPathAddr: config.dataPathAddr, underlayMtu: config.underlayMtu, taps }));
-  return { findings, own: { networks, known: [], ports: [config.dataPort, config.gossipPort], remote: [] } };
+  return { findings, own: { networks, known: [], ports: [config.dataPort, config.gossipPort] } };
 }
 
-async function checkDockerAt(docker: DockerSocket, own: OwnFacts): Promise<Finding[]> {
-  const { path: socket, isConfigured } = docker;
+/** `isNamed`: the user or the configuration has named the socket, so Docker is expected there. */
+async function checkDockerAt(
+  socket: string,
+  isNamed: boolean,
+  own: OwnFacts,
+  client: ApiClient,
+): Promise<Finding[]> {
   // Loaded on demand: the Docker client takes longer to load than the rest of the doctor.
   const { readDocker } = await import('./docker-facts.ts');
   try {
-    return checkDocker(await readDocker(socket), own);
+    const docker = await readDocker(socket);
+    const known = [];
+    for (const { name } of own.known)
+      if (docker.networks.some(({ overlay }) => overlay === name))
+        known.push(withoutDefaultGateways(await client.ask(networksApi.show, { parameters: { name } })));
+    return checkDocker(docker, { ...own, known });
   } catch (error) {
     const { message, cause } = error as Error;
     const { code } = (cause ?? error) as NodeJS.ErrnoException;
-    // Docker is not installed, or not running.
-    if (code === 'ENOENT' || code === 'ECONNREFUSED') return isConfigured ? [nobodyAt(socket)] : [];
+    if (!isNamed && (code === 'ENOENT' || code === 'ECONNREFUSED')) return [];
     const denied = code === 'EACCES' || code === 'EPERM';
     return [
       {
@@ -261,17 +255,8 @@ async function checkDockerAt(docker: DockerSocket, own: OwnFacts): Promise<Findi
         what: `Docker was not examined: ${denied ? `no permission to open ${socket}` : message}`,
         cure: denied
           ? 'Run the doctor as root, or as a member of the group docker.'
-          : 'Name its socket with "overlayd doctor --docker-socket PATH".',
+          : 'Try again when Docker responds. For another socket, run "overlayd doctor --docker-socket PATH".',
       },
     ];
   }
-}
-
-function nobodyAt(socket: string): Finding {
-  return {
-    check: 'docker',
-    severity: 'warn',
-    what: `nothing responds on ${socket}, which the daemon is configured to use for Docker`,
-    cure: `Start Docker, or correct ${setting('docker-socket')}; set it to "none" on hosts without Docker.`,
-  };
 }

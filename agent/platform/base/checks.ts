@@ -36,8 +36,8 @@ export const CHECKS = {
     'Raise `FileDescriptorStoreMax` in the unit, or allow the access that SELinux has denied to systemd. Then restart overlayd.',
   ],
   docker: [
-    "The doctor cannot reach Docker's API.",
-    'Start Docker, run the doctor as root, or correct `--docker-socket`.',
+    'Docker is installed but not running, or does not respond. As a note: Docker has never run here, or the doctor could not examine it.',
+    'Start Docker, or run the doctor as root. If overlayd is not to use Docker, set `docker-socket: none`.',
   ],
   'docker-networks': [
     'overlayd could not create or remove a network in Docker, or Docker has an unrelated network with the same name.',
@@ -136,7 +136,7 @@ export const CHECKS = {
     'Run the command that the finding prints, usually `docker restart NAME`; see [restarts](../reference/docker.md#restarts-and-capabilities).',
   ],
   'interface-changed': [
-    "A container's interface is down or has lost its address. overlayd does not undo changes inside a container.",
+    "A container's interface is down, or has lost its address or MAC. overlayd does not undo changes inside a container.",
     'Undo the change in the container, or restart the container; see [repairs](repairs.md).',
   ],
   'interface-repair': [

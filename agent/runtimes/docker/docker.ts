@@ -19,6 +19,7 @@ import { EventStream } from '../engine-api/events.ts';
 import type { DockerNetwork } from '../engine-api/schemas.ts';
 import { stoppedOn } from '../engine-api/stopped.ts';
 import type { StoppedSource } from '../engine-api/stopped.ts';
+import { checkAvailability } from './availability.ts';
 import type { DriverDeps } from './driver/deps.ts';
 import { DockerEndpoints } from './driver/docker-endpoints.ts';
 import { DockerNetworks } from './driver/docker-networks.ts';
@@ -69,7 +70,7 @@ export interface DockerSide {
   readonly stopped: StoppedSource;
   /** Running containers that have lost their interface. */
   lostInterfaces(): LostInterface[];
-  findings(): Finding[];
+  findings(): Promise<Finding[]>;
   limits(): Finding[];
   close(): Promise<void>;
 }
@@ -116,7 +117,10 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     routes: [route(mirrorApi.cleanUp, () => driver?.mirror?.cleanUp() ?? { removed: [], inUse: [] })],
     stopped: stoppedSource(runtime, driver?.mirror),
     lostInterfaces: () => driver?.lost.list() ?? [],
-    findings: () => [watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
+    findings: async () => [
+      ...(api === undefined ? [] : await checkAvailability(api.socket, store.networks.size > 0)),
+      ...[watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
+    ],
     limits: () => watcher?.limits() ?? [],
     async close() {
       unwatchAll(...subscriptions)();

@@ -42,6 +42,8 @@ import type {
 const OLDEST = '1.24';
 const NEWEST = '1.51';
 const ANSWER_MS = 10_000;
+/** Shorter than the time that "overlayd doctor --all" gives a host. */
+const PROBE_MS = 5_000;
 /** Enough to start a container with many mounts on a host that starts many containers. */
 const CHANGE_MS = 60_000;
 /** 1,000 containers on a network are 300 kB. */
@@ -269,6 +271,21 @@ export class DockerApi {
       },
     );
   }
+}
+
+/**
+ * Why the engine gives no response now; undefined if it gives any. An open event stream proves nothing,
+ * because a hung engine keeps its connections.
+ */
+export async function silenceOf(socket: string): Promise<NodeJS.ErrnoException | undefined> {
+  const api = new DockerApi(socket, PROBE_MS);
+  return api
+    .version()
+    .then(
+      () => undefined,
+      (error: Error) => (isAbsent(error) ? (error.cause as Error) : undefined),
+    )
+    .finally(() => api.close());
 }
 
 /** True if Docker is not running, or stopped while answering. */

@@ -23,7 +23,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import { checkSocketPath } from '../../platform/io/unix-socket.ts';
 import type { Attachments } from '../attachments/interface.ts';
 import type { Attachment } from '../attachments/schemas.ts';
-import { DockerApi } from '../engine-api/api.ts';
+import { DockerApi, silenceOf } from '../engine-api/api.ts';
 import { EventStream } from '../engine-api/events.ts';
 import type { DockerEvent } from '../engine-api/schemas.ts';
 import { stoppedOn } from '../engine-api/stopped.ts';
@@ -115,10 +115,11 @@ export class HealthWatcher implements Feature {
     );
   }
 
-  findings(): Finding[] {
+  async findings(): Promise<Finding[]> {
     const containers = new Set(this.#watched().map(({ container }) => container));
     const labels = limited([...containers].flatMap((container) => this.#labelFindings.get(container) ?? []));
-    if (this.#api === undefined || this.#isConnected || containers.size === 0) return labels;
+    if (this.#api === undefined || containers.size === 0) return labels;
+    if (this.#isConnected && (await silenceOf(this.#api.socket)) === undefined) return labels;
     return [
       ...labels,
       {

@@ -14,7 +14,6 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { addressOf, firstAddress } from '../../../../proto/prefix.ts';
-import { driverLine } from '../command-line.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
@@ -204,7 +203,7 @@ export class Resolver {
 
   /** Docker got a subnet before the network's name was known, and shows that one permanently. */
   #reportWrongSubnets({ plan4, plan6 }: NetworkRecord, definition: NetworkDefinition): void {
-    const { driverName, log } = this.#deps;
+    const { log } = this.#deps;
     const { name, subnet, subnet6 } = definition;
     const isWrong = (plan: AddressPlan | undefined, right: string | undefined): boolean =>
       plan?.isOurs === true && !plan.isGiven && right !== undefined && plan.cidr !== right;
@@ -213,7 +212,7 @@ export class Resolver {
     log.warn(
       { network: name },
       `"docker network inspect" does not show the subnet of this network, which is ${subnets.join(' and ')}, and Docker refuses --ip. ` +
-        `Its containers have correct addresses. To fix this, remove the Docker network and recreate it with: ${driverLine(driverName, name, subnets)}`,
+        'Its containers have correct addresses. "overlayd doctor" prints the fix.',
     );
   }
 

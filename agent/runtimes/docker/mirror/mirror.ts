@@ -224,7 +224,7 @@ function nameTaken({ Name, Driver }: DockerNetwork): Finding {
     check: 'docker-networks',
     severity: 'warn',
     what: `Docker on this host has its own network "${Name}" (driver ${Driver}), so containers on it are not in the cluster's network of that name`,
-    cure: `Run "docker network rm ${Name}"; overlayd then creates the cluster's network in Docker.`,
+    cure: `Disconnect its containers, if it has any, and run "docker network rm ${Name}". overlayd then creates the cluster's network in Docker.`,
   };
 }
 

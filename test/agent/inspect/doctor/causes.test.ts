@@ -119,7 +119,7 @@ void tap.test('the doctor prints and counts a cause once, and JSON keeps every f
   );
   daemon.view.doctor = () => Promise.resolve([named('b is down', { id: 'b' }), ...effects]);
   const doctor = (...flags: string[]) =>
-    inProcess(['doctor', '--socket', daemon.socket, '--docker-socket', '/nowhere', ...flags]);
+    inProcess(['doctor', '--socket', daemon.socket, '--docker-socket', 'none', ...flags]);
   const { status, stdout, stderr } = await doctor();
   const lines = [
     '[warn]  peer: b is down',
@@ -208,7 +208,7 @@ void tap.test('on a new host, all commands lead to init or join', async (t) => {
       status: 3,
       stderr: /no cluster yet\. Run "overlayd init".*\n {2}\(OVL_DAEMON_UNREACHABLE\)/,
     });
-  const { status, stdout } = await run('doctor --docker-socket /nowhere -o json');
+  const { status, stdout } = await run('doctor --docker-socket none -o json');
   const findings = JSON.parse(stdout) as Finding[];
   t.equal(status, 1);
   t.match(

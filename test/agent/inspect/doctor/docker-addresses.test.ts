@@ -56,6 +56,7 @@ function checkNetwork(
     driver: 'macvlan',
     internal: false,
     options,
+    labels: {},
     overlay: 'ov',
     ipamDriver: 'default',
     ipam: [],
@@ -69,7 +70,7 @@ function checkNetwork(
   }));
   return checkDocker(
     { swarmDataPort: undefined, networks: [{ ...base, ...network }], endpoints },
-    { networks: [own], known: [], ports: [], remote: [] },
+    { networks: [own], known: [], ports: [] },
   );
 }
 
@@ -96,13 +97,19 @@ void tap.test(
     const what = 'Docker network "ov": without --ip-range, Docker allocates the same addresses on every host';
     const finding = { check: 'docker-t8', severity: 'warn', what } as const;
     const docker = { ipRange: undefined };
-    t.strictSame(check({ docker }), [{ ...finding, cure: `docker network rm ov; ${MARKED}` }]);
+    t.strictSame(check({ docker }), [
+      { ...finding, cure: `Recreate the network: docker network rm ov && ${MARKED}` },
+    ]);
     t.strictSame(check({ docker, containers: ['web', 'db'] }), [
-      { ...finding, cure: `Remove its containers (web, db), then: docker network rm ov; ${MARKED}` },
+      {
+        ...finding,
+        cure: `Disconnect its containers (web, db), and connect them again after this command: docker network rm ov && ${MARKED}`,
+      },
     ]);
     const unmarked = [{ ...HERE, docker: [] }, THERE];
     const none = { ...HERE, cidrs: [], docker: [] };
-    const fix = 'docker network rm ov; sh -c "$(overlayd docker-command overlay)"';
+    const fix =
+      'Reserve addresses for Docker on this host with "overlayd docker-command overlay". The doctor then prints the command that recreates the network.';
     t.strictSame(
       check({ docker, ranges: unmarked }),
       [{ ...finding, cure: fix }],
@@ -135,7 +142,7 @@ void tap.test('a range of another host: an error that names it', async (t) => {
     check: 'docker-t8',
     severity: 'error',
     what: `Docker network "ov": ${what}`,
-    cure: `docker network rm ov; ${MARKED}`,
+    cure: `Recreate the network: docker network rm ov && ${MARKED}`,
   });
   const part = 'the range of this host is 10.42.127.0/24';
   t.strictSame(check({ docker: { ipRange: '10.42.255.0/25' } }), [
@@ -177,7 +184,7 @@ void tap.test('a range of this host that overlayd does not know of, and one that
       check: 'docker-t8',
       severity: 'warn',
       what: /it allocates from 10\.42\.5\.0\/24, but overlayd does not know about it.*the range of this host is 10\.42\.127\.0\/24/,
-      cure: `docker network rm ov; ${MARKED}`,
+      cure: `Recreate the network: docker network rm ov && ${MARKED}`,
     },
   ]);
   const unmarked = { ...HERE, docker: [] };
@@ -196,7 +203,7 @@ void tap.test('another subnet', async (t) => {
       check: 'docker-t8',
       severity: 'warn',
       what: 'Docker network "ov": its subnet is 10.43.0.0/16, but that of network "overlay" is 10.42.0.0/16',
-      cure: `docker network rm ov; ${MARKED}`,
+      cure: `Recreate the network: docker network rm ov && ${MARKED}`,
     },
   ]);
   t.strictSame(check({ docker: { subnet: undefined } }), []);
@@ -234,7 +241,7 @@ void tap.test('an address that is kept free here and handed out by Docker elsewh
     check({ docker: { ipRange: undefined, reserved: [{ name: "it's", ip: '10.42.127.7' }] } }),
     [
       {
-        cure: `docker network rm ov; ${CREATE} --aux-address 'it'\\''s=10.42.127.7' --subnet 10.42.0.0/16 --gateway 10.42.0.1 --ip-range 10.42.127.0/24 ov`,
+        cure: `Recreate the network: docker network rm ov && ${CREATE} --aux-address 'it'\\''s=10.42.127.7' --subnet 10.42.0.0/16 --gateway 10.42.0.1 --ip-range 10.42.127.0/24 ov`,
       },
     ],
     'kept in the words that make it anew, whatever its name',
@@ -263,8 +270,12 @@ void tap.test('two families, each with its own', async (t) => {
     {
       severity: 'error',
       what: /allocates from fd42::8000:0:0:0\/72, which belongs to b$/,
-      cure: /--ipv6 --subnet 10\.42.* --subnet fd42::\/64 --gateway fd42::1 ov$/,
+      cure: /^Reserve addresses for Docker/,
     },
+  ]);
+  const reserved = [subnets[0]!, { ...subnets[1]!, ipRange: 'fd42::/72' }];
+  t.match(checkNetwork({ ipam: [DOCKER, second] }, reserved), [
+    { cure: /--ipv6 --subnet 10\.42.* --subnet fd42::\/64 --gateway fd42::1 --ip-range fd42::\/72 ov$/ },
   ]);
   t.match(ownSubnets({ subnet: 'fd42::/64', gateway: 'fd42::1', ipRange: 'fd42::/80' }, []), [
     { gateway: 'fd42::1', ipRange: 'fd42::/80', isGiven: true },

@@ -22,7 +22,7 @@ const OVERLAY: OwnNetwork = {
   persistent: true,
   peers: 2,
 };
-const OWN: OwnFacts = { networks: [OVERLAY], known: [], ports: [4789, 7946], remote: [] };
+const OWN: OwnFacts = { networks: [OVERLAY], known: [], ports: [4789, 7946] };
 
 /** No gateway leads out of it. */
 const CLOSED: OwnFacts = {
@@ -35,6 +35,7 @@ const SOUND: DockerNetwork = {
   driver: 'macvlan',
   internal: false,
   options: { parent: 'tap0', macvlan_mode: 'vepa' },
+  labels: {},
   overlay: 'ov',
   ipamDriver: 'default',
   ipam: [{ subnet: '10.42.0.0/16', gateway: '10.42.0.1', ipRange: '10.42.1.0/24', reserved: [] }],
@@ -145,7 +146,7 @@ const CASES: [
     'docker-t6',
     'info',
     /"ov" was created without --internal, .*containers that are also on another network may lose their default route/,
-    /^Remove its containers \(web\), then: docker network rm ov; docker network create .* --internal /,
+    /^Disconnect its containers \(web\), .*: docker network rm ov && docker network create .* --internal /,
   ],
   [
     'Docker makes up a gateway, and a container has another way out',
@@ -158,12 +159,12 @@ const CASES: [
   ],
   [
     'Docker shows the subnet of another network',
-    docker({ name: 'green', overlay: 'green', driver: 'overlayd', ipamDriver: 'overlayd' }),
+    docker({ name: 'green', overlay: 'green', driver: 'overlayd', ipamDriver: 'overlayd', options: {} }),
     { ...OWN, known: [{ name: 'green', subnet: '10.79.80.0/20' }] },
     'docker-subnet',
     'warn',
     /Docker shows 10\.42\.0\.0\/16 for network "green", but its containers are in 10\.79\.80\.0\/20/,
-    /docker network rm green; docker network create -d overlayd --ipam-driver overlayd --subnet 10\.79\.80\.0\/20 green$/,
+    /docker network rm green && docker network create -d overlayd --ipam-driver overlayd --subnet 10\.79\.80\.0\/20 green$/,
   ],
   [
     'a VLAN of the TAP',
@@ -173,18 +174,6 @@ const CASES: [
     'warn',
     /VLAN 10 of tap0/,
     /1446/,
-  ],
-  [
-    'an address that another host has too',
-    docker({}),
-    {
-      ...OWN,
-      remote: [{ network: 'overlay', mac: '02:00:00:00:00:07', ips: ['10.42.1.2'], owner: 'host-b' }],
-    },
-    'docker-t8',
-    'error',
-    /container web has address 10\.42\.1\.2, which 02:00:00:00:00:07 on host-b has too/,
-    /--ip-range/,
   ],
 ];
 for (const [name, facts, own, check, severity, what, fix] of CASES) {
@@ -214,6 +203,26 @@ void tap.test('options of the bridge driver on an overlayd network', async (t) =
     what: /host_binding_ipv4=127\.0\.0\.1 has no effect on network "ov"/,
   });
   t.strictSame(checkDocker(docker({ driver: 'bridge', options: all }), OWN), []);
+});
+
+void tap.test('a recreated network is not more open than the old one', async (t) => {
+  const kept = { internal: true, labels: { team: 'a b' } };
+  t.match(checkDocker(docker({ ...kept, ...options({ macvlan_mode: 'passthru', x: 'y' }) }), OWN), [
+    { cure: /-o macvlan_mode=vepa -o x=y --label 'team=a b' --internal / },
+  ]);
+  const stale = { policy: 'labels', mesh: '', 'host-gateway': 'false' };
+  const labels = { 'overlayd.policy': 'deny', 'overlayd.guard': 'strict' };
+  const known = [{ name: 'ov', subnet: '10.79.0.0/20', encrypted: true, internal: true, labels }];
+  t.match(
+    checkDocker(docker({ driver: 'overlayd', ipamDriver: 'overlayd', options: stale }), { ...OWN, known }),
+    [
+      {
+        cure: /overlayd -o host-gateway=false -o encrypted=true -o guard=strict -o policy=deny --internal --subnet 10.79/,
+      },
+    ],
+  );
+  const [lan] = checkDocker(docker({ driver: 'bridge', options: { parent: 'eth0' } }), OWN);
+  t.notMatch(lan!.cure, 'macvlan', 'no fix moves containers onto a LAN');
 });
 
 void tap.test('containers that were not examined are mentioned', async (t) => {

@@ -52,6 +52,7 @@ void tap.test('networks, containers and the swarm, as far as the checks want the
         driver: 'macvlan',
         internal: false,
         options: { parent: 'tap0' },
+        labels: {},
         overlay: 'ov',
         ipamDriver: 'ours',
         ipam: [

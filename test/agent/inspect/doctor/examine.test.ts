@@ -11,6 +11,7 @@ import { examine } from '../../../../agent/inspect/doctor/examine.ts';
 import type { ExamineOptions } from '../../../../agent/inspect/doctor/examine.ts';
 import type { Finding } from '../../../../agent/platform/base/finding.ts';
 import { startFakeDaemon } from '../../platform/api/fake-view.ts';
+import { inProcess } from '../../platform/cli/overlayd.ts';
 import { FakeDocker } from '../../runtimes/docker/fake-docker.ts';
 
 async function findings(
@@ -76,6 +77,20 @@ void tap.test('Docker where the daemon is to ask it', async (t) => {
   t.match(of(await findings(t, {}, { environment }), 'docker'), said);
   t.equal(of(await findings(t, {}), 'docker'), undefined, 'a host without Docker is as good as any');
   t.equal(of(await findings(t, { 'docker-socket': 'none' }), 'docker'), undefined);
+});
+
+void tap.test('a Docker that could not be examined gives no all-clear', async (t) => {
+  const daemon = await startFakeDaemon();
+  t.teardown(() => daemon.close());
+  daemon.view.doctor = () => Promise.resolve([]);
+  const doctor = (socket: string) =>
+    inProcess(['doctor', '--socket', daemon.socket, '--docker-socket', socket]);
+  t.match(await doctor('/nowhere'), {
+    status: 0,
+    stdout: /Docker was not examined/,
+    stderr: /not everything could be checked/,
+  });
+  t.match(await doctor('none'), { status: 0, stderr: /no problems found/ });
 });
 
 void tap.test('containers that Docker could not start without the daemon', async (t) => {

@@ -110,9 +110,9 @@ void tap.test('tables are as they are written down', async (t) => {
     'config',
     'config check /nowhere/overlayd.yaml',
     'config check test/agent/platform/cli/golden/wrong.yaml',
-    'doctor --docker-socket /nowhere',
-    'doctor --docker-socket /nowhere --config /nowhere/overlayd.yaml',
-    'doctor -o wide --docker-socket /nowhere',
+    'doctor --docker-socket none',
+    'doctor --docker-socket none --config /nowhere/overlayd.yaml',
+    'doctor -o wide --docker-socket none',
   ];
   let transcript = '';
   for (const line of lines) {

@@ -72,7 +72,7 @@ void tap.test('the help of every command fits, with its examples and without los
 
 void tap.test('messages fit, and keep their words and commands whole', async (t) => {
   for (const line of [
-    'doctor --docker-socket /nowhere',
+    'doctor --docker-socket none',
     'explain web db',
     'networks inspect blue elsewhere overlay',
     'identities show host-b host-c',
@@ -92,7 +92,7 @@ void tap.test('messages fit, and keep their words and commands whole', async (t)
     );
     t.strictSame(wordsOf(narrow), wordsOf(whole), line);
   }
-  t.match(await shown('doctor --docker-socket /nowhere', WIDTH), /^\[error\] peer: .*\n {8}\w/m);
+  t.match(await shown('doctor --docker-socket none', WIDTH), /^\[error\] peer: .*\n {8}\w/m);
 });
 
 void tap.test('summaries and tables fit', async (t) => {
@@ -115,8 +115,8 @@ void tap.test('flows have short ages, and a denied name is never cut', async (t)
 void tap.test('data is the same in a terminal and in a pipe', async (t) => {
   for (const line of [
     'status -o json',
-    'doctor -o json --docker-socket /nowhere',
-    'doctor -o wide --docker-socket /nowhere',
+    'doctor -o json --docker-socket none',
+    'doctor -o wide --docker-socket none',
     'ping host-b -c 1 -o json',
     'services -o wide',
     'identities -o lines',

@@ -63,15 +63,15 @@ void tap.test('a policy label is reported, unless an option replaces it', async 
   attach('api');
   Object.assign(list[0]!, { network: 'blue', allow: 'web' });
   await becomes('api running');
-  const found = (): string[] =>
-    watcher
-      .findings()
-      .flatMap(({ check, severity, cure }) => (check === 'labels' ? `${severity} ${cure}` : []));
-  t.strictSame(found(), [
+  const found = async (): Promise<string[]> =>
+    (await watcher.findings()).flatMap(({ check, severity, cure }) =>
+      check === 'labels' ? `${severity} ${cure}` : [],
+    );
+  t.strictSame(await found(), [
     'error Recreate the container with the list as an option, as in "podman run --network blue:allow-out=A+B".',
   ]);
   list.length = 0;
-  t.strictSame(found(), []);
+  t.strictSame(await found(), []);
 });
 
 void tap.test('health, pauses and names follow the events', async (t) => {
@@ -83,7 +83,7 @@ void tap.test('health, pauses and names follow the events', async (t) => {
   for (const id of ['plain', 'checked', 'unknown']) attach(id);
   attach('other', 'nomad');
   await becomes('plain running, checked starting, unknown running, other starting');
-  await until('the watcher is connected', 10_000, () => watcher.findings().length === 0);
+  await until('the watcher is connected', 10_000, async () => (await watcher.findings()).length === 0);
 
   setState('checked', { Health: { Status: 'healthy' } });
   podman.emit('container', 'health_status', 'checked');
@@ -105,7 +105,7 @@ void tap.test('a container whose health check sends no events is polled', async 
   await podman.start();
   setBoth('unhealthy');
   for (const id of ['loud', 'quiet']) attach(id);
-  await until('the watcher is connected', 10_000, () => watcher.findings().length === 0);
+  await until('the watcher is connected', 10_000, async () => (await watcher.findings()).length === 0);
   await becomes('loud unhealthy, quiet unhealthy');
 
   const startMs = monotonicMs();
@@ -133,7 +133,7 @@ void tap.test('a locked container delays no other, and a failed inspection is re
   attach('locked');
   attach('busy');
   await becomes('locked starting, busy running');
-  await until('the watcher is connected', 10_000, () => watcher.findings().length === 0);
+  await until('the watcher is connected', 10_000, async () => (await watcher.findings()).length === 0);
 
   podman.failing.add('/containers/busy/json');
   setState('busy', { Health: { Status: 'unhealthy' } });
@@ -147,10 +147,10 @@ void tap.test('a locked container delays no other, and a failed inspection is re
 void tap.test("without Podman's API, all containers count as running", async (t) => {
   const { podman, watcher, attach, setState, becomes } = scene(t);
   t.equal(watcher.initialHealth(), 'running');
-  t.strictSame(watcher.findings(), []);
+  t.strictSame(await watcher.findings(), []);
   setState('web', { Health: { Status: 'unhealthy' } });
   attach('web');
-  t.match(watcher.findings(), [{ check: 'podman', severity: 'info' }]);
+  t.match(await watcher.findings(), [{ check: 'podman', severity: 'info' }]);
 
   await podman.start();
   await becomes('web unhealthy');
