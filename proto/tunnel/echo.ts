@@ -23,6 +23,9 @@ import type { TunnelPsk } from './psk.ts';
  * for key and id. Flag 1 asks for the answer to be sent to the source address of the request instead of our
  * data port. Stateful firewalls let that pass, so it shows whether the port is blocked here or there. An
  * answer is as long as its request. Answers are rate-limited.
+ *
+ * A firewall or a link can drop the datagrams of one source port and pass those of another. So the requests
+ * use all source ports of the traffic in turn, and stay with a port until it is answered.
  */
 export const ECHO_TYPE = { request: 16, answer: 17 } as const;
 export const ECHO_BYTES = 48;
@@ -90,6 +93,13 @@ export interface EchoChange {
   readonly before: EchoState;
 }
 
+export interface EchoTransmit {
+  readonly to: Address;
+  readonly bytes: Uint8Array;
+  /** Selects the source port, modulo their number. Without it, the sender uses a socket that it reads. */
+  readonly turn?: number | undefined;
+}
+
 interface Watched {
   readonly name: string;
   peer: EchoPeer;
@@ -98,6 +108,8 @@ interface Watched {
   /** `nextMs` is the peer's regular turn, not an early check. */
   isInTurn: boolean;
   failures: number;
+  /** The number of answered requests, which selects the source port of the next one. */
+  turn: number;
   /** The latest requests of both kinds, because answers may be late. */
   sent: { readonly nonce: string; readonly ms: number; readonly aside: boolean }[];
   answeredMs: number;
@@ -136,7 +148,7 @@ export class DataPathEcho {
   readonly #options: EchoOptions;
   readonly #watched = new Map<string, Watched>();
   readonly #answers = new TokenBucket(ANSWERS_PER_SECOND, ANSWERS_PER_SECOND);
-  readonly #transmits: { to: Address; bytes: Uint8Array }[] = [];
+  readonly #transmits: EchoTransmit[] = [];
   readonly #changes: EchoChange[] = [];
   readonly #counters = new Counters();
   /** By nonce, the oldest first. */
@@ -218,7 +230,7 @@ export class DataPathEcho {
     return next;
   }
 
-  pollTransmit(): { readonly to: Address; readonly bytes: Uint8Array } | undefined {
+  pollTransmit(): EchoTransmit | undefined {
     return this.#transmits.shift();
   }
 
@@ -250,6 +262,7 @@ export class DataPathEcho {
       nextMs: now + this.#options.rng.float() * FIRST_WITHIN_MS,
       isInTurn: false,
       failures: 0,
+      turn: 0,
       sent: [],
       answeredMs: -Infinity,
       asideMs: -Infinity,
@@ -276,8 +289,10 @@ export class DataPathEcho {
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
       if (watched.failures >= FAILURES_MAX) {
         const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();
+        // A request of the peer has reached our data port, so only our present source port is blocked.
+        const isReached = (watched.receivedAtMs ?? -Infinity) > watched.sent[0]!.ms;
         if (watched.state === 'open') this.#doubtAll(now);
-        this.#become(watched, asideLately ? 'shut-here' : 'silent');
+        this.#become(watched, asideLately && !isReached ? 'shut-here' : 'silent');
       }
     }
     const isSettled = watched.failures >= FAILURES_MAX;
@@ -308,7 +323,8 @@ export class DataPathEcho {
       ? this.#keys[watched.failures % Math.max(1, this.#keys.length)]
       : undefined;
     const nonce = random(this.#options.rng, NONCE_BYTES);
-    this.#send(watched.peer.addr, ECHO_TYPE.request, aside ? FLAG_ASIDE : 0, nonce, 0, key ?? CLEAR_KEY);
+    const target = { to: watched.peer.addr, turn: aside ? undefined : watched.turn };
+    this.#send(target, ECHO_TYPE.request, aside ? FLAG_ASIDE : 0, nonce, 0, key ?? CLEAR_KEY);
     return nameOf(nonce);
   }
 
@@ -326,7 +342,7 @@ export class DataPathEcho {
     const to = isAside ? from : asker?.peer.addr;
     if (to === undefined) return;
     const nonce = bytes.subarray(NONCE_AT, WALL_AT);
-    this.#send(to, ECHO_TYPE.answer, bytes[1] as number, nonce, this.#options.wall(), key);
+    this.#send({ to }, ECHO_TYPE.answer, bytes[1] as number, nonce, this.#options.wall(), key);
   }
 
   #handleAnswer(now: number, bytes: Uint8Array, aside: boolean): void {
@@ -351,6 +367,7 @@ export class DataPathEcho {
       }
       watched.sent = [];
       watched.failures = 0;
+      watched.turn++;
       watched.nextMs = now + this.#pauseMs(watched);
       watched.isInTurn = true;
       watched.answeredMs = now;
@@ -398,7 +415,14 @@ export class DataPathEcho {
     return macOf(this.#options.crypto, key.mac, covered);
   }
 
-  #send(to: Address, type: number, flags: number, nonce: Uint8Array, wallMs: number, key: EchoKey): void {
+  #send(
+    target: Omit<EchoTransmit, 'bytes'>,
+    type: number,
+    flags: number,
+    nonce: Uint8Array,
+    wallMs: number,
+    key: EchoKey,
+  ): void {
     if (this.#transmits.length >= TRANSMITS_MAX) {
       this.#counters.add('drop:transmit-queue');
       return;
@@ -410,7 +434,7 @@ export class DataPathEcho {
     head.set(nonce, NONCE_AT);
     writeU64(head, WALL_AT, wallMs);
     this.#counters.add(type === ECHO_TYPE.request ? 'out:request' : 'out:answer');
-    this.#transmits.push({ to, bytes: concat(head, this.#mac(key, head)) });
+    this.#transmits.push({ ...target, bytes: concat(head, this.#mac(key, head)) });
   }
 }
 

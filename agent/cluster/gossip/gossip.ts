@@ -141,7 +141,7 @@ export class Gossip implements Feature {
       if (known.hosts.length > before && this.isAlone()) joinKnown();
     };
     // The signature of a changed address covers the epoch, so such a host keeps the one that it has signed.
-    const announceEpoch = (): void =>
+    const announceEpoch = (): boolean =>
       this.#announce(({ relocation }) => (relocation === undefined ? { epoch: state.epoch } : {}));
     this.#unwatch = unwatchAll(
       watchBatched([this.changed.members], note, { seconds: NOTE_SECONDS, isPending: () => known.hasHidden }),
@@ -272,9 +272,9 @@ export class Gossip implements Feature {
     }));
   }
 
-  /** Announces the source ports of this host's data path. */
-  setSourcePorts(sourcePorts: readonly number[]): void {
-    this.#announce(() => ({ sourcePorts }));
+  /** Announces the source ports of this host's data path. Returns true if they have changed. */
+  setSourcePorts(sourcePorts: readonly number[]): boolean {
+    return this.#announce(() => ({ sourcePorts }));
   }
 
   /** Announces the public address of this host's router. */
@@ -290,13 +290,14 @@ export class Gossip implements Feature {
     }));
   }
 
-  #announce(change: (meta: OverlaydMeta) => Partial<OverlaydMeta>): void {
+  #announce(change: (meta: OverlaydMeta) => Partial<OverlaydMeta>): boolean {
     const meta = decodeMeta(this.swim.self.meta);
-    if (meta === undefined) return;
+    if (meta === undefined) return false;
     const next = encodeMeta({ ...meta, ...change(meta) });
-    if (Buffer.compare(next, this.swim.self.meta) === 0) return;
+    if (Buffer.compare(next, this.swim.self.meta) === 0) return false;
     this.swim.setMeta(monotonicMs(), next);
     this.touch();
+    return true;
   }
 
   /** Stays out of the cluster until the next explicit join. */

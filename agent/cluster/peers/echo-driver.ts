@@ -6,7 +6,7 @@ import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { DataPathEcho, isEcho } from '../../../proto/tunnel/echo.ts';
-import type { EchoChange, EchoStatus } from '../../../proto/tunnel/echo.ts';
+import type { EchoChange, EchoStatus, EchoTransmit } from '../../../proto/tunnel/echo.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
@@ -17,7 +17,7 @@ import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
 import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import { PeerDriver } from './peer-driver.ts';
 import type { DriverParts } from './peer-driver.ts';
-import type { Datagram, RelayDriver } from './relay-driver.ts';
+import type { RelayDriver } from './relay-driver.ts';
 
 /**
  * The pause after this host's address has changed. Earlier releases need this long to learn it, and ignore
@@ -32,7 +32,7 @@ interface Peer extends Address {
   readonly isStarting: boolean;
 }
 
-export class EchoDriver extends PeerDriver<Peer, Datagram> {
+export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
   /** The data port of a peer has started or stopped answering. */
   readonly changed = new Signal();
   protected protocol = newEcho();
@@ -122,12 +122,15 @@ export class EchoDriver extends PeerDriver<Peer, Datagram> {
   }
 
   protected override handleSocketMessage(now: number, bytes: Uint8Array, from: Address): boolean {
+    if (!isEcho(bytes)) return false;
     this.protocol.handleDatagram(now, bytes, from, true);
     return true;
   }
 
-  protected send({ bytes, to }: Datagram): void {
-    this.transmit(bytes, to);
+  /** Requests leave from each port of the frames in turn, and then from the control socket. */
+  protected send({ bytes, to, turn }: EchoTransmit): void {
+    const isInTurn = turn !== undefined && !this.isAcrossRouter(to);
+    if (!isInTurn || !this.parts.dataplane.sendFromSourcePort(turn, bytes, to)) this.transmit(bytes, to);
   }
 
   protected applyResults(): void {

@@ -62,7 +62,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
     const { gossip, reconciler, running } = parts;
     gossip.setFastPathPort(running.now.fastPathPort);
     tunnel.setAddress(running.now.dataPathAddr);
-    const selection = new CoalescedTask(() => this.refresh(), { delayMs: SELECTION_DELAY_MS });
+    const selection = new CoalescedTask(() => void this.refresh(), { delayMs: SELECTION_DELAY_MS });
     this.untilClosed(
       () => void selection.close(),
       ...[reconciler.changed.peers, gossip.changed.members].map((source) =>

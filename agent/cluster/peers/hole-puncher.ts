@@ -23,13 +23,16 @@ const PORTS_MAX = 48;
 const PRIVILEGED_PORTS = 1_024;
 const BYTE = new Uint8Array(1);
 
-/** Announces the source ports of the data path, and `driverPorts`, those of the main thread. */
+/**
+ * Announces the source ports of the data path, and `driverPorts`, those of the main thread. Returns true if
+ * they have changed.
+ */
 export function announceSourcePorts(
   { gossip, dataplane }: DriverParts,
   driverPorts: readonly number[],
-): void {
+): boolean {
   const ports = [...dataplane.sourcePorts(), ...driverPorts];
-  gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
+  return gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
 }
 
 export function punchHoles({ gossip, dataplane, reconciler }: DriverParts, echo: EchoDriver): Unwatch {

@@ -9,8 +9,10 @@ import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
 import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { otherMembers } from '../gossip/members.ts';
 import { supportsUplinks } from '../gossip/open-swim.ts';
@@ -25,7 +27,7 @@ import { RelayDriver } from './relay-driver.ts';
 import type { TapMtus } from './tap-mtus.ts';
 import { TunnelDriver } from './tunnel-driver.ts';
 
-export interface PeerLinksOptions extends DriverParts {
+export interface PeerLinksOptions extends Omit<DriverParts, 'socket'> {
   /** The X25519 keys of this host's identity. */
   readonly staticKeys: KeyPair;
   readonly tapMtus: TapMtus;
@@ -53,8 +55,10 @@ export class PeerLinks implements Feature {
       ).length;
     },
   });
-  readonly #options: PeerLinksOptions;
+  readonly #options: PeerLinksOptions & DriverParts;
   readonly #drivers: Driver[] = [];
+  /** Path MTU probes must not be fragmented, so they have a socket of their own. */
+  readonly #probeSocket: UnderlaySocket;
   readonly #bound = new Signal();
   readonly #unwatch: Unwatch;
   /** Opened with the first encrypted network, or the first peer across a router. */
@@ -62,21 +66,32 @@ export class PeerLinks implements Feature {
   /** Opened when the fast path's mode becomes `on`. */
   #fastPath: FastPathDriver | undefined;
 
-  constructor(options: PeerLinksOptions) {
-    this.#options = options;
+  /** Throws OverlaydError. */
+  constructor(given: PeerLinksOptions) {
+    const addr = bindAddress(given.running.now, given.running.now.dataPathAddr);
+    this.#probeSocket = new UnderlaySocket(addr, { neverFragments: true });
+    // One socket sends handshakes and echoes, so an answered echo shows that handshakes pass.
+    const options = (this.#options = { ...given, socket: new UnderlaySocket(addr) });
     this.relays = this.#add(new RelayDriver(options));
     this.#openTunnels();
     this.echo = this.#add(new EchoDriver(options, this.relays));
     this.paths = this.#add(
-      new PathMtuDriver(options, this.relays, options.tapMtus, () => this.#tunnels?.probeEncryption),
+      new PathMtuDriver(
+        { ...options, socket: this.#probeSocket },
+        this.relays,
+        options.tapMtus,
+        () => this.#tunnels?.probeEncryption,
+      ),
     );
     this.#openFastPath();
-    const driverPorts = (): number[] => this.#drivers.flatMap(({ sourcePort }) => sourcePort ?? []);
+    const driverPorts = (): number[] => this.#sockets().flatMap(({ port }) => port ?? []);
     this.#unwatch = unwatchAll(
       options.reconciler.changed.peers.watch(() => this.#openTunnels()),
       options.fastPath.changed.watch(() => this.#openFastPath()),
-      // When this host's address changes, the data path gets its new ports before the drivers do.
-      watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts())),
+      // When this host's address changes, the data path gets its new ports before these sockets do.
+      watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts()), {
+        audit: { subject: 'the announced source ports', log: options.log },
+      }),
       punchHoles(options, this.echo),
     );
   }
@@ -116,6 +131,8 @@ export class PeerLinks implements Feature {
    */
   setAddress(ip: string, underlayMtu: number): void {
     this.paths.setUnderlayMtu(underlayMtu);
+    for (const socket of this.#sockets()) socket.setAddress(ip);
+    this.#bound.emit();
     for (const driver of this.#drivers) driver.setAddress(ip);
   }
 
@@ -131,6 +148,11 @@ export class PeerLinks implements Feature {
   close(): void {
     this.#unwatch();
     for (const driver of this.#drivers) driver.close();
+    for (const socket of this.#sockets()) socket.close();
+  }
+
+  #sockets(): UnderlaySocket[] {
+    return [this.#options.socket, this.#probeSocket];
   }
 
   /** Sessions need the gossip keys, and a single worker. Without them, encrypted networks send nothing. */
@@ -150,9 +172,6 @@ export class PeerLinks implements Feature {
 
   #add<T extends Driver>(driver: T): T {
     this.#drivers.push(driver);
-    driver.bound.watch(() => this.#bound.emit());
-    // The socket was first bound in the driver's constructor, before anything could watch it.
-    this.#bound.emit();
     return driver;
   }
 }

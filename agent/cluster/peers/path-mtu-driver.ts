@@ -42,7 +42,7 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     tapMtus: TapMtus,
     encryption: () => ProbeEncryption | undefined,
   ) {
-    super(parts, { neverFragments: true });
+    super(parts);
     this.#relays = relays;
     this.#underlayMtu = parts.running.now.underlayMtu;
     this.protocol = new Paths({ rng: systemRng(), encrypt: encryption });

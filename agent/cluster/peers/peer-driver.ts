@@ -1,9 +1,9 @@
 /**
  * Runs a protocol of `proto/` between this host and its peers: relays, echoes, path MTU discovery, encrypted
- * sessions or fast path probes. The driver owns the socket, the timer and the list of peers. A subclass
- * chooses the peers and connects its protocol to the data path.
+ * sessions or fast path probes. The driver owns the timer and the list of peers. A subclass chooses the peers
+ * and connects its protocol to the data path.
  *
- * Messages are sent from the driver's own socket to a peer's data port. Messages for this host arrive at its
+ * Messages are sent from the control socket to a peer's data port. Messages for this host arrive at its
  * data port, and the data path delivers them as events. A router passes only what is sent between one pair
  * of ports, so messages for a peer across one leave from the same port as frames. The protocols know such a
  * peer by its stand-in, and the driver translates to and from its mapping.
@@ -20,14 +20,12 @@ import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
-import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
 import type { Dataplane, DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../gossip/gossip.ts';
-import { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
-import type { UnderlaySocketOptions } from '../../platform/io/underlay-socket.ts';
+import type { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
 
 export interface DriverParts {
   readonly running: RunningConfig;
@@ -37,6 +35,8 @@ export interface DriverParts {
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */
   readonly encryption: Pick<EncryptionDeps, 'keyring' | 'mode'>;
+  /** The control socket, which several drivers share. */
+  readonly socket: UnderlaySocket;
   readonly log: Log;
 }
 
@@ -52,12 +52,9 @@ export interface PeerRow extends Address {
 }
 
 export abstract class PeerDriver<Peer extends Address & { readonly index?: number }, Transmit> {
-  /** The socket has got a new source port. */
-  readonly bound = new Signal();
   protected readonly parts: DriverParts;
   /** The peers that the protocol has accepted, by name. */
   protected readonly peers = new Map<string, Peer>();
-  protected readonly socket: UnderlaySocket;
   protected abstract readonly protocol: Protocol<Transmit>;
   readonly #moved = new Signal();
   readonly #timer = new DeadlineTimer(() => {
@@ -69,30 +66,13 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   #keyVersion: number | undefined;
   #isClosed = false;
 
-  /**
-   * Throws OverlaydError if no socket can be opened. A subclass calls `start` at the end of its constructor.
-   */
-  constructor(
-    parts: DriverParts,
-    { neverFragments = false }: Pick<UnderlaySocketOptions, 'neverFragments'> = {},
-  ) {
+  /** A subclass calls `start` at the end of its constructor. */
+  constructor(parts: DriverParts) {
     this.parts = parts;
-    const config = parts.running.now;
-    this.socket = new UnderlaySocket(bindAddress(config, config.dataPathAddr), {
-      neverFragments,
-      onBound: () => this.bound.emit(),
-      onMessage: (bytes, from) => this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
-    });
   }
 
-  /** The source port of this driver's messages. Undefined until the socket is bound. */
-  get sourcePort(): number | undefined {
-    return this.socket.port;
-  }
-
-  /** Moves the socket to this host's new data path address. */
-  setAddress(ip: string): void {
-    this.socket.setAddress(ip);
+  /** Call after the socket has moved to this host's new data path address. */
+  setAddress(_ip: string): void {
     this.#moved.emit();
   }
 
@@ -101,7 +81,6 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.#isClosed = true;
     for (const unwatch of this.#unwatch) unwatch();
     this.#timer.stop();
-    this.socket.close();
   }
 
   /** The peers that the protocol should have now, by name. */
@@ -125,12 +104,16 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
    * the `sources`. While the protocol refuses a peer, or `isPending` holds, it compares them every second.
    */
   protected start(sources: readonly Watchable<unknown>[], isPending?: () => boolean): void {
-    const { dataplane, reconciler } = this.parts;
+    const { dataplane, reconciler, socket, log } = this.parts;
     dataplane.events.watch((event) => this.#input((now) => this.handleEvent(now, event)));
     dataplane.traffic.watch(() => this.#input((now) => this.handleTraffic?.(now) ?? false));
     this.untilClosed(
+      socket.received.watch(({ bytes, from }) =>
+        this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
+      ),
       watchBatched([reconciler.changed.peers, this.#moved, ...sources], () => this.refresh(), {
         isPending: () => this.peers.size < this.#selected || isPending?.() === true,
+        audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
     );
     this.refresh();
@@ -140,7 +123,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.#unwatch.push(...unwatch);
   }
 
-  protected refresh(): void {
+  /** Returns true if a peer was added or removed. */
+  protected refresh(): boolean {
     const now = monotonicMs();
     // The version of the keyring also rises when the mode of gossip encryption changes.
     const { keyring } = this.parts.encryption;
@@ -149,14 +133,18 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const selected = this.selectPeers(now);
     this.#selected = selected.size;
     // A peer with another index starts over, because the data path has dropped the state of its old row.
+    const before = this.peers.size;
     for (const [name, { index }] of this.peers) {
       const peer = selected.get(name);
       if (peer === undefined || peer.index !== index) this.forget(now, name);
     }
+    const kept = this.peers.size;
     for (const [name, peer] of selected)
       if (this.setPeer?.(now, name, peer, this.peers.get(name)) !== false) this.peers.set(name, peer);
+    const isChanged = kept < before || kept < this.peers.size;
     this.handlePeers?.(now);
     this.settle();
+    return isChanged;
   }
 
   protected forget(now: number, name: string): void {
@@ -186,10 +174,10 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     return row === undefined ? { ip, port } : { ip: row.addr, port: row.port };
   }
 
-  /** `done` is called only for a message that leaves through the driver's own socket. */
+  /** `done` is called only for a message that leaves through the control socket. */
   protected transmit(bytes: Uint8Array, to: Address, done?: (error: Error | null) => void): void {
     const row = this.parts.reconciler.view.peerWith(to);
-    if (row?.isAcrossRouter !== true) this.socket.send(bytes, to, done);
+    if (row?.isAcrossRouter !== true) this.parts.socket.send(bytes, to, done);
     else if (row.mapping !== undefined || !isStandIn(to.ip))
       this.parts.dataplane.sendAcrossRouter(bytes, row.mapping ?? to);
   }

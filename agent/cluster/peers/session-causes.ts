@@ -5,7 +5,7 @@ import { setting } from '../../platform/base/setting.ts';
 const causesWith = (host: string): Record<string, readonly [why: string, fix: string]> => ({
   'no answer': [
     'its handshakes get no answer',
-    `Check the data path with "overlayd ping ${host}". If it answers, check that the network is encrypted on that host too, and see its log.`,
+    `Run "overlayd doctor" on ${host}. If it finds nothing, see the log there.`,
   ],
   'no common version': [
     'the two hosts have no version of the tunnel protocol in common',

@@ -45,7 +45,7 @@ export interface PathGuardOptions {
   readonly log: Log;
 }
 
-type Echo = Pick<EchoDriver, 'ping' | 'sourcePort'>;
+type Echo = Pick<EchoDriver, 'ping'>;
 
 /**
  * One change causes several notifications. Each peer adds a millisecond, because its route is looked up
@@ -189,12 +189,12 @@ export class PathGuard implements Feature {
     const { dataPort, fastPathPort } = running.now;
     const facts = { ip: this.#ip, home: this.home, paths: this.paths };
     const ports = members.flatMap(({ meta }) => decodeMeta(meta)?.vtep?.port ?? []);
-    const needsEcho = this.#paths.diverted().some((peer) => this.#probeFor(peer) === 'echo');
+    const passesEchoes = this.#paths.diverted().some((peer) => this.#probeFor(peer) === 'echo');
     this.#dataPortTable.sync({
       ...facts,
       sources: [...new Set([this.#ip, this.#formerIp])],
       ports: [...new Set([dataPort, ...ports])].sort((a, b) => a - b),
-      echoPort: needsEcho ? this.#echo?.sourcePort : undefined,
+      passesEchoes,
     });
     if (fastPath.mode === 'on') {
       if (this.#fastPathTable.sync({ ...facts, port: fastPathPort }))

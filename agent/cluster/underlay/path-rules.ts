@@ -17,6 +17,7 @@
  * The vxlan device also listens on all addresses of both families. Other hosts keep their containers away
  * from the announced address only, so the input rule closes the port at the others.
  */
+import { ECHO_TYPE } from '../../../proto/tunnel/echo.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import {
@@ -61,8 +62,8 @@ export interface DataPortFacts extends PathFacts {
   readonly sources: readonly string[];
   /** The data ports of the peers. */
   readonly ports: readonly number[];
-  /** The source port of echo requests, while they serve as probes. */
-  readonly echoPort: number | undefined;
+  /** Echoes may take any route while they serve as probes. */
+  readonly passesEchoes: boolean;
 }
 
 export interface FastPathFacts extends PathFacts {
@@ -72,6 +73,7 @@ export interface FastPathFacts extends PathFacts {
 type NewNftRule = Uint8Array[];
 
 const PRIORITY = -10;
+const UDP_HEADER_BYTES = 8;
 const { udp } = PROTOCOL_NUMBERS;
 const ACCEPT = verdict(NFT_VERDICT.accept);
 const DROP = [expression('counter', []), verdict(NFT_VERDICT.drop)];
@@ -79,11 +81,18 @@ const TO_PATHS = verdict(NFT_VERDICT.goto, 'paths');
 
 /** The changes that fill an empty table with the rules for the daemon's sockets. */
 export function dataPortRules(table: NftTable, facts: DataPortFacts): Uint8Array[] {
-  const { sources, ports, echoPort } = facts;
+  const { sources, ports, passesEchoes } = facts;
   const guarded = sources.flatMap((source) =>
     ports.map((port) => [...hasPort(udp, DESTINATION_PORT, port), ...hasAddress('source', source), TO_PATHS]),
   );
-  const probes = echoPort === undefined ? [] : [[...hasPort(udp, SOURCE_PORT, echoPort), ACCEPT]];
+  const probes = (passesEchoes ? ports : []).flatMap((port) =>
+    Object.values(ECHO_TYPE).map((type) => [
+      ...hasPort(udp, DESTINATION_PORT, port),
+      payload(TRANSPORT_HEADER, UDP_HEADER_BYTES, 1),
+      equals(Uint8Array.of(type)),
+      ACCEPT,
+    ]),
+  );
   return [...pathsChain(table, facts), ...newChain(table, baseChain('output', [...probes, ...guarded]))];
 }
 

@@ -497,6 +497,11 @@ export interface Dataplane {
   setAddress(addr: string): void;
   /** The UDP source ports from which the data path sends. */
   sourcePorts(): readonly number[];
+  /**
+   * Sends one datagram from the source port whose turn it is. After the last port, one turn is left to the
+   * caller's own socket, for which this returns false.
+   */
+  sendFromSourcePort(turn: number, bytes: Uint8Array, to: Address): boolean;
   /** Sends one datagram with the data port as its source port. Errors are ignored. */
   sendFromDataPort(bytes: Uint8Array, to: Address): void;
   /** Sends one datagram from the port that frames across a router use. Errors are ignored. */

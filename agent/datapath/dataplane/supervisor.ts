@@ -13,7 +13,15 @@ import type { Watchable } from '../../platform/base/signal.ts';
 import { addressFamily } from '../../platform/io/sockaddr.ts';
 import { AF_INET, errnoName } from '../../platform/io/libc.ts';
 import { limitTapChildren } from '../../platform/io/tap-children.ts';
-import { closeUdp, openUdp, rebindUdp, sendFrom, setRouterPort, sourcePorts } from '../../platform/io/udp.ts';
+import {
+  closeUdp,
+  localPort,
+  openUdp,
+  rebindUdp,
+  sendFrom,
+  sendingSockets,
+  setRouterPort,
+} from '../../platform/io/udp.ts';
 import type { UdpRequest, UdpSockets } from '../../platform/io/udp.ts';
 import { Announcements } from './announcements.ts';
 import { Captures } from './captures.ts';
@@ -248,7 +256,14 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   sourcePorts(): readonly number[] {
-    return this.#stopped ? [] : sourcePorts(this.#sockets);
+    return this.#stopped ? [] : sendingSockets(this.#sockets).flatMap((fd) => localPort(fd) ?? []);
+  }
+
+  sendFromSourcePort(turn: number, bytes: Uint8Array, to: Address): boolean {
+    const sockets = sendingSockets(this.#sockets);
+    const fd = sockets[turn % (sockets.length + 1)];
+    if (fd !== undefined && !this.#stopped) sendFrom(fd, bytes, to);
+    return fd !== undefined;
   }
 
   sendFromDataPort(bytes: Uint8Array, to: Address): void {

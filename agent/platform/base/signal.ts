@@ -4,6 +4,7 @@
  * unwatches when it closes.
  */
 import { everySeconds } from './beat.ts';
+import type { Log } from './log.ts';
 
 export type Unwatch = () => void;
 
@@ -60,9 +61,16 @@ export interface BatchOptions {
   readonly auditSeconds?: number;
   /** While this returns true, the work runs in every interval, for example to retry a failed step. */
   readonly isPending?: () => boolean;
+  /**
+   * For work whose inputs all have a signal, and that returns true if it has changed something. A change in
+   * an audit then shows a lost signal, and is logged.
+   */
+  readonly audit?: { readonly subject: string; readonly log: Log };
 }
 
 const AUDIT_SECONDS = 600;
+/** Tests shorten the interval of the audits that log their repairs, and fail on such a line. */
+const loggedAuditSeconds = (): number => Number(process.env['OVD_AUDIT_SECONDS']) || AUDIT_SECONDS;
 
 /**
  * Runs `work` at the end of the first interval, and of each later one in which a source has signalled a
@@ -70,18 +78,29 @@ const AUDIT_SECONDS = 600;
  */
 export function watchBatched(
   sources: readonly Watchable<unknown>[],
-  work: () => void,
-  { seconds = 1, auditSeconds = AUDIT_SECONDS, isPending }: BatchOptions = {},
+  work: () => unknown,
+  {
+    seconds = 1,
+    audit,
+    auditSeconds = audit ? loggedAuditSeconds() : AUDIT_SECONDS,
+    isPending,
+  }: BatchOptions = {},
 ): Unwatch {
-  let quietSeconds = auditSeconds;
-  const markChanged = (): void => void (quietSeconds = auditSeconds);
+  let quietSeconds = 0;
+  let isSignalled = true;
+  let hasRepaired = false;
   return unwatchAll(
-    ...sources.map((source) => source.watch(markChanged)),
+    ...sources.map((source) => source.watch(() => void (isSignalled = true))),
     everySeconds(seconds, () => {
+      // A source may signal a moment after its change, so the audit's repair counts one interval later.
+      if (hasRepaired && !isSignalled)
+        audit?.log.warn({}, `an audit had to correct ${audit.subject}; please report this`);
+      const isAudit = !isSignalled && isPending?.() !== true;
+      hasRepaired = isSignalled = false;
       quietSeconds += seconds;
-      if (quietSeconds < auditSeconds && isPending?.() !== true) return;
+      if (isAudit && quietSeconds < auditSeconds) return;
       quietSeconds = 0;
-      work();
+      hasRepaired = work() === true && isAudit;
     }),
   );
 }

@@ -123,10 +123,10 @@ export function setRouterPort(sockets: UdpSockets, request: UdpRequest, choice: 
   return localPort(sockets.router) ?? 0;
 }
 
-/** The source ports of outgoing datagrams, for all workers. */
-export function sourcePorts({ receive, transmit }: UdpSockets): number[] {
+/** The sockets from which frames leave, for all workers. */
+export function sendingSockets({ receive, transmit }: UdpSockets): number[] {
   const sending = transmit.flat();
-  return (sending.length > 0 ? sending : receive.slice(0, 1)).flatMap((fd) => localPort(fd) ?? []);
+  return sending.length > 0 ? sending : receive.slice(0, 1);
 }
 
 export function localPort(fd: number): number | undefined {

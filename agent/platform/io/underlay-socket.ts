@@ -5,23 +5,18 @@
 import type { Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import type { Address } from '../../../proto/env.ts';
+import { Signal } from '../base/signal.ts';
 import { numericSocket, sendDatagram } from './numeric-socket.ts';
 import { transmitSocket } from './udp.ts';
 
-export interface UnderlaySocketOptions {
-  readonly onBound?: () => void;
-  readonly onMessage?: (bytes: Uint8Array, from: Address) => void;
-  /** Sets DF on everything that it sends. */
-  readonly neverFragments?: boolean;
-}
-
 export class UnderlaySocket {
-  readonly #options: UnderlaySocketOptions;
+  readonly received = new Signal<{ readonly bytes: Uint8Array; readonly from: Address }>();
+  readonly #neverFragments: boolean;
   #socket: Socket;
 
-  /** Throws OverlaydError if `neverFragments` is set and such a socket cannot be created. */
-  constructor(addr: string, options: UnderlaySocketOptions = {}) {
-    this.#options = options;
+  /** `neverFragments` sets DF on all datagrams. Throws OverlaydError if such a socket cannot be created. */
+  constructor(addr: string, { neverFragments = false } = {}) {
+    this.#neverFragments = neverFragments;
     this.#socket = this.#open(addr);
   }
 
@@ -37,7 +32,7 @@ export class UnderlaySocket {
     sendDatagram(this.#socket, bytes, to, done);
   }
 
-  /** The source port; undefined until the socket is bound. */
+  /** The source port; undefined if the socket could not be bound. */
   get port(): number | undefined {
     try {
       return this.#socket.address().port;
@@ -51,12 +46,13 @@ export class UnderlaySocket {
   }
 
   #open(addr: string): Socket {
-    const { onMessage, onBound, neverFragments = false } = this.#options;
-    const fd = neverFragments ? transmitSocket(addr) : undefined;
+    const fd = this.#neverFragments ? transmitSocket(addr) : undefined;
     const socket = numericSocket(isIPv6(addr) ? 6 : 4);
     socket.on('error', () => undefined);
-    socket.on('message', (bytes, { address, port }) => onMessage?.(bytes, { ip: address, port }));
-    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd }, onBound);
+    socket.on('message', (bytes, { address, port }) =>
+      this.received.emit({ bytes, from: { ip: address, port } }),
+    );
+    socket.bind(fd === undefined ? { address: addr, port: 0 } : { fd });
     return socket;
   }
 }

@@ -17,7 +17,7 @@ const DELAY_MS = 10;
 
 interface Net {
   /** Whether a datagram from the host with this number to this port passes. */
-  passes: (from: number, toDataPort: boolean) => boolean;
+  passes: (from: number, toDataPort: boolean, turn?: number) => boolean;
 }
 
 class Pair {
@@ -53,7 +53,7 @@ class Pair {
         for (let out = echo.pollTransmit(); out !== undefined; out = echo.pollTransmit()) {
           this.sent++;
           const toDataPort = out.to.port === PORT;
-          if (!this.net.passes(i, toDataPort)) continue;
+          if (!this.net.passes(i, toDataPort, out.turn)) continue;
           const from = { ip: this.addrs[i]!.ip, port: 50_000 + i };
           this.#flying.push({
             at: this.now + DELAY_MS,
@@ -342,3 +342,16 @@ for (const [sign, give] of [
     test.same(host.notOpen(), host.closed);
   });
 }
+
+void t.test('one blocked source port is found, and stays reported until it passes', async (test) => {
+  const pair = new Pair();
+  pair.net.passes = (from, _, turn = 0) => from !== 0 || turn % 9 !== 5;
+  pair.run(30_000);
+  const changes = () => Array.from({ length: 3 }, () => pair.echoes[0]!.pollChange()?.state);
+  pair.run(60_000);
+  test.strictSame(changes(), ['open', 'silent', undefined], 'the sender does not blame its own data port');
+  test.equal(pair.state(1), 'open');
+  pair.net.passes = () => true;
+  pair.run(8_000);
+  test.equal(pair.state(0), 'open');
+});
