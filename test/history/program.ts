@@ -23,7 +23,10 @@ export async function loadProgram(root = ROOT): Promise<Program> {
   const contents = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
   const { outputFiles } = await build({
     stdin: { contents: contents.replaceAll('../../', './'), resolveDir: realpathSync(root) },
-    define: { 'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))) },
+    define: {
+      'process.env.OVD_AUDIT_SECONDS': '"10"',
+      'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))),
+    },
     plugins: [substituting(realpathSync(join(root, 'agent')))],
     bundle: true,
     packages: 'external',

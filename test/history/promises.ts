@@ -77,6 +77,8 @@ export class Promises {
   noteLog(host: Host, { message }: Line): void {
     const { exceptions } = this.#world;
     if (/^remov\w+ .*an ephemeral host/.test(message)) exceptions.add('removal');
+    if (message.startsWith('an audit had to correct'))
+      this.#broken ??= new Broken('agreed', `${host.name} has logged "${message}"`);
     if (message.includes('same address pool separately') && !exceptions.has('restore'))
       this.#broken ??= new Broken('unique', `${host.name} has logged "${message}"`);
   }

@@ -1,5 +1,6 @@
 /** A cluster of real daemons in a test bed, with what the tests wait for. */
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
@@ -41,8 +42,12 @@ export const RIGHTS = [
 ];
 const LOG_LINES = 25;
 
-/** A test bed that goes with the test. When the test has failed, the logs of the daemons are shown. */
+/**
+ * A test bed that goes with the test. When the test has failed, the logs of the daemons are shown. The
+ * daemons audit their state often, and the test fails if an audit had to repair something.
+ */
 export function testbedFor(t: Test, options: TestbedOptions = {}): { testbed: Testbed; daemons: Daemon[] } {
+  process.env['OVD_AUDIT_SECONDS'] = '3';
   const testbed = new Testbed({ runInProcess, ...options });
   const daemons: Daemon[] = [];
   t.teardown(() => {
@@ -52,9 +57,19 @@ export function testbedFor(t: Test, options: TestbedOptions = {}): { testbed: Te
         process.stderr.write(`--- log of ${daemon.host.name}\n${log}\n`);
       }
     }
+    const repairs = testbed.hosts.flatMap(auditRepairs);
     testbed.close();
+    if (repairs.length > 0) throw new Error(repairs.join('\n'));
   });
   return { testbed, daemons };
+}
+
+/** Reads the logs of all daemons that the host has run, including those that a restart has replaced. */
+function auditRepairs({ name, scratch }: Host): string[] {
+  return (existsSync(scratch) ? readdirSync(scratch) : [])
+    .filter((file) => /^overlayd-\d+\.log$/.test(file))
+    .flatMap((file) => readFileSync(join(scratch, file), 'utf8').match(/.*an audit had to correct.*/g) ?? [])
+    .map((line) => `${name}: ${line}`);
 }
 
 /**

@@ -47,5 +47,9 @@ netnsTest('the audit corrects nothing under churn on overloaded hosts', ['ping',
   );
   t.ok(used.length > new Set(used).size, `${used.length} containers used ${new Set(used).size} addresses`);
   for (const daemon of daemons)
-    t.strictSame(daemon.log().match(/.*rows differed.*/g), null, `${daemon.host.name} corrected no row`);
+    t.strictSame(
+      daemon.log().match(/.*correct forwarding rows.*/g),
+      null,
+      `${daemon.host.name} corrected no row`,
+    );
 });

@@ -337,7 +337,7 @@ export class Reconciler {
     this.#repairs += differences.length;
     this.#log.warn(
       { rows: differences.length, reason: listed(differences.map(({ text }) => text)) },
-      'forwarding rows differed from the cluster state and were corrected',
+      'an audit had to correct forwarding rows; please report this',
     );
     this.#dataplane.apply(differences.map(({ repair }) => repair));
   }

@@ -295,9 +295,11 @@ export class GatewayFeature implements Feature {
           reconciler.changed.endpoints,
         ],
         () => {
-          if (JSON.stringify(this.#allNetworks()) !== this.#synced) refresh();
+          const isStale = JSON.stringify(this.#allNetworks()) !== this.#synced;
+          if (isStale) refresh();
+          return isStale;
         },
-        { seconds: BATCH_SECONDS },
+        { seconds: BATCH_SECONDS, audit: { subject: "the gateway's networks", log: this.#options.log } },
       ),
     );
   }

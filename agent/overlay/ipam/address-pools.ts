@@ -95,8 +95,10 @@ export class AddressPools implements Addresses {
     this.#unwatch = unwatchAll(
       networks.changed.watch(() => this.#sync()),
       // A new pool must learn which hosts are alive, too.
-      watchBatched([options.members, polled(() => this.#pools.opened), memberKeys], () =>
-        this.#updateMembers(),
+      watchBatched(
+        [options.members, polled(() => this.#pools.opened), memberKeys],
+        () => this.#updateMembers(),
+        { audit: { subject: 'the members of the address pools', log } },
       ),
       everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
     );
@@ -178,7 +180,8 @@ export class AddressPools implements Addresses {
     }
   }
 
-  #updateMembers(): void {
+  /** Returns true if the live hosts have changed. */
+  #updateMembers(): boolean {
     // Collisions also depend on the hosts that own ranges.
     this.#endpointsRead = { version: '', atMs: -Infinity };
     const now = this.#now();
@@ -191,6 +194,7 @@ export class AddressPools implements Addresses {
       pool.pool.setSettled(now, isSettled);
     }
     this.#pump();
+    return isNews;
   }
 
   #soon(): void {

@@ -8,6 +8,7 @@
  * pause. This file opens no TAP: callers join a network before they use it, and leave it when nothing is left
  * on it.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { INTEREST_NAMES_MAX, encodeInterest, interestKey } from '../../../proto/state/values/interest.ts';
@@ -88,6 +89,8 @@ export class JoinedNetworks {
   readonly #options: JoinedOptions;
   readonly #indexes: IndexPool;
   readonly #joined = new Map<number, Mutable>();
+  /** This host's last record of its use of each network. */
+  readonly #announced = new WeakMap<Mutable, Uint8Array>();
   readonly #passive: PassiveNetworks;
   #unread: readonly NetworkDefinition[] = [];
   /** This host has joined or left a network, or a network that it uses has changed. */
@@ -123,9 +126,11 @@ export class JoinedNetworks {
     return this.#unread;
   }
 
-  /** Updates the set of passively tracked networks. Call it when the cluster's networks may have changed. */
-  read(): void {
-    if (!this.#passive.isSame(this.#toRead())) this.#setNetworks();
+  /** Updates the set of passively tracked networks, and returns true if it has changed. */
+  read(): boolean {
+    const isChanged = !this.#passive.isSame(this.#toRead());
+    if (isChanged) this.#setNetworks();
+    return isChanged;
   }
 
   /** Call when the options of a network have changed. */
@@ -286,10 +291,11 @@ export class JoinedNetworks {
 
   /**
    * Announces this host's use of each network, or of the network with this index. Call it when the use may
-   * have changed.
+   * have changed. Returns true if it has.
    */
-  announce(only?: number): void {
+  announce(only?: number): boolean {
     const now = monotonicMs();
+    let isChanged = false;
     for (const joined of this.#joined.values()) {
       const { index, id, vni, tapMac, isConfigured, isAttachedByHand: isAttached } = joined;
       // Configured networks are never removed, so their use need not be announced.
@@ -298,7 +304,10 @@ export class JoinedNetworks {
       const names = first.map(({ mac, ips, name }) => [name || macText(mac), ips[0] ?? ''].join(' ').trim());
       const interest = encodeInterest({ id, isAttached, endpoints: count, names });
       this.#options.state.put(now, 0, TABLE.interest, interestKey(vni), interest);
+      isChanged ||= !isDeepStrictEqual(this.#announced.get(joined), interest);
+      this.#announced.set(joined, interest);
     }
+    return isChanged;
   }
 
   #shown(joined: Mutable): JoinedNetwork {

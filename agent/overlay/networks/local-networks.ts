@@ -86,7 +86,7 @@ export class LocalNetworks implements Networks {
   constructor(options: LocalOptions) {
     this.#options = options;
     this.#attachments = new Attachments(options);
-    const { definitions, joined, reconciler } = options;
+    const { definitions, joined, reconciler, log } = options;
     this.changed = definitions.changed;
     this.role = definitions.role;
     options.dataplane.events.watch((event) => {
@@ -94,8 +94,12 @@ export class LocalNetworks implements Networks {
     });
     this.#unwatch = unwatchAll(
       definitions.changed.watch(() => void this.#followAll()),
-      watchBatched([reconciler.changed.endpoints], () => joined.announce()),
-      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.read()),
+      watchBatched([reconciler.changed.endpoints], () => joined.announce(), {
+        audit: { subject: 'the announced use of networks', log },
+      }),
+      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.read(), {
+        audit: { subject: 'the passively tracked networks', log },
+      }),
     );
   }
 

@@ -69,3 +69,27 @@ void t.test('many signals in one interval cause one run, and none after unwatchi
   test.equal(runs, 2);
   test.notOk(first.isWatched || second.isWatched);
 });
+
+void t.test('an audit logs its repair, unless a late signal explains the change', async (test) => {
+  const lines: string[] = [];
+  const log = { warn: (_: unknown, message: string) => lines.push(message) } as never;
+  const changed = new Signal();
+  let [wanted, applied] = [1, 0];
+  const apply = () => applied !== (applied = wanted);
+  const unwatch = watchBatched([changed], apply, { audit: { subject: 'the rows', log } });
+  mock.timers.tick(1_000);
+  wanted++;
+  changed.emit();
+  mock.timers.tick(601_000);
+  test.equal(lines.length, 0, 'the first run, a signalled run and an idle audit log nothing');
+  wanted++;
+  mock.timers.tick(600_000);
+  test.equal(applied, wanted, 'the audit has applied the change');
+  changed.emit();
+  mock.timers.tick(1_000);
+  test.equal(lines.length, 0, 'the signal was only late');
+  wanted++;
+  mock.timers.tick(605_000);
+  test.strictSame(lines, ['an audit had to correct the rows; please report this']);
+  unwatch();
+});
