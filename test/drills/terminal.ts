@@ -16,6 +16,8 @@ export interface TerminalOptions {
   readonly environment?: Readonly<Record<string, string>>;
   /** Further commands on PATH, each as the words that it stands for. */
   readonly programs?: Readonly<Record<string, readonly string[]>>;
+  /** The admin socket as this process sees it, if the host has files of its own. */
+  readonly socket?: string;
 }
 
 export class Terminal {
@@ -24,7 +26,7 @@ export class Terminal {
   readonly socket: string;
   readonly #enter: (argv: readonly string[]) => string[];
 
-  constructor(host: Host, { inside, environment, programs }: TerminalOptions = {}) {
+  constructor(host: Host, { inside, environment, programs, socket }: TerminalOptions = {}) {
     this.host = host;
     const bin = join(host.scratch, 'bin');
     mkdirSync(bin, { recursive: true });
@@ -40,7 +42,7 @@ export class Terminal {
       DOCKER_HOST: `unix://${join(host.scratch, 'no-docker.sock')}`,
       ...environment,
     };
-    this.socket = variables.OVERLAYD_SOCKET;
+    this.socket = socket ?? variables.OVERLAYD_SOCKET;
     const assignments = Object.entries(variables).map(([name, value]) => `${name}=${value}`);
     this.#enter = (argv) => (inside ?? host.inside.bind(host))(['env', ...assignments, ...argv]);
   }
