@@ -1,6 +1,6 @@
 /** Reads the YAML (or JSON) configuration file and keeps positions, so that errors name line and column. */
 import { closeSync, openSync, readSync } from 'node:fs';
-import { LineCounter, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
+import { Lexer, LineCounter, isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Document, Node } from 'yaml';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
@@ -9,6 +9,7 @@ import { OPTIONS } from './options.ts';
 import type { Locate, Path } from './layer.ts';
 import type { RawConfig } from './options.ts';
 import { decodeText } from './text.ts';
+import { parseYaml } from './yaml.ts';
 
 /** The keys whose values are always text: at the top level, in networks and in static peers. */
 const TEXTS = new Set([
@@ -19,6 +20,8 @@ const TEXTS = new Set([
 ]);
 /** Guards against a device or a log file given by mistake. */
 const MAX_FILE_BYTES = 1 << 20;
+/** Bounds the time of parsing. A file of the largest size that lists only MAC addresses has fewer tokens. */
+const MAX_TOKENS = 200_000;
 
 export interface ConfigFile {
   readonly values: RawConfig;
@@ -31,20 +34,15 @@ export function readConfigFile(path: string): ConfigFile {
 
 export function parseConfigFile(text: string, path: string): ConfigFile {
   const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: false });
   const at = (offset: number): string => {
     const { line, col } = lines.linePos(offset);
     return `${path}:${line}:${col}`;
   };
-  // Only the first error is reported, because later errors are usually caused by it.
-  const [error] = document.errors;
-  if (error !== undefined) {
-    const message =
-      error.code === 'MULTIPLE_DOCS'
-        ? 'a second YAML document begins here; the file must contain only one'
-        : error.message;
-    throw configError([{ where: at(error.pos[0]), message }]);
-  }
+  if (hasTooManyTokens(text))
+    throw configError([{ where: path, message: 'the file has too many keys, items or levels of nesting' }]);
+  const refusal = (offset: number, message: string): Error => configError([{ where: at(offset), message }]);
+  const document = parseYaml(text, { lineCounter: lines }, refusal);
+  refuseRepeatedKeys(document, refusal);
   keepWords(document);
   const locate: Locate = (where) => at(offsetOf(document, where));
   const root = toPlain(document, path);
@@ -52,6 +50,24 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
     throw configError([{ where: locate([]), message: 'expected "key: value" lines' }]);
   }
   return { values: checkLayer(root as Record<string, unknown>, locate, 'numbered'), locate };
+}
+
+function hasTooManyTokens(text: string): boolean {
+  let count = 0;
+  for (const token of new Lexer().lex(text)) if (!/^[\s#]/.test(token) && ++count > MAX_TOKENS) return true;
+  return false;
+}
+
+function refuseRepeatedKeys(document: Document.Parsed, refusal: (at: number, text: string) => Error): void {
+  visit(document, {
+    Map(_, { items }) {
+      const seen = new Set<unknown>();
+      for (const key of items.map((pair) => pair.key).filter(isScalar)) {
+        if (seen.has(key.value)) throw refusal(key.range?.[0] ?? 0, `"${String(key.value)}" is given twice`);
+        seen.add(key.value);
+      }
+    },
+  });
 }
 
 /**

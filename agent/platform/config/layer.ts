@@ -26,6 +26,9 @@ export interface Problem {
   readonly message: string;
 }
 
+/** Locating a problem searches the file, so only this many are reported. */
+const PROBLEMS_MAX = 50;
+
 const configSchema = z.strictObject(
   Object.fromEntries(OPTIONS.map((option) => [option.key, schemaOf(option).optional()])),
 );
@@ -59,7 +62,8 @@ export function checkLayer(
     ...expandSpecs(spelled, 'static-peers', parseStaticPeer, locate, problems),
   };
   const result = configSchema.safeParse(expanded, { reportInput: true });
-  for (const issue of result.error?.issues ?? []) problems.push(...problemsOf(issue, locate, places));
+  for (const issue of result.error?.issues.slice(0, PROBLEMS_MAX) ?? [])
+    problems.push(...problemsOf(issue, locate, places));
   if (problems.length > 0 || !result.success) throw configError(inFileOrder(problems));
   return result.data;
 }
@@ -84,10 +88,13 @@ function expandSpecs(
   if (!Array.isArray(list)) return {};
   const expanded = list.map((item: unknown, index) => {
     if (typeof item !== 'string') return item;
+    // A flag or a variable has no other way to give an empty list.
+    if (item === '[]') return undefined;
     try {
       return parse(item);
     } catch (error) {
-      problems.push({ where: locate([key, index]), message: (error as Error).message });
+      if (problems.length < PROBLEMS_MAX)
+        problems.push({ where: locate([key, index]), message: (error as Error).message });
       return undefined;
     }
   });
@@ -97,7 +104,7 @@ function expandSpecs(
 function problemsOf(issue: z.core.$ZodIssue, locate: Locate, places: Places): Problem[] {
   if (issue.code === 'unrecognized_keys') {
     const known = knownKeys(issue.path);
-    return issue.keys.map((key) => ({
+    return issue.keys.slice(0, PROBLEMS_MAX).map((key) => ({
       where: locate([...issue.path, key]),
       message: `unknown key "${key}"${didYouMean(key, known)}`,
     }));

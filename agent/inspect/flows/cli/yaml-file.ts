@@ -1,9 +1,10 @@
 /** Reads the YAML of a rule file as Compose does, with aliases and merge keys. Each error names its line. */
-import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, parseDocument, visit } from 'yaml';
+import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { quote } from '../../../../proto/policy/rules.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
+import { parseYaml } from '../../../platform/config/yaml.ts';
 
 /** A key of a mapping, or a setting, with the node from which its line is known. */
 export interface Field {
@@ -29,22 +30,9 @@ export class YamlFile {
     this.#source = source;
     this.#raw = text;
     // In this schema every scalar is text, so `007` and `no` stay names.
-    this.#document = parseDocument(text, {
-      lineCounter: this.#lines,
-      prettyErrors: false,
-      schema: 'failsafe',
-      // The library's check takes quadratic time, so `fields` does it.
-      uniqueKeys: false,
-    });
-    const [error] = this.#document.errors;
-    if (error !== undefined) {
-      const message = error.code === 'MULTIPLE_DOCS' ? 'a second YAML document begins here' : error.message;
-      throw this.error(
-        error.pos[0],
-        message,
-        'Correct the YAML. A list that begins with "*" or "[" needs quotes.',
-      );
-    }
+    this.#document = parseYaml(text, { lineCounter: this.#lines, schema: 'failsafe' }, (offset, message) =>
+      this.error(offset, message, 'Correct the YAML. A list that begins with "*" or "[" needs quotes.'),
+    );
     this.#findAnchors();
   }
 

@@ -36,6 +36,7 @@ void tap.test('a mistake is an error with its line, and is never skipped', async
     `services:\n  db:\n    labels:\n${lines.map((line) => `      ${line}\n`).join('')}`;
   const mistakes: [text: string, line: number, what: RegExp][] = [
     ['', 1, /has no "services"/],
+    ['['.repeat(10_000), 1, /nested too deeply/],
     ['overlayd: cannot reach the daemon', 1, /has no "services"/],
     ['services:\n  db: { image: postgres }', 2, /no service has a policy label/],
     ['x-overlayd: {}\nservice:\n  db: {}', 2, /unknown key "service"/],

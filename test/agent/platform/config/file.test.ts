@@ -146,7 +146,7 @@ void tap.test('encodings and line ends', async (t) => {
 });
 
 void tap.test('what is no YAML says where', async (t) => {
-  t.match(messageOf('node-name: a\nnode-name: b\n'), /^o\.yaml:2:1: Map keys must be unique/);
+  t.match(messageOf('node-name: a\nnode-name: b\n'), /^o\.yaml:2:1: "node-name" is given twice/);
   t.match(messageOf('join: [a\n'), /^o\.yaml:\d+:\d+: /);
   t.match(messageOf('a:\n\tb: 1\n\tc: 1\n'), /^o\.yaml:2:1: .*[Tt]ab.*$/, 'the cause alone');
   t.match(messageOf('workers: 1\n---\nworkers: 2\n'), /^o\.yaml:2:1: a second YAML document begins here/);
@@ -159,6 +159,16 @@ join: [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]
     /^o\.yaml: .*alias/i,
     'an explosion of aliases',
   );
+});
+
+void tap.test('huge and deeply nested files get a short, plain error', async (t) => {
+  const keys = (count: number): string => Array.from({ length: count }, (_, i) => `k${i}: 1\n`).join('');
+  for (const text of [keys(90_000), `join: [${'a,'.repeat(500_000)}]`])
+    t.equal(messageOf(text), 'o.yaml: the file has too many keys, items or levels of nesting');
+  for (const text of [keys(2_000), `networks: [${'a,'.repeat(2_000)}]`, `join: [${'{},'.repeat(2_000)}]`])
+    t.equal(messageOf(text).split('\n').length, 50);
+  for (const text of ['['.repeat(10_000), `${'- '.repeat(20_000)}a\nb: 1`])
+    t.match(messageOf(text), /^o\.yaml:1:\d+: lists or mappings are nested too deeply$/);
 });
 
 void tap.test('files that cannot be read', async (t) => {
