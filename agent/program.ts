@@ -25,8 +25,12 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
       const { networksCommand } = await import('./overlay/networks/cli/networks.ts');
       return networksCommand(context, [rangesCommand(context), reclaimCommand(context)]);
     },
-    containers: async (context) =>
-      (await import('./inspect/listings/cli/containers.ts')).containersCommand(context),
+    containers: async (context) => {
+      const { containersCommand } = await import('./inspect/listings/cli/containers.ts');
+      const { allNames } = await import('./inspect/flows/cli/names.ts');
+      const { hostNames } = await import('./inspect/status/cli/known-names.ts');
+      return containersCommand(context, { allNames, hostNames });
+    },
     services: async (context) => {
       const { claimCommand, publishCommand, unpublishCommand } = await import('./overlay/ports/cli.ts');
       const { servicesCommand } = await import('./inspect/listings/cli/services.ts');

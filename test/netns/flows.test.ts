@@ -131,6 +131,9 @@ netnsTest(
     ];
     t.strictSame(await flows(), audited, 'each connection is counted once');
     t.strictSame(await flows('db', '--denied', '--since', '1h'), audited.slice(0, 2));
+    t.strictSame(await flows('blue', '--denied'), audited, 'the argument may be a network');
+    t.match((await first.client('flows', 'bleu')).stderr, /there is no .* "bleu" \(did you mean "blue"/);
+    t.match((await first.client('flows', 'overlay')).stderr, /networks create NAME --policy audit/);
     t.match(
       await metricsOf(daemons[1]!),
       /overlayd_policy_flows_total\{network="blue",direction="in",verdict="audited"\} 3\n/,

@@ -187,7 +187,8 @@ export class FlowsFeature implements Feature {
       hostsWithoutDnsRules: resolved && modeChanges.hostsWithout(resolved, 'dnsRules'),
       storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
     });
-    return { network, mode: this.#networks(network)[0]?.mode ?? 'off', ...suggested, lost, missing };
+    const { mode = 'off', configured } = this.#networks(network)[0] ?? {};
+    return { network, mode, configured, ...suggested, lost, missing };
   }
 
   async #evidence(network: string, filter: Filter): Promise<Evidence & Pick<FlowListing, 'lost'>> {
@@ -204,10 +205,15 @@ export class FlowsFeature implements Feature {
   }
 
   #networks(only: string | undefined): FlowListing['networks'] {
-    return this.#options.networks.open.definitions
+    const { definitions } = this.#options.networks.open;
+    return definitions
       .list()
       .filter(({ name }) => only === undefined || name === only)
-      .map((network) => ({ name: network.name, mode: optionOf(network, 'policy') }));
+      .map((network) => ({
+        name: network.name,
+        mode: optionOf(network, 'policy'),
+        ...(definitions.resolve(network.id)?.definers.length && { configured: true }),
+      }));
   }
 
   /** This host's rows. */

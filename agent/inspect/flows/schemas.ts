@@ -116,9 +116,14 @@ export const flowSchema = z.object({
     .describe('The rules that would allow a denied or audited flow. Empty for Kubernetes pods'),
 });
 
+const configured = z
+  .boolean()
+  .optional()
+  .describe('True if the configuration of a host defines the network, so that it cannot have a mode');
 const networkModeSchema = z.object({
   name: z.string(),
   mode: z.string().describe('The policy mode. A network with the mode off logs nothing'),
+  configured,
 });
 const networks = z.array(networkModeSchema).describe('The networks that the listing is about');
 
@@ -283,6 +288,7 @@ const suggestedRulesSchema = z.object({
 export const suggestionSchema = z.object({
   network: text,
   mode: text,
+  configured,
   first: z.iso
     .datetime()
     .optional()

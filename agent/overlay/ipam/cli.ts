@@ -5,7 +5,8 @@ import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
-import { printJson, printRows, printable } from '../../platform/cli/output.ts';
+import { ifEmpty } from '../../platform/cli/no-match.ts';
+import { printJson, printNotes, printRows, printable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
 import { networksApi } from '../networks/api.ts';
 import { ipamApi } from './api.ts';
@@ -49,8 +50,9 @@ export function rangesCommand(context: CliContext): Command {
             found.push(await client.ask(ipamApi.ranges, { parameters: { name: network.name } }));
         return found;
       });
-      if (options.output === 'json') return printJson(context, all);
       const rows = all.flatMap(({ network, ranges }) => ranges.map((range): Row => ({ network, range })));
+      printNotes(context, ifEmpty(rows, 'address ranges', { network: name }));
+      if (options.output === 'json') return printJson(context, all);
       printRows(context, options, rows, COLUMNS);
       for (const { network, collisions } of all) {
         for (const collision of collisions) context.err(`${printable(describe(network, collision))}\n`);

@@ -40,6 +40,11 @@ export function printFields(context: CliContext, text: string): void {
   context.out(wrapped(text, context.width, FIELD_COLUMN));
 }
 
+/** Writes to stderr, so that stdout stays a table, JSON or YAML. */
+export function printNotes(context: CliContext, notes: readonly string[]): void {
+  for (const note of notes) context.err(`overlayd: ${printable(note)}\n`);
+}
+
 export function printJson(context: CliContext, value: unknown): void {
   context.out(jsonText(value), 'verbatim');
 }

@@ -3,12 +3,12 @@ import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import { printJson, printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { portText } from '../advice.ts';
 import { pathKey } from '../flow-log.ts';
 import type { ListChange, Opening, RulesChange } from '../schemas.ts';
-import { endText, lossNote, printNotes } from './notes.ts';
+import { endText, lossNote } from './notes.ts';
 
 type Denial = RulesChange['denied'][number];
 

@@ -5,15 +5,23 @@ import { clientVerb, withClient } from '../../../platform/cli/client-command.ts'
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
-import { colourer, humanDuration, printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import { noResults } from '../../../platform/cli/no-match.ts';
+import {
+  colourer,
+  humanDuration,
+  printJson,
+  printNotes,
+  printRows,
+  printable,
+} from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
-import { queryOf } from '../../listings/cli/listing.ts';
 import { portText } from '../advice.ts';
-import { flowsApi } from '../api.ts';
 import { pathKey } from '../flow-log.ts';
 import type { Flow, FlowListing } from '../schemas.ts';
-import { durationText, endText, lossNote, modeNotes, printNotes } from './notes.ts';
+import { durationText, endText, lossNote, modeNotes, unloggedNotes } from './notes.ts';
+import { selectedFlows, selectionOf } from './selection.ts';
+import type { Selection } from './selection.ts';
 
 /** A longer table takes seconds to lay out, and nobody reads it. */
 const TABLE_ROWS_MAX = 1_000;
@@ -43,29 +51,34 @@ export function flowsCommand(context: CliContext): Command {
     [
       'overlayd flows',
       'overlayd flows db --since 1h',
-      'overlayd flows --denied                 what is denied, or would be without the mode audit',
-      'overlayd flows --follow -o json         print one JSON line for each change',
+      'overlayd flows shop --denied      what is denied in the network shop',
+      'overlayd flows --follow -o json   print one JSON line for each change',
     ],
   )
-    .argument('[CONTAINER]', 'only flows from or to this container, service, class, DNS name or address')
+    .argument(
+      '[CONTAINER]',
+      'only flows from or to this container, service, policy name, DNS name or address, or else on this network',
+    )
     .option('--network <NETWORK>', 'only on this network')
     .option('--denied', 'only flows that were denied, or that passed only because the mode is audit')
     .option('--since <DURATION>', 'only flows that were last seen within this time', parseDuration)
     .option('-f, --follow', 'keep printing flows as their counts grow')
     .action(async (name: string | undefined, options: FlowsFlags) => {
-      const { network, denied } = options;
-      const list: List = (sinceMs) => {
-        const query = queryOf({ name, network, denied: denied?.toString(), since: durationText(sinceMs) });
-        return withClient(options.socket, (client) => client.ask(flowsApi.flows, { query }));
-      };
+      const { socket, network, denied } = options;
+      const selection = await withClient(socket, (client) => selectionOf(client, name, network));
+      const list: List = (sinceMs) =>
+        withClient(socket, (client) =>
+          selectedFlows(client, selection, { denied: denied?.toString(), since: durationText(sinceMs) }),
+        );
+      if (options.follow !== true) show(context, options, await list(options.since), selection);
+      printNotes(context, selection.notes ?? []);
       if (options.follow === true) await follow(context, options, list);
-      else show(context, options, await list(options.since));
     });
 }
 
-function show(context: CliContext, options: FlowsFlags, listing: FlowListing): void {
+function show(context: CliContext, options: FlowsFlags, listing: FlowListing, selection: Selection): void {
   const { rows } = listing;
-  const notes = notesOf(listing);
+  const notes = [...emptyNotes(listing, options, selection), ...notesOf(listing)];
   if (options.output === 'json') printJson(context, rows);
   else {
     printRows(context, options, rows.slice(0, TABLE_ROWS_MAX), columns(context, options));
@@ -75,6 +88,24 @@ function show(context: CliContext, options: FlowsFlags, listing: FlowListing): v
       );
   }
   printNotes(context, notes);
+}
+
+/** Says what an empty list means, unless another note does. It is no all-clear for what is not logged. */
+function emptyNotes(
+  { rows, networks, missing }: FlowListing,
+  { denied, since }: FlowsFlags,
+  { network, name, containers = [], isUnknown }: Selection,
+): string[] {
+  if (rows.length > 0 || isUnknown || networks.every(({ mode }) => mode === 'off')) return [];
+  const what = [
+    denied === true ? 'denied flows' : 'logged flows',
+    name === undefined ? '' : ` of "${name}"`,
+    since === undefined ? '' : ` from the last ${humanDuration(since / 1_000)}`,
+  ];
+  const concerned = networks.filter(
+    (each) => containers.length === 0 || containers.some((container) => container.network === each.name),
+  );
+  return [noResults(what.join(''), { network, missing }), ...unloggedNotes(concerned)];
 }
 
 function notesOf({ networks, lost, missing }: FlowListing): string[] {

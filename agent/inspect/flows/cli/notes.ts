@@ -1,6 +1,5 @@
 /** The texts that `overlayd flows` and `overlayd policy` share. */
-import type { CliContext } from '../../../platform/cli/context.ts';
-import { printable } from '../../../platform/cli/output.ts';
+import { listed } from '../../../platform/base/limits.ts';
 import { isDeniedQuery } from '../dns-names.ts';
 import type { FlowEnd, FlowListing } from '../schemas.ts';
 
@@ -20,12 +19,27 @@ export function durationText(ms: number | undefined): string | undefined {
 /** Suggests the mode `audit` if none of the networks logs anything. */
 export function modeNotes(networks: FlowListing['networks']): string[] {
   if (networks.some(({ mode }) => mode !== 'off')) return [];
-  const only = networks.length === 1 ? networks[0]!.name : undefined;
   const subject =
-    only === undefined ? 'no network has a policy mode' : `network "${only}" has no policy mode`;
-  return [
-    `${subject}, so no flows are logged. To log them without blocking any, run "overlayd networks update ${only ?? 'NETWORK'} --policy audit".`,
-  ];
+    networks.length === 1
+      ? `network "${networks[0]!.name}" has no policy mode`
+      : 'no network has a policy mode';
+  return [`${subject}, so no flows are logged. ${auditAdvice(networks)}`];
+}
+
+/** Names the networks that log nothing, although others do. */
+export function unloggedNotes(networks: FlowListing['networks']): string[] {
+  const names = networks.flatMap(({ name, mode }) => (mode === 'off' ? [`"${name}"`] : []));
+  if (names.length === 0) return [];
+  const subject = names.length === 1 ? `network ${names[0]} has` : `the networks ${listed(names)} have`;
+  return [`${subject} no policy mode, so flows there are not logged`];
+}
+
+function auditAdvice(networks: FlowListing['networks']): string {
+  const created = networks.filter(({ configured }) => configured !== true);
+  if (created.length === 0)
+    return 'Only a network that is not in the configuration can have one: "overlayd networks create NAME --policy audit" creates it.';
+  const name = created.length === 1 ? created[0]!.name : 'NETWORK';
+  return `To log them without blocking any, run "overlayd networks update ${name} --policy audit".`;
 }
 
 export function lossNote(lost: number): string[] {
@@ -33,9 +47,4 @@ export function lossNote(lost: number): string[] {
   return [
     `${lost} verdicts exceeded the limits of the flow log, so counts are too low and rare flows may be missing.`,
   ];
-}
-
-/** Writes to stderr, so that stdout stays a table, JSON or YAML. */
-export function printNotes(context: CliContext, notes: readonly string[]): void {
-  for (const note of notes) context.err(`overlayd: ${printable(note)}\n`);
 }

@@ -4,12 +4,13 @@ import { clientVerb, verb, withClient } from '../../../platform/cli/client-comma
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
-import { printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import { ifEmpty } from '../../../platform/cli/no-match.ts';
+import { printJson, printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
 import { flowsApi } from '../api.ts';
 import type { ContainerPolicy, PolicyListing } from '../schemas.ts';
-import { durationText, modeNotes, printNotes } from './notes.ts';
+import { durationText, modeNotes } from './notes.ts';
 import { applyCommand, removeCommand, showCommand } from './stored.ts';
 
 interface SuggestFlags extends ClientOptions {
@@ -47,6 +48,7 @@ function listCommand(context: CliContext): Command {
       );
       printRows(context, options, rows, columns(networks));
       const problems = rows.flatMap(problemsOf);
+      printNotes(context, ifEmpty(rows, 'containers', { network, missing }));
       printNotes(context, [...modeNotes(networks), ...problems, ...missing.map(({ message }) => message)]);
     });
 }
@@ -118,7 +120,7 @@ function suggestCommand(context: CliContext): Command {
         client.ask(flowsApi.suggestion, { query }),
       );
       const { overrideFile, suggestionNotes } = await import('./override-file.ts');
-      const notes = modeNotes([{ name: suggestion.network, mode: suggestion.mode }]);
+      const notes = modeNotes([{ ...suggestion, name: suggestion.network }]);
       if (options.output === 'json') printJson(context, suggestion);
       else context.out(overrideFile(suggestion), 'verbatim');
       printNotes(context, [...notes, ...suggestionNotes(suggestion)]);

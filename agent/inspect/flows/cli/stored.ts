@@ -7,7 +7,8 @@ import { reasonOf } from '../../../platform/base/reason.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson, printable } from '../../../platform/cli/output.ts';
+import { ifEmpty, noResults } from '../../../platform/cli/no-match.ts';
+import { printJson, printNotes, printable } from '../../../platform/cli/output.ts';
 import { decodeText } from '../../../platform/config/text.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
 import { rulesApi } from '../api.ts';
@@ -81,6 +82,7 @@ export function showCommand(context: CliContext): Command {
       );
       if (options.output === 'json') printJson(context, set);
       else context.out((await import('./override-file.ts')).storedFile(set, options.previous), 'verbatim');
+      printNotes(context, ifEmpty(set.entries, `${options.previous ? 'previous ' : ''}stored rules`, set));
     });
 }
 
@@ -97,6 +99,8 @@ export function removeCommand(context: CliContext): Command {
         client.ask(rulesApi.remove, { parameters: { name }, query }),
       );
       printChange(context, options, change);
+      if (options.project !== undefined && change.changes.length === 0)
+        printNotes(context, [noResults(`stored rules of project "${options.project}"`, { network: name })]);
     });
 }
 

@@ -5,7 +5,8 @@ import { listed } from '../../../platform/base/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printFields, printJson, printRows, printable } from '../../../platform/cli/output.ts';
+import { ifEmpty } from '../../../platform/cli/no-match.ts';
+import { printFields, printJson, printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
 import { formatPorts, formatSpan, joinedPorts, portsOfRange } from '../../../platform/config/port-ranges.ts';
@@ -63,6 +64,7 @@ export function servicesCommand(context: CliContext, further: readonly Command[]
   const show = async (options: ServicesOptions): Promise<void> => {
     const { rows, missing } = await ask(options);
     printRows(context, options, rows, COLUMNS);
+    printNotes(context, ifEmpty(rows, 'services', { network: options.network, missing }));
     printGaps(context, missing);
   };
   services
@@ -97,7 +99,8 @@ function inspectCommand(context: CliContext): Command {
       printGaps(context, missing);
       if (rows.length > 0) return;
       const none = missing.length === 0 ? 'no container' : 'no container that could be listed';
-      throw new OverlaydError('OVL_SERVICE_UNKNOWN', `${none} is named "${name}"`, {
+      const where = options.network === undefined ? '' : ` in network "${options.network}"`;
+      throw new OverlaydError('OVL_SERVICE_UNKNOWN', `${none} is named "${name}"${where}`, {
         hint: '"overlayd services" lists the names.',
       });
     });

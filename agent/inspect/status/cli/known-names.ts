@@ -46,6 +46,13 @@ const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Can
   },
 };
 
+/** The names of this host and of all hosts that it knows. */
+export async function hostNames(client: ApiClient): Promise<string[]> {
+  const { statusApi } = await import('../api.ts');
+  const [{ node }, peers] = await Promise.all([client.ask(statusApi.status), client.ask(statusApi.peers)]);
+  return [node, ...peers.map(({ name }) => name)];
+}
+
 /** `defaultSocket` is used if the command line has no --socket. */
 export function knownNames(defaultSocket: string): Sources {
   const asked = Object.entries(NAMES).map(([place, names]) => [

@@ -4,7 +4,8 @@ import type { FdbEntry } from '../schemas.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printRows, printable } from '../../../platform/cli/output.ts';
+import { ifEmpty } from '../../../platform/cli/no-match.ts';
+import { printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { networksApi } from '../api.ts';
 
@@ -32,5 +33,6 @@ export function fdbCommand(context: CliContext): Command {
         }),
       );
       printRows(context, options, entries, COLUMNS);
+      printNotes(context, ifEmpty(entries, 'forwarding entries of this host', options));
     });
 }

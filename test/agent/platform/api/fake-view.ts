@@ -167,6 +167,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
         mode: 'audit',
         dryRun: false,
         changes: [],
+        opened: [],
         denied: [],
         unconfirmed: [],
         warnings: [],
