@@ -1,11 +1,11 @@
 /** `overlayd config`: shows the daemon's configuration, or checks a file before the daemon reads it. */
 import type { Command } from 'commander';
 import { sorted } from '../platform/base/finding.ts';
-import { clientVerb, verb, withClient } from '../platform/cli/client-command.ts';
+import { clientVerb, verb, withClient, withOutputOption } from '../platform/cli/client-command.ts';
 import type { ClientOptions } from '../platform/cli/client-command.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import type { CliContext } from '../platform/cli/context.ts';
-import { printRows, printable } from '../platform/cli/output.ts';
+import { printJson, printRows, printable } from '../platform/cli/output.ts';
 import type { Column } from '../platform/cli/output.ts';
 import { DEFAULT_CONFIG } from '../platform/config/defaults.ts';
 import type { Setting } from '../platform/config/run-config.ts';
@@ -40,23 +40,28 @@ function showCommand(context: CliContext): Command {
   });
 }
 
+type CheckOptions = Pick<ClientOptions, 'output'> & { readonly otherHost?: true };
+
 function checkCommand(context: CliContext): Command {
-  return verb('check', 'check a configuration file, and the keyring and identities that it names', [
+  const check = verb('check', 'check a configuration file, and the keyring and identities that it names', [
     'overlayd config check',
     'overlayd config check --other-host host-b.yaml',
-  ])
+  ]);
+  return withOutputOption(check)
     .argument('[FILE]', `YAML file (default: $OVERLAYD_CONFIG, or ${DEFAULT_CONFIG})`)
     .option(
       '--other-host',
       'the file is for another host: do not look for its addresses and files on this one',
     )
-    .action(async (named: string | undefined, { otherHost }: { readonly otherHost?: true }) => {
+    .action(async (named: string | undefined, { otherHost, output }: CheckOptions) => {
       const { checkConfigFile, checkConfigOfOtherHost } = await import('../inspect/doctor/config-checks.ts');
       const file = named || context.environment['OVERLAYD_CONFIG'] || DEFAULT_CONFIG;
       const findings = sorted(await (otherHost ? checkConfigOfOtherHost(file) : checkConfigFile(file)));
+      const isGood = findings.every(({ severity }) => severity !== 'error');
+      if (!isGood) context.exitCode = EXIT.usage;
+      if (output === 'json') return printJson(context, findings);
       for (const { what, cure } of findings)
         context.err(`${printable(what)}\n${cure === undefined ? '' : `  ${printable(cure)}\n`}`);
-      if (findings.some(({ severity }) => severity === 'error')) context.exitCode = EXIT.usage;
-      else context.out(`${printable(file)}: good\n`);
+      if (isGood) context.out(`${printable(file)}: good\n`);
     });
 }

@@ -30,7 +30,9 @@ import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { Signal } from '../../platform/base/signal.ts';
+import { DEFAULT_NETWORK } from '../../platform/config/networks.ts';
 import type { ProtectionFile } from './protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from './schemas.ts';
 import { ConflictReporter, lostProtection, protectionOf } from './conflicts.ts';
@@ -436,11 +438,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.checkRemoval(network, force);
     if (network.definers.length > 0) {
       const hosts = network.definers.join(', ');
+      const byDefault =
+        name === DEFAULT_NETWORK
+          ? ` A host without that setting has this network by default; there, set ${setting('networks', '[]')}.`
+          : '';
       throw new OverlaydError(
         'OVL_NETWORK_CONFIGURED',
         `network "${name}" is in the configuration of ${hosts}`,
         {
-          hint: 'Stop its containers on those hosts, remove it from their configuration, and reload overlayd (SIGHUP).',
+          hint: `On each of these hosts, stop its containers, remove it from the setting "networks", and restart overlayd.${byDefault}`,
         },
       );
     }

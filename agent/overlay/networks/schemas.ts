@@ -106,6 +106,10 @@ export const networkDetailSchema = networkSummarySchema.extend({
       exists: z.boolean().describe('Whether the network exists in Docker on this host'),
       command: z.string().describe('The command that creates the network in Docker, the same on every host'),
       problem: z.string().optional().describe('Why overlayd could not create the Docker network'),
+      pending: z
+        .boolean()
+        .optional()
+        .describe('overlayd will create the Docker network when Docker responds'),
     })
     .optional()
     .describe('Absent on a host without the Docker driver, and for networks from a configuration'),

@@ -30,15 +30,18 @@ export function clientVerb(
   examples: readonly string[],
   formats: readonly 'lines'[] = [],
 ): Command {
-  return verb(name, description, examples)
-    .addOption(socketOption())
+  const command = verb(name, description, examples).addOption(socketOption());
+  return withOutputOption(command, formats).option('--no-header', 'omit the table header');
+}
+
+export function withOutputOption(command: Command, formats: readonly string[] = []): Command {
+  return command
     .addOption(
       new Option('-o, --output <FORMAT>', 'output format')
         .choices(['table', 'wide', 'json', ...formats])
         .default('table'),
     )
-    .addOption(new Option('--json', 'as -o json').implies({ output: 'json' }).hideHelp())
-    .option('--no-header', 'omit the table header');
+    .addOption(new Option('--json', 'as -o json').implies({ output: 'json' }).hideHelp());
 }
 
 export async function withClient<T>(socket: string, work: (client: ApiClient) => Promise<T>): Promise<T> {

@@ -7,8 +7,9 @@ import type { NetworkConfig, StaticPeerConfig } from './run-config.ts';
 import type { RawNetwork, RawStaticPeer } from './schema.ts';
 import { defaultTapMtu } from './underlay.ts';
 
+export const DEFAULT_NETWORK = 'overlay';
 const DEFAULT_NETWORKS: readonly RawNetwork[] = [
-  { name: 'overlay', vni: 4096, subnet: '10.42.0.0/16', tap: 'tap0' },
+  { name: DEFAULT_NETWORK, vni: 4096, subnet: '10.42.0.0/16', tap: 'tap0' },
 ];
 
 export function resolveNetworks(

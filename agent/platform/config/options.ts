@@ -139,7 +139,7 @@ const TABLE = {
   networks: option('networks', 'networkList', {
     flag: 'network',
     value: 'SPEC',
-    description: 'a network to attach this host to, see below; repeatable',
+    description: 'a network to attach this host to, see below; repeatable; [] for none',
     defaultText: 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0',
     reloadable: true,
   }),

@@ -64,8 +64,6 @@ export async function resolveConfig(
       { where: locate('data-port'), message: `gossip and data are both set to UDP ${dataPort}` },
     ]);
   }
-  if (raw.networks?.length === 0 && !values.isKubernetes)
-    throw configError([{ where: locate('networks'), message: 'at least one network is needed' }]);
   const networks = resolveNetworks(raw.networks, underlayMtu, ipFamily(dataPathAddr), locate('networks'));
   return {
     ...values,

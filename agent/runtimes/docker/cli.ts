@@ -12,7 +12,7 @@ import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { macvlanLine, networkLine } from './command-line.ts';
 import type { DockerNetwork } from './command-line.ts';
-import { printJson, printable } from '../../platform/cli/output.ts';
+import { printJson, printNotes, printable } from '../../platform/cli/output.ts';
 
 const MACVLAN = 'macvlan';
 /** The driver's name with the default --docker-plugin. */
@@ -28,15 +28,16 @@ export function dockerCommand(context: CliContext): Command {
     .addOption(
       new Option(
         '--driver <DRIVER>',
-        "Docker network driver: macvlan on this host's TAP, or the overlayd driver",
-      )
-        .choices([MACVLAN, OWN])
-        .default(MACVLAN),
+        'Docker network driver (default: macvlan if the network has a TAP on this host, otherwise overlayd)',
+      ).choices([MACVLAN, OWN]),
     )
-    .action(async (name: string, options: ClientOptions & { readonly driver: string }) => {
+    .action(async (name: string, options: ClientOptions & { readonly driver?: string }) => {
       const line = await withClient(options.socket, async (client) => {
         const network = await client.ask(networksApi.show, { parameters: { name } });
-        return options.driver === OWN ? ownLine(network) : tapLine(client, withoutDefaultGateways(network));
+        const { driver = network.tap === undefined ? OWN : MACVLAN } = options;
+        if (driver === MACVLAN) return tapLine(client, withoutDefaultGateways(network));
+        if (network.docker?.exists) printNotes(context, [`Docker already has network "${network.name}"`]);
+        return ownLine(network);
       });
       if (options.output === 'json') printJson(context, { command: printable(line) });
       else context.out(`${printable(line)}\n`, 'verbatim');

@@ -24,7 +24,15 @@ import {
 } from '../options.ts';
 import type { Labels } from '../options.ts';
 
-interface CreateFlags {
+/** Flags that `create` and `update` both accept in place of `--opt`. */
+export interface OptionFlags {
+  readonly opt?: readonly string[];
+  readonly policy?: string;
+  readonly mesh?: true;
+  readonly routed?: true;
+}
+
+interface CreateFlags extends OptionFlags {
   readonly subnet?: readonly string[];
   readonly gateway?: readonly string[];
   readonly vni?: string;
@@ -32,7 +40,6 @@ interface CreateFlags {
   readonly encrypted?: true;
   readonly internal?: true;
   readonly label?: readonly string[];
-  readonly opt?: readonly string[];
 }
 
 /** The value of `--gateway` that is short for `--opt host-gateway=false`. */
@@ -43,12 +50,30 @@ const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
   NETWORK_OPTIONS[key].values.map(({ value, help }) => ({ text: optionText(key, value), help })),
 );
 
+export function withOptionFlags(command: Command): Command {
+  return command
+    .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
+    .option('--mesh', 'the same as --opt mesh')
+    .option('--routed', 'the same as --opt routed');
+}
+
+/** Returns all options as `--opt` spells them. Throws OverlaydError if a flag contradicts `--opt`. */
+export function optsOf({ opt = [], policy, mesh, routed }: OptionFlags): string[] {
+  const flags = Object.entries({ policy, mesh, routed }).filter(([, value]) => value !== undefined);
+  for (const [key, value] of opt.map(pairOf))
+    if (flags.some(([flag, given]) => flag === key && String(given) !== (value || 'true')))
+      throw new OverlaydError('OVL_USAGE', `--${key} contradicts --opt ${key}=${printable(value)}`, {
+        exitCode: 2,
+      });
+  return [...opt, ...flags.map(([key, value]) => (value === true ? key : `${key}=${value}`))];
+}
+
 export function createCommand(context: CliContext): Command {
-  return clientVerb('create', 'create a network on all hosts', [
+  const create = clientVerb('create', 'create a network on all hosts', [
     'overlayd networks create blue',
     'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1',
     'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64',
-    'overlayd networks create blue --encrypted --opt routed --label team=web',
+    'overlayd networks create blue --encrypted --policy audit --label team=web',
   ])
     .argument('<NAME>', 'name of the network, the same on every host')
     .addOption(
@@ -77,32 +102,34 @@ export function createCommand(context: CliContext): Command {
         "network option. encrypted, encrypted=false: overrides the cluster's default; " +
           CLI_CHOICES.map(({ text, help }) => `${text}: ${help}`).join('; '),
       ).argParser(collect),
-    )
-    .action(async (name: string, _: unknown, command: Command) => {
-      const options: ClientOptions & CreateFlags = command.optsWithGlobals();
-      const spec = createSpec(name, options);
-      const network = await withClient(options.socket, (client) =>
-        client.ask(networksApi.create, { body: spec }),
+    );
+  return withOptionFlags(create).action(async (name: string, _: unknown, command: Command) => {
+    const options: ClientOptions & CreateFlags = command.optsWithGlobals();
+    const spec = createSpec(name, options);
+    const network = await withClient(options.socket, (client) =>
+      client.ask(networksApi.create, { body: spec }),
+    );
+    for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
+    if (options.output === 'json') printJson(context, network);
+    else {
+      const { vni, subnet, subnet6, mtu } = network;
+      const subnets = [subnet, subnet6].filter((each) => each !== undefined).join(', ');
+      context.out(
+        printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
       );
-      for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
-      if (options.output === 'json') printJson(context, network);
-      else {
-        const { vni, subnet, subnet6, mtu } = network;
-        const subnets = [subnet, subnet6].filter((each) => each !== undefined).join(', ');
-        context.out(
-          printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
-        );
-        // Scripts parse the line above, so it keeps its form.
-        const encryption = network.encrypted ? 'encrypted' : 'not encrypted';
-        context.err(`The network is ${encryption}${network.internal === true ? ', and is internal' : ''}.\n`);
-        context.err(dockerAdvice(network));
-      }
-    });
+      // Scripts parse the line above, so it keeps its form.
+      const encryption = network.encrypted ? 'encrypted' : 'not encrypted';
+      context.err(`The network is ${encryption}${network.internal === true ? ', and is internal' : ''}.\n`);
+      context.err(dockerAdvice(network));
+    }
+  });
 }
 
-/** Prints the Docker command unless overlayd has created the network in Docker itself. */
+/** Prints the Docker command unless overlayd creates the network in Docker itself. */
 function dockerAdvice({ docker }: NetworkDetail): string {
   if (docker === undefined || docker.exists) return '';
+  if (docker.pending === true)
+    return 'The network will appear in Docker by itself when Docker runs on this host.\n';
   const problem = docker.problem === undefined ? '' : `warning: ${printable(docker.problem)}\n`;
   return `${problem}To use the network with Docker, run this on each host:\n  ${printable(docker.command)}\n`;
 }
@@ -178,7 +205,7 @@ export function detachCommand(context: CliContext): Command {
 
 /** Builds the request. The daemon validates it too, but only the CLI can name the flag in an error. */
 export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
-  const { subnet: subnets, gateway, vni, mtu, internal, label = [], opt = [] } = flags;
+  const { subnet: subnets, gateway, vni, mtu, internal, label = [] } = flags;
   const hasNoGateway = gateway?.includes(NO_GATEWAY) === true;
   if (hasNoGateway && gateway.length > 1) {
     throw new OverlaydError('OVL_USAGE', '--gateway none cannot be combined with a gateway address', {
@@ -186,7 +213,7 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
       exitCode: 2,
     });
   }
-  const labelOpts = opt.filter((each) => pairOf(each)[0] !== 'encrypted');
+  const labelOpts = optsOf(flags).filter((each) => pairOf(each)[0] !== 'encrypted');
   const opts = hasNoGateway ? [...labelOpts, 'host-gateway=false'] : labelOpts;
   const labels = { ...Object.fromEntries(label.map(pairOf)), ...Object.assign({}, ...opts.map(labelsOf)) };
   const given = {

@@ -15,7 +15,8 @@ import {
   parsePolicyMode,
 } from '../options.ts';
 import type { NetworkUpdate } from '../options.ts';
-import { pairOf } from './networks-change.ts';
+import { optsOf, pairOf, withOptionFlags } from './networks-change.ts';
+import type { OptionFlags } from './networks-change.ts';
 
 const CHOICES =
   'encrypted, mesh=true|false, routed=true|false, guard=default|strict|off or policy=off|audit|labels|deny';
@@ -27,23 +28,25 @@ const BOOLEANS = new Map([
   ['false', false],
 ]);
 
-interface UpdateFlags {
-  readonly opt?: readonly string[];
-  readonly policy?: string;
+interface UpdateFlags extends OptionFlags {
   readonly encrypted?: true;
   readonly confirm?: true;
 }
 
 export function updateCommand(context: CliContext): Command {
-  return clientVerb('update', 'change options of a network on all hosts; its containers keep running', [
-    'overlayd networks update blue --opt mesh',
-    'overlayd networks update blue --opt routed=false --opt guard=strict',
-    'overlayd networks update blue --policy audit',
-    'overlayd networks update blue --encrypted',
-  ])
+  const update = clientVerb(
+    'update',
+    'change options of a network on all hosts; its containers keep running',
+    [
+      'overlayd networks update blue --opt mesh',
+      'overlayd networks update blue --opt routed=false --opt guard=strict',
+      'overlayd networks update blue --policy audit',
+      'overlayd networks update blue --encrypted',
+    ],
+  )
     .argument('<NETWORK>', 'name or ID of the network')
-    .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect))
-    .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
+    .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect));
+  return withOptionFlags(update)
     .option('--encrypted', 'encrypt traffic between hosts from now on; this cannot be undone')
     .option('--confirm', 'accept that the network lacks a protection of a removed one, such as encryption')
     .action(async (name: string, _: unknown, command: Command) => {
@@ -63,8 +66,8 @@ export function updateCommand(context: CliContext): Command {
     });
 }
 
-export function updateOf({ opt = [], policy, encrypted, confirm }: UpdateFlags): NetworkUpdate {
-  const updates = [...opt, ...(policy === undefined ? [] : [`policy=${policy}`])].map(readOption);
+export function updateOf({ encrypted, confirm, ...flags }: UpdateFlags): NetworkUpdate {
+  const updates = optsOf(flags).map(readOption);
   if (encrypted === true) updates.push({ encrypted });
   if (confirm === true) updates.push({ confirm });
   if (updates.length > 0) return Object.assign({}, ...updates);

@@ -81,7 +81,8 @@ function inspectCommand(context: CliContext): Command {
 
 function renderNetwork(network: NetworkDetail): string {
   const { name, vni, tap, mtu, subnet, gateway, ipRange, encrypted, members, macs, staticPeers } = network;
-  const { subnet6, gateway6, uses = [], conflicts = [] } = network;
+  const { subnet6, gateway6, uses = [], conflicts = [], docker } = network;
+  const dockerStep = docker?.pending ? 'it will appear when Docker runs' : `run: ${docker?.command}`;
   const rows: [string, string | number | undefined][] = [
     ['name', name],
     ...(network.id === undefined ? [] : [['id', network.id] as [string, string]]),
@@ -103,9 +104,7 @@ function renderNetwork(network: NetworkDetail): string {
     ]),
     ...(network.createdBy === undefined ? [] : [['created by', network.createdBy] as [string, string]]),
     ...(network.configuredOn ?? []).map((host): [string, string] => ['configured', host]),
-    ...(network.docker?.exists === false
-      ? [['docker', `not on this host; run: ${network.docker.command}`] as [string, string]]
-      : []),
+    ...(docker?.exists === false ? [['docker', `not on this host; ${dockerStep}`] as [string, string]] : []),
     ['macs', macs],
     ['members', members.join(', ')],
     ...uses.map((use): [string, string] => ['used by', describeUse(use)]),

@@ -82,7 +82,11 @@ export class DockerMirror {
     const exists = this.#found.some(({ Name, Driver }) => Name === network.name && this.#isOurs(Driver));
     const problem = this.#problems.get(network.name)?.what;
     const command = networkLine(this.#options.driver, network);
-    return { exists, command, ...(problem !== undefined && { problem }) };
+    const { api, isEnabled, isAttached } = this.#options;
+    const isCreating = api !== undefined && !this.#isStopped && isEnabled();
+    const pending =
+      !exists && problem === undefined && isCreating && isMirrored(network) && !isAttached(network.id);
+    return { exists, command, ...(problem !== undefined && { problem }), ...(pending && { pending }) };
   }
 
   /** Whether this Docker network is removed together with its overlayd network. */

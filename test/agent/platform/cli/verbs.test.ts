@@ -144,6 +144,50 @@ void tap.test('words that people know from elsewhere', async (t) => {
     t.strictSame(await here(line), await here(same), line);
 });
 
+void tap.test('create and update take the common options as flags too', async (t) => {
+  for (const line of ['networks create green', 'networks update blue']) {
+    await here(`${line} --opt policy=audit --opt mesh --opt routed`);
+    await here(`${line} --policy audit --mesh --routed`);
+    const [asOptions, asFlags] = daemon.view.keyed.splice(-2);
+    t.equal(asFlags, asOptions);
+    for (const option of [/policy":"audit/, /mesh":"?true/, /routed":"?true/]) t.match(asFlags, option);
+    t.match(await here(`${line} --policy deny --opt policy=off`), { status: 2, stderr: /contradicts/ });
+  }
+});
+
+void tap.test('create does not advise a Docker network that overlayd will create', async (t) => {
+  const docker = { exists: false, command: 'docker network create green' };
+  const create = t.capture(daemon.view, 'networkCreate', () =>
+    Promise.resolve({ ...daemon.view.network('blue')!, docker }),
+  );
+  t.match((await here('networks create green')).stderr, docker.command);
+  Object.assign(docker, { pending: true });
+  const { stderr } = await here('networks create green');
+  create.restore();
+  t.match(stderr, /will appear in Docker by itself/);
+  t.notMatch(stderr, docker.command);
+});
+
+void tap.test('docker-command needs no --driver for a network without a TAP', async (t) => {
+  const network = { ...daemon.view.network('blue')!, name: 'shop', id: 'shop', tap: undefined };
+  daemon.view.moreNetworks.push(network);
+  const { stdout } = await here('docker-command shop');
+  daemon.view.moreNetworks.pop();
+  t.match(stdout, /^docker network create -d overlayd /);
+});
+
+void tap.test('config check prints its findings as JSON, with the same exit code', async (t) => {
+  const { status, stdout } = await here('config check test/agent/platform/cli/golden/wrong.yaml -o json');
+  t.equal(status, 2);
+  t.match(JSON.parse(stdout), [{ check: 'config', severity: 'error' }]);
+  t.match(await here('config check /dev/null --other-host --json'), { status: 0, stdout: '[]\n' });
+});
+
+void tap.test("the manual's placeholder for a token is no host name", async (t) => {
+  for (const word of ['ovd1.…', 'ovd1....', 'ovd1.AH88mgK…'])
+    t.match(await here(`join ${word}`), { status: 2, stderr: /OVL_TOKEN_INVALID/ });
+});
+
 void tap.test('JSON is what the schemas say', async (t) => {
   const schemas: Record<string, z.ZodType> = {
     status: statusSchema,
@@ -189,7 +233,7 @@ void tap.test('exit codes', async (t) => {
     ['cni-config nope', 5, /there is no network "nope"/],
     ['docker-command nope', 5, /there is no network "nope"/],
     ['docker-command bare', 1, /no subnet\n.*subnet=CIDR/],
-    ['docker-command elsewhere', 1, /is not attached to network "elsewhere"/],
+    ['docker-command elsewhere --driver macvlan', 1, /is not attached to network "elsewhere"/],
     ['join down-host ok-host', 1, /down-host: connection refused/],
     ['status --socket /nowhere/x.sock', 3, /cannot reach the daemon.*\n {2}Start it with "overlayd run"/],
     ['statsu', 2, /unknown command 'statsu' \(did you mean "status"\?\)\n {2}Usage: overlayd \[/],

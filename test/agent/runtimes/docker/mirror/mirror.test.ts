@@ -95,7 +95,17 @@ void t.test('an unrelated network with the same name is left alone and reported 
     { check: 'docker-networks', what: /its own network "blue" \(driver bridge\)/ },
   ]);
   test.equal(mirror.stateOf(blue)?.exists, false);
+  test.equal(mirror.stateOf(blue)?.pending, undefined);
   test.equal(lines.length, 1);
+});
+
+void t.test('while Docker is stopped, a network is pending if overlayd will create it', async (test) => {
+  const blue = definition('blue');
+  const { mirror, state } = scene([blue], [], { api: new DockerApi(join(directoryOf(test), 'docker.sock')) });
+  await mirror.sync();
+  test.match(mirror.stateOf(blue), { exists: false, pending: true });
+  state.isEnabled = false;
+  test.equal(mirror.stateOf(blue)?.pending, undefined);
 });
 
 void t.test('behind a read-only proxy the user gets the exact command', async (test) => {
