@@ -76,7 +76,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         "The container's outbound rules do not allow the destination. With a `dns:` rule, other outside names do not resolve either.",
         '`overlayd flows --denied` lists the flow; [add a rule](policy.md#limit-outgoing-connections).',
       ],
-      ['overlayd runs with `--host-link off`.', 'Remove that option and restart overlayd.'],
+      ['overlayd runs with `host-link: off`.', 'Remove that option and restart overlayd.'],
     ],
   },
   {
@@ -277,7 +277,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'A host announces an address that the others cannot reach (finding `address`).',
-        'Set `--advertise-addr`; see [clouds and VPNs](clouds.md).',
+        'Set `advertise-addr`; see [clouds and VPNs](clouds.md).',
       ],
       [
         'The host is [at home](home.md), and cannot reach a member with a public address.',
@@ -291,7 +291,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'The connection from a host at home opens, but is lost within seconds (finding `address`).',
         "Lower the MTU of the host's interface, or turn on MSS clamping in the router.",
       ],
-      ['Two hosts have the same name (finding `identity`).', 'Set another `--node-name` on one of them.'],
+      ['Two hosts have the same name (finding `identity`).', 'Set another `node-name` on one of them.'],
       [
         'The host was reinstalled, so its key has changed (finding `identity`).',
         'Join with a token from `overlayd invite --replace HOST`.',
@@ -317,7 +317,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       [
         'A port is in use, often by Docker in swarm mode or by a second overlayd (finding `port`).',
-        'Stop that program, or set `--data-port` and `--gossip-port` on all hosts.',
+        'Stop that program, or set `data-port` and `gossip-port` on all hosts.',
       ],
       [
         'The process lacks a capability or `/dev/net/tun` (findings `rights` and `tun`).',

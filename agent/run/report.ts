@@ -2,7 +2,6 @@
 import { formatHostPort } from '../platform/config/address.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
 import { quoted } from '../platform/base/shell.ts';
-import { setting } from '../platform/base/setting.ts';
 import { driverLine } from '../runtimes/docker/command-line.ts';
 import { clusterText } from '../cluster/enrolment/summary.ts';
 import { fastPathText } from '../datapath/fast-path/summary.ts';
@@ -44,7 +43,7 @@ export function renderReport(report: StartupReport): string {
 }
 
 function encryptionText({ gossipEncryption: { mode, primary } }: StartupReport): string {
-  if (mode === 'off') return `none, gossip is not encrypted (set ${setting('keyring')})`;
+  if (mode === 'off') return 'none, gossip is not encrypted';
   const also =
     mode === 'transition' ? '; unencrypted gossip is accepted too (gossip-encryption is transition)' : '';
   return `gossip, key ${primary ?? '-'}${also}`;

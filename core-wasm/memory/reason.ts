@@ -138,7 +138,7 @@ export const REASON_ARP_NO_ADDRESS: u32 = 39;
  * relay id as another member.
  */
 export const REASON_RELAY_UNKNOWN: u32 = 40;
-/** This host does not relay (`--relay off`), or the two hosts have no network in common. */
+/** This host does not relay (`relay: off`), or the two hosts have no network in common. */
 export const REASON_RELAY_REFUSED: u32 = 41;
 /**
  * A packet to be relayed is addressed to its own sender, or to a host that this host itself reaches through a

@@ -1,5 +1,6 @@
 /** Finds the commands, flags and settings in source files, pages and scripts, and collects their faults. */
 import { parse as parseYaml } from 'yaml';
+import { updateOf } from '../../agent/overlay/networks/cli/networks-update.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { unknownVariables } from '../../agent/platform/config/environment.ts';
 import { parseConfigFile } from '../../agent/platform/config/file.ts';
@@ -19,6 +20,13 @@ const ALL_FLAGS = new Set([...FLAGS.values()].flatMap((flags) => [...flags]));
 const DAEMON_FLAGS = new Set(OPTIONS.map(({ flag }) => `--${flag}`));
 const isOfDaemonOnly = (flag: string): boolean =>
   DAEMON_FLAGS.has(flag) && [...FLAGS].every(([path, flags]) => path === 'run' || !flags.has(flag));
+
+/** In a page, a synopsis such as `invite [--worker | --reusable]` stands for each of its alternatives. */
+function alternatives(code: string): string[] {
+  const [optional, choices = ''] = / \[(-[^\]]*)\]/.exec(code) ?? [];
+  if (optional === undefined) return [code];
+  return choices.split(' | ').flatMap((choice) => alternatives(code.replace(optional, ` ${choice}`)));
+}
 
 export class Audit {
   /** Each begins with file and line. */
@@ -69,7 +77,8 @@ export class Audit {
     for (const { 1: language, 2: block, 3: code = '', index } of source.matchAll(pieces)) {
       const line = lineAt(index);
       const before = source.slice(Math.max(0, index - 20), index);
-      if (block === undefined) this.#inline(file, line, code.replaceAll('\\|', '|'), before);
+      if (block === undefined)
+        for (const each of alternatives(code.replaceAll('\\|', '|'))) this.#inline(file, line, each, before);
       else if (language === 'yaml') this.#yaml(`${file}:${line}`, block);
       else if (language === '' || language === 'sh') this.#block(file, line + 1, block);
     }
@@ -77,13 +86,6 @@ export class Audit {
 
   #inline(file: string, line: number, code: string, before: string): void {
     const where = `${file}:${line}`;
-    // A synopsis such as `invite [--worker | --reusable]` stands for one command for each alternative.
-    const [optional, choices] = / \[(-[^\]]*)\]/.exec(code) ?? [];
-    if (optional !== undefined) {
-      for (const choice of choices!.split(' | '))
-        this.#inline(file, line, code.replace(optional, ` ${choice}`), before);
-      return;
-    }
     const words = code.split(' ');
     const isMention = !/\b(?:run|type) \[?$/i.test(before);
     const [, key, value] = /^([a-z][a-z-]*): "?([^\s"]+)"?$/.exec(code) ?? [];
@@ -92,8 +94,9 @@ export class Audit {
       if (OPTIONS.some((each) => each.key === key) || key.includes('-'))
         this.#report(where, code, settingProblem(key, value));
     } else if (code.startsWith('--')) {
+      // The manifest of Kubernetes has the flag --kubernetes.
       for (const flag of code.match(FLAG) ?? [])
-        if (isOfDaemonOnly(flag) && !PAGES_OF_FLAGS.test(file))
+        if (isOfDaemonOnly(flag) && flag !== '--kubernetes' && !PAGES_OF_FLAGS.test(file))
           this.#report(where, flag, 'only "overlayd run" has this flag; name the key');
       this.#options(where, code);
     } else if (words.length > 1 && pathOf(words) !== '') {
@@ -125,7 +128,8 @@ export class Audit {
       const isTyped = hasPrompts
         ? prompt.test(text)
         : /^(?:sudo |[A-Z_]+=\S+ )*(?:overlayd|docker|podman|kubectl|helm|systemctl) /.test(typed);
-      if (isTyped && !SENTENCE.test(typed)) this.#command(where, typed, false);
+      if (isTyped && !SENTENCE.test(typed))
+        for (const each of alternatives(typed)) this.#command(where, each, false);
       else this.#message(where, typed, undefined);
     }
   }
@@ -195,9 +199,10 @@ export class Audit {
     }
   }
 
+  /** An option outside a command is one of `networks update` or of the driver. */
   #options(where: string, text: string): void {
     for (const { 1: option = '' } of text.matchAll(/--opt ([\w=-]+=[\w-]+)/g))
-      if (!/^(?:guard=default)$/.test(option))
+      if (refusal(() => updateOf({ opt: [option] })) !== undefined)
         this.#report(where, `--opt ${option}`, driverOptionProblem(option));
   }
 

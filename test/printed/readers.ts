@@ -58,8 +58,8 @@ export const DOCKER_FLAGS: ReadonlySet<string> = new Set(
 export const FOREIGN_TEXTS =
   /^agent\/(demo\/(daemon-command|hosts|tour)|platform\/(base\/setting|cli\/candidates))\./;
 
-/** These pages describe the flags of `overlayd run`, or what a release changed. */
-export const PAGES_OF_FLAGS = /^(docs\/reference\/configuration|CHANGELOG)\.md$/;
+/** These pages describe the flags of `overlayd run`, how tests and benchmarks start it, or old releases. */
+export const PAGES_OF_FLAGS = /(configuration|benchmarks|benchmarking|CONTRIBUTING|CHANGELOG)\.md$/;
 
 /** The variables of the tests, the installer and the CNI plugin. Matches `PLACE NAME`. */
 export const OTHER_VARIABLES = /^CONTRIBUTING| OVERLAYD_(FORCE|PATIENCE|RETRY)$/;

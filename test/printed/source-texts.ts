@@ -55,7 +55,7 @@ function product(parts: readonly (readonly string[])[], separator = ''): string[
 
 function nameOf(node: Node): string {
   if (node.type === 'MemberExpression') return nameOf(node.property);
-  return node.type === 'Identifier' ? node.name : '';
+  return node.type === 'Identifier' || node.type === 'PrivateIdentifier' ? node.name : '';
 }
 
 /** The value of the constant that `name` means in this scope. */
@@ -139,11 +139,11 @@ function isReport(node: Node): boolean {
   if (node.type === 'Property') return nameOf(node.key) === 'cure';
   if (node.type === 'ObjectExpression')
     return node.properties.some((each) => each.type === 'Property' && nameOf(each.key) === 'severity');
-  return (
-    node.type === 'CallExpression' &&
-    /^(finding|error|warn|info)$/.test(nameOf(node.callee)) &&
-    !(node.callee.type === 'MemberExpression' && nameOf(node.callee.object) === 'command')
-  );
+  if (node.type !== 'CallExpression') return false;
+  const { callee } = node;
+  return callee.type === 'MemberExpression'
+    ? nameOf(callee.object) === 'log'
+    : /finding$/i.test(nameOf(callee));
 }
 
 export function readSource(file: string, source: string): { texts: SourceText[]; settings: NamedSetting[] } {

@@ -5,7 +5,7 @@
 export const CHECKS = {
   address: [
     'The address of this host is missing or cannot be reached, the route to a peer has left its interface, or another host announces the same address.',
-    'Restore [the interface or the VPN](underlay.md#when-a-vpn-or-an-interface-goes-down), [open the ports](../guides/clouds.md#when-a-host-cannot-be-reached), or correct `--advertise-addr` or `--data-path-addr`, as the finding says.',
+    'Restore [the interface or the VPN](underlay.md#when-a-vpn-or-an-interface-goes-down), [open the ports](../guides/clouds.md#when-a-host-cannot-be-reached), or correct `advertise-addr` or `data-path-addr`, as the finding says.',
   ],
   addresses: [
     'New containers get no address in a network, because this host needs a host that is down. Or containers use addresses that another host has taken over. Or a network is running out of addresses, or a member pauses their clean-up.',
@@ -29,7 +29,7 @@ export const CHECKS = {
   ],
   'data-port': [
     'Datagrams between the data ports of this host and another host get no answer.',
-    'Open UDP 4789 (`--data-port`) in firewalls and security groups, in both directions. Across a router, the port may be open, and the finding says how to find the cause.',
+    'Open UDP 4789 (`data-port`) in firewalls and security groups, in both directions. Across a router, the port may be open, and the finding says how to find the cause.',
   ],
   'descriptor-store': [
     'systemd has not stored all file descriptors of the daemon, so containers can lose their carrier and DNS queries while overlayd restarts.',
@@ -105,7 +105,7 @@ export const CHECKS = {
   ],
   examined: [
     'No daemon is running, so the doctor checked the configuration that a daemon would start with.',
-    'To check another file, use `--config FILE`.',
+    'To check another file, run `overlayd doctor --config FILE`.',
   ],
   'fast-path': [
     'This note names the mode of the kernel fast path, and the reason for that mode.',
@@ -117,19 +117,19 @@ export const CHECKS = {
   ],
   'gossip-port': [
     'Gossip with another host works only over TCP, because UDP is blocked.',
-    'Open UDP 7946 (`--gossip-port`; 7956 on Kubernetes Nodes) between the hosts, in both directions.',
+    'Open UDP 7946 (`gossip-port`; 7956 on Kubernetes Nodes) between the hosts, in both directions.',
   ],
   'host-link': [
     'Containers have no outbound access, or this host cannot reach them.',
     'See the cause that the finding names, and [outbound access](../reference/routing.md#outbound-access).',
   ],
   identities: [
-    'The file given with `--identities` is unreadable or invalid.',
+    'The file that the setting `identities` names is unreadable or invalid.',
     'Correct the line that the finding names.',
   ],
   identity: [
     'Two hosts use the same name, the key of a host is not accepted, this host is revoked, or its list of keys was damaged.',
-    'Set another `--node-name`, or run `overlayd identities forget` for a reinstalled host; see [identities](../reference/identities.md).',
+    'Set another `node-name`, or run `overlayd identities forget HOST` for a reinstalled host; see [identities](../reference/identities.md).',
   ],
   interface: [
     'A running container has lost its interface on an overlayd network, so it sends and receives nothing there. The finding names the cause, such as a removed network or a duplicate address.',
@@ -148,7 +148,7 @@ export const CHECKS = {
     'See the cause that the finding names, and [isolation from the hosts](../reference/networks.md#isolation-from-the-hosts).',
   ],
   kernel: [
-    'The data path is slower than it could be, because a kernel feature is missing or disabled, or because of `--io dgram`.',
+    'The data path is slower than it could be, because a kernel feature is missing or disabled, or because of `io: dgram`.',
     'Use the kernel version or the setting that the finding names.',
   ],
   kubernetes: [
@@ -197,7 +197,7 @@ export const CHECKS = {
   ],
   'open-cluster': [
     'No gossip key is required, so any machine that reaches port 7946 can join and control the cluster.',
-    'Close the cluster with `overlayd init --adopt` ([how](open-clusters.md#close-a-running-cluster)), give all hosts a [keyring](open-clusters.md#use-a-keyring-file), or accept the risk with `--open`.',
+    'Close the cluster with `overlayd init --adopt` ([how](open-clusters.md#close-a-running-cluster)), give all hosts a [keyring](open-clusters.md#use-a-keyring-file), or accept the risk with `open: true`.',
   ],
   'path-mtu': [
     'The path MTU to a host is smaller than the MTU of the underlay interface. No traffic is lost.',
@@ -238,11 +238,11 @@ export const CHECKS = {
   ],
   router: [
     'Traffic cannot cross a port-translating router, because its network is not encrypted, or because no member relays between two routers.',
-    'Run `overlayd networks update NAME --encrypted`, or run a member with a public address without `--relay off`.',
+    'Run `overlayd networks update NAME --encrypted`, or run a member with a public address without `relay: off`.',
   ],
   seed: [
-    'A host given with `--join` accepts no connection, or refuses to let this host join.',
-    'Start overlayd there, correct `--join`, or give both hosts the same keyring, as the finding says.',
+    'A host in the setting `join` accepts no connection, or refuses to let this host join.',
+    'Start overlayd there, correct the setting `join`, or give both hosts the same keyring, as the finding says.',
   ],
   services: [
     'No backend of a service accepts connections, or the services exceed the limits of this host.',

@@ -40,7 +40,7 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "trapped": "The frame was being processed when the packet core crashed, and the worker was restarted. Please report this, with the log.",
   "arp-no-address": "The ARP packet contains no IP address. Docker 28 and 29 send such packets when a container with an IPAM plugin starts.",
   "relay-unknown": "The source or destination of a relayed packet is not a member, does not support relaying, or has the same relay id as another member.",
-  "relay-refused": "This host does not relay (`--relay off`), or the two hosts have no network in common.",
+  "relay-refused": "This host does not relay (`relay: off`), or the two hosts have no network in common.",
   "relay-loop": "A packet to be relayed is addressed to its own sender, or to a host that this host itself reaches through a relay.",
   "relay-rate": "This host has reached its limit of relayed datagrams per second.",
   "guard-gateway": "The frame uses the MAC of overlayd's gateways as its source, or claims the IP address of a gateway or service.",

@@ -12,7 +12,7 @@ void tap.test('who is reached and does not let us join is named, with the likely
     [
       true,
       'the peer refuses: Remote state is encrypted and encryption is not configured',
-      /same key file in the setting "keyring"/,
+      /same key file in its setting "keyring"/,
     ],
     [false, 'the members speak other delegate versions', /upgrade/],
   ];

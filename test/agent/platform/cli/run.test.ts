@@ -61,7 +61,7 @@ rootTest('no default route: says so, and which addresses there are', unshareProb
   t.match(await finished(child), {
     status: 2,
     stderr:
-      /there is no default route\n {2}Set --advertise-addr of "overlayd run"; this machine has no address .*OVL_NO_ADVERTISE_ADDR/s,
+      /there is no default route\n {2}Set advertise-addr in \S+; this machine has no address .*OVL_NO_ADVERTISE_ADDR/s,
   });
 });
 
