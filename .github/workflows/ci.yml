@@ -33,7 +33,7 @@ jobs:
           COMMAND: ${{ inputs.command || '.ci/run' }}
         run: sudo .ci/in-root /mnt/debian sh -c "$COMMAND"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ inputs.logs || 'logs' }}
           path: /mnt/debian/overlayd/.cache/logs

@@ -27,7 +27,7 @@ export function publishCommand(context: CliContext): Command {
   return clientVerb('publish', 'open mesh ports for running containers', [
     'overlayd services publish web 8080:80',
     'overlayd services publish sip 10000-10100:10000-10100/udp',
-    'overlayd services publish dns 53:53/udp 53:53 --network blue',
+    'overlayd services publish web 443:443/udp 443:443 --network blue',
   ])
     .argument('<NAME>', 'name or alias of the containers, on a network with the option mesh')
     .argument('<PORT...>', 'host port and container port: 8080:80, 8080:80/udp or 8000-8010:9000-9010')
