@@ -2,9 +2,9 @@
 # host TASK [ROOT [PREVIOUS_VERSION]]: the steps of installing and uninstalling that install.sh, uninstall.sh
 # and the Debian package share. With ROOT they apply to the files of a host that is not running.
 #
-#   added     after the files were put in place: configuration, sockets, and files for network managers. The
-#             sockets are enabled only if the installer has created /opt/overlayd/first-installation, so an
-#             upgrade keeps the operator's choices
+#   added     after the files were put in place: configuration, sockets, and files for network managers and
+#             firewalls. The sockets are enabled only if the installer has created
+#             /opt/overlayd/first-installation, so an upgrade keeps the operator's choices
 #   advise    prints the next step for the operator
 #   activate  restarts the service if it is running and the new program accepts its configuration; otherwise
 #             the same as advise
@@ -14,6 +14,8 @@ task=$1 root=${2:-} previous=${3:-}
 units=$root/etc/systemd/system
 networkd=$root/usr/lib/systemd/network/05-overlayd.network
 manager=$root/usr/lib/NetworkManager/conf.d/overlayd.conf
+profile=$root/etc/ufw/applications.d/overlayd
+service=$root/usr/lib/firewalld/services/overlayd.xml
 first=$root/opt/overlayd/first-installation
 sockets='overlayd-standby.socket overlayd-names.socket'
 has_systemd() { [ -z "$root" ] && [ -d /run/systemd/system ]; }
@@ -28,6 +30,10 @@ invoke() { # ACTION UNIT
   else
     systemctl "$@"
   fi
+}
+# NetworkManager reads its configuration only at its start, or on request. Its connections are not affected.
+reload_manager() {
+  if has_systemd && systemctl is-active --quiet NetworkManager.service; then nmcli general reload conf || true; fi
 }
 is_config_accepted() {
   /usr/bin/overlayd config check /etc/overlayd/overlayd.yaml >/dev/null && return
@@ -78,6 +84,11 @@ added() {
     install -D -m 644 "$root/opt/overlayd/network/overlayd.network" "$networkd"
     install -D -m 644 "$root/opt/overlayd/network/overlayd.conf" "$manager"
   fi
+  reload_manager
+
+  # These only name the ports, and open none. The profile is in /etc, so the operator may have edited it.
+  [ -e "$profile" ] || install -D -m 644 "$root/opt/overlayd/firewall/ufw" "$profile"
+  install -D -m 644 "$root/opt/overlayd/firewall/firewalld.xml" "$service"
 }
 
 advise() {
@@ -128,6 +139,17 @@ release() {
   fi
 }
 
+# The operator's rules stay. firewalld refuses a configuration that names a missing service.
+remove_definition() { # FILE PATTERN CONFIGURATION...
+  file=$1 pattern=$2
+  shift 2
+  if [ -e "$file" ] && grep -qs -e "$pattern" "$@"; then
+    echo "The firewall still opens overlayd's ports, so $file was kept."
+  else
+    rm -f "$file"
+  fi
+}
+
 removed() {
   [ -n "$root" ] || release
   if has_systemd; then
@@ -139,6 +161,9 @@ removed() {
   [ -n "$root" ] || /opt/overlayd/cleanup clear ||
     echo "The interfaces and firewall rules of overlayd may remain until the next boot." >&2
   rm -f "$units"/*.wants/overlayd* "$networkd" "$manager" "$root/run/systemd/network/05-overlayd.network"
+  reload_manager
+  remove_definition "$profile" '^### tuple .* overlayd ' "$root"/etc/ufw/user*.rules
+  remove_definition "$service" 'service.*"overlayd"' "$root"/etc/firewalld/*/*.xml
   rm -rf "$root"/run/docker/plugins/overlayd.sock* "$root/run/docker/plugins/overlayd" \
     "$root/run/overlayd" "$root/run/overlayd-names.sock"
 }

@@ -53,7 +53,7 @@ launcher cleanup uninstall/main.js
 install -m 755 "$here/standby.sh" "$program/standby"
 install -m 755 "$here/reload.sh" "$program/reload"
 install -m 755 "$here/host.sh" "$program/host"
-cp -r "$here/network" "$program/"
+cp -r "$here/network" "$here/firewall" "$program/"
 install -d "$out/usr/bin"
 ln -s ../../opt/overlayd/overlayd "$out/usr/bin/overlayd"
 

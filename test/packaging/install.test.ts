@@ -113,6 +113,15 @@ void tap.test('5.7 a host where it is installed', async (t) => {
     'no stack of a missing import',
   );
 
+  const [profile, service] = ['etc/ufw/applications.d/overlayd', 'usr/lib/firewalld/services/overlayd.xml'];
+  t.match(readFileSync(join(root, profile), 'utf8'), /^\[overlayd]$/m);
+  t.match(readFileSync(join(root, service), 'utf8'), /<service>/);
+  t.strictSame(readdirSync(join(root, 'etc/ufw')), ['applications.d'], 'no port is opened');
+  t.notOk(existsSync(join(root, 'etc/firewalld')));
+  // firewalld would refuse this zone without the service, so uninstalling keeps overlayd.xml.
+  mkdirSync(join(root, 'etc/firewalld/zones'), { recursive: true });
+  writeFileSync(join(root, 'etc/firewalld/zones/public.xml'), '<zone><service name="overlayd"/></zone>');
+
   t.equal(spawnSync(join(root, 'opt/overlayd/uninstall'), ['--prge', root]).status, 2);
   execFileSync(join(root, 'opt/overlayd/uninstall'), [root]);
   const left = readdirSync(root, { recursive: true, withFileTypes: true }).filter(
@@ -121,7 +130,9 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   t.strictSame(left.map(({ name }) => name).toSorted(), [
     '50-host.network',
     'overlayd.service',
+    'overlayd.xml',
     'overlayd.yaml',
+    'public.xml',
   ]);
 });
 
