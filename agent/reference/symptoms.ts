@@ -264,7 +264,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     ],
     causes: [
       [
-        'A firewall blocks the gossip port (findings `seed` and `gossip-port`).',
+        'A firewall blocks the gossip port (findings `firewall`, `seed` and `gossip-port`).',
         'Open TCP and UDP 7946 (7956 on Kubernetes Nodes) between the hosts, in both directions.',
       ],
       [

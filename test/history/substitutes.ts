@@ -107,6 +107,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   },
   'overlay/endpoints/probe-tuning': { ProbeTuning: inert },
   'overlay/gateway/feature': { GatewayFeature: inert },
+  'overlay/gateway/foreign/own-ports': { ownPortFindings: () => [] },
   'overlay/gateway/isolation/feature': { IsolationFeature: inert },
   'overlay/gateway/neighbour-limits': { NeighbourLimitsFeature: inert },
   'overlay/gateway/source-routing': { SourceRouting: inert },

@@ -1,4 +1,4 @@
-/** The way out beside other firewalls, as Debian has them. */
+/** Outbound access beside ufw and legacy iptables. test/soak/drills-gateway.test.ts has firewalld. */
 import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -37,11 +37,7 @@ interface Scene {
 type Run = (...argv: string[]) => Promise<string>;
 
 /** `prepare` comes before overlayd starts, as at boot. */
-async function sceneFor(
-  t: Test,
-  directory: string,
-  prepare: (run: Run, host: Host, engine: Engine) => Promise<unknown>,
-): Promise<Scene> {
+async function sceneFor(t: Test, directory: string, prepare: (run: Run) => Promise<unknown>): Promise<Scene> {
   const { testbed, daemons } = testbedFor(t);
   const [host, outside] = [testbed.addHost(), testbed.addHost()] as [Host, Host];
   await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1']);
@@ -52,7 +48,7 @@ async function sceneFor(
     return done.stdout;
   };
   await run('sh', '-c', `cp -a ${directory} /run/own && mount --bind /run/own ${directory}`);
-  await prepare(run, host, namespaces);
+  await prepare(run);
   const daemon = host.startDaemon({ wrapper: namespaces.wrapper });
   daemons.push(daemon);
   await allKnown(daemon, 1);
@@ -106,28 +102,6 @@ netnsTest('ufw', ['ufw', 'dig', 'ping', 'sysctl'], async (t) => {
   await survives(t, scene, 'ufw', 'reload');
   await survives(t, scene, 'ufw', '--force', 'reset');
   await survives(t, scene, 'ufw', '--force', 'enable');
-});
-
-netnsTest('firewalld', ['firewalld', 'dbus-daemon', 'dig', 'ping', 'sysctl'], async (t) => {
-  const scene = await sceneFor(t, '/etc/firewalld', async (run, host, engine) => {
-    await run('sh', '-c', 'mkdir /run/dbus && dbus-daemon --system --fork --nopidfile');
-    host.spawn(engine.inside(['firewalld', '--nofork', '--nopid']));
-    await until('firewalld runs', 20_000, () => run('firewall-cmd', '--state').catch(() => false));
-  });
-  t.notOk(await getsOut(scene), 'firewalld forwards nothing from an interface that it does not know');
-  const { daemon, run } = scene;
-  const main = daemon.process.argv.find((word) => word.endsWith('main.js'))!;
-  const doctor = await run('sh', '-c', `${process.execPath} ${main} doctor --socket ${daemon.socket} || :`);
-  const [, fix = 'false'] =
-    /(firewall-cmd --permanent .*--reload)/.exec(doctor.replaceAll(/\s+/g, ' ')) ?? [];
-  await survives(t, scene, 'sh', '-c', fix);
-  await survives(t, scene, 'firewall-cmd', '--reload');
-  await run('firewall-cmd', '--zone=block', '--change-interface=overlayd0');
-  t.match(
-    await gatewayFindings(daemon),
-    [{ what: /no outbound access: firewalld drops/ }],
-    'a zone that does not forward',
-  );
 });
 
 netnsTest('iptables that does not use nf_tables', ['iptables-legacy', 'dig', 'ping', 'sysctl'], async (t) => {

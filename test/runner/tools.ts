@@ -81,6 +81,13 @@ const RUNTIMES = [
     script: 'unpack-packages.sh',
     args: ['podman', 'conmon'],
   },
+  {
+    name: 'firewalld2',
+    what: 'firewalld 2',
+    files: /^test\/soak\/drills-gateway\./,
+    script: 'firewalld2.sh',
+    args: [],
+  },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
   {
     name: 'keepalived',

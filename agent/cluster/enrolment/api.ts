@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
+import { findingSchema } from '../../platform/base/finding.ts';
 import { gossipApi } from '../gossip/api.ts';
 import {
   cancelledInvitationSchema,
@@ -54,6 +55,12 @@ export const clusterApi = {
     summary: 'Join a closed cluster with a token; if no issuer answers, the daemon keeps trying',
     response: clusterChangeSchema,
     body: named('TokenRequest', z.strictObject({ token: z.string(), advertiseAddr })),
+  }),
+  firewall: defineRoute({
+    method: 'GET',
+    path: '/v1/cluster/firewall',
+    summary: "The findings about ports of overlayd that this host's own firewall closes",
+    response: z.array(findingSchema),
   }),
   forget: defineRoute({
     method: 'DELETE',

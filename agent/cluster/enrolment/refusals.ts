@@ -77,7 +77,7 @@ export function describeJoin(
   const isSilent = issuers.some(({ error = 'no answer' }) => /no answer|timed out|^connect /.test(error));
   const advice =
     isUnreachable || isSilent
-      ? `Check that overlayd runs there, and that TCP and UDP ${ports} are open.`
+      ? `Check that overlayd runs there, and that TCP and UDP ${ports} are open. "overlayd doctor" there checks the firewall of that host.`
       : 'Run "overlayd doctor" there.';
   return {
     state: 'trying',

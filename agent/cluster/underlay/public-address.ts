@@ -13,6 +13,7 @@ import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
+import { CAUSE } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
@@ -46,7 +47,7 @@ export interface PublicAddressOptions {
 }
 
 type Witness = Pick<Peer, 'name' | 'addr'>;
-export type Problem = Pick<Finding, 'severity' | 'what'> & { readonly cure: string };
+export type Problem = Pick<Finding, 'severity' | 'what' | 'possibleCauses'> & { readonly cure: string };
 
 /**
  * The pause between two checks doubles from the first value to the second. After a check that has passed, it
@@ -285,6 +286,7 @@ export class PublicAddress {
       severity: 'warn',
       what: `${unreachable(announced)}: ${witness} gets no answer at ${formatHostPort(ip, config.gossipPort)}`,
       cure: `Open TCP and UDP ${config.gossipPort} for incoming traffic in the firewall and security group of this host. NAT must forward all ports to it.`,
+      possibleCauses: [CAUSE.gossipFirewall],
     };
   }
 

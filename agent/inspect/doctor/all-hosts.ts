@@ -23,7 +23,7 @@ export interface Group extends Folded {
 const ONLY_HERE: Finding = {
   check: 'unchecked',
   severity: 'info',
-  what: "Docker's settings, the systemd units and firewalld were checked only on this host",
+  what: "Docker's settings and the systemd units were checked only on this host",
   cure: 'To check them on another host, run "overlayd doctor" there.',
 };
 

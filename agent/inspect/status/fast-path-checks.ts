@@ -1,5 +1,6 @@
 /** Findings about peers whose fast path is blocked or limited. Only speed is lost, so they are notes. */
 import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
+import { CAUSE } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { DEVICE } from '../../datapath/fast-path/tunnel/device.ts';
 import { listed } from '../../platform/base/limits.ts';
@@ -16,7 +17,7 @@ interface Subject {
   readonly mtu: number | undefined;
 }
 
-const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cure'>> = {
+const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cure' | 'possibleCauses'>> = {
   'device-down': ({ hosts }) => ({
     what: `the fast path to ${hosts} is blocked, because the interface ${DEVICE} of this host is down or missing: ${SLOWER}`,
     cure: `Keep other programs from changing ${DEVICE}. If it does not return, see the log and restart overlayd.`,
@@ -32,6 +33,7 @@ const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cu
   'no-response': ({ hosts, port }) => ({
     what: `probes to UDP ${port} of ${hosts} do not return, whatever their size: ${SLOWER}`,
     cure: `Run "overlayd doctor" on the other host. Unless it names another cause, open UDP ${port} between the hosts, in both directions.`,
+    possibleCauses: [CAUSE.anyFirewall],
   }),
   'route-mtu': ({ hosts, mtu }) => ({
     what: `the fast path to ${hosts} carries packets of at most ${mtu} bytes, because this host's kernel has that MTU for the route: ${LARGER}`,

@@ -97,7 +97,7 @@ function checkAlone(facts: PeerFacts, separation: string | undefined): Finding[]
         id: CAUSE.alone,
         what: `no other host is reachable: ${down} hosts are down, or this host is cut off from them`,
         cure: `Check the network of this host, that ${router === undefined ? `${ports} are open in both directions` : `TCP ${gossipPort} is open on the hosts with a public address`}, and that overlayd runs on the other hosts. Remove no host until you know that it is permanently gone.${separation === undefined ? '' : ` ${separation}`}`,
-        possibleCauses: [...CUT_OFF, CAUSE.refused],
+        possibleCauses: [...CUT_OFF, CAUSE.refused, CAUSE.gossipFirewall],
       },
     ];
   if (!expectsPeers) return [];
@@ -126,6 +126,7 @@ const dead = ({ name, addr, downSince, behindRouter, routerPath }: Peer): Findin
   possibleCauses: [
     CAUSE.alone,
     CAUSE.refused,
+    CAUSE.gossipFirewall,
     ...(behindRouter ? [] : [uplinkUnsteady(name)]),
     ...(behindRouter && routerPath !== 'lan' ? [CAUSE.noRelay] : []),
   ],
@@ -170,6 +171,7 @@ const incompatible = ({ name }: Peer, why: string): Finding => ({
 
 const udpGossipShut = ({ name, addr }: Peer, port: number, peers: readonly Peer[]): Finding => ({
   check: 'gossip-port',
+  possibleCauses: [CAUSE.gossipFirewall],
   severity: 'error',
   what: `gossip with ${name} (${addr}) works only over TCP: UDP ${port} is blocked on the path`,
   cure: `Open UDP ${port} between the hosts, in both directions.${peers.some(({ behindRouter }) => behindRouter) ? ' If a home router already forwards that port, restart the router, which may have mapped it to another host.' : ''}`,
@@ -195,7 +197,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
       severity,
       what: `datagrams to ${name} (${peer.addr}) get no answer through the router: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
       cure: silentRouterFix(echo, echoes, dataPort),
-      possibleCauses: [uplinkUnsteady(name)],
+      possibleCauses: [CAUSE.anyFirewall, uplinkUnsteady(name)],
     });
   } else if (echo.state === 'silent') {
     const received = echo.receivedMs !== undefined && echo.receivedMs < RECEIVED_LATELY_MS;
@@ -205,6 +207,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
       severity,
       what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${received ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
       cure: `${open} UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
+      possibleCauses: [CAUSE.anyFirewall],
     });
   } else if (echo.state === 'shut-here') {
     findings.push({
@@ -213,6 +216,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
       severity,
       what: `${name} (${where}) answers, but its own datagrams do not reach UDP ${dataPort} of this host${relay === undefined ? '' : `: traffic goes through ${relay}`}`,
       cure: `${open} UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
+      possibleCauses: [CAUSE.anyFirewall],
     });
   }
   return [...findings, ...clockFindings(name, echo)];
@@ -272,7 +276,7 @@ function sessionFindings(peer: Peer, encrypted: ReadonlySet<string>): Finding[] 
       possibleCauses:
         peer.routerPath === 'relay'
           ? [CAUSE.noRelay, CAUSE.anyDataPort]
-          : [dataPortBlocked(name), uplinkUnsteady(name)],
+          : [dataPortBlocked(name), uplinkUnsteady(name), CAUSE.anyFirewall],
     },
   ];
 }

@@ -20,6 +20,7 @@ import { DnsClients, noDnsFindings } from './dns-clients.ts';
 import type { DnsClient } from './dns-clients.ts';
 import { DNS_PROTOCOLS, dnsChain } from './dns-rules.ts';
 import { DnsTable } from './dns-table.ts';
+import { dnsAdvice, firewallName } from './foreign/advice.ts';
 import { ForeignChains } from './foreign/chains.ts';
 import type { HostLink } from './host-link.ts';
 import type { Link } from './plan.ts';
@@ -98,9 +99,11 @@ export class GatewayDns {
         source: this.#clients[family].list()[0]!.ip,
         destination: address,
         destinationPort: ports.udp,
-        connection: { isReply: false, isDnat: true },
+        connection: { isReply: false, isDnat: true, originalPort: DNS_PORT },
       });
-      return blocker ? unanswered(family, `${blocker.chain} drops their queries`, blocker.fix) : [];
+      return blocker
+        ? unanswered(family, `${firewallName(blocker)} drops their queries`, dnsAdvice(blocker))
+        : [];
     });
     const fix =
       'Use Linux 5.12 or newer with the modules nft_nat and nft_limit. overlayd tries again every minute.';

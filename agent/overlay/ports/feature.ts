@@ -18,7 +18,7 @@ import type { Cause } from '../gateway/causes.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
 import { savedRules } from '../gateway/firewall.ts';
 import { blockedPortFindings } from '../gateway/foreign/findings.ts';
-import type { ForwardedPort } from '../gateway/foreign/findings.ts';
+import type { ForwardedPort } from '../gateway/foreign/advice.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
 import type { ShownPorts } from '../gateway/mesh-table.ts';
 import type { Saved } from '../gateway/saved-rules.ts';
@@ -287,7 +287,14 @@ export class PortsFeature implements Feature {
         const { protocol, hostPort, port } = each;
         const name = portKey(protocol, hostPort);
         if (ip === undefined || !isForwarded(family, each)) return [];
-        return { name, protocol, ip, port: port || hostPort, ...(ip === virtualIp && shown.get(name)) };
+        return {
+          name,
+          protocol,
+          hostPort,
+          ip,
+          port: port || hostPort,
+          ...(ip === virtualIp && shown.get(name)),
+        };
       });
     });
   }

@@ -34,6 +34,10 @@ export const CAUSE = {
   anyHostDown: 'host-down',
   /** This host is behind a router, and lists no member with a public address. It matches `anyHostDown`. */
   noServer: 'host-down/',
+  /** This host's firewall closes its data port. As a possible cause, this also matches `gossipFirewall`. */
+  anyFirewall: 'firewall',
+  /** This host's firewall closes its gossip port, and perhaps others. */
+  gossipFirewall: 'firewall/gossip',
   /** No daemon runs, and neither `init` nor `join` has been run. */
   newHost: 'new-host',
   /** The configuration is invalid, or a port is taken. */

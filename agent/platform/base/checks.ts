@@ -111,6 +111,10 @@ export const CHECKS = {
     'This note names the mode of the kernel fast path, and the reason for that mode.',
     'If the kernel or a sandbox refuses the fast path, see its [requirements](../reference/fast-path.md#requirements).',
   ],
+  firewall: [
+    "This host's own firewall closes the gossip, data or fast path port to the other hosts. As a note: only the fast path is affected, or no other host is expected.",
+    'Run the command that the finding prints; see [open the ports](../guides/install.md#open-the-ports).',
+  ],
   'foreign-filter': [
     "Another program's tc filter or tcx program runs before overlayd's on one of overlayd's interfaces.",
     'Exclude these interfaces in that program; see [other programs](repairs.md).',

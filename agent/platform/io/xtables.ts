@@ -8,10 +8,10 @@ import { AF_INET, AF_INET6, SOCK_CLOEXEC, SOCK_DGRAM, close, getsockopt, socket 
 import { textOf } from './netlink.ts';
 
 const [GET_INFO, GET_ENTRIES] = [64, 65];
-const INFO = { size: 84, forwardStart: 44, forwardPolicy: 64, tableSize: 80 } as const;
+const INFO = { size: 84, starts: 36, policies: 56, tableSize: 80 } as const;
 const ENTRIES = { tableSize: 32, start: 40 } as const;
 const COUNTERS_SIZE = 16;
-const NAME_SIZE = 16;
+const [NAME_SIZE, CHAIN_NAME_SIZE] = [16, 32];
 /** Of struct xt_entry_match and struct xt_entry_target. */
 const EXTENSION = { name: 2, revision: 31, data: 32 } as const;
 const [INVERT_IN, INVERT_OUT, INVERT_PROTOCOL] = [0x01, 0x02, 0x40];
@@ -25,8 +25,8 @@ export interface LegacyTable {
   readonly name: string;
   /** The rules as the kernel stores them, with their counters set to zero. */
   readonly bytes: Buffer;
-  /** Offsets of the first rule and of the policy of the FORWARD chain. */
-  readonly forward: { readonly start: number; readonly policy: number };
+  /** Offsets of the first rule and of the policy of a built-in chain. `hook` is a value of NFT_HOOK. */
+  builtIn(hook: number): { readonly start: number; readonly policy: number };
 }
 
 export interface LegacyRule {
@@ -77,11 +77,20 @@ function readTable(family: 4 | 6, name: string): LegacyTable | undefined {
     const layout = LAYOUTS[family];
     for (let at = 0; at < size; at += bytes.readUInt16LE(at + layout.target + 2))
       bytes.fill(0, at + layout.size - COUNTERS_SIZE, at + layout.size);
-    const [start, policy] = [info.readUInt32LE(INFO.forwardStart), info.readUInt32LE(INFO.forwardPolicy)];
-    return { name, bytes, forward: { start, policy } };
+    const offset = (list: number, hook: number): number => info.readUInt32LE(list + 4 * hook);
+    return {
+      name,
+      bytes,
+      builtIn: (hook) => ({ start: offset(INFO.starts, hook), policy: offset(INFO.policies, hook) }),
+    };
   } finally {
     close(fd);
   }
+}
+
+/** The name of the user's chain at an offset. It is the argument of the ERROR target before the chain. */
+export function legacyChainName(table: LegacyTable, offset: number): string {
+  return textOf(table.bytes.subarray(offset - CHAIN_NAME_SIZE, offset));
 }
 
 /** The rule at an offset of the table. */

@@ -1,6 +1,10 @@
 /** Opens the inspect layer: the features that show users what the other layers do. */
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { clusterApi } from '../../cluster/enrolment/api.ts';
+import { otherMembers } from '../../cluster/gossip/members.ts';
+import { ownPortFindings } from '../../overlay/gateway/foreign/own-ports.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
 import { CaptureFeature } from '../../inspect/capture/feature.ts';
 import { doctorApi, doctorRoutes } from '../../inspect/doctor/api.ts';
@@ -115,6 +119,20 @@ export function openInspect(below: RuntimesLayer): void {
       });
     },
   });
+  const closedPorts = (): Finding[] =>
+    ownPortFindings({
+      config: running.now,
+      usesFastPathPort: below.fastPath.mode === 'on',
+      members: otherMembers(swim).filter((member) => member.state !== 'left'),
+      toLocal: (ip) => gossip.addressMap.toLocal(ip),
+      isOpen: cluster.info().access === 'open',
+      isInviting:
+        cluster.info().id !== undefined &&
+        cluster.invitations
+          .list()
+          .some((each) => each.state === 'open' && each.issuers.includes(swim.self.name)),
+    });
+  features.add({ findings: closedPorts, routes: [route(clusterApi.firewall, closedPorts)] });
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
   const otherHosts = new OtherHosts({
     ...listingTransport(listing),

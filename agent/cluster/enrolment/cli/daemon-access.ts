@@ -9,11 +9,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Option } from 'commander';
 import { ApiClient } from '../../../platform/api/client.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import type { Finding } from '../../../platform/base/finding.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { printJson } from '../../../platform/cli/output.ts';
+import { printJson, printable } from '../../../platform/cli/output.ts';
 import { resolveGivenAdvertise } from '../../../platform/config/advertise.ts';
 import { chooseConfigFile } from '../../../platform/config/default-file.ts';
 import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../../platform/config/defaults.ts';
@@ -182,6 +183,16 @@ export function stateDirOption(): Option {
 export function reportStored(context: CliContext, { output }: ClientOptions, text: string): void {
   if (output === 'json') printJson(context, { pending: true });
   else context.out(`${text}\n`);
+}
+
+/** The findings about this host's own firewall. A daemon of an earlier release has none. */
+export function firewallFindings({ socket }: DaemonPlace): Promise<Finding[]> {
+  return new ApiClient(socket).ask(clusterApi.firewall).catch(() => []);
+}
+
+export function printFindings(context: CliContext, findings: readonly Finding[]): void {
+  for (const { severity, what, cure = '' } of findings)
+    context.err(`${severity === 'info' ? 'note' : 'warning'}: ${printable(what)}\n  ${printable(cure)}\n`);
 }
 
 async function lock(stateDir: string): Promise<(() => void) | undefined> {

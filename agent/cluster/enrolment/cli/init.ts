@@ -10,6 +10,8 @@ import { addAdoptOptions, adopt } from './adopt.ts';
 import type { AdoptOptions } from './adopt.ts';
 import {
   advertiseOption,
+  firewallFindings,
+  printFindings,
   requestUnlessMember,
   stateDirOption,
   reportStored,
@@ -62,6 +64,7 @@ async function init(context: CliContext, options: InitOptions): Promise<void> {
   }
   const note = encryptionNote(result, encrypted);
   if (note !== undefined) context.err(`warning: ${note}\n`);
+  printFindings(context, await firewallFindings(options));
 }
 
 function encryptionNote({ cluster, invitation }: InitResult, isAsked: boolean): string | undefined {

@@ -4,6 +4,7 @@
 import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { CAUSE } from '../../../platform/base/causes.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
@@ -19,6 +20,8 @@ import { NAME_PENDING } from '../refusals.ts';
 import type { ClusterChange, ClusterInfo } from '../schemas.ts';
 import {
   advertiseOption,
+  firewallFindings,
+  printFindings,
   requestUnlessMember,
   stateDirOption,
   reportStored,
@@ -34,7 +37,7 @@ const POLL_MS = 250;
 const STDIN_MAX_CHARS = 65_536;
 
 const BEHIND_ROUTER = `This host is behind a router, so only encrypted networks lead to it. New networks are encrypted by default.
-On a cloud machine with its own public address, open overlayd's ports in its security group instead.
+On a cloud machine with its own public address, open overlayd's ports in its firewall and security group instead.
 `;
 
 type JoinOptions = ClientOptions & EntryOptions;
@@ -106,7 +109,10 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
     await sleep(POLL_MS);
     cluster = await withClient(options.socket, (client) => client.ask(clusterApi.show));
   }
-  if (cluster.joining !== undefined) throw joinError(cluster.joining);
+  if (cluster.joining !== undefined) {
+    if (cluster.joining.state === 'trying') printFindings(context, await firewallFindings(options));
+    throw joinError(cluster.joining);
+  }
   // The daemon checks its address in the request that finds it admitted.
   const { addressProblem, behindRouter } =
     first.cluster.joining === undefined
@@ -114,7 +120,10 @@ async function joinWithToken(context: CliContext, options: JoinOptions, token: s
       : await withClient(options.socket, (client) => client.ask(clusterApi.join, { body: { token } }));
   const result = { cluster, wasMember: first.wasMember && !isRequested, addressProblem, behindRouter };
   const isFatal = addressProblem?.fatal === true;
-  if (addressProblem !== undefined) {
+  const firewall = await firewallFindings(options);
+  printFindings(context, firewall);
+  const isExplained = !isFatal && firewall.some(({ id }) => id === CAUSE.gossipFirewall);
+  if (addressProblem !== undefined && !isExplained) {
     const lead = isFatal
       ? `overlayd: this host is admitted to cluster ${cluster.id}, but cannot work yet`
       : 'warning';
@@ -150,5 +159,6 @@ async function joinThrough(context: CliContext, options: ClientOptions, addresse
     context.err(`overlayd: ${printable(addr)}: ${printable(error)}\n`);
     if (hint !== undefined) context.err(`  ${printable(hint)}\n`);
   }
+  printFindings(context, await firewallFindings(options));
   if (result.errors.length > 0) context.exitCode = EXIT.failed;
 }

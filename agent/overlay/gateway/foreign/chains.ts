@@ -1,23 +1,23 @@
 /**
- * Finds the firewall chain of another program that drops the traffic of containers. A packet must pass every
- * base chain of nftables and of legacy iptables, so overlayd's own ACCEPT rules cannot overrule such a chain.
+ * Finds the firewall chain of another program that drops a packet. A packet must pass every base chain of
+ * nftables and of legacy iptables, so overlayd's own ACCEPT rules cannot overrule such a chain.
  */
 import { getOrInsert } from '../../../../proto/maps.ts';
-import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { NFT_HOOK, nftChains, nftGeneration, nftRules } from '../../../platform/io/nft-ruleset.ts';
 import type { NftChain, NftRule } from '../../../platform/io/nft-ruleset.ts';
-import { legacyRule, legacyTables } from '../../../platform/io/xtables.ts';
+import { legacyChainName, legacyRule, legacyTables } from '../../../platform/io/xtables.ts';
 import type { LegacyRule, LegacyTable } from '../../../platform/io/xtables.ts';
-import { iptablesProgram, nftTableOf } from '../iptables.ts';
-import { MOVE_DEFAULT } from '../overruled.ts';
+import { nftTableOf } from '../iptables.ts';
 import { evaluateRule } from './nft-rule.ts';
 import { isCertainlyDropped, matchExtension } from './probe.ts';
 import type { Action, Probe, Step } from './probe.ts';
 
 export interface Blocker {
-  /** The name of the chain as it appears in a message. */
-  readonly chain: string;
-  readonly fix: string;
+  readonly family: 4 | 6;
+  /** The base chain. Legacy iptables has only the name of a chain in its table `filter`. */
+  readonly chain: NftChain | 'INPUT' | 'FORWARD';
+  /** The chains that the rules have called for the packet, in order. They show which program wrote them. */
+  readonly called: readonly string[];
 }
 
 const FORWARD_HOOKS: readonly (number | undefined)[] = [
@@ -54,35 +54,31 @@ export class ForeignChains {
       ...(source !== undefined && { destination: source }),
       connection: { ...connection, isReply: true },
     };
-    for (const probe of [first, reply]) {
-      const chain = this.#chains.find(
-        (each) => FORWARD_HOOKS.includes(each.hook) && this.#drops(each, probe),
-      );
-      if (chain !== undefined) return this.#describe(chain);
-      if (this.#legacy !== undefined && legacyDrops(this.#legacy, probe)) return legacyBlocker(family);
-    }
-    return undefined;
+    return this.#find(FORWARD_HOOKS, 'FORWARD', first) ?? this.#find(FORWARD_HOOKS, 'FORWARD', reply);
   }
 
-  /** The nftables chain that drops a redirected packet for a socket of this host. Throws OverlaydError. */
+  /** The chain that drops a packet for a socket of this host. Throws OverlaydError. */
   inputBlocker(probe: Probe): Blocker | undefined {
-    const chain = this.#chains.find((each) => each.hook === NFT_HOOK.input && this.#drops(each, probe));
-    if (chain === undefined) return undefined;
-    const blocker = this.#describe(chain);
-    if (chain.table === 'firewalld') return blocker;
-    const rule = `${chain.family} ${chain.table} ${chain.name} iifname ${HOST_LINK} ct status dnat meta l4proto '{ udp, tcp }' ct original proto-dst 53 accept`;
-    return {
-      ...blocker,
-      fix: `Run "nft insert rule ${rule}", and add the rule to the configuration of that firewall.`,
-    };
+    return this.#find([NFT_HOOK.input], 'INPUT', probe);
   }
 
-  #drops(chain: NftChain, packet: Probe): boolean {
+  #find(hooks: typeof FORWARD_HOOKS, builtIn: 'INPUT' | 'FORWARD', probe: Probe): Blocker | undefined {
+    const family = this.#family;
+    for (const chain of this.#chains) {
+      const called = hooks.includes(chain.hook) ? this.#trace(chain, probe) : undefined;
+      if (called !== undefined) return { family, chain, called };
+    }
+    const hook = builtIn === 'INPUT' ? NFT_HOOK.input : NFT_HOOK.forward;
+    const called = this.#legacy && traceLegacy(this.#legacy, hook, probe);
+    return called && { family, chain: builtIn, called };
+  }
+
+  #trace(chain: NftChain, packet: Probe): string[] | undefined {
     // At the other hooks, NAT and connection tracking may or may not have been applied.
     const { family, from, protocol } = packet;
     const isTranslated = chain.hook === NFT_HOOK.forward || chain.hook === NFT_HOOK.input;
     const probe = isTranslated ? packet : { family, from, protocol };
-    return isCertainlyDropped(chain.name, chain.dropsByDefault, (name) => this.#steps(chain, name, probe));
+    return callsBeforeDrop(chain.name, chain.dropsByDefault, (name) => this.#steps(chain, name, probe));
   }
 
   *#steps(table: NftChain, chain: string, probe: Probe): Iterable<Step> {
@@ -92,41 +88,29 @@ export class ForeignChains {
       if (step !== undefined) yield step;
     }
   }
-
-  #describe({ family, table, name }: NftChain): Blocker {
-    const chain = `the nftables chain "${family} ${table} ${name}"`;
-    if (table === 'firewalld') {
-      const fix = `firewall-cmd --permanent --zone=trusted --change-interface=${HOST_LINK}; firewall-cmd --reload`;
-      return { chain: 'firewalld', fix };
-    }
-    if (family !== 'inet' && name === 'FORWARD') {
-      const program = iptablesProgram(this.#family, 'nft');
-      const fix = `Accept the traffic of ${HOST_LINK} before the rule that drops it ("${program} -t ${table} -S" lists the rules). ${table === 'filter' ? `${MOVE_DEFAULT} ` : ''}Also check that Docker and overlayd use the same variant of iptables.`;
-      return { chain, fix };
-    }
-    const insert = (side: string): string =>
-      `nft insert rule ${family} ${table} ${name} ${side} ${HOST_LINK} accept`;
-    return {
-      chain,
-      fix: `Run "${insert('iifname')}; ${insert('oifname')}", and add both rules to the configuration of that firewall.`,
-    };
-  }
 }
 
-function legacyBlocker(family: 4 | 6): Blocker {
-  const program = iptablesProgram(family, 'legacy');
-  const accept = (side: string): string => `${program} -I FORWARD ${side} ${HOST_LINK} -j ACCEPT`;
-  return {
-    chain: `the FORWARD chain of ${program}`,
-    fix: `Use one variant of iptables for Docker, overlayd and your firewall ("update-alternatives --config ${iptablesProgram(family)}"), or run "${accept('-i')}; ${accept('-o')}".`,
-  };
+/** The chains that are called on the way to a certain drop; undefined if the packet may pass. */
+function callsBeforeDrop(
+  start: string,
+  dropsByDefault: boolean,
+  stepsOf: (chain: string) => Iterable<Step>,
+): string[] | undefined {
+  const called: string[] = [];
+  function* noted(chain: string): Iterable<Step> {
+    for (const step of stepsOf(chain)) {
+      if (step.isCertain && typeof step.action === 'object') called.push(step.action.chain);
+      yield step;
+    }
+  }
+  return isCertainlyDropped(start, dropsByDefault, noted) ? called : undefined;
 }
 
 /**
  * Legacy chains are named by their offset. The last rule of each chain is its policy, or an unconditional
  * RETURN.
  */
-function legacyDrops(table: LegacyTable, probe: Probe): boolean {
+function traceLegacy(table: LegacyTable, hook: number, probe: Probe): string[] | undefined {
   const ruleAt = (offset: number): LegacyRule => legacyRule(probe.family, table, offset);
   function* steps(chain: string): Iterable<Step> {
     for (let at = Number(chain); at < table.bytes.length;) {
@@ -144,8 +128,9 @@ function legacyDrops(table: LegacyTable, probe: Probe): boolean {
       at = rule.next;
     }
   }
-  const dropsByDefault = legacyAction(ruleAt(table.forward.policy)) === 'drop';
-  return isCertainlyDropped(String(table.forward.start), dropsByDefault, steps);
+  const { start, policy } = table.builtIn(hook);
+  const called = callsBeforeDrop(String(start), legacyAction(ruleAt(policy)) === 'drop', steps);
+  return called?.map((offset) => legacyChainName(table, Number(offset)));
 }
 
 function legacyAction({ target, verdict, next, isGoto }: LegacyRule): Action | undefined {

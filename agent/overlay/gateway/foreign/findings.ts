@@ -2,11 +2,13 @@
  * Findings about firewall chains and routing rules of other programs that cut containers off. The kernel is
  * only asked how it would treat a packet; none is sent.
  */
+import { getOrInsert } from '../../../../proto/maps.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
 import { limited } from '../../../platform/base/finding.ts';
 import type { Finding } from '../../../platform/base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../../platform/base/ip-protocols.ts';
-import { ipFamily } from '../../../platform/config/address.ts';
+import { listed } from '../../../platform/base/limits.ts';
+import { ipFamily, ipKind } from '../../../platform/config/address.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { FAR_AWAY, thisMachine } from '../../../platform/config/underlay.ts';
 import { interfaceIndex } from '../../../platform/io/ifreq.ts';
@@ -18,21 +20,14 @@ import type { PrecedingRule } from '../../../platform/io/routing-rules.ts';
 import { addressIn } from '../bypass-rules.ts';
 import { isForwarding } from '../kernel-settings.ts';
 import type { Link } from '../plan.ts';
+import { firewallName, forwardPortAdvice, forwardingAdvice, isStrict } from './advice.ts';
+import type { ForwardedPort } from './advice.ts';
 import { ForeignChains } from './chains.ts';
 import type { Blocker } from './chains.ts';
 
 /** At most this many published ports are traced through the chains. */
 const PORTS_MAX = 256;
 const NAMES_SHOWN = 8;
-
-export interface ForwardedPort {
-  /** Such as `8080/tcp`. */
-  readonly name: string;
-  readonly protocol: keyof typeof PROTOCOL_NUMBERS;
-  /** The destination that the filter chains see. */
-  readonly ip: string;
-  readonly port: number;
-}
 
 /**
  * Reports firewall chains and routing rules that block outbound access. `links` are the working links of one
@@ -47,7 +42,26 @@ export function foreignFindings(links: readonly Link[], own: string): Finding[] 
   const routing =
     rules.length === 0 ? [] : links.flatMap((link) => routingFinding(link, own, uplink, rules) ?? []);
   const networks = links.filter(({ id }) => id !== '');
-  return [...limited(routing), ...(uplink === undefined ? [] : outboundFindings(family, networks, uplink))];
+  const chains = new ForeignChains(family);
+  return [
+    ...limited(routing),
+    ...(uplink === undefined ? [] : outboundFindings(chains, networks, uplink)),
+    ...gatewayAddressFindings(chains, family),
+  ];
+}
+
+/** Other firewalls treat the gateway address as they treat the host's own, which needs no remark. */
+function gatewayAddressFindings(chains: ForeignChains, family: 4 | 6): Finding[] {
+  const connection = { isReply: false, isDnat: true, originalPort: 0 };
+  const blocker = chains.inputBlocker({
+    family,
+    from: HOST_LINK,
+    protocol: PROTOCOL_NUMBERS.tcp,
+    connection,
+  });
+  if (blocker === undefined || !isStrict(blocker)) return [];
+  const what = `containers cannot reach this host at their IPv${family} gateway address: ${firewallName(blocker)} drops their packets`;
+  return [{ check: 'host-link', severity: 'info', what, cure: "Let them use the host's own address." }];
 }
 
 /** Reports the published ports whose packets another program's firewall chain drops. Throws OverlaydError. */
@@ -55,57 +69,63 @@ export function blockedPortFindings(family: 4 | 6, ports: readonly ForwardedPort
   const from = ports.length > 0 && isForwarding(family) ? uplinkOf(family, own) : undefined;
   if (from === undefined) return [];
   const chains = new ForeignChains(family);
-  const connection = { isReply: false, isDnat: true };
-  const blocked = ports.slice(0, PORTS_MAX).map(({ name, protocol, ip, port }) => {
-    const probe = {
+  const address = thisMachine
+    .addresses()
+    .find(
+      ({ ip, interfaceName }) =>
+        interfaceName === from && ipFamily(ip) === family && ipKind(ip) !== 'linkLocal',
+    );
+  const blocked = ports.slice(0, PORTS_MAX).flatMap((each) => {
+    const blocker = chains.blocker({
       family,
       from,
       to: HOST_LINK,
-      protocol: PROTOCOL_NUMBERS[protocol],
-      destination: ip,
-      destinationPort: port,
-      connection,
-    };
-    return { name, blocker: chains.blocker(probe) };
+      protocol: PROTOCOL_NUMBERS[each.protocol],
+      destination: each.ip,
+      destinationPort: each.port,
+      connection: { isReply: false, isDnat: true, originalPort: each.hostPort },
+    });
+    if (blocker === undefined) return [];
+    if (!isStrict(blocker)) return { name: each.name, blocker, fix: forwardingAdvice(blocker) };
+    // Without such an address, the uplink has no clients of this family.
+    return address ? { name: each.name, blocker, fix: forwardPortAdvice(blocker, address.ip, each) } : [];
   });
-  return byBlocker(blocked).map(({ names, chain, fix }) => ({
-    check: 'published-ports',
-    severity: 'warn',
-    what: `IPv${family} clients on ${from} cannot reach the published ports ${names}: ${chain} drops their packets`,
-    cure: fix,
-  }));
+  return byFix(
+    'published-ports',
+    blocked,
+    (names) => `IPv${family} clients on ${from} cannot reach the published ports ${names}`,
+  );
 }
 
-function outboundFindings(family: 4 | 6, links: readonly Link[], uplink: string): Finding[] {
-  const chains = new ForeignChains(family);
+function outboundFindings(chains: ForeignChains, links: readonly Link[], uplink: string): Finding[] {
   const connection = { isReply: false, isDnat: false };
-  const blocked = links.map(({ subnet }) => {
+  const blocked = links.flatMap(({ family, subnet }) => {
     const source = firstAddress(subnet);
     const to = nameOf(outboundRoute(source)?.device) ?? uplink;
     const probe = { family, from: HOST_LINK, to, protocol: PROTOCOL_NUMBERS.tcp, source, connection };
-    return { name: subnet, blocker: chains.blocker(probe) };
+    const blocker = chains.blocker(probe);
+    return blocker === undefined ? [] : { name: subnet, blocker, fix: forwardingAdvice(blocker) };
   });
-  return byBlocker(blocked).map(({ names, chain, fix }) => ({
-    check: 'host-link',
-    severity: 'warn',
-    what: `containers in ${names} have no outbound access: ${chain} drops their packets`,
-    cure: fix,
-  }));
+  return byFix('host-link', blocked, (names) => `containers in ${names} have no outbound access`);
 }
 
-function byBlocker(
-  all: readonly { readonly name: string; readonly blocker: Blocker | undefined }[],
-): (Blocker & { readonly names: string })[] {
-  const blockers = new Map(
-    all.flatMap(({ blocker }) => (blocker === undefined ? [] : [[blocker.chain, blocker]])),
+/** Makes one finding of the subnets or ports that have the same fix. */
+function byFix(
+  check: Finding['check'],
+  blocked: readonly { readonly name: string; readonly blocker: Blocker; readonly fix: string }[],
+  effect: (names: string) => string,
+): Finding[] {
+  const groups = new Map<string, { blocker: Blocker; names: Set<string> }>();
+  for (const { name, blocker, fix } of blocked)
+    getOrInsert(groups, fix, () => ({ blocker, names: new Set<string>() })).names.add(name);
+  return limited(
+    Array.from(groups, ([cure, { blocker, names }]) => ({
+      check,
+      severity: 'warn',
+      what: `${effect(listed([...names], NAMES_SHOWN))}: ${firewallName(blocker)} drops their packets`,
+      cure,
+    })),
   );
-  return Array.from(blockers.values(), (blocker) => {
-    const names = [
-      ...new Set(all.flatMap((each) => (each.blocker?.chain === blocker.chain ? each.name : []))),
-    ];
-    const more = names.length > NAMES_SHOWN ? ' and more' : '';
-    return { ...blocker, names: `${names.slice(0, NAMES_SHOWN).join(', ')}${more}` };
-  });
 }
 
 /**

@@ -21,7 +21,7 @@ import type { Action, Match, Probe, Step } from './probe.ts';
 type Bytes = (number | undefined)[];
 
 const META = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const;
-const CT = { state: 0, direction: 1, status: 2 } as const;
+const CT = { state: 0, direction: 1, status: 2, destinationPort: 12 } as const;
 const CT_STATE = { established: 2, new: 8 } as const;
 const CT_STATUS = { seenReply: 0x02, confirmed: 0x08, snat: 0x10, dnat: 0x20 } as const;
 const [NETWORK_HEADER, TRANSPORT_HEADER] = [1, 2];
@@ -75,7 +75,7 @@ class Machine {
       case 'meta':
         return this.#store(number(1), metaOf(number(2), this.#probe));
       case 'ct':
-        return this.#store(number(1), connectionOf(number(2), this.#probe));
+        return this.#store(number(1), connectionOf(number(2), data.get(3)?.[0] === 0, this.#probe));
       case 'payload':
         return this.#store(number(1), payloadOf(number(2), number(3) ?? 0, number(4) ?? 0, this.#probe));
       case 'bitwise': {
@@ -189,9 +189,15 @@ function metaOf(key: number | undefined, { family, from, to, protocol }: Probe):
   return undefined;
 }
 
-function connectionOf(key: number | undefined, { connection }: Probe): Bytes | undefined {
+/** `isOriginal` tells whether the expression reads the original direction of the connection. */
+function connectionOf(
+  key: number | undefined,
+  isOriginal: boolean,
+  { connection }: Probe,
+): Bytes | undefined {
   if (connection === undefined) return undefined;
-  const { isReply, isDnat } = connection;
+  const { isReply, isDnat, originalPort: port } = connection;
+  if (key === CT.destinationPort && isOriginal && port !== undefined) return [port >> 8, port & 0xff];
   if (key === CT.state) return [...u32Bytes(isReply ? CT_STATE.established : CT_STATE.new)];
   if (key === CT.direction) return [Number(isReply)];
   if (key !== CT.status) return undefined;

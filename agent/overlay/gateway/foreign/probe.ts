@@ -19,6 +19,8 @@ export interface Probe {
     readonly isReply: boolean;
     /** True for a connection to a published port, false for an outbound connection. */
     readonly isDnat: boolean;
+    /** The destination port before DNAT. */
+    readonly originalPort?: number;
   };
 }
 
@@ -75,12 +77,40 @@ const STATE = { established: 0x02, new: 0x08, snat: 0x40, dnat: 0x80 } as const;
  */
 export function matchExtension(name: string, revision: number, data: Uint8Array, probe: Probe): Match {
   if (name === 'comment') return 'yes';
-  const { connection } = probe;
-  if (name !== 'conntrack' || revision < 2 || connection === undefined) return 'maybe';
+  const { connection, destinationPort } = probe;
   const field = (at: number): number => data[at]! | (data[at + 1]! << 8);
+  if (destinationPort !== undefined && ['tcp', 'udp', 'multiport'].includes(name))
+    return name === 'multiport'
+      ? matchPortList(revision, data, field, destinationPort)
+      : matchPortRange(name === 'tcp', data, field, destinationPort);
+  if (name !== 'conntrack' || revision < 2 || connection === undefined) return 'maybe';
   if (field(CONNTRACK.flags) % 0x2000 !== CONNTRACK.byState) return 'maybe';
   const nat = connection.isDnat ? STATE.dnat : connection.isReply ? STATE.snat : 0;
   const state = (connection.isReply ? STATE.established : STATE.new) | nat;
   const isInverted = (field(CONNTRACK.inverted) & CONNTRACK.byState) !== 0;
   return ((field(CONNTRACK.states) & state) !== 0) !== isInverted ? 'yes' : 'no';
+}
+
+type Field = (at: number) => number;
+
+/** Evaluates struct xt_tcp or struct xt_udp. The source port and TCP's flags and options are unknown. */
+function matchPortRange(isTcp: boolean, data: Uint8Array, field: Field, port: number): Match {
+  const inverted = data[isTcp ? 11 : 8]!;
+  if ((port >= field(4) && port <= field(6)) === ((inverted & 2) !== 0)) return 'no';
+  const hasMore = field(0) !== 0 || field(2) !== 0xffff || (inverted & ~2) !== 0 || (isTcp && field(8) !== 0);
+  return hasMore ? 'maybe' : 'yes';
+}
+
+/** Offsets in struct xt_multiport_v1, and the kind of list that has destination ports. */
+const MULTIPORT = { kind: 0, count: 1, ports: 2, startsRange: 32, inverted: 47, destinations: 1 } as const;
+
+function matchPortList(revision: number, data: Uint8Array, field: Field, port: number): Match {
+  if (revision !== 1 || data[MULTIPORT.kind] !== MULTIPORT.destinations) return 'maybe';
+  let isListed = false;
+  for (let i = 0; i < data[MULTIPORT.count]!; i++) {
+    const first = field(MULTIPORT.ports + 2 * i);
+    if (data[MULTIPORT.startsRange + i] !== 0) i++;
+    isListed ||= port >= first && port <= field(MULTIPORT.ports + 2 * i);
+  }
+  return isListed === (data[MULTIPORT.inverted] === 0) ? 'yes' : 'no';
 }
