@@ -49,7 +49,7 @@ export class Terminal {
 
   /** Runs a line that may fail. In a list of commands, the first failure ends the line. */
   attempt(line: string): Promise<Finished> {
-    return run(this.#enter(['bash', '-e', '-o', 'pipefail', '-c', line]), COMMAND_MS);
+    return run(this.#enter(['bash', '--norc', '-e', '-o', 'pipefail', '-c', line]), COMMAND_MS);
   }
 
   /** Runs a line that must succeed, and returns its standard output followed by its standard error. */
