@@ -374,7 +374,7 @@ export class IdentityControl {
       hint:
         known === ''
           ? 'List the known hosts with "overlayd identities ls".'
-          : `Choose one with --fingerprint: ${known}.`,
+          : `The keys are ${known}. "overlayd revoke" and "overlayd identities forget" select one with --fingerprint.`,
       exitCode: 5,
     });
   }

@@ -3,6 +3,7 @@ import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import { ipFamily, isPrivateIp } from '../../platform/config/address.ts';
 import { isAnnouncedFixed, resolveGivenAdvertise } from '../../platform/config/advertise.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
@@ -132,7 +133,7 @@ function checkChangeable(config: RunConfig, next: Choice): void {
       'OVL_USAGE',
       `the daemon is configured to announce ${advertiseOption} (${from})`,
       {
-        hint: 'Omit --advertise-addr, or change the configuration and restart overlayd.',
+        hint: `Omit --advertise-addr, or change ${setting('advertise-addr')} and restart overlayd.`,
         exitCode: 2,
       },
     );

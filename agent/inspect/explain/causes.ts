@@ -162,7 +162,7 @@ export function noGateway(
     return {
       cause,
       detail: `${outside}, which has no IPv${ipFamily(ip)} gateway.`,
-      fix: 'Use the Docker driver, on a network without --gateway none and --opt host-gateway=false.',
+      fix: 'Use the Docker driver, on a network that has a gateway and lacks the option host-gateway=false.',
     };
   }
   return {

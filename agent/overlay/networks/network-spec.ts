@@ -60,7 +60,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
       'OVL_KEYRING_MISSING',
       `network "${spec.name}" cannot be encrypted: this host has no keyring`,
       {
-        hint: `Close the cluster with "overlayd init --adopt", set ${setting('keyring')} on all hosts, or omit --encrypted.`,
+        hint: `Close the cluster with "overlayd init --adopt", set ${setting('keyring')} on all hosts, or leave the network unencrypted.`,
         exitCode: 2,
       },
     );

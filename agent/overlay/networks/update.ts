@@ -65,5 +65,5 @@ function gatewayObstacle(network: NetworkDefinition): string | undefined {
   if (!optionOf(network, 'hostGateway')) return 'has --opt host-gateway=false';
   // A router of the user may hold an address that the user named.
   const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
-  return named === undefined ? undefined : `was created with --gateway ${named}`;
+  return named === undefined ? undefined : `was created with the gateway ${named}`;
 }
