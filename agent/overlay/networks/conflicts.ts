@@ -6,6 +6,7 @@ import type { NetworkConflict, NetworkResolution, ResolvedNetwork } from '../../
 import { isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import type { NetworkValue } from '../../../proto/state/values/network.ts';
+import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { optionOf } from './options.ts';
 import type { Labels } from './options.ts';
@@ -22,12 +23,21 @@ export interface Protection {
   readonly labels?: Labels | undefined;
 }
 
+const modeOf = (network: Protection): PolicyMode => network.policy ?? optionOf(network, 'policy');
+
+/** The keys complete the sentence "The network is …". */
+const PROTECTIONS: Readonly<Record<string, (network: Protection) => boolean>> = {
+  encrypted: ({ encrypted }) => encrypted === true,
+  internal: ({ internal }) => internal === true,
+  'protected by policy': (network) => isEnforcing(modeOf(network)),
+  'protected by policy=deny': (network) => modeOf(network) === 'deny',
+  'protected by host-gateway=false': (network) => !optionOf(network, 'hostGateway'),
+  'protected by guard=strict': (network) => optionOf(network, 'guard') === 'strict',
+};
+
 /** The protection that a container would lose by moving between two networks. */
 export function lostProtection(from: Protection, to: Protection): string | undefined {
-  const isPoliced = (network: Protection): boolean =>
-    isEnforcing(network.policy ?? optionOf(network, 'policy'));
-  const lost = (['encrypted', 'internal'] as const).find((key) => from[key] === true && to[key] !== true);
-  return lost ?? (isPoliced(from) && !isPoliced(to) ? 'protected by policy' : undefined);
+  return Object.entries(PROTECTIONS).find(([, has]) => has(from) && !has(to))?.[0];
 }
 
 export function protectionOf({ encrypted, made }: NetworkValue): Protection {
@@ -58,7 +68,7 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
   const remove = ({ name }: NetworkValue, id: string): string => {
     const command = `"overlayd networks rm ${id}"`;
     if (reason === 'same-name') return `Remove the network that no container uses: ${command}.`;
-    return `Remove "${name}", which no container uses, and create it again with another ${reason === 'same-vni' ? 'VNI' : 'subnet'}: ${command}.`;
+    return `Remove "${name}", which no container uses, and create it again with the same options, but another ${reason === 'same-vni' ? 'VNI' : 'subnet'}: ${command}.`;
   };
   const mayGo = (id: string, value: NetworkValue, remaining: NetworkValue): boolean =>
     !isInUse(id) &&
@@ -77,9 +87,15 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
   const show = '"overlayd networks ls" shows the IDs, and "overlayd networks inspect ID" the containers';
   if (reason === 'same-vni')
     return `Both networks are in use. Stop the containers of one of them; "overlayd doctor" then shows the next step. ${show}.`;
-  if (lostProtection(protectionOf(rejected), protectionOf(kept)) !== undefined)
+  const lacked = lostProtection(protectionOf(rejected), protectionOf(kept));
+  const stop = (which: string): string =>
+    `Stop the containers on ${which}; "overlayd doctor" then shows how to remove it. ${show}.`;
+  if (lacked === undefined) return stop(`the network of ${owner}`);
+  if (lostProtection(protectionOf(kept), protectionOf(rejected)) !== undefined)
     return `Each network has a protection that the other lacks. Move the containers to a network with another name, and then remove both. ${show}.`;
-  return `Stop the containers on the network of ${owner}; "overlayd doctor" then shows how to remove it. ${show}.`;
+  const weaker = `the network of ${authorOf(standing)}, which is not ${lacked}`;
+  if (standing.definers.length === 0) return stop(weaker);
+  return `Remove ${weaker}, from the configuration of ${listed(standing.definers)}.`;
 }
 
 /**

@@ -15,16 +15,20 @@ const BLUE = { name: 'blue', vni: 7, subnet: '10.43.0.0/20', gateway: '', mtu: 1
 interface Side {
   readonly encrypted?: boolean;
   readonly internal?: boolean;
+  readonly labels?: Record<string, string>;
   readonly isUsed?: boolean;
 }
 
 async function healed(test: Test, older: Side, newer: Side): Promise<LocalHost> {
   const host = await localHost(test, directoryOf(test), { seals: true });
-  for (const [index, { encrypted = false, internal = false, isUsed }] of [older, newer].entries()) {
+  for (const [index, { encrypted = false, internal = false, labels = {}, isUsed }] of [
+    older,
+    newer,
+  ].entries()) {
     const id = [OLD, NEW][index]!;
     const chosen = { vni: false, subnet: true, mtu: true };
     const origin = { id, creator: `side${index}`, hlc: BigInt(index), revision: 0, chosen, internal };
-    const made = { ...origin, subnet6: '', gateway6: '', labels: {} };
+    const made = { ...origin, subnet6: '', gateway6: '', labels };
     const value = encodeNetwork({ ...BLUE, vni: 7 + index, encrypted, made });
     host.state.put(monotonicMs(), 0, TABLE.network, networkIdKey(id), value);
     await until('the definition is known', 10_000, () => host.definitions.find(id) !== undefined);
@@ -56,6 +60,32 @@ void t.test('the advice removes neither a network in use nor the better protecte
     const named = findings.map(({ cure = '' }) => /[0-9a-f]{32}/.exec(cure)?.[0]);
     test.strictSame(named, [removed], JSON.stringify([older, newer]));
     test.notMatch(JSON.stringify(lines), 'networks rm', 'the log advises no removal');
+  }
+});
+
+void t.test('of two networks in use, only the less protected one has to go', async (test) => {
+  const sides = (options: string): Side => ({
+    isUsed: true,
+    labels: Object.fromEntries(options.split(' ').map((option) => `overlayd.${option}`.split('='))),
+  });
+  const cases: [older: string, newer: string, advice: RegExp][] = [
+    [
+      'mesh=true',
+      'policy=deny',
+      /^Stop the containers on the network of side0, which is not protected by policy;/,
+    ],
+    ['policy=labels', 'policy=deny', /^Stop .* of side0, which is not protected by policy=deny;/],
+    ['mesh=true', 'host-gateway=false', /^Stop .* of side0, which is not protected by host-gateway=false;/],
+    ['mesh=true', 'guard=strict', /^Stop .* of side0, which is not protected by guard=strict;/],
+    ['guard=strict', 'mesh=true', /^Stop the containers on the network of side1;/],
+    ['guard=strict', 'policy=deny', /^Each network has a protection that the other lacks/],
+  ];
+  for (const [older, newer, cure] of cases) {
+    const { definitions } = await healed(test, sides(older), sides(newer));
+    test.match(
+      checkDefinitions(definitions.resolution.conflicts, (id) => definitions.isInUse(id)),
+      [{ cure }],
+    );
   }
 });
 
