@@ -269,7 +269,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The token is cut, used or expired, or its inviter is down.',
-        'Run `overlayd invite` on a member, and join with the new token; see [the errors of `join`](../reference/membership.md#when-a-host-cannot-join).',
+        'Repeat the command that created the token, and join with the new one; see [the errors of `join`](../reference/membership.md#when-a-host-cannot-join).',
       ],
       [
         'The host was removed, or is in another cluster.',
@@ -294,7 +294,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ['Two hosts have the same name (finding `identity`).', 'Set another `node-name` on one of them.'],
       [
         'The host was reinstalled, so its key has changed (finding `identity`).',
-        'Join with a token from `overlayd invite --replace HOST`.',
+        'Join with a token from `overlayd invite --replace HOST`, or for a worker `overlayd invite --replace HOST --worker`.',
       ],
       [
         'The host is permanently gone, and stays listed as down (finding `peer`).',

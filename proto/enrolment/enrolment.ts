@@ -182,10 +182,11 @@ export class Enrolment implements EnrolmentNode {
   }
 
   hostsBehindRouters(): readonly string[] {
-    const addresses = this.#cluster?.roster.ledger.addresses;
-    return [...this.members().keys()].filter((name) =>
-      isStandIn((this.#deps.swim.member(name)?.addr ?? addresses?.get(name))?.ip ?? ''),
-    );
+    return [...this.members().keys()].filter((name) => isStandIn(this.addressOf(name)?.ip ?? ''));
+  }
+
+  addressOf(name: string): Address | undefined {
+    return this.#deps.swim.member(name)?.addr ?? this.#cluster?.roster.ledger.addresses.get(name);
   }
 
   members(): ReadonlyMap<string, AdmittedHost> {
@@ -223,6 +224,7 @@ export class Enrolment implements EnrolmentNode {
       issuers: invitation.issuerKeys.map(nameOf),
       pendingIssuers: syncs.pendingIssuers(invitation).map(nameOf),
       usedBy: roster.view.usersOf(invitation).map(nameOf),
+      ...(invitation.addresses && { addresses: invitation.addresses }),
     }));
   }
 

@@ -65,6 +65,7 @@ export interface SavedInvitation {
   readonly workerSecret?: string | undefined;
   /** The key that is revoked when the token is used. */
   readonly replaces?: string | undefined;
+  readonly addresses?: readonly Address[] | undefined;
 }
 
 /** The driver transports gossip keys as opaque bytes, at most 60,000, and only between members that agree. */
@@ -191,6 +192,8 @@ export interface InvitationInfo {
    */
   readonly pendingIssuers: readonly string[];
   readonly usedBy: readonly string[];
+  /** On the inviter: the addresses in the token, unless it has one that no host has announced. */
+  readonly addresses?: readonly Address[];
 }
 
 export interface InviteOptions {
@@ -464,6 +467,8 @@ export interface EnrolmentNode {
   uplinks(): readonly UplinkStatus[];
   /** The members whose last known address is a stand-in, including this host and those that are down. */
   hostsBehindRouters(): readonly string[];
+  /** The last address that a member is known to have announced. */
+  addressOf(name: string): Address | undefined;
   readonly phase: EnrolmentPhase;
   /** Whether this host was admitted as an ephemeral one, even if it has been removed since. */
   readonly isEphemeral: boolean;

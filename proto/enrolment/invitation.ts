@@ -8,6 +8,7 @@
  * Release 0.3.0 forwards an invitation without the flag "ephemeral", so the expiry `NEVER_MS` implies it.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
+import type { Address } from '../env.ts';
 import { networksText, readNetworks } from '../state/grant.ts';
 import type { GrantedNetworks } from '../state/grant.ts';
 import type { Secret } from '../tunnel/secret.ts';
@@ -29,6 +30,8 @@ export interface Invitation {
   readonly secret?: Secret | undefined;
   /** The key to revoke when the token is used. Known to the inviter only, and not part of the encoding. */
   readonly replaces?: string | undefined;
+  /** Known to the inviter only, like `replaces`. Absent if the token has a forwarded port. */
+  readonly addresses?: readonly Address[] | undefined;
 }
 
 /** The longest lifetime of a token that is not ephemeral. */

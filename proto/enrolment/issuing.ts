@@ -102,6 +102,10 @@ export class Issuing {
       issuerKeys: [...new Set([self.keyHex, ...issuers.map(({ keyHex }) => keyHex)])],
       secret,
       replaces,
+      // This host cannot tell whether a forwarded port still leads to it.
+      addresses: isSameAddress(addr ?? swim.self.addr, swim.self.addr)
+        ? issuers.map((each) => each.addr)
+        : undefined,
     });
     return { token, id, forwarders: forwarders.map(({ name }) => name) };
   }

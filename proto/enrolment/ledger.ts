@@ -131,6 +131,7 @@ export function savedOf(ledger: Ledger, revocations: readonly Revocation[]): Sav
         [invitation.networks ? 'workerSecret' : 'secret']: toHex(invitation.secret.reveal()),
       }),
       ...(invitation.replaces !== undefined && { replaces: invitation.replaces }),
+      ...(invitation.addresses && { addresses: invitation.addresses }),
     })),
     addresses: Array.from(ledger.addresses, ([name, { ip, port }]) => ({ name, ip, port })),
     older: [...ledger.older],
@@ -146,11 +147,14 @@ export function ledgerOf(crypto: TunnelCrypto, saved: SavedCluster): Ledger {
   const [founding] = admissions;
   if (founding?.clusterId !== saved.id || founding.keyHex !== saved.founder || !isFounding(founding))
     throw new WireError("the founder's admission is missing");
-  const invitations = saved.invitations.map(({ record, workerSecret, secret = workerSecret, replaces }) => ({
-    ...decodeInvitation(fromHex(record)),
-    secret: secret === undefined ? undefined : new Secret(fromHex(secret)),
-    replaces,
-  }));
+  const invitations = saved.invitations.map(
+    ({ record, workerSecret, secret = workerSecret, replaces, addresses }) => ({
+      ...decodeInvitation(fromHex(record)),
+      secret: secret === undefined ? undefined : new Secret(fromHex(secret)),
+      replaces,
+      addresses,
+    }),
+  );
   return {
     ...withAdmissions(newLedger(founding, saved.isAdopting, checkpoint), admissions),
     invitations: new Map(invitations.map((invitation) => [invitation.id, invitation])),

@@ -13,6 +13,7 @@ import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
 import type { Address } from '../env.ts';
 import { crc32 } from '../memberlist/crc32.ts';
 import { KEY_BYTES } from '../signing.ts';
+import { isSameAddress } from '../swim/peer.ts';
 import { label } from '../tunnel/crypto.ts';
 import type { TunnelCrypto } from '../tunnel/crypto.ts';
 import { tunnelPsk } from '../tunnel/psk.ts';
@@ -61,6 +62,18 @@ export function encodeToken({ isReusable, clusterPrefix, secret, issuers }: Toke
     out.u8(addr.port >> 8).u8(addr.port & 0xff);
   }
   return PREFIX + toBase64Url(out.u32(crc32(out.finish())).finish());
+}
+
+/** Returns the same token, which leads first to the new addresses of its issuers among these hosts. */
+export function withAddresses(text: string, hosts: readonly Issuer[]): string {
+  const token = parseToken(text);
+  const moved = hosts.filter(({ keyHex, addr }) => {
+    const own = token.issuers.filter((each) => each.keyHex === keyHex);
+    return own.length > 0 && !own.some((each) => isSameAddress(each.addr, addr));
+  });
+  const hasMoved = ({ keyHex }: Issuer): number => Number(moved.some((each) => each.keyHex === keyHex));
+  const former = token.issuers.toSorted((a, b) => hasMoved(a) - hasMoved(b));
+  return encodeToken({ ...token, issuers: [...moved, ...former].slice(0, ISSUERS_MAX) });
 }
 
 /** Ignores surrounding white space. Throws EnrolmentError with the code `token-invalid`. */

@@ -16,7 +16,7 @@ import { decodeGone, encodeGone } from '../state/values/network-gone.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { admittedNetworks } from './admission.ts';
 import type { Survey } from './admission.ts';
-import { TIMES_LABEL, rulesMarkOf, withRulesMark } from './change-times.ts';
+import { TIMES_LABEL, rulesMarkOf, withRulesMark, withoutTimes } from './change-times.ts';
 import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
 import { confirmations, expectedProtections } from './fixed-protections.ts';
@@ -34,7 +34,7 @@ import type {
   ResolvedNetwork,
 } from './resolve.ts';
 import { SharedRecords, unlessMalformed } from './shared-records.ts';
-import type { Announcement, RecordType, SharedRecordsHost } from './shared-records.ts';
+import type { RecordType, SharedRecordsHost } from './shared-records.ts';
 import { withMissedUpdates } from './successors.ts';
 
 export interface KeeperOptions extends SharedRecordsHost {
@@ -289,17 +289,25 @@ export class NetworkKeeper {
     return configured;
   }
 
-  /** The names of the networks whose definition, latest update or removal no announcement contains. */
-  unannounced(): { readonly changed: string[]; readonly removed: string[] } {
-    const { made, gone } = this.#registry;
-    const announced = this.#definitions.received();
-    const isCurrent = ({ key, value }: Announcement<MadeNetwork>): boolean =>
-      made.has(key) && value.made.revision >= made.get(key)!.made.revision;
-    const current = new Set(announced.filter(isCurrent).map(({ key }) => key));
-    return {
-      changed: [...made].flatMap(([id, { name }]) => (current.has(id) ? [] : name)),
-      removed: announced.flatMap(({ key }) => gone.get(key)?.name ?? []),
-    };
+  /**
+   * The networks whose settings no announcement contains, each with its latest announced version, and the
+   * announced networks that this host has removed. Revisions do not count, because a merge raises them.
+   */
+  unannounced(): { changed: { own: MadeNetwork; announced?: MadeNetwork }[]; removed: MadeNetwork[] } {
+    const versions = new Map<string, MadeNetwork[]>();
+    for (const { key, value } of this.#definitions.received())
+      getOrInsert(versions, key, () => []).push(value);
+    const settingsOf = ({ made, ...rest }: MadeNetwork): string =>
+      toHex(encodeNetwork({ ...rest, made: { ...made, revision: 0, labels: withoutTimes(made.labels) } }));
+    const aliases = new Set(this.#all().flatMap((network) => network.aliases));
+    const changed = [...this.#registry.made].flatMap(([id, own]) => {
+      const all = versions.get(id)?.sort((a, b) => b.made.revision - a.made.revision);
+      if (all === undefined) return { own };
+      const isShared = aliases.has(id) || all.some((each) => settingsOf(each) === settingsOf(own));
+      return isShared ? [] : { own, announced: all[0]! };
+    });
+    const removed = [...versions].flatMap(([id, [first]]) => (this.#registry.gone.has(id) ? first! : []));
+    return { changed, removed };
   }
 
   /** A creation time after all known ones. */

@@ -43,6 +43,7 @@ export const TABLE = {
   reservedSubnets: 22,
   checkpointVote: 24,
   storedRules: 25,
+  unshared: 26,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -61,7 +61,7 @@ dockerTest('Compose on a worker', async (t) => {
   t.notMatch(JSON.stringify(await worker.json('services')), 'everywhere');
   t.match(await worker.client('services', 'publish', 'web', '9090:80'), {
     status: 4,
-    stderr: 'Run "overlayd services publish web 9090:80/tcp" on an administrator: h1',
+    stderr: 'Run this command on an administrator: h1',
   });
   await until('the administrator knows the service', WAIT_MS, async () => {
     return (await admin.client('services', 'publish', 'web', '9090:80')).status === 0;

@@ -7,6 +7,7 @@ import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { GROUP, Operator, membersOn } from './operator.ts';
 import { join } from './steps.ts';
 
+const WORKERS = { ...GROUP, worker: true, allowedNetworks: ['red'] };
 const LAST = { code: 'OVL_LAST_PERMANENT' };
 
 await t.test(
@@ -53,6 +54,44 @@ await t.test(
   },
 );
 
+await t.test('a moved issuer reports its token, and an instance returns to the new address', async (test) => {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  await user.ask(a, networksApi.create, { name: 'red' });
+  const { token, id } = await user.ask(a, clusterApi.invite, WORKERS);
+  const forwarded = await user.ask(a, clusterApi.invite, { ...WORKERS, addr: '198.51.100.1' });
+  const w = user.machine('w');
+  await join(user.world, w, token);
+  await user.run(w);
+  await user.restart(a);
+  test.notMatch(await user.doctor(a), 'token');
+  a.stop();
+  await user.wait(5);
+  await user.restart(Object.assign(a, { ip: '192.0.2.99' }));
+  await user.wait(30);
+  const found = await user.doctor(a);
+  test.match(
+    found,
+    `warn: token ${id} admits no host, because none of its issuers has the address 192.0.2.1:7946`,
+  );
+  test.match(found, '"overlayd invite --reusable --ephemeral --worker --networks red"');
+  test.notMatch(found, forwarded.id, 'the issuer cannot judge a forwarded port');
+
+  const keyOfInstance = () => a.daemon!.cluster.node.members().get('w')?.keyHex;
+  const before = keyOfInstance();
+  user.cut(w);
+  await user.wait(30);
+  await user.ask(a, removalApi.remove, { name: 'w' });
+  user.cut();
+  await user.wait(120);
+  test.equal(membersOn(a), 'a w');
+  test.not(keyOfInstance(), before);
+
+  await user.ask(a, clusterApi.invite, WORKERS);
+  await user.on(a, ({ cluster }) => cluster.invitations.cancel(id));
+  test.notMatch(await user.doctor(a), 'token');
+});
+
 await t.test('only force removes the last permanent host, whose backup can still return', async (test) => {
   const user = new Operator(test);
   const a = await user.add('a');
@@ -78,7 +117,7 @@ await t.test('only force removes the last permanent host, whose backup can still
   test.equal(membersOn(w), 'a w x');
 });
 
-await t.test('workers move to a new cluster when their only permanent host is lost', async (test) => {
+await t.test('ephemeral administrators bring their containers to a new cluster', async (test) => {
   const user = new Operator(test);
   const a = await user.add('a');
   const workers = [await user.add('w', a), await user.add('x', a)];

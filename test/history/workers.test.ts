@@ -5,8 +5,10 @@ import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { checkStoppedHost } from '../../agent/cluster/enrolment/last-administrator.ts';
 import { clusterText } from '../../agent/cluster/enrolment/summary.ts';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { ignoreOwnRole } from '../lax-worker.ts';
 import type { Host } from './host.ts';
@@ -77,31 +79,35 @@ class Roles extends Operator {
   }
 }
 
-await t.test('a worker refuses changes, and names the command for an administrator', async (test) => {
+await t.test('a worker refuses changes, and its advice gives no more than was asked', async (test) => {
   const { user, a, b } = await Roles.start(test, ['red']);
   await user.on(a, ({ ruleCommands }) => ruleCommands.apply('red', RULES));
   await user.wait(3);
-  const refuses = async (command: string, run: Parameters<Roles['refusal']>[1]): Promise<void> => {
+  type Run = Parameters<Roles['refusal']>[1];
+  const refuses = async (command: string, run: Run): Promise<void> => {
     const text = await user.refusal(b, run);
     test.match(text, /^OVL_NOT_ADMIN/);
     test.match(text, `Run "overlayd ${command}" on an administrator: a.`);
   };
   const labels = { 'overlayd.mesh': 'true', team: 'a b' };
   await refuses(
-    "networks create green --subnet 10.62.0.0/24 --encrypted --label 'team=a b' --opt mesh=true && overlayd peers demote b --networks red,green",
+    "networks create green --subnet 10.62.0.0/24 --encrypted --label 'team=a b' --opt mesh=true",
     (daemon) =>
       daemon.api(networksApi.create, { name: 'green', subnets: ['10.62.0.0/24'], encrypted: true, labels }),
   );
-  await refuses('networks update red --opt policy=deny', (daemon) =>
-    daemon.api(networksApi.update, { policy: 'deny' }, 'red'),
-  );
-  await refuses('networks update red --encrypted', (daemon) =>
-    daemon.api(networksApi.update, { encrypted: true }, 'red'),
-  );
-  await refuses('networks rm red', (daemon) => daemon.api(networksApi.remove, undefined, 'red'));
-  await refuses('policy rm red', ({ ruleCommands }) => ruleCommands.remove('red', false));
-  await refuses('policy apply blue FILE', ({ ruleCommands }) => ruleCommands.apply('blue', RULES));
-  await refuses('networks reclaim a', (daemon) => daemon.api(ipamApi.reclaim, { host: 'a' }));
+  const commands: Run[] = [
+    (daemon) => daemon.api(clusterApi.invite, { worker: true, allowedNetworks: ['red'] }),
+    (daemon) => daemon.api(clusterApi.setRole, { name: 'a', role: 'worker', allowedNetworks: ['red'] }),
+    (daemon) => daemon.api(removalApi.remove, { name: 'a', andInvited: true }),
+    (daemon) => daemon.api(networksApi.update, { policy: 'deny' }, 'red'),
+    (daemon) => daemon.api(networksApi.update, { encrypted: true }, 'red'),
+    (daemon) => daemon.api(networksApi.remove, undefined, 'red'),
+    ({ ruleCommands }) => ruleCommands.remove('red', false),
+    ({ ruleCommands }) => ruleCommands.apply('blue', RULES),
+    (daemon) => daemon.api(ipamApi.reclaim, { host: 'a' }),
+  ];
+  for (const run of commands)
+    test.match(await user.refusal(b, run), /^OVL_NOT_ADMIN.*\. Run this command on an administrator: a\.$/);
   for (const network of ['blue', 'overlay']) {
     const grant = `peers demote b --networks red,${network}`;
     await refuses(grant, (daemon) => daemon.api(networksApi.attach, {}, network));
@@ -254,8 +260,11 @@ await t.test('the doctor reports the changes that only a worker has, until it jo
   const found = await user.doctor(b);
   for (const change of ['network "green"', 'the removal of network "blue"', 'rules of network "red"'])
     test.match(found, change);
-  test.match(found, 'overlayd invite --worker --replace b');
-  test.equal(await user.problems(a), '');
+  test.match(found, '"overlayd invite --replace b --worker"');
+  test.match(
+    await user.problems(a),
+    /^warn: these workers have changes that no administrator has: b\..*\n?$/,
+  );
 
   await user.ask(b, clusterApi.forget);
   await user.wait(10);
@@ -266,7 +275,69 @@ await t.test('the doctor reports the changes that only a worker has, until it jo
     (await user.ask(b, networksApi.list)).map(({ name }) => name),
     ['blue', 'overlay', 'red'],
   );
-  test.equal(await user.problems(b), '');
+  for (const host of [a, b]) test.equal(await user.problems(host), '');
+});
+
+await t.test('a restored administrator is told to repeat the changes that its worker has', async (test) => {
+  const { user, a, b } = await Roles.start(test, ['red']);
+  await user.start(b, 'red');
+  const { id } = await user.ask(a, networksApi.show, undefined, 'blue');
+  a.backUp();
+  const change = async (): Promise<void> => {
+    await user.ask(a, networksApi.update, { encrypted: true, policy: 'deny', routed: true }, 'red');
+    await user.on(a, ({ ruleCommands }) => ruleCommands.apply('red', RULES));
+    await user.ask(a, networksApi.remove, undefined, 'blue');
+    await user.wait(15);
+  };
+  await user.wait(5);
+  await change();
+  a.replaceDisk(true);
+  await user.restart(a);
+  await user.wait(30);
+  test.match(
+    await user.problems(a),
+    /^warn: network "red" lacks .* worker b has: encrypted, policy=deny\..*"overlayd networks update red --encrypted --opt policy=deny"/,
+    'the administrator takes only stricter settings from a worker',
+  );
+  await user.wait(60);
+  const found = await user.problems(b);
+  for (const command of [
+    'networks update red --encrypted --opt routed=true --opt policy=deny',
+    'policy apply red FILE',
+    `networks rm ${id}`,
+  ])
+    test.match(found, `Run "overlayd ${command}" on an administrator: a.`);
+
+  await change();
+  for (const host of [a, b]) test.equal(await user.problems(host), '', `the doctor of ${host.nodeName}`);
+});
+
+await t.test('a replaced or revoked worker keeps its limits', async (test) => {
+  const { user, a, b } = await Roles.start(test, ['red']);
+  const invite = (request: object) => user.ask(a, clusterApi.invite, { replace: 'b', ...request });
+  test.same((await invite({ worker: true })).allowedNetworks, ['red']);
+  test.same((await invite({ worker: true, allowedNetworks: ['*'] })).allowedNetworks, ['*']);
+  test.match((await invite({})).warnings, [/will be an administrator.*with --worker/]);
+  await user.ask(a, identityApi.revoke, { node: 'b' });
+  await user.wait(45);
+  test.match(await user.doctor(b), /this host was revoked.*"overlayd invite --worker --networks red"/);
+});
+
+await t.test('a demotion names what it disconnects, and one grant restores all of it', async (test) => {
+  const { user, a, b } = await Roles.start(test);
+  await user.ask(a, networksApi.create, { name: 'web', labels: { 'overlayd.mesh': 'true' } });
+  await user.wait(5);
+  for (const network of ['red', 'blue', 'web']) await user.start(b, network);
+  await user.wait(5);
+  const request = { name: 'b', role: 'worker', allowedNetworks: ['web'] };
+  test.match((await user.ask(a, clusterApi.setRole, { ...request, role: 'worker' })).warnings, [
+    /"blue" is disconnected on b: 1 endpoint \(blue2/,
+    /"red" is disconnected on b: 1 endpoint \(red1/,
+    /mesh network "web" now opens only on that host/,
+  ]);
+  await user.wait(15);
+  const grant = '"overlayd peers demote b --networks web,blue,red"';
+  test.same((await user.doctor(b)).match(/"overlayd peers demote[^"]*"/g), [grant, grant]);
 });
 
 await t.test('the last administrator keeps its key, and a renamed worker is told its name', async (test) => {
@@ -276,7 +347,7 @@ await t.test('the last administrator keeps its key, and a renamed worker is told
   await checkStoppedHost(b.daemon!.config.stateDir);
   await user.restart(b, 'c');
   test.match(await user.doctor(b), /error: this host has joined as the worker "b".*"node-name: b" in /);
-  test.match(clusterText(await user.ask(b, clusterApi.show)), '--node-name b');
+  test.match(clusterText(await user.ask(b, clusterApi.show)), '"node-name: b" in ');
   await user.restart(b, 'b');
   await user.start(b, 'red');
   await user.ask(a, clusterApi.setRole, { name: 'b', role: 'admin' });

@@ -6,6 +6,7 @@
  * attempts survive a restart.
  */
 import type { EnrolmentEvent, EnrolmentNode, Host } from '../../../proto/enrolment/interface.ts';
+import { withAddresses } from '../../../proto/enrolment/token.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -251,7 +252,13 @@ export class ClusterControl implements ClusterCommands {
   async forget(token?: string, isReturning = false): Promise<void> {
     const { file, node, gossip, restart } = this.#parts;
     this.#checkIdle();
-    file.write({ request: { type: 'forget', token }, returnsTo: isReturning ? this.info().id : undefined });
+    // The issuers may have moved since the token was created, and this host is about to forget them.
+    const hosts = [...node.members().values()].flatMap(({ name, keyHex }) => {
+      const addr = node.addressOf(name);
+      return addr === undefined || isStandIn(addr.ip) ? [] : { keyHex, addr };
+    });
+    const request = { type: 'forget', token: token && withAddresses(token, hosts) } as const;
+    file.write({ request, returnsTo: isReturning ? this.info().id : undefined });
     this.#isRestarting = true;
     node.stopJoining();
     await gossip.leave();

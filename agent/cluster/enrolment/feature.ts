@@ -117,7 +117,6 @@ export class ClusterFeature implements Feature {
     const node = this.#openNode(content?.membership);
     this.node = node;
     this.#events = new EventLog(node, gossip.swim, log);
-    this.#tokens = new TokenFindings(node, self);
     const { swim } = gossip;
     this.#confirmations = new Confirmations(node, swim);
     const shared = { self, state: options.state, node, confirmations: this.#confirmations, log };
@@ -127,6 +126,7 @@ export class ClusterFeature implements Feature {
       isSeen: (host) => swim.member(host) !== undefined,
     });
     const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
+    this.#tokens = new TokenFindings(node, self, otherIps);
     const copiedFrom = (): string | undefined => this.control.copiedFrom;
     this.invitations = new Invitations({ ...shared, swim, otherIps, copiedFrom, roles: this.#roles });
     this.control = new ClusterControl({
@@ -234,7 +234,7 @@ export class ClusterFeature implements Feature {
     return this.#options.keys.isClosed && !this.control.isMember ? 'not-admitted' : undefined;
   }
 
-  findings(): Finding[] {
+  async findings(): Promise<Finding[]> {
     return [
       ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
       ...checkCopiedMembership(this.control.copiedFrom),
@@ -242,6 +242,7 @@ export class ClusterFeature implements Feature {
       ...checkHistory(this.node),
       ...this.#roles.findings(),
       ...this.#tokens.list(this.#options.state.clock.read()),
+      ...(await this.#tokens.checkAddresses()),
     ];
   }
 

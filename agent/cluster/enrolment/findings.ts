@@ -7,7 +7,8 @@ import { setting } from '../../platform/base/setting.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { identityFingerprint } from '../identity/identity-names.ts';
-import { NEW_TOKEN, copiedStateFix, describeJoin, newTokenFix, refusalText } from './refusals.ts';
+import { ANY_INVITE, NEW_TOKEN, anyReplacement, inviteWith } from '../../platform/base/invite-advice.ts';
+import { copiedStateFix, describeJoin, newTokenFix, refusalText } from './refusals.ts';
 import { shortId } from './schemas.ts';
 import { renamedWorker } from './summary.ts';
 
@@ -21,7 +22,7 @@ const EXCLUDED = { id: CAUSE.excluded, possibleCauses: [CAUSE.excluded] };
 
 /** `token`: the one in the configuration. */
 export function checkMembership(node: Node, self: string, token: string | undefined): Finding[] {
-  const dropped = node.droppedHosts().map(({ name, keyHex, invitedBy, isEphemeral }): Finding => {
+  const dropped = node.droppedHosts().map(({ name, keyHex, invitedBy, isEphemeral, grant }): Finding => {
     const inviter = invitedBy === undefined ? 'its inviter' : `its inviter "${invitedBy.name}"`;
     const what = `"${name}" is not a member, because ${inviter} was revoked or another host has its name`;
     const isTaken = node.members().has(name);
@@ -37,7 +38,7 @@ export function checkMembership(node: Node, self: string, token: string | undefi
       // `peers rm` would remove the member that has the name.
       cure: isTaken
         ? `If it belongs to the cluster, change its setting "node-name". Otherwise run "overlayd revoke ${name} --fingerprint ${identityFingerprint(keyHex)}" on a member.`
-        : `If it belongs to the cluster, run "overlayd invite" on a member, and run the printed command on "${name}". Otherwise run "overlayd peers rm ${name}".`,
+        : `If it belongs to the cluster, give it a token from ${grant ? inviteWith(grant.networks) : ANY_INVITE}. Otherwise run "overlayd peers rm ${name}".`,
     };
   });
   return [
@@ -103,7 +104,7 @@ function disputeFinding(
     return {
       ...finding,
       what: `this host and "${host}" exchange no gossip keys: "${host}" has a checkpoint of the members that this host has not agreed to`,
-      cure: `If the other members work with "${host}", run "overlayd leave --forget" here, and join with a token from "overlayd invite --replace ${self}". Otherwise do that for "${host}".`,
+      cure: `If the other members work with "${host}", run "overlayd leave --forget" here, and join with a token from ${anyReplacement(self)}. Otherwise do that for "${host}".`,
     };
   }
   const differences = revocations.map(
@@ -115,10 +116,10 @@ function disputeFinding(
     what: `this host and "${host}" exchange no gossip keys: ${differences.join('; ') || 'they disagree about the members'}`,
     cure:
       (revocations.some(({ isDemotion }) => isDemotion)
-        ? 'If that demotion is right, repeat it on a third administrator with "overlayd peers demote HOST". '
+        ? 'If that demotion is right, repeat its command, with the same networks, on a third administrator. '
         : 'If that revocation is right, repeat it on a member with "overlayd revoke HOST". ') +
       'Otherwise run "overlayd leave --forget" on the host that applies it, ' +
-      'and add that host again with "overlayd invite --replace HOST".',
+      `and add that host again with ${anyReplacement('HOST')}.`,
   };
 }
 

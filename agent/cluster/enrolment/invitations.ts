@@ -63,9 +63,9 @@ export class Invitations implements InvitationCommands {
 
   async create(request: InviteRequest): Promise<NewInvitation> {
     const { reusable: isReusable, ephemeral: isEphemeral, replace } = request;
-    checkAdministrator(this.#parts, 'invite hosts', 'overlayd invite');
+    checkAdministrator(this.#parts, 'invite hosts');
     const ttlMs = ttlOf(request);
-    const networks = networksOf(request);
+    const networks = networksOf(request, this.#parts.state.rights.networksOf(replace ?? ''));
     const { addr, seed } = request.addr === undefined ? {} : await this.#resolve(request.addr);
     const otherIps = addr === undefined ? await this.#parts.otherIps() : [];
     if (this.#swim.self.state === 'left') {
@@ -96,7 +96,7 @@ export class Invitations implements InvitationCommands {
       forwarders.length === 0 &&
       isStandIn(self.addr.ip) &&
       invitation.issuers.every((name) => name === self.name);
-    const warnings = this.#warningsOf(networks, replace);
+    const warnings = this.#warningsOf(id, networks, replace);
     return {
       ...invitation,
       token,
@@ -110,7 +110,7 @@ export class Invitations implements InvitationCommands {
 
   /** Waits until the other issuers have stored the cancellation, because they accept the token until then. */
   async cancel(id: string): Promise<CancelledInvitation> {
-    checkAdministrator(this.#parts, 'cancel invitations', `overlayd invite rm ${id}`);
+    checkAdministrator(this.#parts, 'cancel invitations');
     enrolmentCommand(() => this.#node.cancelInvitation(monotonicMs(), id));
     this.#log.info({ invitation: id }, 'cancelled an invitation');
     const invitation = this.#find(id);
@@ -120,11 +120,11 @@ export class Invitations implements InvitationCommands {
     return { ...invitationOf(invitation), unconfirmed: await this.#parts.confirmations.collect(others) };
   }
 
-  #warningsOf(networks: GrantedNetworks | undefined, replace = ''): string[] {
+  #warningsOf(id: string, networks: GrantedNetworks | undefined, replace = ''): string[] {
     if (networks !== undefined) return this.#parts.roles.warningsOf(networks);
     if (!this.#parts.state.rights.isWorker(replace)) return [];
     return [
-      `"${replace}" is a worker, but its replacement will be an administrator. To prevent that, cancel this token, and add --worker.`,
+      `"${replace}" is a worker, but its replacement will be an administrator. To keep its role and its networks, run "overlayd invite rm ${id}", and repeat this command with --worker.`,
     ];
   }
 
@@ -162,8 +162,12 @@ function ttlOf({ ttlSeconds, reusable, ephemeral }: InviteRequest): number {
   return Math.round(seconds * 1000);
 }
 
-function networksOf({ worker, allowedNetworks }: InviteRequest): GrantedNetworks | undefined {
-  if (worker === true) return grantedNetworksOf(allowedNetworks ?? ['*']);
+/** A worker that replaces another one keeps its list, unless the request has one. */
+function networksOf(
+  { worker, allowedNetworks }: InviteRequest,
+  replaced: GrantedNetworks = 'all',
+): GrantedNetworks | undefined {
+  if (worker === true) return allowedNetworks === undefined ? replaced : grantedNetworksOf(allowedNetworks);
   if (allowedNetworks !== undefined) throw usage('--networks and --no-networks need --worker');
   return undefined;
 }

@@ -7,10 +7,15 @@ import { NO_SERVER_FIX } from '../../platform/base/routers.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { membersBefore } from '../../platform/store/known-peers.ts';
-import { NEW_GROUP_TOKEN, NO_PERMANENT_HOST } from '../identity/group-advice.ts';
+import {
+  GROUP_INVITE,
+  NEW_TOKEN,
+  NO_PERMANENT_HOST,
+  anyReplacement,
+  newGroupToken,
+} from '../../platform/base/invite-advice.ts';
 import type { ClusterInfo } from './schemas.ts';
 
-export const NEW_TOKEN = 'Run "overlayd invite" on a member, and run the printed command on this host.';
 /** The code of a join that waits until an ephemeral host with the same name is removed. */
 export const NAME_PENDING = 'OVL_NAME_PENDING';
 /** For a host that has set aside the copied state of a member. */
@@ -22,7 +27,7 @@ const PEERS_SHOWN_MAX = 3;
 /** A token shows whether it is reusable, but not whether it is ephemeral. */
 export const newTokenFix = (mayBeEphemeral = false): string =>
   mayBeEphemeral
-    ? `For an instance of an autoscaling group: ${NEW_GROUP_TOKEN} For a permanent host: ${NEW_TOKEN}`
+    ? `For an instance of an autoscaling group: ${newGroupToken()} For a permanent host: ${NEW_TOKEN}`
     : NEW_TOKEN;
 
 /** For a host that is not in a closed cluster. Throws OverlaydError if an earlier run had peers. */
@@ -84,7 +89,7 @@ export function describeJoin(
     invitation: tokenId,
     code: 'OVL_ISSUER_UNREACHABLE',
     error: `no host has accepted token ${tokenId} yet: ${attempts.join(', ')}`,
-    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite --addr HOST".${isReusable ? ' For an autoscaling group, add --reusable --ephemeral --worker.' : ''}`,
+    hint: `${cause}The daemon keeps trying. ${advice} If the address is wrong or the token is old, create another with "overlayd invite --addr HOST" and the other options of the old one.`,
   };
 }
 
@@ -127,7 +132,7 @@ export function refusalText(
     ],
     'name-taken': [
       `the cluster already has a host named "${host}"`,
-      `The token is still valid. Set another ${setting('node-name')}, and restart overlayd. If this host was reinstalled, use a token from "overlayd invite --replace ${host}".`,
+      `The token is still valid. Set another ${setting('node-name')}, and restart overlayd. If this host was reinstalled, use a token from ${anyReplacement(host)}.`,
     ],
     'name-pending': [
       `an earlier ephemeral host named "${host}" is still a member`,
@@ -135,7 +140,7 @@ export function refusalText(
     ],
     'other-name': [
       `the token is for replacing ${by}, but this host is named "${host}"`,
-      `The token is still valid. If this host replaces ${by}, set ${setting('node-name', detail || 'NAME')}, and restart overlayd. Otherwise use a token from "overlayd invite" without --replace.`,
+      `The token is still valid. If this host replaces ${by}, set ${setting('node-name', detail || 'NAME')}, and restart overlayd. Otherwise it needs a token that replaces no host.`,
     ],
     unlisted: [
       `the cluster's list of identities does not contain the key of "${host}"`,
@@ -180,7 +185,7 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
     'holds-token': [
       'OVL_TOKEN_OPEN',
       1,
-      'Give the group a token from "overlayd invite --reusable --ephemeral --worker", and cancel the old one with "overlayd invite rm ID".',
+      `Give the group a token from ${GROUP_INVITE}, and cancel the old one with "overlayd invite rm ID".`,
     ],
     'older-members': [
       'OVL_HOSTS_OUTDATED',

@@ -19,6 +19,9 @@ export interface GrantableNetwork {
   readonly name: string;
   /** The network is unencrypted, and containers may use it. */
   readonly isExposed: boolean;
+  readonly isMesh: boolean;
+  /** Describes the containers and the TAP that a host has on the network, if there are any. */
+  readonly useBy: (host: string) => string | undefined;
 }
 
 export interface RolesParts extends RoleParts {
@@ -41,10 +44,11 @@ export class Roles {
   async change({ name, role, allowedNetworks }: RoleRequest): Promise<RoleChange> {
     const { self, node, confirmations, log } = this.#parts;
     const verb = role === 'admin' ? 'promote' : 'demote';
-    checkAdministrator(this.#parts, 'change roles', `overlayd peers ${verb} ${name}`);
+    checkAdministrator(this.#parts, 'change roles');
     if (role === 'admin' && allowedNetworks !== undefined)
       throw new OverlaydError('OVL_USAGE', 'an administrator may use all networks', { exitCode: 2 });
     const networks = allowedNetworks && grantedNetworksOf(allowedNetworks);
+    const losses = role === 'worker' ? this.#lossesOf(name, networks) : [];
     const { hasChanged, invited, closedInvitations } = enrolmentCommand((): RoleOutcome => {
       if (role === 'worker') return node.demote(monotonicMs(), name, networks);
       return { hasChanged: node.promote(monotonicMs(), name), invited: [], closedInvitations: [] };
@@ -57,7 +61,10 @@ export class Roles {
       changed: hasChanged,
       invited: invited.map((host) => host.name),
       cancelledInvitations: [...closedInvitations],
-      warnings: grant === undefined ? [] : [...this.warningsOf(grant.networks), ...this.#widerTokens(name)],
+      warnings:
+        grant === undefined
+          ? []
+          : [...losses, ...this.warningsOf(grant.networks), ...this.#widerTokens(name)],
       unconfirmed: await confirmations.collect([...node.members().keys()].filter((each) => each !== self)),
     };
   }
@@ -100,6 +107,18 @@ export class Roles {
         cure: 'Upgrade them to overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
       });
     return findings;
+  }
+
+  /** Call before the change, because the uses of a host count only in the networks that it may use. */
+  #lossesOf(host: string, networks: GrantedNetworks | undefined): string[] {
+    return this.#parts.networks().flatMap(({ name, isMesh, useBy }) => {
+      const use = useBy(host);
+      if (use === undefined) return [];
+      if (!includesNetwork(networks, name))
+        return `network "${name}" is disconnected on ${use}. After a new grant, restart these containers.`;
+      if (!isMesh || this.#parts.state.rights.isWorker(host)) return [];
+      return `any port that a container of "${host}" publishes on the mesh network "${name}" now opens only on that host. To open one on all hosts, run "overlayd services publish SERVICE PORT".`;
+    });
   }
 
   /** A reusable token admits a host again under a new key, with the token's own rights. */

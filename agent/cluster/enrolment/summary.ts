@@ -1,4 +1,5 @@
 /** The line about the cluster in `overlayd status` and in the start-up report. */
+import { SOME_NETWORKS, inviteWith } from '../../platform/base/invite-advice.ts';
 import type { ClusterInfo, Role } from './schemas.ts';
 import { setAndRestart } from '../../platform/base/setting.ts';
 
@@ -28,7 +29,7 @@ export function clusterText({
 export function renamedWorker(name: string): { readonly what: string; readonly cure: string } {
   return {
     what: `this host has joined as the worker "${name}", and a worker cannot rename itself`,
-    cure: `${setAndRestart('node-name', name)} To keep the new name, join with a token from "overlayd invite --worker" on an administrator.`,
+    cure: `${setAndRestart('node-name', name)} To keep the new name, join with a token from ${inviteWith(SOME_NETWORKS)} on an administrator.`,
   };
 }
 

@@ -11,6 +11,7 @@ import { parseHostPort } from '../../platform/config/address.ts';
 import { closedFix, revokedFix, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
+import { NEW_TOKEN } from '../../platform/base/invite-advice.ts';
 
 /**
  * Explains why reachable hosts refuse to let this one join: mostly different keys, for which the other side
@@ -106,7 +107,7 @@ export class JoinProblems {
     if (error === NO_KEY_YET)
       return {
         what: `${addr} was not contacted: this host is not admitted to a cluster`,
-        cure: 'Run "overlayd invite" on a member, and run the printed command on this host.',
+        cure: NEW_TOKEN,
       };
     if (this.#keys.isClosed && (UNENCRYPTED.test(error) || CLOSED.test(error)))
       return {

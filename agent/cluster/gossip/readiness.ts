@@ -1,6 +1,7 @@
 /** Reasons why a running daemon is not ready, for status, `/readyz` and the doctor. */
 import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import { NEW_TOKEN } from '../../platform/base/invite-advice.ts';
 
 export const NOT_READY = {
   alone: {
@@ -13,7 +14,7 @@ export const NOT_READY = {
   },
   'not-admitted': {
     what: 'it has not been admitted to a cluster',
-    cure: 'Run "overlayd invite" on a member, and run the printed command on this host. On the first host, run "overlayd init".',
+    cure: `${NEW_TOKEN} On the first host, run "overlayd init".`,
   },
   'no-pod-network': {
     what: 'pods cannot start on this Node yet',

@@ -18,9 +18,10 @@ import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { checkOwnKey, otherHolderOf } from './former-names.ts';
-import { NO_PERMANENT_HOST } from './group-advice.ts';
+import { NO_PERMANENT_HOST } from '../../platform/base/invite-advice.ts';
 import { hexOf, identityFingerprint, keyText } from './identity-names.ts';
 import { checkRejected, checkSelfListed, rejectedFinding, revokedSelfFinding } from './key-findings.ts';
+import type { KeyFinding } from './key-findings.ts';
 import type { RevocationFile } from './revocation-file.ts';
 import { checkAdministrator } from './worker-refusal.ts';
 import { permanentAdministrators } from './administrators.ts';
@@ -40,7 +41,7 @@ export interface IdentityControlOptions {
   readonly file: RevocationFile;
   readonly enrolment: Pick<
     EnrolmentNode,
-    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke' | 'hasRoles'
+    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke' | 'hasRoles' | 'grantOf'
   >;
   /**
    * Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted.
@@ -125,7 +126,7 @@ export class IdentityControl {
     const { self, state, swim } = this.#options;
     const revoked = this.revokedSelf();
     return [
-      ...(revoked === undefined ? [] : [revokedSelfFinding(state.identities, self, revoked.by)]),
+      ...(revoked === undefined ? [] : [this.#revokedFinding(revoked.by)]),
       ...checkSelfListed(state.identities, self, this.#selfHex),
       ...checkRejected(state.identities, swim),
     ];
@@ -165,7 +166,7 @@ export class IdentityControl {
   }
 
   revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
-    this.#checkRight(`revoke ${undo ? '--undo ' : ''}${node}`);
+    this.#checkRight();
     // Another key may have claimed the name of this host.
     const isOwnKey = this.fingerprint.startsWith(fingerprint?.toLowerCase() ?? '');
     if (node === this.#options.self && isOwnKey && !undo) {
@@ -187,7 +188,7 @@ export class IdentityControl {
 
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
   revokeOnce(node: string, andInvited: boolean): RevokeResult {
-    this.#checkRight(`peers rm ${node}`);
+    this.#checkRight();
     const keys = this.#entries().filter(({ name }) => name === node);
     const stampOf = (entry: Identity): number =>
       entry.revoked === undefined ? 0 : this.#options.state.revocations.about(hexOf(entry))!.stamp;
@@ -229,7 +230,7 @@ export class IdentityControl {
   }
 
   forget(name: string, fingerprint?: string): RevokeResult {
-    this.#checkRight(`identities forget ${name}`);
+    this.#checkRight();
     const { identities } = this.#options.state;
     if (name === this.#options.self || identities.listed?.has(name) === true) {
       throw new OverlaydError(
@@ -314,7 +315,12 @@ export class IdentityControl {
     }
   }
 
-  #checkRight(command: string): void {
+  #revokedFinding(by: string): KeyFinding {
+    const { state, self, enrolment } = this.#options;
+    return revokedSelfFinding(state.identities, self, by, enrolment.grantOf(this.#selfHex)?.networks);
+  }
+
+  #checkRight(): void {
     const { state, self } = this.#options;
     // An unconfirmed notice does not block a revocation; otherwise anyone could block them all.
     const word = state.revocations.heldOfSelf();
@@ -328,7 +334,7 @@ export class IdentityControl {
         },
       );
     }
-    checkAdministrator(this.#options, 'revoke or remove hosts', `overlayd ${command}`);
+    checkAdministrator(this.#options, 'revoke or remove hosts');
     if (state.identities.mayRevoke(self, this.#selfHex)) return;
     throw new OverlaydError(
       'OVL_NOT_ADMIN',
@@ -423,9 +429,9 @@ export class IdentityControl {
 
   #reportSelf(): void {
     const revoked = this.revokedSelf();
-    const { log, state, self } = this.#options;
+    const { log } = this.#options;
     if (revoked !== undefined && !this.#isSelfReported) {
-      const { what, cure } = revokedSelfFinding(state.identities, self, revoked.by);
+      const { what, cure } = this.#revokedFinding(revoked.by);
       log.error({ by: revoked.by }, `${what}. ${cure}`);
     }
     if (revoked === undefined && this.#isSelfReported) log.info({}, 'this host is no longer revoked');

@@ -1,4 +1,5 @@
 /** Findings about host keys that are not accepted: this host's own, and those of running peers. */
+import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import type { Identities } from '../../../proto/state/trust/identities.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
@@ -6,6 +7,7 @@ import { CAUSE } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { keyText } from './identity-names.ts';
+import { ANY_INVITE, inviteWith } from '../../platform/base/invite-advice.ts';
 
 export type KeyFinding = Finding & { readonly cure: string };
 
@@ -16,11 +18,17 @@ const finding = (what: string, fix: string): KeyFinding => ({
   cure: fix,
 });
 
-export function revokedSelfFinding({ admitted }: Identities, self: string, by: string): KeyFinding {
+/** `networks` are those that this host had as a worker. */
+export function revokedSelfFinding(
+  { admitted }: Identities,
+  self: string,
+  by: string,
+  networks: GrantedNetworks | undefined,
+): KeyFinding {
   const again =
     admitted === undefined
       ? `To add it again, run "overlayd identities forget ${self}" on a member, and start this host with an empty state directory.`
-      : 'To add it again, run "overlayd leave --forget" here, and join with a token from "overlayd invite".';
+      : `To add it again, run "overlayd leave --forget" here, and join with a token from ${inviteWith(networks)}.`;
   const undo = `If "overlayd revoke" was a mistake, run "overlayd revoke --undo ${self}" on a member instead.`;
   const what = `this host was revoked by ${by}, so other hosts reject it`;
   return { ...finding(what, `${again} ${undo}`), id: CAUSE.excluded };
@@ -40,10 +48,12 @@ export function rejectedFinding(identities: Identities, peer: string, keyHex: st
   const { listed, admitted } = identities;
   const rejecting = (why: string): string => `rejecting ${peer}, ${why}; its announcements are ignored`;
   if (admitted !== undefined && admitted.get(peer)?.keyHex !== keyHex) {
-    const invite = admitted.has(peer) ? `overlayd invite --replace ${peer}` : 'overlayd invite';
+    const invite = admitted.has(peer)
+      ? inviteWith(identities.networksOf(peer), `--replace ${peer}`)
+      : ANY_INVITE;
     return finding(
       rejecting('whose key has not been admitted'),
-      `To admit it, give it a token from: ${invite}`,
+      `To admit it, give it a token from ${invite}.`,
     );
   }
   if (listed === undefined) {

@@ -14,10 +14,13 @@ export interface RoleParts {
 
 const ADMINISTRATORS_SHOWN_MAX = 3;
 
-/** Throws OverlaydError on a worker. `what` follows "cannot", and an administrator can run `command`. */
-export function checkAdministrator(parts: RoleParts, what: string, command: string): void {
+/**
+ * Throws OverlaydError on a worker. `what` follows "cannot". The hint does not repeat the user's command,
+ * because a rebuilt command can lose the options that restrict it.
+ */
+export function checkAdministrator(parts: RoleParts, what: string, hint?: string): void {
   if (parts.state.rights.isWorker(parts.self))
-    throw notAdministrator(parts, `this host is a worker, so it cannot ${what}`, command);
+    throw notAdministrator(`this host is a worker, so it cannot ${what}`, hint ?? onAdministrator(parts));
 }
 
 /** Throws OverlaydError on a worker that may not use the network. */
@@ -25,21 +28,27 @@ export function checkGranted(parts: RoleParts, network: string): void {
   const networks = parts.state.rights.networksOf(parts.self);
   if (includesNetwork(networks, network)) return;
   const message = `this host is a worker that may not use network "${network}"`;
-  throw notAdministrator(parts, message, grantCommand(parts.self, networks, network));
+  throw notAdministrator(message, onAdministrator(parts, grantCommand(parts.self, networks, network)));
 }
 
-/** The command that adds a network to the list of a worker. */
-export function grantCommand(host: string, networks: GrantedNetworks | undefined, added: string): string {
-  return `overlayd peers demote ${host} --networks ${[...(Array.isArray(networks) ? networks : []), added].join()}`;
+/** The command that adds networks to the list of a worker. */
+export function grantCommand(
+  host: string,
+  networks: GrantedNetworks | undefined,
+  ...added: string[]
+): string {
+  const all = new Set([...(Array.isArray(networks) ? networks : []), ...added]);
+  return `overlayd peers demote ${host} --networks ${[...all].join()}`;
 }
 
-/** A sentence that names the administrators on which to run a command. */
-export function onAdministrator({ state }: Pick<RoleParts, 'state'>, command: string): string {
+/** A sentence that names the administrators on which to run a command, by default the refused one. */
+export function onAdministrator({ state }: Pick<RoleParts, 'state'>, command?: string): string {
+  const run = `Run ${command === undefined ? 'this command' : `"${command}"`} on an administrator`;
   const up = state.administrators().toSorted();
-  if (up.length > 0) return `Run "${command}" on an administrator: ${listed(up, ADMINISTRATORS_SHOWN_MAX)}.`;
+  if (up.length > 0) return `${run}: ${listed(up, ADMINISTRATORS_SHOWN_MAX)}.`;
   const all = listed(state.rights.allAdministrators(), ADMINISTRATORS_SHOWN_MAX);
-  return `Run "${command}" on an administrator: ${all}. This host reaches none of them now.`;
+  return `${run}: ${all}. This host reaches none of them now.`;
 }
 
-const notAdministrator = (parts: RoleParts, message: string, command: string): OverlaydError =>
-  new OverlaydError('OVL_NOT_ADMIN', message, { hint: onAdministrator(parts, command), exitCode: 4 });
+const notAdministrator = (message: string, hint: string): OverlaydError =>
+  new OverlaydError('OVL_NOT_ADMIN', message, { hint, exitCode: 4 });

@@ -7,6 +7,7 @@ import { CUT_OFF } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { aged } from '../../platform/base/notices.ts';
+import { ANY_INVITE } from '../../platform/base/invite-advice.ts';
 import { setting } from '../../platform/base/setting.ts';
 
 export interface KeySource {
@@ -45,15 +46,12 @@ export function unlessRevoked(fix: string, ip: string, revoked: readonly Banned[
 }
 
 export function closedFix(ip: string, revoked: readonly Banned[]): string {
-  const sharing =
-    'A member fetches the key by itself within seconds. To add a host, run "overlayd invite" here, and run the printed command on that host.';
+  const sharing = `A member fetches the key by itself within seconds. To add a host, give it a token from ${ANY_INVITE}.`;
   const known = revoked.find(({ addr }) => addr?.ip === ip);
   return known === undefined ? unlessRevoked(sharing, ip, revoked) : revokedFix(known.name, true);
 }
 
 export function revokedFix(name: string, isClosed = false): string {
-  const again = isClosed
-    ? 'give it a token from "overlayd invite"'
-    : `run "overlayd identities forget ${name}"`;
+  const again = isClosed ? `give it a token from ${ANY_INVITE}` : `run "overlayd identities forget ${name}"`;
   return `That host is revoked: stop overlayd there, and remove it from ${setting('join')}. If it was reinstalled, ${again}.`;
 }

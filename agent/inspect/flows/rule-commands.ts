@@ -9,7 +9,6 @@ import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { quoted } from '../../platform/base/shell.ts';
 import { definitionOf } from '../../overlay/networks/definitions.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
@@ -142,8 +141,7 @@ export class RuleCommands {
     const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
     const declined = declinedAfter(earlier, changes);
     const { role } = this.#options.definitions;
-    if (!dryRun && isChanged)
-      role.checkAdministrator(`change the rules of network "${name}"`, commandOf(name, request));
+    if (!dryRun && isChanged) role.checkAdministrator(`change the rules of network "${name}"`);
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
     if (dryRun || role.isWorker) rules.checkRoom({ network: name, entries, declined });
     else rules.change({ network: name, entries, declined });
@@ -291,11 +289,6 @@ export class RuleCommands {
   #storedOf(network: string): StoredRules {
     return this.#options.rules.get(network)?.rules ?? NO_STORED_RULES;
   }
-}
-
-function commandOf(network: string, { entries, project }: RulesRequest): string {
-  const verb = entries.length === 0 ? `rm ${network}` : `apply ${network} FILE`;
-  return `overlayd policy ${verb}${project === undefined ? '' : ` --project ${quoted(project)}`}`;
 }
 
 function refuseConfigured({ value: { name }, made, definers }: ResolvedNetwork): void {

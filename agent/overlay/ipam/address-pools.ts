@@ -270,11 +270,8 @@ export class AddressPools implements Addresses {
   }
 
   async reclaim(host: string): Promise<readonly Reclaimed[]> {
-    // An administrator leaves the takeover to a backup host, which needs no command after a removal.
-    const hasReplica = this.pools().some(({ pool }) => pool.view.replicas.has(host));
-    const command = `overlayd ${hasReplica ? 'peers rm' : 'networks reclaim'} ${host}`;
     if (host !== this.#options.self)
-      checkAdministrator(this.#options, 'take over the addresses of another host', command);
+      checkAdministrator(this.#options, 'take over the addresses of another host');
     return reclaim(this.#pools, host, this.#clock);
   }
 

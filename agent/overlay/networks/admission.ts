@@ -24,6 +24,7 @@ import { setting } from '../../platform/base/setting.ts';
 import { lostProtection, protectionOf } from './conflicts.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import type { JoinedNetworks } from './joined.ts';
+import { optionOf } from './options.ts';
 import { describeUse } from './uses.ts';
 
 /** An address pool of this host. */
@@ -63,9 +64,14 @@ export class NetworkAdmission implements NetworkPort {
   grantable(): GrantableNetwork[] {
     const { definitions, addresses } = this.#parts;
     const used = addresses.pools().flatMap((pool) => (this.#isInUse(pool) ? pool.network.id : []));
-    return definitions.list().map(({ id, name, encrypted, createdBy }) => ({
+    return definitions.list().map(({ id, name, encrypted, createdBy, labels }) => ({
       name,
       isExposed: !encrypted && (createdBy !== '' || used.includes(id)),
+      isMesh: optionOf({ labels }, 'mesh'),
+      useBy(host) {
+        const use = definitions.usersOf(definitions.known(id)).find((each) => each.host === host);
+        return use && describeUse(use);
+      },
     }));
   }
 

@@ -47,7 +47,7 @@ import { checkSpec, differences } from './network-spec.ts';
 import type { SpecLimits } from './network-spec.ts';
 import { encryptCommand, onlyConfirms, optionOf, setsOptions } from './options.ts';
 import type { Labels, NetworkUpdate } from './options.ts';
-import { OwnRole, updateCommand } from './own-role.ts';
+import { OwnRole } from './own-role.ts';
 import type { OwnSubnets } from './own-subnets.ts';
 import { RecordTimer } from './record-timer.ts';
 import { describeRefused, olderFirst, readable, routingOf } from './routing.ts';
@@ -218,13 +218,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.#keeper.registry.saved();
   }
 
-  /** Describes the changes that this host has, and that no host announces. */
-  unannounced(): string[] {
-    const { changed, removed } = this.#keeper.unannounced();
-    return [
-      ...changed.map((name) => `network "${name}" or an update of it`),
-      ...removed.map((name) => `the removal of network "${name}"`),
-    ];
+  unannounced(): ReturnType<NetworkKeeper['unannounced']> {
+    return this.#keeper.unannounced();
   }
 
   configured(): ConfiguredNetwork[] {
@@ -375,14 +370,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const { name } = network;
     const confirms = update.confirm === true && this.#keeper.unconfirmedRemovals(name).length > 0;
     if (confirms || network.createdBy === '' || isChange(network, update))
-      this.role.checkAdministrator(`change network "${name}"`, updateCommand(name, update));
-  }
-
-  /** Throws OverlaydError on a worker. */
-  checkRemoval({ id, value: { name } }: ResolvedNetwork, force: boolean): void {
-    const target = this.resolve(name)?.id === id ? name : id;
-    const command = `overlayd networks rm ${target}${force ? ' --force' : ''}`;
-    this.role.checkAdministrator(`remove network "${name}"`, command);
+      this.role.checkAdministrator(`change network "${name}"`);
   }
 
   /** The fixed protections that removed networks expect of the existing ones, by name. */
@@ -435,7 +423,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.step();
     const network = this.known(nameOrId);
     const { name } = network.value;
-    this.checkRemoval(network, force);
+    this.role.checkAdministrator(`remove network "${name}"`);
     if (network.definers.length > 0) {
       const hosts = network.definers.join(', ');
       const byDefault =

@@ -110,7 +110,7 @@ export class NetworksFeature implements Feature {
       remove: async (nameOrId, force) => {
         definitions.refresh();
         const network = definitions.known(nameOrId);
-        definitions.checkRemoval(network, force);
+        definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
         const stranded = await findStranded(network);
         const warnings = strandedWarnings(network.value.name, stranded);
         const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {

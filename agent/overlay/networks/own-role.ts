@@ -1,5 +1,5 @@
 /**
- * Tells what this host may do with networks, and refuses the rest with the command for an administrator. The
+ * Tells what this host may do with networks, and refuses the rest with the names of the administrators. The
  * other hosts ignore what a worker may not write, so without these refusals it would differ from them.
  */
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
@@ -13,7 +13,6 @@ import {
 import type { RoleParts } from '../../cluster/identity/worker-refusal.ts';
 import type { NetworkSpec } from './interface.ts';
 import { NETWORK_OPTIONS } from './options.ts';
-import type { NetworkUpdate } from './options.ts';
 
 export class OwnRole {
   readonly #parts: RoleParts;
@@ -42,38 +41,32 @@ export class OwnRole {
   }
 
   /** Throws OverlaydError on a worker. `what` follows "cannot". */
-  checkAdministrator(what: string, command: string): void {
-    checkAdministrator(this.#parts, what, command);
+  checkAdministrator(what: string): void {
+    checkAdministrator(this.#parts, what);
   }
 
-  /** Throws OverlaydError on a worker. */
+  /** Throws OverlaydError on a worker. A runtime may have asked, so the hint has a command of overlayd. */
   checkCreate(spec: NetworkSpec): void {
-    const grant = this.mayUse(spec.name) ? '' : ` && ${this.#grantCommand(spec.name)}`;
-    this.checkAdministrator(`create network "${spec.name}"`, createCommand(spec) + grant);
+    const grant = grantCommand(this.#parts.self, this.networks, spec.name);
+    const use = this.mayUse(spec.name)
+      ? ''
+      : ` If this host is to use the network, also run "${grant}" there.`;
+    checkAdministrator(this.#parts, `create network "${spec.name}"`, this.advice(createCommand(spec)) + use);
   }
 
-  /** The sentence that tells how this worker gets the network. */
-  grantAdvice(name: string): string {
-    return onAdministrator(this.#parts, this.#grantCommand(name));
+  /** The sentence that tells how this worker gets these networks. */
+  grantAdvice(names: readonly string[]): string {
+    return this.advice(grantCommand(this.#parts.self, this.networks, ...names));
   }
 
-  /** The sentence that tells how the network of this name gets other settings. */
-  replacementAdvice(spec: NetworkSpec): string {
-    return onAdministrator(this.#parts, `overlayd networks rm ${spec.name} && ${createCommand(spec)}`);
-  }
-
-  /** The sentence that tells how the network of this name gets encrypted. */
-  encryptionAdvice(name: string): string {
-    return onAdministrator(this.#parts, updateCommand(name, { encrypted: true }));
-  }
-
-  #grantCommand(name: string): string {
-    return grantCommand(this.#parts.self, this.networks, name);
+  /** The sentence that names the administrators on which to run a command. */
+  advice(command?: string): string {
+    return onAdministrator(this.#parts, command);
   }
 }
 
 /** The labels of Docker's driver stay, because Compose refuses a network that overlayd has mirrored. */
-function createCommand(spec: NetworkSpec): string {
+export function createCommand(spec: NetworkSpec): string {
   const flag = (name: string, ...values: (string | number | undefined)[]): string[] =>
     values.flatMap((value) => (value === undefined ? [] : `--${name} ${quoted(`${value}`)}`));
   return [
@@ -89,12 +82,4 @@ function createCommand(spec: NetworkSpec): string {
       return option?.cliValues ? flag('opt', `${option.name}=${value}`) : flag('label', `${key}=${value}`);
     }),
   ].join(' ');
-}
-
-export function updateCommand(name: string, update: NetworkUpdate): string {
-  const flags = Object.entries(update).flatMap(([key, value]) => {
-    if (value === undefined) return [];
-    return key in NETWORK_OPTIONS ? `--opt ${key}=${value}` : `--${key}`;
-  });
-  return ['overlayd networks update', name, ...flags].join(' ');
 }

@@ -134,9 +134,9 @@ export class KeptRules {
     ]);
   }
 
-  /** Describes the changes that this host has, and that no host announces. */
+  /** The networks whose rules, or their removal, no host announces. */
   unannounced(): string[] {
-    return this.#store.unannounced().map((network) => `the stored rules of network "${network}"`);
+    return this.#store.unannounced();
   }
 
   /** Applies the records that have arrived, without the usual delay. */

@@ -47,14 +47,9 @@ export class KeptServicePorts {
     return this.#ports.list();
   }
 
-  /** Describes the changes that this host has, and that no host announces. */
-  unannounced(): string[] {
-    return this.#ports
-      .unannounced()
-      .map(
-        ({ isClosed, hostPort, name }) =>
-          `${isClosed ? 'closed' : 'published'} port ${hostPort} of "${name}"`,
-      );
+  /** The changes that this host has, and that no host announces. */
+  unannounced(): ServicePortRecord[] {
+    return this.#ports.unannounced();
   }
 
   /** Changes all ports or none. Throws OverlaydError. */

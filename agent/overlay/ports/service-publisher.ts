@@ -5,8 +5,6 @@
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
-import { quoted } from '../../platform/base/shell.ts';
-import { formatPorts, formatSpan, joinedPorts } from '../../platform/config/port-ranges.ts';
 import type { OwnRole } from '../networks/own-role.ts';
 import type { KeptServicePorts } from './service-ports.ts';
 import { MESH_PORTS_MAX, keyOfPort, portKey } from './mesh-ports.ts';
@@ -78,10 +76,7 @@ export class ServicePublisher {
     const name = given.toLowerCase();
     const { networks, kept, publisher, role } = this.#options;
     if (kept.list().some((each) => each.name === name && each.hostPort === ports[0]?.hostPort))
-      role.checkAdministrator(
-        'close mesh ports',
-        commandOf('unpublish', { name, network }, formatPorts(ports)),
-      );
+      role.checkAdministrator('close mesh ports');
     await publisher.sync();
     const known = networks().filter((each) => network === undefined || isNamed(each, network));
     const published = kept.list();
@@ -109,11 +104,7 @@ export class ServicePublisher {
       .filter(({ name }) => name === service.name)
       .filter(({ network }) => service.network === undefined || named.some(({ ids }) => ids.has(network)));
     if (ports.every((port) => published.some((record) => isMapping(record, port)))) return;
-    const texts = joinedPorts(ports.map((port) => ({ ...port, count: 1 }))).map(
-      ({ hostPort, port, count, protocol }) =>
-        `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`,
-    );
-    role.checkAdministrator('open mesh ports', commandOf('publish', service, texts));
+    role.checkAdministrator('open mesh ports');
   }
 
   #networkOf({ name, network }: ServiceName): MeshNetwork {
@@ -179,11 +170,6 @@ function isMapping(record: ServicePortRecord, { protocol, hostPort, port }: Port
   return (
     record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort && record.port === port
   );
-}
-
-function commandOf(verb: string, { name, network }: ServiceName, ports: readonly string[]): string {
-  const flag = network === undefined ? [] : ['--network', network];
-  return ['overlayd', 'services', verb, name, ...ports, ...flag].map(quoted).join(' ');
 }
 
 function isNamed({ name, ids }: MeshNetwork, nameOrId: string): boolean {

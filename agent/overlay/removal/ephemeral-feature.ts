@@ -2,7 +2,7 @@
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
-import { NO_PERMANENT_HOST } from '../../cluster/identity/group-advice.ts';
+import { NO_PERMANENT_HOST } from '../../platform/base/invite-advice.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';

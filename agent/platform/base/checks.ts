@@ -229,7 +229,7 @@ export const CHECKS = {
   ],
   rights: ['overlayd lacks a capability that it needs.', 'Run overlayd as root, or grant the capability.'],
   roles: [
-    'The cluster has only one administrator, a member does not enforce roles, or a worker has a change that no administrator has.',
+    'The cluster has only one administrator, a member does not enforce roles, or a worker has a change that no administrator has, for example after a restore.',
     'Follow the finding; see [roles](../reference/roles.md).',
   ],
   route: [
@@ -273,7 +273,7 @@ export const CHECKS = {
     'Restart overlayd, which corrects the MTU, or remove `mtu=` from the configuration.',
   ],
   token: [
-    'A reusable token is turning hosts away, or the token of an autoscaling group is about to expire or has ended.',
+    'A token leads to addresses that its issuers have left, a reusable token is turning hosts away, or the token of an autoscaling group is about to expire or has ended.',
     'Create a new token, and put it into the launch template; see [autoscaling](../guides/hosts.md#autoscaling).',
   ],
   tun: [

@@ -2,6 +2,7 @@ import type { IdentityList, ListedIdentity } from '../../../proto/state/trust/id
 import { toHex } from '../../../proto/bytes.ts';
 import { KEY_BYTES } from '../../../proto/signing.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { quoted } from '../base/shell.ts';
 import { OperatorFile } from './operator-file.ts';
 
 /**
@@ -63,7 +64,7 @@ function identitiesFile(path: string): OperatorFile {
     unreadableHint: () => 'Create it with "overlayd identities ls -o lines" on a host that knows all others.',
     exposed: () => ({
       message: 'is writable by users other than its owner',
-      hint: `chmod go-w ${path}; check its contents first.`,
+      hint: `Check its contents, and run "chmod go-w ${quoted(path)}".`,
     }),
     noFileHint: 'Use a file with one NAME KEY per line.',
     tooLargeHint: 'Use one line per host.',

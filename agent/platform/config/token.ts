@@ -89,7 +89,7 @@ export function readToken(text: string, where?: string): TokenFacts {
       'OVL_TOKEN_INVALID',
       `${where === undefined ? '' : `${where}: `}${error.message}`,
       {
-        hint: 'Copy the whole line again, or run "overlayd invite" on a member for a new one.',
+        hint: 'Copy the whole line again, or repeat the command that created the token.',
         exitCode: 2,
       },
     );

@@ -12,6 +12,7 @@ import type { SavedCluster } from '../../../proto/enrolment/interface.ts';
 import { parseToken } from '../../../proto/enrolment/token.ts';
 import type { Address } from '../../../proto/env.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { anyReplacement } from '../base/invite-advice.ts';
 import { readIfAny, replaceFileDurably } from './disk.ts';
 import { StateFile } from './state-file.ts';
 
@@ -29,6 +30,11 @@ const requestSchema = z.discriminatedUnion('type', [
 ]);
 export type ClusterRequest = z.infer<typeof requestSchema>;
 
+const addressSchema = z.object({
+  ip: z.string().refine((ip) => ipToBytes(ip) !== undefined),
+  port: z.int().min(1).max(65_535),
+});
+
 /** The enrolment protocol checks the content of the strings. */
 const membershipSchema: z.ZodType<SavedCluster> = z.object({
   id: z.string(),
@@ -43,15 +49,10 @@ const membershipSchema: z.ZodType<SavedCluster> = z.object({
       secret: z.string().optional(),
       workerSecret: z.string().optional(),
       replaces: z.string().optional(),
+      addresses: z.array(addressSchema).optional(),
     }),
   ),
-  addresses: z.array(
-    z.object({
-      name: z.string(),
-      ip: z.string().refine((ip) => ipToBytes(ip) !== undefined),
-      port: z.int().min(1).max(65_535),
-    }),
-  ),
+  addresses: z.array(addressSchema.extend({ name: z.string() })),
   older: z.array(z.string()).optional(),
   upgraded: z.array(z.string()).optional(),
 });
@@ -109,7 +110,7 @@ export class ClusterFile extends StateFile<ClusterContent | undefined> {
 /** The error has no cause, because the parser's message may quote a secret. */
 export function damagedClusterFile(path: string): OverlaydError {
   return new OverlaydError('OVL_CLUSTER_DAMAGED', `${path} is damaged`, {
-    hint: 'Restore it from a backup. Or run "overlayd leave --forget" here, and join again with a token from "overlayd invite --replace NAME".',
+    hint: `Restore it from a backup. Or run "overlayd leave --forget" here, and join again with a token from ${anyReplacement('NAME')}.`,
   });
 }
 

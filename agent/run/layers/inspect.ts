@@ -155,7 +155,7 @@ export function openInspect(below: RuntimesLayer): void {
     routes: [
       ...doctorRoutes(() => features.findings()),
       route(doctorApi.others, () => {
-        checkAdministrator({ self: swim.self.name, state }, 'check other hosts', 'overlayd doctor --all');
+        checkAdministrator({ self: swim.self.name, state }, 'check other hosts');
         return otherHosts.collect();
       }),
     ],

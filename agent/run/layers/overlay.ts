@@ -309,9 +309,12 @@ async function openTraffic(
   features.add(
     new UnsharedRecords({
       self: config.nodeName,
-      role: definitions.role,
+      definitions,
       state,
-      find: () => [...definitions.unannounced(), ...below.rules.unannounced(), ...servicePorts.unannounced()],
+      rules: below.rules,
+      ports: servicePorts,
+      isEphemeral: () => below.cluster.node.isEphemeral,
+      touch: () => below.gossip.touch(),
     }),
   );
   const admission = new NetworkAdmission({

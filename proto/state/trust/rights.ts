@@ -40,6 +40,7 @@ export const TABLE_RIGHTS: Readonly<Record<Table, 'member' | 'granted' | 'admin'
   [TABLE.reservedSubnets]: 'admin',
   [TABLE.checkpointVote]: 'member',
   [TABLE.storedRules]: 'admin',
+  [TABLE.unshared]: 'member',
 };
 
 export class Rights implements MemberRights {

@@ -29,7 +29,7 @@ function lanOnlyText({ noServer }: NewInvitation): string {
   const elsewhere =
     noServer === true
       ? `No member with a public address is up. ${NO_SERVER_FIX}`
-      : 'For a host elsewhere, run "overlayd invite" on a member with a public address.';
+      : 'For a host elsewhere, create the token on an administrator with a public address.';
   return `This host is behind a router, so the token works only in its own LAN. ${elsewhere}`;
 }
 
@@ -53,7 +53,10 @@ export function inviteCommand(context: CliContext): Command {
       'address at which the new host reaches this one (default: the announced one)',
     )
     .option('--replace <HOST>', 'admit only a host with the name of this member, and revoke the old key then')
-    .option('--worker', 'admit workers, which cannot change the cluster')
+    .option(
+      '--worker',
+      "admit workers, which cannot change the cluster; a replacement keeps the worker's networks",
+    )
     .option('-q, --quiet', 'print only the token')
     .addCommand(listCommand(context))
     .addCommand(removeCommand(context));
@@ -70,21 +73,27 @@ export function inviteCommand(context: CliContext): Command {
     };
     const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
     if (options.output === 'json') printJson(context, invitation);
-    else context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, ttl));
+    else
+      context.out(options.quiet === true ? `${invitation.token}\n` : joinInstructions(invitation, options));
     for (const warning of invitation.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
     if (invitation.lanOnly && options.quiet) context.err(`warning: ${lanOnlyText(invitation)}\n`);
   });
 }
 
-/** The lifetime is not derived from the expiry, because this host's date may differ from the cluster's. */
-export function joinInstructions(invitation: NewInvitation, ttlMs?: number): string {
+/**
+ * `typed` has the options of `overlayd invite`, if that was the command. The lifetime is not derived from the
+ * expiry, because this host's date may differ from the cluster's.
+ */
+export function joinInstructions(invitation: NewInvitation, typed?: Pick<InviteOptions, 'ttl'>): string {
+  const ttlMs = typed?.ttl;
   const { token, reusable, ephemeral, addresses, lanOnly, seed, role, allowedNetworks } = invitation;
   const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
   const within = ephemeral === true && ttlMs === undefined ? '' : ` within ${humanDuration(seconds)}`;
   const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
   const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
   const rights = role === 'worker' ? `The token admits ${roleText({ role, allowedNetworks })}.\n` : '';
-  const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? lanOnlyText(invitation) : 'For another address, run "overlayd invite --addr HOST".'}`;
+  const other = typed ? 'repeat this command with --addr HOST' : 'run "overlayd invite --addr HOST"';
+  const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? lanOnlyText(invitation) : `For another address, ${other}.`}`;
   const follow =
     seed === undefined
       ? ''

@@ -7,7 +7,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { identityApi } from '../api.ts';
-import { NEW_GROUP_TOKEN } from '../group-advice.ts';
+import { newGroupToken } from '../../../platform/base/invite-advice.ts';
 
 interface RevokeOptions extends ClientOptions {
   readonly fingerprint?: string;
@@ -85,7 +85,7 @@ export function invitedText({ invited = [], cancelledInvitations = [] }: RevokeR
 export function warnOfGroups(context: CliContext, { cancelledEphemeral = [] }: RevokeResult): void {
   for (const id of cancelledEphemeral)
     context.err(
-      `warning: the ephemeral token ${printable(id)} is cancelled, because a revoked host knew its secret. A launch template with that token stops working, and its instances cannot return after a removal. ${NEW_GROUP_TOKEN}\n`,
+      `warning: the ephemeral token ${printable(id)} is cancelled, because a revoked host knew its secret. A launch template with that token stops working, and its instances cannot return after a removal. ${newGroupToken()}\n`,
     );
 }
 

@@ -28,8 +28,7 @@ export function refuseDifferences(
   record: Pick<NetworkRecord, 'options' | 'plan4' | 'plan6' | 'overlay'>,
   there: NetworkDefinition,
   scope: DriverDeps['scope'],
-  advice = (): string =>
-    '"overlayd networks update" changes mesh, routed, guard and policy for all hosts, and its flag --encrypted turns encryption on.',
+  workerAdvice = '',
 ): void {
   const { options, plan4, plan6 } = record;
   const differences: string[] = [];
@@ -81,7 +80,7 @@ export function refuseDifferences(
     'OVL_NETWORK_DIFFERS',
     `network "${there.name}" already exists with other settings: ${differences.join('; ')}`,
     {
-      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME). ${advice()}`,
+      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME). "overlayd networks update" changes mesh, routed, guard and policy for all hosts, and its flag --encrypted turns encryption on.${workerAdvice}`,
     },
   );
 }

@@ -102,11 +102,7 @@ export class Resolver {
       scope,
     } = this.#deps;
     role.checkUse(there.name);
-    const advice = (): string =>
-      record.options.encrypted === true && !there.encrypted
-        ? `Or encrypt the network. ${role.encryptionAdvice(there.name)}`
-        : `Or replace the network. ${role.replacementAdvice(this.#specOf(record, there.name))}`;
-    refuseDifferences(record, there, scope, role.isWorker ? advice : undefined);
+    refuseDifferences(record, there, scope, role.isWorker ? ` ${role.advice()}` : '');
   }
 
   /** Stores changed options, so that a network that has to be created again gets its latest ones. */

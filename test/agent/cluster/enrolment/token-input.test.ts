@@ -215,7 +215,7 @@ async function invited(
   const swim = { self, members: () => [self, { addr: { ip: '192.0.2.9' }, state: serverState }] };
   const parts = {
     self: 'a',
-    state: { rights: { isWorker: () => false } },
+    state: { rights: { isWorker: () => false, networksOf: () => undefined } },
     node,
     swim,
     confirmations: { collect: async () => [] },
@@ -227,7 +227,10 @@ async function invited(
 }
 
 void tap.test('a token that only a host behind a router accepts works only in its LAN', async (t) => {
-  t.match(await invited('127.130.0.1', ['a']), /only in its own LAN.* on a member with a public address/);
+  t.match(
+    await invited('127.130.0.1', ['a']),
+    /only in its own LAN.* on an administrator with a public address/,
+  );
   t.notMatch(await invited('127.130.0.1', ['a', 'server']), 'LAN');
   t.notMatch(await invited('192.0.2.1', ['a']), 'LAN');
 });

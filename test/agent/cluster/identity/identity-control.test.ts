@@ -38,6 +38,7 @@ function hosts(directory: string): { cluster: Cluster; control: IdentityControl 
       cluster: undefined,
       hasRoles: false,
       members: () => new Map(),
+      grantOf: () => undefined,
       droppedHosts: () => [],
       invitedBy: () => [],
       invitations: () => [],
