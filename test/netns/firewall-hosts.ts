@@ -73,7 +73,9 @@ export class FirewallHost extends Terminal {
 
   /** Attaches a new namespace to the network, and returns its first address. */
   async attach(name: string, network: string, flags = ''): Promise<string> {
-    await this.type(`ip netns add ${name}; overlayd attach ${network} --netns /run/netns/${name} ${flags}`);
+    await this.type(
+      `ip netns add ${name}; ip -n ${name} link set lo up; overlayd attach ${network} --netns /run/netns/${name} ${flags}`,
+    );
     return /inet ([\d.]+)/.exec(await this.type(`ip -n ${name} -4 address show scope global`))![1]!;
   }
 

@@ -106,8 +106,8 @@ export function forwardPortAdvice(
   own: string,
   { protocol, hostPort, ip, port }: ForwardedPort,
 ): string {
-  const rule = `rule family=ipv${family} destination address=${own} forward-port port=${hostPort} protocol=${protocol} to-port=${port} to-addr=${ip}`;
-  return `Add a forward port, and remove it when the port is no longer published: ${nowAndPermanently(`--add-rich-rule=${quoted(rule)}`)}`;
+  const rule = `destination address=${own} forward-port port=${hostPort} protocol=${protocol} to-port=${port} to-addr=${ip}`;
+  return `Add a forward port, and remove it when the port is no longer published: ${nowAndPermanently(richRule(family, rule))}`;
 }
 
 /** Opens ports of this host. A rule that denies them on purpose is left to the operator. */
@@ -130,7 +130,7 @@ export function openingAdvice(blocker: Blocker, opening: Opening): string {
     const options = ports.map(({ protocol, port }) =>
       source === undefined
         ? `--add-port=${port}/${protocol}`
-        : `--add-rich-rule='rule family=ipv${family} source address=${source} port port=${port} protocol=${protocol} accept'`,
+        : richRule(family, `source address=${source} port port=${port} protocol=${protocol} accept`),
     );
     return `Run "${nowAndPermanently(`${inZone} ${options.join(' ')}`)}".`;
   }
@@ -167,6 +167,10 @@ function iptables({ family, chain }: Blocker): string {
 function nftAccept({ chain }: Blocker, match: string): string {
   const place = typeof chain === 'string' ? [] : [chain.family, chain.table, chain.name];
   return `nft insert rule ${place.map(quoted).join(' ')} ${match} accept`;
+}
+
+function richRule(family: 4 | 6, rule: string): string {
+  return ['--add-rich-rule', quoted(`rule family=ipv${family} ${rule}`)].join('=');
 }
 
 /** A reload would discard the rules that other programs have added at run time, such as those of Podman. */

@@ -86,19 +86,19 @@ export function ownPortFindings(facts: OwnPortsFacts): Finding[] {
       connection: { isReply: false, isDnat: false },
     });
   };
+  const others = usableInterfaces();
   const groups = new Map<string, Closure>();
   for (const path of pathsOf(facts)) {
     const closed = path.ports.filter((port) => blockerOf(path, port) !== undefined);
     const blocker = closed[0] && blockerOf(path, closed[0]);
     if (blocker === undefined) continue;
-    const passes = (change: Partial<Path>): string =>
-      path.ports.map((port) => blockerOf({ ...path, ...change }, port) === undefined).join();
-    const sources = [path.source, undefined, FAR_AWAY[ipFamily(path.destination)]];
-    const other = otherInterfaces(path.from).find(
-      (from) => !passes({ from, source: undefined }).includes('false'),
-    );
+    const closedWith = (change: Partial<Path>): number =>
+      path.ports.filter((port) => blockerOf({ ...path, ...change }, port) !== undefined).length;
+    const other = others.find((from) => from !== path.from && closedWith({ from, source: undefined }) === 0);
     const isSelective =
-      facts.isOpen || other !== undefined || new Set(sources.map((source) => passes({ source }))).size > 1;
+      facts.isOpen ||
+      other !== undefined ||
+      [undefined, FAR_AWAY[blocker.family]].some((source) => closedWith({ source }) !== closed.length);
     // A host behind a router has no fixed address.
     const placeholder = path.name === undefined ? 'ADDRESS' : undefined;
     const source = isSelective ? (path.source ?? placeholder) : undefined;
@@ -179,12 +179,12 @@ function pathsOf({ config, usesFastPathPort, members, toLocal }: OwnPortsFacts):
   });
 }
 
-/** The interfaces that could carry the cluster instead, such as that of a VPN. Bridges are for containers. */
-function otherInterfaces(from: string): string[] {
+/** The interfaces that could carry the cluster, such as that of a VPN. Bridges are for containers. */
+function usableInterfaces(): string[] {
   const usable = thisMachine.addresses().filter(({ ip }) => !['loopback', 'linkLocal'].includes(ipKind(ip)));
   return listLinks().flatMap(({ name, kind }) =>
     kind !== 'bridge' &&
-    ![from, HOST_LINK, 'lo'].includes(name) &&
+    ![HOST_LINK, 'lo'].includes(name) &&
     usable.some(({ interfaceName }) => interfaceName === name)
       ? name
       : [],

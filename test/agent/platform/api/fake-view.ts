@@ -8,6 +8,7 @@ import { createLog } from '../../../../agent/platform/base/log.ts';
 import { route } from '../../../../agent/platform/api/route.ts';
 import type { Route } from '../../../../agent/platform/api/route.ts';
 import { captureApi } from '../../../../agent/inspect/capture/api.ts';
+import { clusterApi } from '../../../../agent/cluster/enrolment/api.ts';
 import { doctorApi, doctorRoutes } from '../../../../agent/inspect/doctor/api.ts';
 import { adoptionRoutes } from '../../../../agent/cluster/enrolment/adoption-api.ts';
 import { explainApi } from '../../../../agent/inspect/explain/api.ts';
@@ -212,6 +213,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     })),
     ...doctorRoutes(() => view.doctor()),
     route(doctorApi.others, () => []),
+    route(clusterApi.firewall, () => []),
     route(configApi.show, () => [
       { key: 'join', value: ['192.0.2.1', 'host-b:7946'], from: '--join' },
       { key: 'gossip-port', value: 8000, from: '/etc/overlayd/overlayd.yaml:3:1' },
