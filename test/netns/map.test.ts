@@ -168,8 +168,12 @@ netnsTest('the map of 50 services', ['chromium'], async (t) => {
 
 netnsTest('the map says what it lacks, and shows names as text', ['chromium'], async (t) => {
   const flows = Object.assign(fakeFlows([]), {
-    networks: ['default', 'shop'].map((name) => ({ name, mode: 'off' })),
-    policies: [{ ...policyOf('web', []), state: 'off' }],
+    networks: ['default', 'overlay', 'shop'].map((name) => ({
+      name,
+      mode: 'off',
+      configured: name === 'overlay',
+    })),
+    policies: ['old@overlay', 'web'].map((name) => ({ ...policyOf(name, []), state: 'off' })),
   });
   const tab = await openMap(t, flows);
   await tab.shows('#map-empty', 'only on networks that have a policy mode');
@@ -177,7 +181,7 @@ netnsTest('the map says what it lacks, and shows names as text', ['chromium'], a
   await picture(t, tab, 'map-off');
 
   const names = ['<img src=x onerror="window.hit=1">', '</svg><script>window.hit=1</script>', '__proto__'];
-  flows.networks = [{ name: 'shop', mode: 'audit' }];
+  flows.networks = [{ name: 'shop', mode: 'audit', configured: false }];
   flows.rows = [...names, '\u202Egnp.exe', 'x'.repeat(1_000)].map((name) =>
     flowOf(name, 'db@data', '5432', { verdict: 'audited' }),
   );

@@ -179,6 +179,14 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
     await tab.look({ width, height: 800 });
     t.ok(await fits(tab), `${width} px`);
   }
+  const linesOfAddress = `(() => {
+    const text = [...document.querySelectorAll('#services td')].find((cell) => /^240\\./.test(cell.textContent)).firstChild;
+    const range = new Range();
+    range.setStart(text, 0);
+    range.setEnd(text, /^[\\d.]+/.exec(text.data)[0].length);
+    return range.getClientRects().length;
+  })()`;
+  t.equal(await tab.value(linesOfAddress), 1, 'a virtual IP is not broken on a phone');
   const { nodes } = await tab.send<{ nodes: { role?: { value: string }; name?: { value: string } }[] }>(
     'Accessibility.getFullAXTree',
   );

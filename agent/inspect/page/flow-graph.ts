@@ -60,10 +60,7 @@ export class FlowGraph {
     for (const each of [...policies.rows, ...judged.flatMap(({ flow }) => [flow.from, flow.to])])
       if (each.project !== undefined)
         getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
-    this.#lines = new Searchable(
-      judged.map((each) => this.#lineOf(each)),
-      searchTextOf,
-    );
+    this.#lines = new Searchable(withDenials(judged.map((each) => this.#lineOf(each))), searchTextOf);
     this.#stored = stored;
     this.#logging = new Set(policies.networks.flatMap(({ name, mode }) => (mode === 'off' ? [] : name)));
     this.#nowMs = nowMs;
@@ -212,6 +209,16 @@ export class FlowGraph {
     const isQualified = project !== undefined && (exists || this.#isShared(end));
     return { name: isQualified ? qualified : workload, isQualified };
   }
+}
+
+/** A flow that went unanswered under the mode audit shares the arrow of its later denials. */
+function withDenials(lines: readonly Line[]): Line[] {
+  const keyOf = ({ from, to, port, flow }: Line): string =>
+    JSON.stringify([from.id, to.id, port, flow.verdict]);
+  const denials = new Set(lines.filter(({ logged }) => logged === 'denied').map(keyOf));
+  return lines.map((line) =>
+    line.isUnanswered && denials.has(keyOf(line)) ? { ...line, isUnanswered: false } : line,
+  );
 }
 
 const byPort = (lines: readonly Line[]): Line[] =>

@@ -76,7 +76,7 @@ export const NETWORKS = [
 export const SERVICES = [
   { title: 'Name', cell: ({ name, network }) => ({ text: name, link: { service: name, network } }) },
   { title: 'Network', kind: 'extra', cell: ({ network }) => network },
-  { title: 'Virtual IP', kind: 'code', cell: virtualIpCell },
+  { title: 'Virtual IP', kind: 'code address', cell: virtualIpCell },
   { title: 'Backends', cell: backendsCell },
   { title: 'Hosts', kind: 'extra', cell: ({ hosts }) => someText(hosts, (host) => host) },
   { title: 'Ports', kind: 'code wide', cell: ({ ports }) => portsCell(ports) },

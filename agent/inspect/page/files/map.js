@@ -136,8 +136,8 @@ function showWords(map, query) {
   const isOff = networks.length > 0 && networks.every(({ mode }) => mode === 'off');
   // An unused network deserves a note only if the map has nothing else to say.
   const isUnused = !networks.some(({ hasContainers }) => hasContainers);
-  const off = networks.flatMap(({ name, mode, hasContainers }) =>
-    mode === 'off' && (hasContainers || (isOff && isUnused)) ? [name] : [],
+  const off = networks.filter(
+    ({ mode, hasContainers }) => mode === 'off' && (hasContainers || (isOff && isUnused)),
   );
   const isEmpty = arrows.length + idle.length === 0;
   for (const id of ['map-head', 'map-frame', 'map-hint']) byId(id).hidden = isEmpty;
@@ -172,13 +172,18 @@ function lostNote({ lost, lostOn }) {
   return [element('p', '', `The hosts could not log or keep ${what}, so flows may be missing.`)];
 }
 
-/** @param {readonly string[]} names The networks without a mode. */
-function offNote([name, ...others]) {
-  if (name === undefined) return [];
+/** @param {FlowMap['networks']} networks The networks without a mode. A configured one cannot get any. */
+function offNote(networks) {
+  const [first, ...others] = networks.toSorted(
+    (a, b) => Number(a.configured ?? 0) - Number(b.configured ?? 0),
+  );
+  if (first === undefined) return [];
+  const { name, configured } = first;
   const subject =
     others.length === 0
       ? `Network "${name}" has`
       : `"${name}" and ${counted(others.length, 'other network')} have`;
+  if (configured) return [element('p', '', `${subject} no policy mode, so flows there are not logged.`)];
   return [
     element('p', '', `${subject} no policy mode. The mode audit logs all flows, and blocks none:`),
     copyable(`overlayd networks update ${name} --policy audit`),

@@ -191,6 +191,19 @@ void tap.test('a fix has the rules of the label, and those that any container la
   t.strictSame(fixes(sibling)?.[0]?.present, [], 'another member of a group does not lend its rules');
 });
 
+void tap.test(
+  'a flow has one arrow after a change from audit to deny, also if nothing answered',
+  async (t) => {
+    const flows = [
+      flowOf('web', 'db', '22', DENIED),
+      flowOf('web', 'db', '22', { verdict: 'audited', answered: 0 }),
+    ];
+    const selection = select(flows, '', [policyOf('web', []), policyOf('db', [])]);
+    t.strictSame(summary(selection), ['web@shop db@shop 22 denied']);
+    t.equal(selection.found.denied, 1);
+  },
+);
+
 void tap.test('a port scan has its own arrow, and gets no label', async (t) => {
   const scan = Array.from({ length: 500 }, (_, i) =>
     flowOf('outside', 'web', `${100 + i}`, { verdict: 'audited', answered: 0 }),
