@@ -8,6 +8,7 @@ import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { startCluster, unreachable } from './cluster.ts';
 import { netnsTest } from './guard.ts';
+import { problemsOf } from './tokens.ts';
 
 t.setTimeout(600_000);
 
@@ -90,6 +91,50 @@ netnsTest(
     test.match(await a.status(), { ready: true });
   },
 );
+
+netnsTest('the default network goes as the refusal of "networks rm" says', ['ping'], async (test) => {
+  const argsOf = (host: Host): string[] => ['--config', fileOf(host)];
+  const { testbed, daemons } = await startCluster(test, {
+    hosts: 2,
+    argsOf: (host) => {
+      writeFileSync(fileOf(host), '');
+      return argsOf(host);
+    },
+  });
+  const [one, two] = testbed.hosts as [Host, Host];
+  const restart = async (index: number): Promise<void> => {
+    const { host } = daemons[index]!;
+    await daemons[index]!.stop();
+    daemons[index] = host.startDaemon({ args: argsOf(host) });
+    await daemons[index].ready(1);
+  };
+  const haveOnly = (wanted: string): Promise<unknown> =>
+    until(`the hosts have only "${wanted}"`, 30_000, async () =>
+      (await Promise.all(daemons.map(names))).every((found) => found === wanted),
+    );
+  for (const daemon of daemons) {
+    const { stderr } = await daemon.client('networks', 'rm', 'overlay');
+    const [, line = '', file] = /reload or restart overlayd\..* set "(.*)" in (\S+)\.$/m.exec(stderr) ?? [];
+    test.equal(file, fileOf(daemon.host), stderr);
+    writeFileSync(fileOf(daemon.host), line);
+  }
+  await restart(0);
+  await reload(daemons[1]!, /reloaded: networks/);
+  await haveOnly('');
+  test.notMatch(two.ip('link'), /tap0/, 'a reload also removes its TAP');
+
+  await restart(1);
+  await daemons[0]!.client('networks', 'create', 'blue', '--subnet', '10.42.0.0/16');
+  await haveOnly('blue');
+  for (const daemon of daemons) await daemon.client('networks', 'attach', 'blue', '--tap', 'blue0');
+  const containers = [one, two].map((host) => host.addContainer({ parent: 'blue0' }));
+  await until(
+    'its subnet serves another network',
+    30_000,
+    async () => (await unreachable(containers)).length === 0,
+  );
+  for (const daemon of daemons) test.strictSame(await problemsOf(daemon), []);
+});
 
 netnsTest('SIGHUP: a rekey interval holds for sessions that are opened after it', [], async (test) => {
   const key = randomBytes(32).toString('base64');

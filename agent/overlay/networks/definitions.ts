@@ -434,7 +434,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         'OVL_NETWORK_CONFIGURED',
         `network "${name}" is in the configuration of ${hosts}`,
         {
-          hint: `On each of these hosts, stop its containers, remove it from the setting "networks", and restart overlayd.${byDefault}`,
+          hint: `On each of these hosts, stop its containers, remove it from the setting "networks", and reload or restart overlayd.${byDefault}`,
         },
       );
     }

@@ -168,7 +168,6 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
         mode: 'audit',
         dryRun: false,
         changes: [],
-        opened: [],
         denied: [],
         unconfirmed: [],
         warnings: [],
