@@ -166,12 +166,13 @@ class Run {
     }
   }
 
-  /** A change that no administrator has stays on the workers. The doctor then tells them to join again. */
+  /** A change that no administrator has stays on the workers. They drop it by joining again. */
   async #rejoinStrayWorkers(): Promise<void> {
     const world = this.#world;
     if (!world.exceptions.has('roles')) return;
     await world.wait(STRAY_MS);
     for (const host of world.hosts) {
+      if (host.daemon?.networks.open.definitions.role?.isWorker !== true) continue;
       const findings = await world.read(host, ({ features }) => features.findings());
       if (!findings!.some(({ check, severity }) => check === 'roles' && severity !== 'info')) continue;
       if (host.isEphemeral) await this.step(`replace ${host.name}`);
