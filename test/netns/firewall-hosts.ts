@@ -5,6 +5,7 @@ import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { formatHostPort } from '../../agent/platform/config/address.ts';
 import { Engine } from '../docker/engine.ts';
 import { Fix, isClean, runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
@@ -86,7 +87,7 @@ export class FirewallHost extends Terminal {
   }
 
   connects(ip: string, port: number, container?: string): Promise<boolean> {
-    return this.succeeds(`timeout 2 bash -c ': </dev/tcp/${ip}/${port}'`, container);
+    return this.succeeds(`socat -u /dev/null 'TCP:${formatHostPort(ip, port)},connect-timeout=2'`, container);
   }
 
   /** Accepts TCP connections until the test ends. */

@@ -74,11 +74,14 @@ export function forwardingAdvice(blocker: Blocker): string {
 /** The zone `trusted` would forward too, but would open all ports of the host to the containers. */
 function ownZoneAdvice(): string {
   const move = `--zone=overlayd --change-interface=${HOST_LINK}`;
-  const policy = '--policy=overlayd-out --add-ingress-zone=overlayd --add-egress-zone=ANY';
-  const creation = ['--new-zone=overlayd', '--new-policy=overlayd-out', policy];
+  const policy = ['--add-ingress-zone=overlayd', '--add-egress-zone=ANY', '--set-target=ACCEPT'];
   const steps = existsSync(FIREWALLD_POLICY)
     ? []
-    : [...creation, '--policy=overlayd-out --set-target=ACCEPT'];
+    : [
+        '--new-zone=overlayd',
+        '--new-policy=overlayd-out',
+        ...policy.map((each) => `--policy=overlayd-out ${each}`),
+      ];
   const command = firewallCmd([...[...steps, move].map((step) => `--permanent ${step}`), '--reload', move]);
   return `Give the containers a zone that may forward, and that opens no port of this host: ${command}`;
 }
