@@ -130,10 +130,10 @@ async function chooseOfFamily(
   return isUsable(fallback) ? { ip: fallback, isProven: false } : undefined;
 }
 
-/** Lists the addresses of this machine for a message. */
+/** Lists the addresses of this machine that other hosts might reach, for a message. */
 export function ownAddresses(machine: Machine): string {
-  const own = machine.addresses().filter(({ ip }) => !ip.startsWith('fe80:'));
-  if (own.length === 0) return 'this machine has no address on an interface that is up';
+  const own = machine.addresses().filter(({ ip }) => !/^(fe80:|127\.|::1$)/.test(ip));
+  if (own.length === 0) return 'this machine has no address for other hosts on an interface that is up';
   return `this machine has ${own.map(({ ip, interfaceName }) => `${ip} (${interfaceName})`).join(', ')}`;
 }
 

@@ -36,7 +36,7 @@ void tap.test('control and data may go apart', async (t) => {
   t.equal(config.underlayMtu, 9000);
   await t.rejects(load({ 'data-path-addr': '203.0.113.7' }), {
     code: 'OVL_ADDR_NOT_LOCAL',
-    hint: /Set data-path-addr in .*; this machine has .*192\.0\.2\.1 \(eth0\)/,
+    hint: /Set data-path-addr in .*; this machine has 192\.0\.2\.1 \(eth0\)/,
   });
 });
 
