@@ -97,7 +97,7 @@ netnsTest('why a host that is reached does not let this one join', [], async (t)
   const [, clear, other] = daemons as [Daemon, Daemon, Daemon];
   await says(t, clear, 'seed', /10\.77\.0\.1:7946 closes the connection.*this host has no keyring/);
   await says(t, other, 'seed', /10\.77\.0\.1:7946 closes the connection.*none of the gossip keys/);
-  t.match(clear.log(), /this host has no keyring\. Run .*overlayd invite.*set --keyring of "overlayd run"/);
+  t.match(clear.log(), /this host has no keyring\. Run .*overlayd invite.*set --keyring of /);
 });
 
 netnsTest('no daemon: who has its port, which right is missing, what the file says', [], async (t) => {

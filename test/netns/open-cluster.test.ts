@@ -40,7 +40,7 @@ netnsTest('without a keyring, log and doctor warn until the cluster is declared 
   t.match(logged(), [WARNING]);
   const { status, problems } = await doctor(daemon);
   t.equal(status, 1, 'the doctor exits with 1, as for every warning');
-  t.match(problems, [{ check: 'open-cluster', severity: 'warn', what: WARNING, cure: /--keyring.*--open/ }]);
+  t.match(problems, [{ check: 'open-cluster', severity: 'warn', what: WARNING, cure: `set "open: true" in ${file}` }]);
   t.equal(problems.length, 1);
   t.equal((await daemon.client('status')).status, 0, 'the host is ready all the same');
 
@@ -64,7 +64,7 @@ void tap.test('which configurations count as open', async (t) => {
   };
   t.match(await check({ 'gossip-port': '7956' }), [{ what: /no keyring.*port 7956/ }]);
   t.match(await check({ keyring, 'gossip-encryption': 'transition' }), [
-    { what: WARNING, cure: /transition/ },
+    { what: WARNING, cure: /remove gossip-encryption in / },
   ]);
   t.match(await check({ identities: '/etc/overlayd/identities' }), [{ what: /disrupt the cluster/ }]);
   t.strictSame(await check({ keyring }), []);

@@ -49,8 +49,10 @@ export function setting(key: string, value?: string | number | true): string {
   if (environment['DOCKER_MANAGED_PLUGIN']) return `${variable} with "docker plugin set"`;
   if (file === undefined && environment['KUBERNETES_SERVICE_HOST'])
     return `${variable} in the DaemonSet overlayd`;
-  if (environment[name]) return `${variable} in the daemon's environment`;
-  if (file === undefined && flags.length > 0) return asFlag;
+  if (file === undefined && flags.length > 0 && !environment[name]) return asFlag;
+  // A daemon in a container may have variables alone.
+  const hasOnlyVariables = file === undefined && environment['OVERLAYD_JOIN'];
+  if (environment[name] || hasOnlyVariables) return `${variable} in the daemon's environment`;
   return `${value === undefined ? key : `"${key}: ${value}"`} in ${file ?? DEFAULT_CONFIG}`;
 }
 

@@ -34,6 +34,7 @@ void tap.test('without a file, a setting is named where the daemon gets its othe
   );
   t.strictSame(named({ flags: ['join'] }), AS_FLAG);
   t.equal(setting('open', true), '--open for "overlayd run"');
+  t.equal(named({ environment: { OVERLAYD_JOIN: 'a' } })[0], "OVERLAYD_IO in the daemon's environment");
   const pod = { flags: ['kubernetes'], environment: { KUBERNETES_SERVICE_HOST: '10.96.0.1' } };
   t.equal(named(pod)[1], 'OVERLAYD_IO=batch in the DaemonSet overlayd');
   t.equal(
