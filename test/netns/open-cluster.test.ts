@@ -40,7 +40,9 @@ netnsTest('without a keyring, log and doctor warn until the cluster is declared 
   t.match(logged(), [WARNING]);
   const { status, problems } = await doctor(daemon);
   t.equal(status, 1, 'the doctor exits with 1, as for every warning');
-  t.match(problems, [{ check: 'open-cluster', severity: 'warn', what: WARNING, cure: `set "open: true" in ${file}` }]);
+  t.match(problems, [
+    { check: 'open-cluster', severity: 'warn', what: WARNING, cure: `set "open: true" in ${file}` },
+  ]);
   t.equal(problems.length, 1);
   t.equal((await daemon.client('status')).status, 0, 'the host is ready all the same');
 

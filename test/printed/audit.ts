@@ -188,7 +188,8 @@ export class Audit {
     for (const { 0: flag, index } of rest.matchAll(FLAG)) {
       // This defines an option of Commander, or is a match of iptables.
       if (/^--\S+ </.test(rest) || /"-m \w+ $/.test(rest.slice(0, index))) continue;
-      if (!isProse && !DAEMON_FLAGS.has(flag)) continue;
+      // A flag without a sentence is a piece of a command, unless it names a setting.
+      if (!isProse && (!DAEMON_FLAGS.has(flag) || flag === '--encrypted')) continue;
       if (commands.some((path) => FLAGS.get(path)?.has(flag))) continue;
       const isDockers =
         commands.includes('docker') || (/docker|podman/i.test(text) && !DAEMON_FLAGS.has(flag));

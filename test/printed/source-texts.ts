@@ -86,7 +86,8 @@ class Evaluator {
     if (node.type === 'Literal') return typeof node.value === 'string' ? [node.value] : [STAND_IN];
     if (node.type === 'ParenthesizedExpression') return part(node.expression);
     if (node.type === 'ConditionalExpression') return [...part(node.consequent), ...part(node.alternate)];
-    if (node.type === 'LogicalExpression') return [...part(node.left), ...part(node.right)];
+    if (node.type === 'LogicalExpression')
+ return [...(node.operator === '&&' ? [''] : part(node.left)), ...part(node.right)];
     if (node.type === 'BinaryExpression' && node.operator === '+')
       return product([part(node.left), part(node.right)]);
     if (node.type === 'TemplateLiteral')
