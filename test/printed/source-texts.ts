@@ -87,7 +87,7 @@ class Evaluator {
     if (node.type === 'ParenthesizedExpression') return part(node.expression);
     if (node.type === 'ConditionalExpression') return [...part(node.consequent), ...part(node.alternate)];
     if (node.type === 'LogicalExpression')
- return [...(node.operator === '&&' ? [''] : part(node.left)), ...part(node.right)];
+      return [...(node.operator === '&&' ? [''] : part(node.left)), ...part(node.right)];
     if (node.type === 'BinaryExpression' && node.operator === '+')
       return product([part(node.left), part(node.right)]);
     if (node.type === 'TemplateLiteral')

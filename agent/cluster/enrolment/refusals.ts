@@ -108,7 +108,7 @@ export function unknownToken({ issuers, isReusable }: JoinStatus): OverlaydError
   const addresses = issuers.map(({ addr }) => formatHostPort(addr.ip, addr.port)).join(', ');
   const message = `the token is not known at ${addresses}: it is too old, or another machine has that address`;
   return new OverlaydError('OVL_TOKEN_REFUSED', message, {
-    hint: `${newTokenFix(isReusable)} If this host reaches that member at another address, add --addr ADDRESS.`,
+    hint: `${newTokenFix(isReusable)} If this host reaches that member at another address, add --addr ADDRESS to "overlayd invite" there.`,
     exitCode: 4,
   });
 }
