@@ -12,8 +12,10 @@ import { duplicateIp } from '../../platform/base/causes.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { nameOf } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
 import type { Links, OpenLink } from './links.ts';
 
+type Running = Omit<OpenLink, 'port'>;
 type View = Pick<ForwardingView, 'endpointAt' | 'endpointWith'>;
 
 /** A container may still be stopping while its successor starts, so a finding must last this long. */
@@ -24,29 +26,37 @@ export async function checkDisplaced(
   view: View,
   self: string,
 ): Promise<Finding[]> {
-  const look = (): Finding[] => links.listRunning().flatMap((link) => findingOf(link, view, self) ?? []);
+  const look = (): Finding[] => {
+    const running = links
+      .listRunning()
+      .filter(({ endpoint }) => endpoint.workload?.role?.health !== 'draining');
+    const keyOf = ({ network, mac }: Running): string => `${network.vni} ${mac}`;
+    const newest = new Map(running.map((link) => [keyOf(link), link.endpoint]));
+    return running.flatMap((link) => findingOf(link, newest.get(keyOf(link))!, view, self) ?? []);
+  };
   const first = new Set(look().map(({ what }) => what));
   if (first.size === 0) return [];
   await pause(SETTLE_MS);
   return limited(look().filter(({ what }) => first.has(what)));
 }
 
-function findingOf(link: Omit<OpenLink, 'port'>, view: View, self: string): Finding | undefined {
+/** `newest` is the last endpoint of this host with the same MAC. Such endpoints share one record. */
+function findingOf(link: Running, newest: Endpoint, view: View, self: string): Finding | undefined {
   const { endpoint, mac, network } = link;
   const { workload, ips } = endpoint;
-  if (workload?.role?.health === 'draining') return undefined;
   const winner = view.endpointAt(network.vni, mac);
   const isHere = winner?.owner === self;
   const lost = ips.find((ip) => !isHere || view.endpointWith(network.vni, ip) !== winner);
-  if (isHere && lost === undefined) return undefined;
+  if (isHere && lost === undefined && newest === endpoint) return undefined;
   const subject = `container "${nameOf(endpoint)}" is not reachable on network "${network.name}"`;
-  const taken = (rival: Winner, kind: 'address' | 'MAC', value: string): Finding => ({
+  const taken = (rival: Pick<Winner, 'name' | 'owner'>, kind: 'address' | 'MAC', value: string): Finding => ({
     check: kind === 'MAC' ? 'duplicate-mac' : 'duplicate-ip',
     severity: 'error',
     what: `${subject}, because ${rival.name === '' ? 'an interface' : `"${rival.name}"`} on ${rival.owner} has its ${kind} ${value}`,
     cure: `Remove one of the two from the network, or recreate it with another ${kind}. The other one needs no restart.`,
     ...(kind === 'address' && { id: duplicateIp(network.name, value) }),
   });
+  if (newest !== endpoint) return taken({ name: nameOf(newest), owner: self }, 'MAC', endpoint.mac);
   const holder = lost === undefined ? undefined : view.endpointWith(network.vni, lost);
   if (holder !== undefined) return taken(holder, 'address', lost!);
   if (winner !== undefined && (!isHere || winner.name !== (workload?.name ?? '')))
