@@ -171,7 +171,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The client is a host. Only containers of the network reach a virtual IP.',
-        'Publish a port: `overlayd services publish web 8080:80`.',
+        'Publish a port: `overlayd services publish web 8080:80`. The network needs [`--opt mesh`](../reference/ports.md#mesh-ports), which also opens each `-p` of its containers on every host.',
       ],
       [
         'Unrelated containers share the name, for example two Compose projects with the same name.',

@@ -6,11 +6,12 @@ import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { until } from '../../agent/demo/process.ts';
+import { runDrill } from '../drills/drill.ts';
+import { Terminal } from '../drills/terminal.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { SystemdService } from './systemd-service.ts';
 
-const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const SHIPPED = fileURLToPath(new URL('../../../packaging/network/overlayd.network', import.meta.url));
 const UNITS = {
   // networkd connects as soon as the socket exists, and gives up for good if the socket is not writable yet.
@@ -81,15 +82,18 @@ netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbu
   await until('networkd can configure IPv6 on a TAP that it manages', 20_000, () =>
     host.ip('addr', 'show', 'dev', 'green0').includes('inet6 fe80:'),
   );
-  const socket = join(systemd.directory, 'sock');
-  const doctor = [process.execPath, MAIN, 'doctor', '--socket', socket, '--docker-socket', 'none'];
-  const { stdout } = await host.exec(doctor);
-  t.same(
-    [...stdout.matchAll(/systemd-networkd manages (\w+) through (\S+):/g)].map(([, tap, file]) => [
-      tap,
-      file,
-    ]),
-    [['green0', '/run/systemd/network/00-green.network']],
-    'the doctor names what it does not let go of',
-  );
+  const environment = { OVERLAYD_SOCKET: join(systemd.directory, 'sock') };
+  await runDrill(t, {
+    at: new Terminal(host, { inside: (argv) => systemd.inside(argv), environment }),
+    check: 'networkd',
+    what: /manages green0 through \/run\/systemd\/network\/00-green.network/,
+    works: async () => (await managed())['green0'] === false,
+    async follow(fix) {
+      await fix.do(/Add the line "(.*?)" to the \[Match\] section of (\S+),/, ([, line, file = '']) => {
+        const text = readFileSync(systemd.path(file), 'utf8');
+        writeFileSync(systemd.path(file), text.replace('[Network]', `${line}\n[Network]`));
+      });
+      await fix.typeAll();
+    },
+  });
 });

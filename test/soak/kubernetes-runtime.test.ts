@@ -1,12 +1,17 @@
 /** A real containerd that does not give new pods to overlayd, for each reason that an operator meets. */
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { until } from '../../agent/demo/process.ts';
+import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
+import { runDrill } from '../drills/drill.ts';
+import { Terminal } from '../drills/terminal.ts';
 import { KubernetesCluster, kubernetesProblem } from '../kubernetes/cluster.ts';
 import { daemonPods, networkCondition, nodeIsReady } from '../kubernetes/daemon-set.ts';
 import { helmProblem } from '../kubernetes/helm.ts';
-import { STEP_MS } from '../kubernetes/node.ts';
+import { STEP_MS, TOOLS } from '../kubernetes/node.ts';
 import { podObject, startPods } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
+import { pings } from '../netns/outside.ts';
 
 const OWN_FILES = ['/etc/cni/net.d/10-overlayd.conflist', '/opt/cni/bin/overlayd'];
 const RIVAL = '/etc/cni/net.d/05-other.conflist';
@@ -54,8 +59,31 @@ rootTest('a runtime that does not use overlayd', kubernetesProblem() ?? helmProb
     rmSync(node.path(RIVAL));
     await nodeIsReady(cluster, node);
     await networkCondition(cluster, node, 'OverlaydIsUp');
-    t.ok(await doctorSays(/pod default\/stray runs without an endpoint/));
-    await cluster.kubectl('delete', 'pod', 'stray');
+    const at = new Terminal(node.host, {
+      environment: { OVERLAYD_SOCKET: node.path(DEFAULT_SOCKET) },
+      programs: {
+        kubectl: [
+          join(TOOLS, 'kubectl'),
+          `--kubeconfig=${cluster.kubeconfig}`,
+          `--cache-dir=${node.host.scratch}/kubectl`,
+        ],
+      },
+    });
+    await runDrill(t, {
+      at,
+      check: 'kubernetes',
+      what: /pod default\/stray runs without an endpoint/,
+      async works() {
+        const pod = await cluster.find<{ status: { podIP?: string } }>(
+          '/api/v1/namespaces/default/pods/stray',
+        );
+        return pod?.status.podIP !== undefined && pings(node.host, pod.status.podIP);
+      },
+      async follow(fix) {
+        await fix.typeAll();
+        await fix.do(/create it again/, () => startPods(cluster, [{ name: 'stray', node }]));
+      },
+    });
   });
 
   await t.test('deleted files are installed again', async (t) => {

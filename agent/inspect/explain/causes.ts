@@ -111,14 +111,12 @@ export function differentNetworks(from: Party, to: Party): Cause | undefined {
       fix: `${connect}.`,
     };
   }
-  const unrouted = [from, to]
-    .filter(({ network }) => !network.routed)
-    .map(({ network }) => `"${network.name}"`);
+  const unrouted = [from.network, to.network].filter(({ routed }) => !routed);
   if (unrouted.length === 0) return undefined;
   return {
     cause: 'different-networks',
-    detail: `${places}. ${unrouted.length === 1 ? `${unrouted[0]} is not routed` : 'Neither network is routed'}.`,
-    fix: `${connect}, or run "overlayd networks update NETWORK --opt routed" for both networks.`,
+    detail: `${places}. ${unrouted.length === 1 ? `"${unrouted[0]!.name}" is not routed` : 'Neither network is routed'}.`,
+    fix: `${connect}. Or run "${unrouted.map(({ name }) => `overlayd networks update ${name} --opt routed`).join(' && ')}", which lets the containers of all routed networks reach each other.`,
   };
 }
 
@@ -264,13 +262,13 @@ export function droppedOnArrival(reason: string, from: string): Cause {
 }
 
 /** Explains a drop reason that has only one possible cause, using the reason's standard description. */
-export function ofDropReason(reason: string): Cause {
+export function ofDropReason(reason: string, network = 'NETWORK'): Cause {
   if (reason === 'router-unencrypted')
     return {
       cause: reason,
       detail:
         'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
-      fix: 'Run "overlayd networks update NETWORK --encrypted".',
+      fix: `Run "overlayd networks update ${network} --encrypted".`,
     };
   return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
 }

@@ -146,7 +146,7 @@ export class HopTracer {
     const result =
       outcome.reason === undefined
         ? await this.#forwarded(location, directory, [network], connection.to, outcome)
-        : dropped(location, causes.ofDropReason(outcome.reason), outcome.reason);
+        : dropped(location, causes.ofDropReason(outcome.reason, network.name), outcome.reason);
     return withPolicy(this.#options, result, outcome.verdicts);
   }
 
@@ -214,7 +214,7 @@ export class HopTracer {
     const result =
       reason === undefined
         ? this.#through(directory, receiver, this.#delivered(location, receiver, frame))
-        : dropped(location, causes.ofDropReason(reason), reason);
+        : dropped(location, causes.ofDropReason(reason, network.name), reason);
     return { ...ends, ...withPolicy(this.#options, result, verdicts) };
   }
 
@@ -323,7 +323,9 @@ export class HopTracer {
     if (reason === 'not-routed') return whyNotRouted(target);
     const service =
       reason === 'no-member' ? directory.serviceAt(target.ip, target.sender.network) : undefined;
-    return service === undefined ? causes.ofDropReason(reason) : causes.noBackend(service);
+    return service === undefined
+      ? causes.ofDropReason(reason, target.sender.network.name)
+      : causes.noBackend(service);
   }
 
   /**

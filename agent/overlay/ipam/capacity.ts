@@ -3,6 +3,7 @@ import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/blo
 import { hostDown } from '../../platform/base/causes.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { WARN_SHARE, listed } from '../../platform/base/limits.ts';
+import { recreation } from '../networks/route-overlaps.ts';
 import type { NetworkPool } from './network-pool.ts';
 
 export interface Capacity {
@@ -21,9 +22,12 @@ export function capacityOf({ pool }: NetworkPool): Capacity {
   const blocks = merge(
     live.flatMap(({ record: { allocation } }) => without(allocation.own, allocation.docker)),
   );
-  const used = [...space.used, ...space.seen].filter((address) => anyHolds(blocks, address));
+  const seen = [...space.seen].filter((address) => anyHolds(blocks, address));
   return {
-    unavailable: Math.max(0, 1 - (Number(total(blocks)) - used.length) / Number(sizeOf(view.shared))),
+    unavailable: Math.max(
+      0,
+      1 - Math.max(0, Number(space.count(blocks)) - seen.length) / Number(sizeOf(view.shared)),
+    ),
     unowned: Number(total(view.unowned())),
     record: Math.min(1, view.bytesWith({}) / view.recordMaxBytes),
   };
@@ -50,8 +54,7 @@ export function pausedHint(pool: NetworkPool): string | undefined {
     ({ name }) => pool.pool.reclaimable(name) !== undefined,
   );
   return [
-    absent.length > 0 &&
-      `Start ${listed(absent)}, or remove the hosts that are gone with "overlayd peers rm HOST".`,
+    absent.length > 0 && startOrRemove(absent),
     older.length > 0 &&
       `Upgrade ${listed(older)} to 0.4.0 or newer, and do not use the setting "range-lease" there.`,
     removed &&
@@ -61,23 +64,40 @@ export function pausedHint(pool: NetworkPool): string | undefined {
     .join(' ');
 }
 
+/** The fix if a network has few free addresses or none. */
+export function shortageFix(pool: NetworkPool): string {
+  const owners = pool.pool.view.others().filter(({ record }) => record.allocation.own.length > 0);
+  const down = owners.flatMap(({ name }) => (pool.pool.isAlive(name) ? [] : name));
+  if (down.length > 0) return startOrRemove(down);
+  const { name } = pool.network;
+  const fix = `Remove containers, which "overlayd containers --network ${name}" lists. Or ${recreation(name, 'a larger subnet')}`;
+  return pausedHint(pool) ?? fix;
+}
+
+export function startOrRemove(hosts: readonly string[]): string {
+  return `Start ${listed(hosts)}. Only if a host is permanently gone, remove it with "overlayd peers rm ${hostWord(hosts)}".`;
+}
+
+/** The argument of a command that applies to one of these hosts. */
+export const hostWord = (hosts: readonly string[]): string => (hosts.length === 1 ? hosts[0]! : 'HOST');
+
 export function capacityFindings(pool: NetworkPool): Finding[] {
-  const { view } = pool.pool;
+  const { view, space } = pool.pool;
   const { unavailable, unowned, record } = capacityOf(pool);
   const where = `network "${pool.network.name}"`;
   const { absent, older } = censusObstacles(pool);
   const paused = pausedHint(pool);
   const findings: Finding[] = [];
   const percent = (share: number): string => `${Math.floor(share * 100)} %`;
+  // With leases, the ranges of a host that is down return by themselves.
+  const isLow = view.closed.members ? unavailable >= WARN_SHARE : unavailable === 1 && space.used.size > 0;
   // A host without a range has a finding of its own if no donor is up.
-  if (unavailable >= WARN_SHARE && view.allocation.own.length > 0 && view.closed.members !== undefined)
+  if (isLow && view.allocation.own.length > 0)
     findings.push({
       check: 'addresses',
       severity: 'warn',
       what: `${percent(unavailable)} of the IPv${pool.family} addresses of ${where} are in use, or belong to no host that is up`,
-      cure:
-        paused ??
-        'Start or remove the hosts that are down, stop containers, or create a network with a larger subnet.',
+      cure: shortageFix(pool),
       possibleCauses: absent.map(hostDown),
     });
   if (paused !== undefined)
@@ -92,7 +112,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
       check: 'addresses',
       severity: 'warn',
       what: `the list of this host's IPv${pool.family} ranges in ${where} takes ${percent(record)} of its size limit, with ${view.allocation.own.length} ranges and ${view.allocation.takenOver.length} takeovers`,
-      cure: 'At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without the setting "range-lease". Otherwise remove the network and create it again.',
+      cure: `At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without the setting "range-lease". Otherwise ${recreation(pool.network.name, 'the same subnet')}`,
     });
   return findings;
 }

@@ -7,6 +7,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
+import { hostWord, startOrRemove } from './capacity.ts';
 
 /**
  * The error for a host whose backup hosts have not confirmed its ranges. `what` names the request, such as
@@ -14,7 +15,8 @@ import type { NetworkPool } from './network-pool.ts';
  */
 export function unconfirmed(pool: NetworkPool, now: number, what: string): OverlaydError {
   const { view } = pool.pool;
-  const backupHosts = view.allocation.backupHosts.map(({ name }) => name).join(', ');
+  const names = view.allocation.backupHosts.map(({ name }) => name);
+  const backupHosts = names.join(', ');
   const obstacle = pool.pool.obstacle(now);
   const why =
     obstacle === undefined
@@ -25,7 +27,7 @@ export function unconfirmed(pool: NetworkPool, now: number, what: string): Overl
     'OVL_ADDRESSES_UNCONFIRMED',
     `no ${what} in network "${pool.network.name}": ${why}${cause}`,
     {
-      hint: `${fix}Bring ${backupHosts} back. If that host is permanently gone, take over its addresses: overlayd networks reclaim HOST.`,
+      hint: `${fix}Bring ${backupHosts} back. If that host is permanently gone, take over its addresses with "overlayd networks reclaim ${hostWord(names)}".`,
     },
   );
 }
@@ -36,9 +38,7 @@ export function awaitingMembers({ pool, network }: NetworkPool, what: string): O
   return new OverlaydError(
     'OVL_ADDRESSES_NONE',
     `no ${what} for network "${network.name}": this host has no ranges, and waits for ${hosts}, which may own some`,
-    {
-      hint: `Start or reconnect ${hosts}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
-    },
+    { hint: startOrRemove(pool.awaited) },
   );
 }
 
@@ -113,7 +113,7 @@ export function reclaimedFindings(pool: NetworkPool, ownIps: () => readonly stri
       check: 'addresses',
       severity: 'warn',
       what: `containers of this host use addresses in network "${pool.network.name}" that belong to another host now: ${addresses}`,
-      cure: `${pool.pool.view.closed.isLeaseless ? 'Start the hosts that are down, so that this host can get the addresses back. Or restart' : 'Restart'} these containers, so that they get new addresses. "overlayd containers" shows their names.`,
+      cure: `${pool.pool.view.closed.isLeaseless ? 'Start the hosts that are down, so that this host can get the addresses back. Or restart' : 'Restart'} these containers, so that they get new addresses. "overlayd containers --network ${pool.network.name}" shows their names.`,
     },
   ];
 }
@@ -161,7 +161,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
       check: 'addresses',
       severity: 'warn',
       what: `new containers get no ${what} in network "${pool.network.name}": this host has no range yet, and cannot get one without ${hosts}`,
-      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim HOST" ${pool.pool.view.closed.isLeaseless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
+      cure: `Bring ${hosts} back. If a host is permanently gone, run "overlayd networks reclaim ${hostWord([...down])}" ${pool.pool.view.closed.isLeaseless ? 'here' : 'on its backup host ("overlayd networks ranges")'}.`,
       possibleCauses: causesOf(down),
     },
   ];

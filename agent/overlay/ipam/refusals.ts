@@ -3,7 +3,7 @@ import { anyHolds } from '../../../proto/ipam/block.ts';
 import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
-import { pausedHint } from './capacity.ts';
+import { hostWord, pausedHint, shortageFix } from './capacity.ts';
 import { awaitingMembers, otherOwners, unconfirmed } from './findings.ts';
 import type { NetworkPool } from './network-pool.ts';
 
@@ -113,11 +113,13 @@ export function noAddressError(
   const refusals = [...pool.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
   if (view.hasAllocation && !view.closed.isLeaseless && !view.isValid(now))
     return unconfirmed(pool, now, what);
-  if (refusals.length > 0 && [...pool.pool.refusals.values()].every((reason) => reason === 'nothing-free')) {
+  const isOnlyOwner =
+    view.allocation.own.length > 0 && otherOwners(pool).length + view.unowned().length === 0;
+  const hasAskedAll =
+    refusals.length > 0 || (isOnlyOwner && address === undefined && pool.pool.free(now) === 0n);
+  if (hasAskedAll && [...pool.pool.refusals.values()].every((reason) => reason === 'nothing-free')) {
     return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
-      hint:
-        pausedHint(pool) ??
-        'Release addresses, take over the addresses of hosts that are gone (overlayd networks reclaim HOST), or create a network with a larger subnet.',
+      hint: shortageFix(pool),
     });
   }
   const asked = refusals.length === 0 ? missingOwners(pool, address) : refusals.join('; ');
@@ -140,11 +142,12 @@ function missingOwners(pool: NetworkPool, address: bigint | undefined): string {
 function fixOf(pool: NetworkPool, address: bigint | undefined): string {
   const reasons = [...pool.pool.refusals.values()];
   const isFragmented = reasons.includes('record-full') || reasons.includes('asker-full');
+  const down = otherOwners(pool).flatMap(({ name }) => (pool.pool.isAlive(name) ? [] : name));
   // A record also fills up with transfers that silent hosts have yet to confirm.
   if (!isFragmented || reasons.includes('silent'))
     return (
       pausedHint(pool) ??
-      'Check "overlayd peers" and "overlayd networks ranges". Try again when the hosts with free ranges are reachable. If a host is permanently gone, run "overlayd networks reclaim HOST" to get its addresses, or "overlayd peers rm HOST".'
+      `Try again when a host is reachable that "overlayd networks ranges ${pool.network.name}" shows with free addresses.${down.length === 0 ? '' : ` If ${down.length === 1 ? down[0] : 'a host'} is permanently gone, run "overlayd networks reclaim ${hostWord(down)}" to get its addresses in all networks.`}`
     );
   return address === undefined
     ? 'Start the container on a host that "overlayd networks ranges" shows with free addresses, or create a network with a larger subnet.'

@@ -16,6 +16,7 @@ import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { NetworkDefinitions } from './definitions.ts';
 import { encryptCommand, optionOf } from './options.ts';
 import type { Labels } from './options.ts';
+import { recreation } from './route-overlaps.ts';
 
 const KEYS = [...TIMED_OPTIONS, 'encrypted'] as const;
 const entrySchema = z.object({
@@ -126,7 +127,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       check: 'network',
       severity: 'info',
       what: `network "${name}" has kept the encryption of the removed network of that name`,
-      cure: `If you do not want that, create it again with the option encrypted=false. Otherwise ${encryptCommand(name)} on this host ends this note.`,
+      cure: `If you do not want that, ${recreation(name, 'the option encrypted=false')} Otherwise ${encryptCommand(name)} on this host ends this note.`,
     };
   }
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${key}=${to}"`;

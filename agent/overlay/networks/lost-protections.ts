@@ -2,26 +2,28 @@
  * Reports the networks that lack a fixed protection of a removed network of their name. The findings follow
  * from the cluster's records, so every host has them, whichever host and runtime has created the network.
  */
+import { withoutLabels } from '../../../proto/networks/change-times.ts';
 import { fixedProtectionsOf } from '../../../proto/networks/fixed-protections.ts';
 import type { FixedProtection } from '../../../proto/networks/fixed-protections.ts';
+import { OPTION_LABELS, RESERVED_GATEWAY_LABEL } from '../../../proto/networks/option-merge.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { NetworkDefinitions } from './definitions.ts';
-import type { NetworkDefinition } from './interface.ts';
-import { encryptCommand } from './options.ts';
+import { userGatewayOf } from './host-gateway.ts';
+import type { NetworkDefinition, NetworkSpec } from './interface.ts';
+import { encryptCommand, optionLabels } from './options.ts';
+import { createCommand } from './own-role.ts';
 
 /** Docker's driver replaces a new network when it has read the labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
 
-const TEXTS: Record<FixedProtection, { readonly what: string; readonly flag?: string }> = {
-  encrypted: { what: 'is not encrypted, but a removed network of that name was' },
-  internal: { what: 'is not internal, but a removed network of that name was', flag: '--internal' },
-  'no-host-gateway': {
-    what: 'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
-    flag: '--opt host-gateway=false',
-  },
+const TEXTS: Record<FixedProtection, string> = {
+  encrypted: 'is not encrypted, but a removed network of that name was',
+  internal: 'is not internal, but a removed network of that name was',
+  'no-host-gateway':
+    'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
 };
 
 type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'resolved'>;
@@ -70,24 +72,52 @@ export class LostProtections {
 
   #find(): Loss[] {
     const expected = this.#definitions.expectedProtections();
-    return (expected.size === 0 ? [] : this.#definitions.list()).flatMap((network) =>
-      (expected.get(network.name) ?? [])
-        .filter((each) => !fixedProtectionsOf(network, network).includes(each))
-        .map((lost) => ({ key: `${network.id} ${lost}`, network, finding: findingOf(network.name, lost) })),
-    );
+    return (expected.size === 0 ? [] : this.#definitions.list()).flatMap((network) => {
+      const kept = fixedProtectionsOf(network, network);
+      const all = (expected.get(network.name) ?? []).filter((each) => !kept.includes(each));
+      return all.map((lost) => ({
+        key: `${network.id} ${lost}`,
+        network,
+        finding: findingOf(network, lost, all),
+      }));
+    });
   }
 }
 
-function findingOf(name: string, lost: FixedProtection): Finding {
-  const { what, flag } = TEXTS[lost];
+function findingOf(
+  network: NetworkDefinition,
+  lost: FixedProtection,
+  all: readonly FixedProtection[],
+): Finding {
+  const { name } = network;
   const fix =
-    flag === undefined
+    lost === 'encrypted'
       ? `Run ${encryptCommand(name)}.`
-      : `Remove it and create it again with ${flag}, or with that setting in its Compose file or manifest.`;
+      : `Remove its containers, and run "overlayd networks rm ${name} && ${createCommand(protectedSpec(network, all))}". If a Compose file or manifest creates the network, correct that instead.`;
   return {
     check: 'lost-protection',
     severity: 'warn',
-    what: `network "${name}" ${what}`,
-    cure: `${fix} If the change is intended, run "overlayd networks update ${name} --confirm".`,
+    what: `network "${name}" ${TEXTS[lost]}`,
+    cure: `${fix} If ${all.length > 1 ? 'all its changes are' : 'the change is'} intended, run "overlayd networks update ${name} --confirm".`,
+  };
+}
+
+/** The network with the protections that it has lost, and without the options that those rule out. */
+function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtection[]): NetworkSpec {
+  const { mtu, gateway: _gateway, gateway6: _gateway6, ...kept } = network;
+  const [gateway, gateway6] = [userGatewayOf(network, 4), userGatewayOf(network, 6)];
+  const labels = withoutLabels(network.labels, [
+    ...OPTION_LABELS.mesh,
+    ...OPTION_LABELS.routed,
+    RESERVED_GATEWAY_LABEL,
+  ]);
+  return {
+    ...kept,
+    ...(gateway !== undefined && { gateway }),
+    ...(gateway6 !== undefined && { gateway6 }),
+    // Encryption lowers the largest MTU.
+    ...(lost.includes('encrypted') ? { encrypted: true } : { mtu }),
+    internal: network.internal || lost.includes('internal'),
+    labels: { ...labels, ...optionLabels({ hostGateway: !lost.includes('no-host-gateway') }) },
   };
 }

@@ -83,7 +83,7 @@ export class Networkd {
       check: 'networkd',
       severity: 'warn',
       what: `systemd-networkd manages ${tap} through ${file}: a DHCP server in a container can give this host a default route`,
-      cure: `Exclude ${tap} in the [Match] section of ${file}, then run "networkctl reload".`,
+      cure: `Add the line "Name=!${tap}" to the [Match] section of ${file}, then run "networkctl reload".`,
     }));
   }
 

@@ -35,11 +35,16 @@ const OVERLAPS_MAX = 20;
 
 export const RECREATE_POD_NETWORK = `When all Nodes run with the new setting, run "overlayd networks rm ${POD_NETWORK} --force" once, and then delete all pods that do not use the host's network. That interrupts their traffic.`;
 
+/** How to change a fixed setting of a network and keep its protections, as the end of a sentence. */
+export function recreation(name: string, change: string): string {
+  return `note the settings that "overlayd networks inspect ${name}" shows, remove the network's containers, run "overlayd networks rm ${name}", and create it again with ${change} and all its other settings.`;
+}
+
 /** How to give the network another subnet, as the end of a sentence. */
 export function otherSubnetFix(name: string, isKubernetes: boolean): string {
   return isKubernetes && name === POD_NETWORK
     ? `set ${setting('pod-subnet')}, and kube-proxy's clusterCIDR, to another subnet. ${RECREATE_POD_NETWORK}`
-    : 'remove the network and create it with another subnet. For a network in the configuration, change subnet= on all hosts.';
+    : `${recreation(name, 'another subnet')} For a network in the configuration, change subnet= on all hosts.`;
 }
 
 /** Tests pass `routes` and `uppersOf`. */

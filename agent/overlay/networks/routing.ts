@@ -9,6 +9,7 @@ import { subnetsOf } from '../../../proto/networks/resolve.ts';
 import type { HostUse, NetworkResolution, ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import { SubnetTree } from '../../../proto/networks/subnet-tree.ts';
 import { optionOf } from './options.ts';
+import { recreation } from './route-overlaps.ts';
 
 export interface Routing {
   /** The routed networks, oldest first. */
@@ -97,7 +98,7 @@ export function describeRefused({ network, by }: RefusedRouting): { message: str
   const subnets = [subnet, made?.subnet6 ?? ''].filter((each) => each !== '').join(', ');
   return {
     message: `network "${name}" (${subnets}) is not routed to others: it overlaps the older network "${by.value.name}"`,
-    hint: 'Remove it and create it with another subnet.',
+    hint: `If it needs no routing, run "overlayd networks update ${name} --opt routed=false". Otherwise ${recreation(name, 'another subnet')}`,
   };
 }
 

@@ -4,6 +4,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { printable } from '../../platform/cli/output.ts';
 import { formatSpan, joinedPorts } from '../../platform/config/port-ranges.ts';
+import { quoted } from '../../platform/base/shell.ts';
 import type { Stranded, StoppedContainers } from './schemas.ts';
 
 export function strandedWarnings(name: string, { ports, stopped, unknownHosts }: Stranded): string[] {
@@ -35,7 +36,7 @@ function portWarnings(name: string, ports: Stranded['ports']): string[] {
     getOrInsert(byService, service, () => []).push(text);
   }
   return Array.from(byService, ([service, texts]) => {
-    return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish" again.`;
+    return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish ${quoted(service)} ${texts.length > 50 ? 'PORT' : texts.join(' ')}".`;
   });
 }
 

@@ -34,7 +34,7 @@ export interface UpdateOutcome {
 }
 
 const NO_ROOM_FOR_TIMES =
-  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels.';
+  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels and all its other settings.';
 
 /** Rejects with OverlaydError, and then nothing has changed. */
 export async function runUpdate(

@@ -8,6 +8,7 @@ import { userGatewayOf } from './host-gateway.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionLabels, optionOf, refuseUnguardedPolicy } from './options.ts';
 import type { NetworkUpdate, OptionKey } from './options.ts';
+import { recreation } from './route-overlaps.ts';
 
 type UpdatableKey = (typeof UPDATABLE_KEYS)[number];
 
@@ -45,7 +46,7 @@ export function updatedRecord(
   throw new OverlaydError(
     'OVL_NETWORK_INVALID',
     `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in total`,
-    { hint: 'Remove the network, and create it again with fewer labels.', exitCode: 2 },
+    { hint: `To make room, ${recreation(network.name, 'fewer labels')}`, exitCode: 2 },
   );
 }
 
@@ -56,7 +57,10 @@ function checkHostsAreGateway(network: NetworkDefinition, key: OptionKey): void 
   throw new OverlaydError(
     needsGateway.code,
     `--opt ${name} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
-    { hint: `Remove the network, and create it again with --opt ${name}.`, exitCode: 2 },
+    {
+      hint: `That cannot be changed. Connect the containers that need --opt ${name} to another network as well.`,
+      exitCode: 2,
+    },
   );
 }
 

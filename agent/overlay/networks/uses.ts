@@ -16,7 +16,7 @@ export function inUse(name: string, uses: readonly NetworkUse[], unknown: readon
   ];
   const fixes = [
     uses.length > 0 &&
-      'Remove or disconnect these containers, and run "overlayd networks detach" on the hosts that are attached. A Docker container that is only stopped must be recreated or reconnected after the removal.',
+      `Remove or disconnect these containers, and run "overlayd networks detach ${name}" on the hosts that are attached. A Docker container that is only stopped must be recreated or reconnected after the removal.`,
     (unknown.length > 0 || uses.some(({ away }) => away)) &&
       'Reconnect the unreachable hosts, or remove them with "overlayd peers rm HOST" if they are permanently gone.',
     'Or use --force, which removes the network and its interfaces on every host.',

@@ -341,7 +341,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       if (isClosed && !before.has(tap))
         log.error(
           { network, tap },
-          'a shared TAP passes no traffic, because its network enforces policy; detach it',
+          'a shared TAP passes no traffic, because its network enforces policy; "overlayd doctor" shows the fix',
         );
     }
   }

@@ -41,6 +41,8 @@ export interface PolicyReportOptions {
   /** The networks of the cluster that have a mode. */
   readonly networks: () => readonly Pick<PolicyNetwork, 'id' | 'name' | 'mode'>[];
   readonly networkName: (id: string) => string;
+  /** Whether a host has the network in its configuration, which rules out a change of its mode. */
+  readonly isConfigured: (nameOrId: string) => boolean;
   readonly problems: () => readonly PolicyProblem[];
   /** Whether the table `inet overlayd` keeps this host's containers away from the data ports. */
   readonly isIsolated: () => boolean;
@@ -86,7 +88,7 @@ export class PolicyReport implements Feature {
         finding(
           'error',
           `the TAP ${tap} passes no traffic, because network "${network}" enforces policy`,
-          `Run "overlayd networks detach ${network}", or "overlayd networks update ${network} --policy off".`,
+          `Connect its machines with the overlayd driver or "overlayd attach" instead. ${this.#options.isConfigured(network) ? `Then remove "${network}" from ${setting('networks')}, and restart overlayd.` : `Then remove the TAP and its macvlan interfaces with "overlayd networks detach ${network} --force".`}`,
         ),
       );
     return [...limited(this.#ofContainers()), ...this.#withoutPrefix(), ...this.#ofNetworks(), ...taps];
@@ -198,19 +200,45 @@ export class PolicyReport implements Feature {
         (each) => (hasRules(each) || hasStoredRules(each)) && each.workload?.container !== undefined,
       );
       if (ruled.length === 0) return [];
-      if (!ruled.some(isPoliced)) return ruled.map((each) => ignoredFinding(each, networkName(each.network)));
-      const open = all
-        .filter((each) => !isPoliced(each))
-        .map(({ network }) => `network "${networkName(network)}"`);
+      if (!ruled.some(isPoliced)) return ruled.map((each) => this.#ignoredFinding(each));
+      const unpoliced = all.filter((each) => !isPoliced(each));
+      const open = unpoliced.map(({ network }) => `network "${networkName(network)}"`);
       if (all.some(({ workload }) => workload?.container?.hasOtherNetworks))
         open.push('a network of another driver');
       if (open.length === 0) return [];
       return finding(
         'warn',
         `container "${nameOf(ruled[0]!)}" has rules, but they do not apply to its traffic on ${open.join(' and ')}`,
-        'Disconnect the container from that network, or give the network a mode with "overlayd networks update NETWORK --policy labels".',
+        [
+          'Disconnect the container from there.',
+          ...unpoliced
+            .flatMap((each) => this.#modeCommand(each) ?? [])
+            .map((command) => `Or run ${command}.`),
+        ].join(' '),
       );
     });
+  }
+
+  #ignoredFinding(endpoint: Endpoint): Finding {
+    const network = `network "${this.#options.networkName(endpoint.network)}"`;
+    const why =
+      endpoint.link === 'shared'
+        ? `it is on ${network} through macvlan`
+        : `${network} has the policy mode off`;
+    const command = this.#modeCommand(endpoint);
+    return finding(
+      'error',
+      `the rules of container "${nameOf(endpoint)}" are ignored, because ${why}`,
+      command === undefined
+        ? 'Rules apply neither to macvlan nor on a network of the configuration. Move the container to a network from "overlayd networks create NAME --opt policy=labels".'
+        : `Run ${command}, or remove the rules.`,
+    );
+  }
+
+  /** The command that makes rules apply to this endpoint, if there is one. */
+  #modeCommand({ link, network }: Endpoint): string | undefined {
+    if (link === 'shared' || this.#options.isConfigured(network)) return undefined;
+    return `"overlayd networks update ${this.#options.networkName(network)} --policy labels"`;
   }
 
   #ofNetworks(): Finding[] {
@@ -308,19 +336,6 @@ function nameOf({ policy, workload, ips, mac }: Endpoint): string {
 function hasRules({ runtime, policy }: Endpoint): boolean {
   return (
     (policy?.allow ?? policy?.allowOut ?? (runtime === 'docker' ? policy?.pending : undefined)) !== undefined
-  );
-}
-
-function ignoredFinding(endpoint: Endpoint, network: string): Finding {
-  const prefix = `the rules of container "${nameOf(endpoint)}" are ignored, because`;
-  if (endpoint.link === 'shared') {
-    const what = `${prefix} it is on network "${network}" through macvlan`;
-    return finding('error', what, "Use overlayd's Docker driver, and give the network a policy mode.");
-  }
-  return finding(
-    'error',
-    `${prefix} network "${network}" has the policy mode off`,
-    `Run "overlayd networks update ${network} --policy labels", or remove the rules.`,
   );
 }
 

@@ -192,6 +192,11 @@ export class KeptRules {
   }
 }
 
+/** `policy apply` replaces all stored rules, so an edit must start from the present ones. */
+export function editStoredRules(network: string): string {
+  return `To change the stored rules, run "overlayd policy show ${network} > FILE", edit the file, and run "overlayd policy apply ${network} FILE".`;
+}
+
 function gapFinding(network: string, gap: 'missing' | 'outdated'): Finding & { readonly cure: string } {
   return {
     check: 'policy',
@@ -200,7 +205,7 @@ function gapFinding(network: string, gap: 'missing' | 'outdated'): Finding & { r
       gap === 'missing'
         ? `this host lacks the stored rules of network "${network}", so an enforcing policy mode keeps its containers here closed`
         : `this host has an outdated version of the stored rules of network "${network}", which stays in force`,
-    cure: `The rules arrive when a host that has them is reachable. If none has them, run "overlayd policy apply ${network} FILE --all" or "overlayd policy rm ${network}".`,
+    cure: `The rules arrive when a host that has them is reachable. If none has them, store them again with "overlayd policy apply ${network} FILE --all". If the network needs none, "overlayd policy rm ${network}" removes them on all hosts, which opens the containers that only they restricted.`,
   };
 }
 
@@ -210,7 +215,7 @@ function parseFindings(set: KnownSet | undefined): Finding[] {
     check: 'policy',
     severity: 'error',
     what: `this host cannot parse the stored ${POLICY_LABELS[list]} of ${quote(name)} on network "${set.network}", so that entry allows nothing here: ${message}`,
-    cure: `Upgrade overlayd on this host to the version of "${set.by}", or remove the rule with "overlayd policy show ${set.network}" and "apply".`,
+    cure: `Upgrade overlayd on this host to the version of "${set.by}", or remove the rule. ${editStoredRules(set.network)}`,
   }));
 }
 

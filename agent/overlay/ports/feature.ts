@@ -238,9 +238,9 @@ export class PortsFeature implements Feature {
     const upgradeFile = upgrade.copiesMeshRules ? upgrade.path : undefined;
     const forwarded = { 4: this.#forwarded(4), 6: this.#forwarded(6) };
     const [rules, rules6] = [await this.#rules(4, forwarded[4]), await this.#rules(6, mesh.shown(6).ports)];
-    const blockingRules = forwarded[4].flatMap(({ name, protocol, port }) => {
-      const found = findBlockingRule(rules, protocol, port);
-      return found === undefined ? [] : { ...found, port: name };
+    const blockingRules = forwarded[4].flatMap((port) => {
+      const found = findBlockingRule(rules, port);
+      return found === undefined ? [] : { ...found, port };
     });
     const found = portsFindings({
       unpublished: this.#options.endpoints.list().flatMap((each) => this.#unpublished(each) ?? []),
@@ -254,7 +254,7 @@ export class PortsFeature implements Feature {
       blockingRules,
     });
     const reported = new Set(
-      blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port)),
+      blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port.name)),
     );
     const ofPolicy = policyFindings(this.#options.policy.list(), mesh.ports);
     const unreported = forwarded[4].filter(({ name }) => !reported.has(name));

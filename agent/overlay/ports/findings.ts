@@ -4,9 +4,12 @@ import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { setting } from '../../platform/base/setting.ts';
+import { quoted } from '../../platform/base/shell.ts';
 import type { Cause } from '../gateway/causes.ts';
+import type { ForwardedPort } from '../gateway/foreign/advice.ts';
 import { MOVE_DEFAULT } from '../gateway/overruled.ts';
 import { parseRule } from '../gateway/saved-rules.ts';
+import { exceptionFor } from './blocking-rules.ts';
 import type { BlockingRule } from './blocking-rules.ts';
 import { causeOf } from './closed-ports.ts';
 import type { groupClosed } from './closed-ports.ts';
@@ -29,7 +32,7 @@ export interface PortsFacts {
   /** Mesh networks whose endpoint records this host cannot read. */
   readonly unread: readonly { readonly name: string; readonly encrypted: boolean }[];
   /** The user's firewall rules that block a published port. */
-  readonly blockingRules: readonly (BlockingRule & { readonly port: string })[];
+  readonly blockingRules: readonly (BlockingRule & { readonly port: ForwardedPort })[];
 }
 
 const check = 'published-ports';
@@ -115,6 +118,8 @@ function conflictFindings({ protocol, hostPort, network, conflicts }: MeshPort):
 function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort): Finding[] {
   if ([...backends.values()].some(({ isServing }) => isServing)) return [];
   const why = backends.size === 0 ? 'is running' : 'is healthy';
+  const service = network.services.find((each) => each.protocol === protocol && each.hostPort === hostPort);
+  const close = `"overlayd services unpublish ${quoted(service?.name ?? 'NAME')} ${portKey(protocol, hostPort)} --network ${network.name}"`;
   return [
     {
       check,
@@ -122,7 +127,7 @@ function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort):
       what: `port ${portKey(protocol, hostPort)} refuses clients: none of its backends on network "${network.name}" ${why}`,
       ...(backends.size === 0
         ? {
-            cure: 'Start the containers, and overlayd on their hosts. If the port is no longer needed, close it with "overlayd services unpublish".',
+            cure: `Start the containers, and overlayd on their hosts. If the port is no longer needed, close it with ${close}.`,
             // This host forgets the containers of a host that stays down.
             possibleCauses: [...CUT_OFF, CAUSE.anyHostDown],
           }
@@ -142,15 +147,28 @@ function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Findi
   };
 }
 
-function blockingRuleFinding({ port, rule, isForSomeClients }: PortsFacts['blockingRules'][number]): Finding {
-  // Deleting a rule that denies everything would open much more than this port.
-  const deniesAll = /^-A \S+$/.test(parseRule(rule).matches);
+function blockingRuleFinding({
+  port,
+  rule,
+  number,
+  isForSomeClients,
+}: PortsFacts['blockingRules'][number]): Finding {
+  const { matches } = parseRule(rule);
+  const exception = `iptables -I ${rule.split(' ')[1]} ${number} ${exceptionFor(port)}`;
+  // Deleting a rule that matches other ports too would open more than this one.
+  const fix = `${matches} `.includes(` --dport ${port.port} `)
+    ? `delete the rule, here and in the firewall's configuration: iptables ${wordsOf(rule).with(0, '-D').map(quoted).join(' ')}`
+    : `open only this port with "${exception}", and add that rule to the firewall's configuration.`;
   return {
     check,
     severity: isForSomeClients ? 'info' : 'warn',
-    what: `a firewall rule of this host blocks ${isForSomeClients ? 'some' : 'external'} clients of the published port ${port}: ${rule}`,
-    cure: deniesAll
-      ? `If that is not intended, allow the container's port before that rule. ${MOVE_DEFAULT}`
-      : 'If that is not intended, delete the rule with "iptables -D …".',
+    what: `a firewall rule of this host blocks ${isForSomeClients ? 'some' : 'external'} clients of the published port ${port.name}: ${rule}`,
+    cure: `If that is not intended, ${fix}${/^-A \S+$/.test(matches) ? ` ${MOVE_DEFAULT}` : ''}`,
   };
+}
+
+/** `iptables-save` puts comments in double quotes, within which a shell would still expand them. */
+function wordsOf(rule: string): string[] {
+  const words = rule.matchAll(/"((?:[^"\\]|\\.)*)"|\S+/g);
+  return Array.from(words, ([word, inner]) => inner?.replaceAll(/\\(.)/g, '$1') ?? word);
 }

@@ -8,6 +8,7 @@ import type { PublishedPort } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { BACKENDS_MAX } from '../services/service-rows.ts';
 import type { LeftOut } from '../services/service-rows.ts';
+import { quoted } from '../../platform/base/shell.ts';
 import { MESH_PORTS_MAX } from './mesh-ports.ts';
 
 export const PROXY_LIMIT = limitFinding(
@@ -41,7 +42,12 @@ export function rangeLimits(
   const cause = `container "${container}" publishes more than ${ENDPOINT_PORTS_MAX} ranges of ports`;
   if (closed.length > 0) {
     const what = `${cause}, so these are not open on other hosts: ${listed(closed.map(portsText))}`;
-    return [limitFinding(what, 'Publish consecutive ports, or open these with "overlayd services publish".')];
+    return [
+      limitFinding(
+        what,
+        `Publish consecutive ports, or open these with "overlayd services publish ${quoted(container)} PORT".`,
+      ),
+    ];
   }
   const what = `${cause}, so "overlayd services" does not list these: ${listed(cut.map(portsText))}`;
   return [limitFinding(what, 'The ports work. Consecutive ports count as one range.', 'info')];

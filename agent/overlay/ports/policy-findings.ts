@@ -13,6 +13,7 @@ import { listed } from '../../platform/base/limits.ts';
 import { nameOf } from '../endpoints/endpoint.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
 import type { PolicedEndpoint } from '../policy/interface.ts';
+import { editStoredRules } from '../policy/rule-store.ts';
 import { portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
 
@@ -46,7 +47,7 @@ export function policyFindings(
     );
     const name = nameOf(endpoint);
     return [
-      ...(closed.length > 0 ? [closedFinding(name, closed, mode === 'audit')] : []),
+      ...(closed.length > 0 ? [closedFinding(name, network.name, closed, mode === 'audit')] : []),
       ...(leaking.length > 0 ? [leakingFinding(name, leaking)] : []),
     ];
   });
@@ -65,13 +66,18 @@ function ruleFor(kind: 'host' | 'outside', { protocol, port }: Port): string {
   return formatRule({ peer: { kind }, protocol, ports: [port, port] });
 }
 
-function closedFinding(container: string, ports: readonly Port[], isAudit: boolean): Finding {
+function closedFinding(
+  container: string,
+  network: string,
+  ports: readonly Port[],
+  isAudit: boolean,
+): Finding {
   const [outside, host] = [ruleFor('outside', ports[0]!), ruleFor('host', ports[0]!)];
   return {
     check: 'policy',
     severity: isAudit ? 'info' : 'warn',
     what: `no ingress rule of container "${container}" opens its published ports ${portsText(ports)}${isAudit ? ', which the mode deny would close' : ''}`,
-    cure: `Add a rule with the container's port, such as "${outside}" for all clients or "${host}" for the hosts. Store it with "overlayd policy apply", or recreate the container with it.`,
+    cure: `Add a rule with the container's port, such as "${outside}" for all clients or "${host}" for the hosts. Recreate the container with it, or store it. ${editStoredRules(network)}`,
   };
 }
 

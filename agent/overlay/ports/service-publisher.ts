@@ -124,13 +124,17 @@ export class ServicePublisher {
       .filter((each) => network === undefined || each === network);
     if (other !== undefined) {
       throw new OverlaydError('OVL_MESH', `"${name}" is on network "${other}", which is not a mesh network`, {
-        hint: 'Create a network with --opt mesh, and connect the containers to it ("docker network connect").',
+        hint: `Run "overlayd networks update ${other} --opt mesh" first. That also opens on every host each port that a container of this network publishes with -p, unless it names an address.`,
       });
     }
-    throw new OverlaydError('OVL_SERVICE_NOT_FOUND', `no running container has the name "${name}"`, {
-      hint: '"overlayd services" lists the names.',
-      exitCode: 5,
-    });
+    throw new OverlaydError(
+      'OVL_SERVICE_NOT_FOUND',
+      `no running container has the name "${name}" on a mesh network`,
+      {
+        hint: '"overlayd services" lists the names and their networks.',
+        exitCode: 5,
+      },
+    );
   }
 
   /** Throws if the port is already forwarded to other containers of the same network. */

@@ -181,7 +181,7 @@ export const CHECKS = {
   ],
   'lost-protection': [
     'A network is not encrypted, not internal or lacks `host-gateway=false`, unlike a removed network of its name.',
-    'Run `overlayd networks update NAME --encrypted`, or create the network again with the other setting. `--confirm` accepts the loss.',
+    'Run `overlayd networks update NAME --encrypted`, or the commands that the finding prints. `overlayd networks update NAME --confirm` accepts the loss.',
   ],
   membership: [
     'A token has not admitted this host, a host has dropped out of a closed cluster, or two members apply different revocations.',
@@ -234,11 +234,11 @@ export const CHECKS = {
   ],
   route: [
     'The subnet of a network overlaps the LAN or another route of this host, so containers cannot reach both.',
-    'If they need those addresses, recreate the network with another `--subnet`.',
+    'If they need those addresses, [recreate the network](../guides/cluster.md#enlarge-a-network) with another subnet.',
   ],
   routed: [
     'Containers cannot reach a routed network, because it overlaps an older routed network or exceeds the limits of this host.',
-    'Recreate the network with another `--subnet`, or route fewer networks; see [routing](../reference/routing.md).',
+    '[Recreate the network](../guides/cluster.md#enlarge-a-network) with another subnet, or route fewer networks; see [routing](../reference/routing.md).',
   ],
   router: [
     'Traffic cannot cross a port-translating router, because its network is not encrypted, or because no member relays between two routers.',

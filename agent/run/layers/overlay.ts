@@ -103,6 +103,7 @@ export async function openOverlay(
       endpoints: parts.endpoints,
       networks: () => parts.policyNetworks.withMode(),
       networkName: (id) => parts.networks.open.local.find(id)?.name ?? id,
+      isConfigured: (id) => (definitions.resolve(id)?.definers.length ?? 0) > 0,
       problems: () => dataplane.policy.problems(),
       isIsolated: () => isolation.isInstalled,
       hasAllRecords: () => hasFirstSync(gossip, state),

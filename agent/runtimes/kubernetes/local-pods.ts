@@ -158,7 +158,7 @@ function strayFinding(local: LocalPod): Finding {
     check: 'kubernetes',
     severity: pod.mayChooseNetwork ? 'warn' : 'error',
     what: `pod ${key} runs without an endpoint of overlayd, so it is outside the pod network and its NetworkPolicies: ${causeOf(local)}`,
-    cure: `Run "kubectl -n ${namespace} delete pod ${name}", so that its replacement gets an endpoint.`,
+    cure: `Run "kubectl -n ${namespace} delete pod ${name}", so that its replacement gets an endpoint. If no controller owns the pod, you must create it again.`,
     possibleCauses: [CAUSE.noPodNetwork],
   };
 }
@@ -170,11 +170,12 @@ function causeOf({ pod, history }: LocalPod): string {
   return 'another pod network has started it, or this Node has lost its state';
 }
 
-function waitingFinding({ key }: LocalPod): Finding {
+function waitingFinding({ key, pod }: LocalPod): Finding {
+  const { namespace, name } = referenceOf(key, pod);
   return {
     check: 'kubernetes',
     severity: 'warn',
     what: `pod ${key} has had no network for a minute, and no pod of this Node has an endpoint, so the container runtime may not find overlayd's CNI plugin`,
-    cure: `Check whether "kubectl describe pod" shows "failed to find plugin". ${CHECK_DIRECTORIES}`,
+    cure: `Check whether "kubectl -n ${namespace} describe pod ${name}" shows "failed to find plugin". ${CHECK_DIRECTORIES}`,
   };
 }

@@ -7,7 +7,6 @@
  */
 import { nftTableOf } from '../../overlay/gateway/iptables.ts';
 import { evaluateRule } from '../../overlay/gateway/foreign/nft-rule.ts';
-import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
 import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
@@ -15,6 +14,7 @@ import { listed } from '../../platform/base/limits.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import { nftChains, nftGeneration, nftRules } from '../../platform/io/nft-ruleset.ts';
+import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
 
 const MODES = [
   { table: 'nat', service: /^KUBE-SV[CL]-/, mark: 'KUBE-MARK-MASQ' },
@@ -33,7 +33,7 @@ export function masqueradeFindings(pool: NetworkPool): Finding[] {
       check: 'kubernetes',
       severity: 'error',
       what: `kube-proxy masquerades the connections from pods of this Node to ClusterIPs, so NetworkPolicy takes them for those of a Node: ${listed(masqueraded)}`,
-      cure: `Make kube-proxy's clusterCIDR contain ${pool.network.subnet}, and turn masqueradeAll off. Or set ${setting('pod-subnet')} to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
+      cure: `Make kube-proxy's clusterCIDR contain ${pool.network.subnet}, and turn masqueradeAll off. Only if you set ${setting('pod-subnet')} to the clusterCIDR instead, the network must be recreated. ${RECREATE_POD_NETWORK}`,
     },
   ];
 }

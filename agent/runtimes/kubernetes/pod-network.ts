@@ -173,7 +173,7 @@ export class PodNetwork {
         check: 'kubernetes',
         severity: 'warn',
         what: `the podCIDR ${own} of this Node is outside the pod subnet ${subnet}, so kube-proxy probably hides the addresses of pods that connect to Services`,
-        cure: `Make kube-proxy's clusterCIDR contain ${subnet}, or set ${setting('pod-subnet')} to the clusterCIDR. ${RECREATE_POD_NETWORK}`,
+        cure: `Make kube-proxy's clusterCIDR contain ${subnet}. Only if you set ${setting('pod-subnet')} to the clusterCIDR instead, the network must be recreated. ${RECREATE_POD_NETWORK}`,
       };
     });
   }

@@ -17,7 +17,7 @@ import {
 } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
-import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
+import { RECREATE_POD_NETWORK, otherSubnetFix } from '../../overlay/networks/route-overlaps.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -86,7 +86,7 @@ export class ServiceSubnets implements Feature {
         cure:
           name === POD_NETWORK
             ? `${clusterCidrFix()} ${RECREATE_POD_NETWORK}`
-            : 'Remove the network, and create it again with another subnet.',
+            : `To end the overlap, ${otherSubnetFix(name, true)}`,
       };
     });
     return limited(findings);

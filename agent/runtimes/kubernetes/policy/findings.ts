@@ -13,7 +13,7 @@ export function pendingPod(name: string, reason: string): Finding {
     check,
     severity: 'error',
     what: `pod ${name} can neither send nor receive, because ${reason}`,
-    cure: 'Check that this node reaches the API server with the rights of the manifest, and that "kubectl get pods" lists the pod.',
+    cure: 'Check that this node reaches the API server with the rights of the manifest, and that "kubectl get pods -A" lists the pod.',
   };
 }
 

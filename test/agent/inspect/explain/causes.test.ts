@@ -142,7 +142,7 @@ void t.test('each cause of not-routed has its own message', async (test) => {
 void t.test('the causes at a router', async (test) => {
   const unencrypted = { ...NOT_ROUTED, reason: 'router-unencrypted' };
   test.match((await explain('client', '10.1.0.3', unencrypted)).legs, [
-    { cause: 'router-unencrypted', fix: /networks update NETWORK --encrypted/ },
+    { cause: 'router-unencrypted', fix: /networks update blue --encrypted/ },
   ]);
   const outcome = {
     sent: [{ ip: '127.130.0.2', vni: 7, frame: fromHex('000000000003') }],

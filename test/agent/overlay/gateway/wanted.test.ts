@@ -125,7 +125,7 @@ void t.test('the fix for the pod network of a Node names the manifest', async (s
   const pods = { ...network(1, '10.244.0.0/16', '10.244.0.1'), name: 'pods' };
   const [refusal] = plan([pods], { hosts: ['10.244.0.9'] }).refused;
   sub.match(refusalCause(refusal!, true).fix, /set pod-subnet in /);
-  sub.match(refusalCause(refusal!, false).fix, /create it with another subnet/);
+  sub.match(refusalCause(refusal!, false).fix, /another subnet and all its other settings/);
 });
 
 void t.test('whom the host talks to', async (sub) => {

@@ -113,7 +113,7 @@ void t.test(
   },
 );
 
-void t.test('the error for an address of an absent standby names that host and the fixes', async (test) => {
+void t.test('the error for an address of an absent standby names that host and the fix', async (test) => {
   const cluster = closedCluster(test, 'a b', [BLUE]);
   const a = cluster.start('a');
   cluster.start('b');
@@ -121,6 +121,6 @@ void t.test('the error for an address of an absent standby names that host and t
   cluster.stop('b');
   test.match(noAddressError(a.pool, cluster.now, 'address', a.pool.subnet.base + 250n), {
     message: /belongs to b, which is not reachable/,
-    hint: /networks reclaim HOST.*peers rm HOST/,
+    hint: /"overlayd networks reclaim b"/,
   });
 });

@@ -53,6 +53,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
     endpoints: { list: () => [...endpoints.values()] },
     networks: () => (mode === 'off' ? [] : [network]),
     networkName: (id) => id,
+    isConfigured: () => false,
     problems: () => [],
     isIsolated: () => true,
     isClusterOpen: () => false,

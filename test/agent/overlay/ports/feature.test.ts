@@ -207,7 +207,8 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
   sub.same(feature.sharedPorts('new')?.sharing(shown), { everywhere: true, conflict: 'old' });
   sub.same(feature.sharedPorts('new')?.sharing({ ...shown, hostAddress: '192.0.2.1' }), {});
   sub.match(feature.sharedPorts('old')?.opened('db'), [{ hostPort: 5432, everywhere: true }]);
-  const blockingRules = [{ port: '80/tcp', rule: '-A DOCKER-USER -j DROP', isForSomeClients: false }];
+  const port = { name: '80/tcp', protocol: 'tcp', hostPort: 80, ip: '10.42.0.2', port: 8000 } as const;
+  const blockingRules = [{ port, rule: '-A DOCKER-USER -j DROP', number: 3, isForSomeClients: false }];
   const unread = [{ name: 'sealed', encrypted: true }];
   const facts = { unpublished: [], unreserved: [], unlinked: [], closed: [], isForwarding: true };
   const unopened = ['8080/tcp is used by another program'];
@@ -218,7 +219,7 @@ void t.test('ports of all hosts: shown, and what is wrong with them', async (sub
     { what: /network "sealed" are not open on this host: the network is encrypted/ },
     {
       what: /firewall rule of this host blocks external clients of the published port 80\/tcp: -A DOCKER-USER -j DROP/,
-      cure: /^If that is not intended, allow the container's port before that rule/,
+      cure: /^If that is not intended, open only this port with "iptables -I DOCKER-USER 3 .* --ctorigdstport 80 -j ACCEPT"/,
     },
     { what: /cannot open a mesh port on this host: 8080\/tcp is used by another program/ },
   ]);

@@ -7,7 +7,8 @@ function found(rules: readonly string[], port = 8080): string | undefined {
   const lines = ['*filter', ':FORWARD DROP [0:0]', ':DOCKER-USER - [0:0]', ':office - [0:0]'];
   const jumps = ['-A FORWARD -j DOCKER-USER', '-A FORWARD -j OVERLAYD', '-A FORWARD -j DROP'];
   const saved = readRules([...lines, ...jumps, ...rules].join('\n'));
-  const { rule, isForSomeClients } = findBlockingRule(saved, 'tcp', port) ?? {};
+  const { rule, isForSomeClients } =
+    findBlockingRule(saved, { name: '80/tcp', protocol: 'tcp', hostPort: 80, ip: '10.42.0.2', port }) ?? {};
   return rule && `${isForSomeClients === true ? 'some: ' : ''}${rule}`;
 }
 
@@ -24,6 +25,9 @@ void t.test('what comes before our rules, and concerns the port', async (sub) =>
   sub.equal(found(['-A DOCKER-USER -m conntrack --ctstate INVALID -j DROP']), undefined);
   sub.equal(found(['-A DOCKER-USER -j RETURN', drop]), undefined);
   sub.equal(found(['-A DOCKER-USER -p tcp -m multiport ! --dports 8080,443 -j DROP']), undefined);
+  sub.equal(found([drop.replace('-p', '-d 10.42.0.2/32 -p').replace('DROP', 'ACCEPT'), drop]), undefined);
+  sub.equal(found([drop.replace('-p', '-d 10.42.0.3/32 -p').replace('DROP', 'ACCEPT'), drop]), drop);
+  sub.equal(found(['-A DOCKER-USER ! -d 10.42.0.0/16 -j DROP']), undefined);
   const isolation = [':DOCKER-INTERNAL - [0:0]', '-A DOCKER-INTERNAL -i br-1 ! -o br-1 -j DROP'];
   sub.equal(
     found([...isolation, '-A DOCKER-USER -j DOCKER-INTERNAL']),

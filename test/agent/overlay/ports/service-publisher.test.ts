@@ -87,7 +87,7 @@ void t.test('what cannot be, with the fix', async (sub) => {
   sub.match(await refusal('web'), /on the networks "blue" and "red" .*--network/);
   sub.match(
     await refusal('inner'),
-    /^"inner" is on network "plain", which is not a mesh network .*--opt mesh/,
+    /^"inner" is on network "plain", which is not a mesh network .*"overlayd networks update plain --opt mesh".* with -p/,
   );
   sub.match(await refusal('nobody'), /^no running container has the name "nobody"/);
   const other = setUp([network('blue', ['web', 'db'])]).services.publish({ name: 'web' }, [
