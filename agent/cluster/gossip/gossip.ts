@@ -120,8 +120,10 @@ export class Gossip implements Feature {
       rights,
       records: node,
       clusterRecords: clusterRecordsOf(node),
-      // A reload can remove the seeds of a host that is alone.
-      members: polled(() => `${swim.version} ${this.isAlone() && this.isSettled()}`),
+      // The version counts only other members. A reload can remove the seeds of a host that is alone.
+      members: polled(
+        () => `${swim.version} ${swim.self.state === 'left'} ${this.isAlone() && this.isSettled()}`,
+      ),
       identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
       keys: polled(() => options.keys.encryption.keyring.version),
     };

@@ -80,7 +80,8 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
   protected selectPeers(now: number): ReadonlyMap<string, Peer> {
     const { swim } = this.parts.gossip;
     const peers = new Map<string, Peer>();
-    if (now < this.#pausedUntilMs) return peers;
+    // The other hosts ignore a host that has left, which is no sign of a firewall.
+    if (now < this.#pausedUntilMs || swim.self.state === 'left') return peers;
     this.#pausedUntilMs = 0;
     const ownCapabilities = decodeMeta(swim.self.meta)?.capabilities ?? 0;
     for (const member of swim.members()) {

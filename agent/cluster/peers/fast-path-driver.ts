@@ -69,7 +69,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
         source.watch(() => selection.schedule()),
       ),
     );
-    this.start([]);
+    this.start([gossip.changed.members]);
   }
 
   /** Undefined for a host that does not announce this host's fast path port. */

@@ -1,5 +1,6 @@
 /** Connects the address pools to gossip, replicated state and the API. */
 import { TABLE } from '../../../proto/state/interface.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
@@ -68,10 +69,12 @@ export class AddressesFeature implements Feature {
           definitions.role.checkCreate(definitions.find(id)!);
       },
       hasTwin: ({ id }) => (definitions.resolve(id)?.aliases.length ?? 0) > 0,
+      // This host lists itself as dead while it announces its stop.
       alive: () =>
         gossip.swim
           .members()
-          .flatMap(({ name, state: is }) => (is === 'alive' || is === 'suspect' ? [name] : [])),
+          .filter((member) => isUp(member) || (member.name === config.nodeName && member.state === 'dead'))
+          .map(({ name }) => name),
       isSettled: () => gossip.isSettled(),
       endpoints: (vni) => reconciler.view.endpoints(vni),
       endpointsVersion: () => reconciler.view.endpointsVersion,
