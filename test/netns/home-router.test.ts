@@ -23,6 +23,8 @@ import {
   untilAllReach,
   untilPath,
 } from './homes.ts';
+import { runDrill } from '../drills/drill.ts';
+import { Terminal } from '../drills/terminal.ts';
 import { loaded, pings, seenAs, serve } from './outside.ts';
 import { createPoliced, listen, targets, wrongVerdicts } from './policy-bed.ts';
 import { WAIT_MS, problemsOf } from './tokens.ts';
@@ -48,7 +50,12 @@ async function checkUnencrypted(t: Test, server: Daemon, a: Daemon, b: Daemon): 
     );
   }
   t.pass('both sides of the router drop its frames, and their doctors name it');
-  t.match(await a.client('networks', 'update', 'plain', '--encrypted'), { stdout: 'encrypted=true' });
+  await runDrill(t, {
+    at: new Terminal(a.host),
+    check: 'router',
+    what: /^network "plain" carries no traffic/,
+    works: () => pings(here!.place, there.ips[0]!),
+  });
   await untilAllReach([here!, neighbour!, there]);
   t.pass('its running containers reach each other once it is encrypted');
 }

@@ -10,7 +10,7 @@ export const NOT_READY = {
   },
   left: {
     what: 'it has left the cluster, so its view of other hosts is outdated',
-    cure: 'Rejoin with "overlayd join ADDR".',
+    cure: 'Rejoin with "overlayd join ADDR", where ADDR is the address of a member.',
   },
   'not-admitted': {
     what: 'it has not been admitted to a cluster',

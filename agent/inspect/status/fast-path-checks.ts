@@ -13,6 +13,8 @@ const LARGER = 'flows with larger packets take the slower path through the daemo
 interface Subject {
   /** The names of the peers, as text. */
   readonly hosts: string;
+  /** The data path address of the first peer. */
+  readonly ip: string;
   readonly port: number;
   readonly mtu: number | undefined;
 }
@@ -35,9 +37,9 @@ const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cu
     cure: `Run "overlayd doctor" on the other host. Unless it names another cause, open UDP ${port} between the hosts, in both directions.`,
     possibleCauses: [CAUSE.anyFirewall],
   }),
-  'route-mtu': ({ hosts, mtu }) => ({
+  'route-mtu': ({ hosts, ip, mtu }) => ({
     what: `the fast path to ${hosts} carries packets of at most ${mtu} bytes, because this host's kernel has that MTU for the route: ${LARGER}`,
-    cure: 'See "ip route get ADDRESS". Remove the MTU from the route, or run "ip route flush cache" if an ICMP error has lowered it.',
+    cure: `See "ip route get ${ip}". Remove the MTU from the route, or run "ip route flush cache" if an ICMP error has lowered it.`,
   }),
   'return-mtu': ({ hosts, mtu }) => ({
     what: `the fast path to ${hosts} carries packets of at most ${mtu} bytes, because larger probes do not return: ${LARGER}`,
@@ -50,16 +52,19 @@ const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cu
  * urgent one.
  */
 export function checkFastPaths(peers: readonly Peer[], port: number): Finding[] {
-  const groups = new Map<string, { cause: ProbeCause; mtu?: number | undefined; names: string[] }>();
-  for (const { name, state, blocked, fastPathProblem: problem } of peers) {
+  const groups = new Map<
+    string,
+    { cause: ProbeCause; mtu?: number | undefined; ip: string; names: string[] }
+  >();
+  for (const { name, addr, dataPathAddr: ip = addr, state, blocked, fastPathProblem: problem } of peers) {
     if (problem === undefined || state !== 'alive' || blocked !== undefined) continue;
     const key = `${problem.cause} ${problem.mtu}`;
-    const group = groups.get(key) ?? { ...problem, names: [] };
+    const group = groups.get(key) ?? { ...problem, ip, names: [] };
     group.names.push(name);
     groups.set(key, group);
   }
-  return Array.from(groups.values(), ({ cause, mtu, names }) => {
+  return Array.from(groups.values(), ({ cause, mtu, ip, names }) => {
     const hosts = listed(names, NAMES_SHOWN);
-    return { check: 'fast-path', severity: 'info', ...TEXTS[cause]({ hosts, port, mtu }) };
+    return { check: 'fast-path', severity: 'info', ...TEXTS[cause]({ hosts, ip, port, mtu }) };
   });
 }

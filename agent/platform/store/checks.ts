@@ -3,6 +3,7 @@ import { accessSync, constants, statSync, statfsSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Finding } from '../base/finding.ts';
+import { quoted } from '../base/shell.ts';
 import { setting } from '../base/setting.ts';
 
 const SPACE_MIN_BYTES = 1 << 20;
@@ -47,7 +48,7 @@ function checkMode(path: string, mode: number): Finding[] {
   if ((mode & 0o077) === 0) return [];
   const shown = (mode & 0o777).toString(8).padStart(4, '0');
   const what = `${path} is accessible to other users (mode ${shown}), but holds this host's identity and keys`;
-  return finding('warn', what, `chmod 700 ${path}`);
+  return finding('warn', what, `chmod 700 ${quoted(path)}`);
 }
 
 function checkSpace(path: string): Finding[] {

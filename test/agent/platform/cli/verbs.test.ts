@@ -282,7 +282,7 @@ void tap.test('exit codes', async (t) => {
   }
   for (const [reason, says] of [
     ['alone', /not ready\n[^]*not ready  no other host has been found yet\./],
-    ['left', /not ready  it has left the cluster, .*Rejoin with "overlayd join ADDR"\.\ngossip/],
+    ['left', /not ready  it has left the cluster, .*Rejoin with "overlayd join ADDR", .*\.\ngossip/],
     ['revoked', /, not ready\n(REVOKED .*\n)?gossip/],
   ] as const) {
     daemon.view.notReadyBy = reason;

@@ -1,0 +1,107 @@
+/** Drills for hosts that enter a cluster or vanish from it, under the shipped systemd unit. */
+import { randomBytes } from 'node:crypto';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
+import { Fix, runDrill } from '../drills/drill.ts';
+import { bootHosts } from '../drills/service-host.ts';
+import type { ServiceHost } from '../drills/service-host.ts';
+import { missing, rootTest } from '../netns/guard.ts';
+import { pings } from '../netns/outside.ts';
+import { systemdProblem } from '../netns/systemd-host.ts';
+import { tokenIn } from '../netns/tokens.ts';
+
+const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptables', 'ping', 'script']);
+
+const succeeds = async (host: ServiceHost, line: string) => (await host.attempt(line)).status === 0;
+const sees = (host: ServiceHost, other: ServiceHost) =>
+  succeeds(host, `overlayd peers | grep '^${other.host.name} .* alive' >/dev/null`);
+
+rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROBLEM, async (t) => {
+  const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
+  await t.test('nobody has created a cluster', (t) =>
+    runDrill(t, {
+      at: a,
+      check: 'daemon',
+      what: /cannot reach the daemon/,
+      works: () => succeeds(a, 'overlayd networks create blue'),
+      follow: (fix) => fix.type(/^overlayd init/),
+    }),
+  );
+  await b.set(`join: [${a.host.ipv4}]`);
+  await b.type('systemctl start --no-block overlayd');
+  await t.test('the second host has an address in place of a token', (t) =>
+    runDrill(t, {
+      at: b,
+      others: [a],
+      check: 'seed',
+      what: /closes the connection/,
+      works: () => sees(a, b),
+      follow: async (fix) => {
+        const token = tokenIn(await fix.type(/^overlayd invite/, a));
+        await fix.do(/run the printed command on this host/, () => b.type(`overlayd join ${token}`));
+      },
+    }),
+  );
+  await t.test('that host is destroyed', async (t) => {
+    await b.attach('blue');
+    await b.systemd.close();
+    await runDrill(t, {
+      at: a,
+      check: 'peer',
+      what: /^h2 .* is down since/,
+      works: () => succeeds(a, 'overlayd networks rm blue || ! overlayd networks inspect blue'),
+      follow: (fix) => fix.type(/peers rm h2$/),
+      lifts: ['blue exists', 'blue has a guard', 'blue is no mesh', 'blue is not routed'],
+    });
+  });
+});
+
+rootTest('an open cluster', PROBLEM, async (t) => {
+  const [a, b, stranger] = (await bootHosts(t, 3)) as [ServiceHost, ServiceHost, ServiceHost];
+  for (const host of [b, stranger]) await host.set(`join: [${a.host.ipv4}]`);
+  await a.restart();
+  await b.restart();
+  await runDrill(t, {
+    at: a,
+    others: [b],
+    check: 'open-cluster',
+    what: /any machine that reaches port 7946 can join/,
+    works: async () => {
+      await stranger.restart();
+      const hasJoined = await succeeds(stranger, `overlayd join ${a.host.ipv4} && overlayd leave`);
+      await stranger.type('systemctl stop overlayd');
+      return !hasJoined && sees(a, b);
+    },
+    // The command asks for a confirmation at the terminal.
+    follow: (fix) =>
+      fix.do(/"(overlayd init --adopt)"/, ([, line]) => a.type(`echo y | script -qec '${line}' /dev/null`)),
+    unrelated: ['keyring'],
+  });
+});
+
+rootTest('a reinstalled host of a cluster with a keyring', PROBLEM, async (t) => {
+  const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
+  const key = randomBytes(32).toString('base64');
+  await b.set(`join: [${a.host.ipv4}]`);
+  for (const host of [a, b]) {
+    await host.type(`umask 077; echo ${key} >/etc/overlayd/keyring`);
+    await host.set('keyring: /etc/overlayd/keyring');
+    await host.set('networks: ["name=blue,vni=100,subnet=10.88.0.0/16,tap=tap0,encrypted"]');
+    await host.restart();
+  }
+  const [one, two] = [a, b].map(({ host }) => host.addContainer());
+  await runDrill(t, {
+    at: b,
+    others: [a],
+    check: 'session',
+    what: /its handshakes get no answer/,
+    mishap: () => b.type('systemctl stop overlayd; rm -r /var/lib/overlayd; systemctl start overlayd'),
+    works: () => pings(one!, two!.ipv4),
+    follow: (fix) =>
+      fix.do(/^Run "overlayd doctor" on h1\./, async () => {
+        const [cause] = (await a.doctor()).filter(
+          ({ severity, causedBy }) => severity === 'error' && !causedBy,
+        );
+        await new Fix(cause?.cure ?? '', a).type(/identities forget h2/);
+      }),
+  });
+});
