@@ -150,6 +150,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Create the network with `--ipam-driver overlayd` on every host.',
       ],
       [
+        'Two containers have the same MAC (finding `duplicate-mac`).',
+        'Recreate one of them without `--mac-address`, or with another one.',
+      ],
+      [
         'A container sends from an address that Docker did not give it (finding `guard`).',
         'See [containers that take addresses](../reference/networks.md#containers-that-take-addresses).',
       ],
