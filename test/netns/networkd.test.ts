@@ -30,7 +30,7 @@ ReadOnlyPaths=/sys
 netnsTest('systemd-networkd leaves TAPs of overlayd alone, and no others', ['dbus-daemon'], async (t) => {
   const host = testbedFor(t).testbed.addHost();
   const networks = ['tap0', 'blue0', 'green0'].map((tap, i) => `name=${tap},vni=${i + 1},tap=${tap}`);
-  const config = (directory: string): object => ({ networks, socket: join(directory, 'sock') });
+  const config = (directory: string): object => ({ networks, open: true, socket: join(directory, 'sock') });
   const { systemd } = await SystemdService.start(t, host, config, () => UNITS);
   for (const name of ['vpn0', 'ov4097', 'ovl0123456789ab', 'ovs-system']) {
     host.ip('tuntap', 'add', name, 'mode', 'tap');
