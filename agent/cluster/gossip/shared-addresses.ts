@@ -2,6 +2,7 @@ import { dropOldest, setNewest } from '../../../proto/maps.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { incarnationOrder } from '../../../proto/swim/incarnation.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Notices } from '../../platform/base/notices.ts';
@@ -21,11 +22,11 @@ const REPORTED_EVERY_MS = 10 * 60_000;
 const MAX_ADDRESSES = 4_096;
 const MAX_NAMES = 8;
 
-export type Sighting = Pick<Member, 'name' | 'addr' | 'incarnation'>;
+export type Sighting = Pick<Member, 'name' | 'addr' | 'incarnation'> & Partial<Pick<Member, 'meta'>>;
 
 interface Place {
-  /** Incarnations by name, in order of appearance. */
-  readonly names: Map<string, number>;
+  /** By name, in order of appearance. */
+  readonly names: Map<string, { readonly incarnation: number; readonly epoch: bigint | undefined }>;
   atMs: number;
   reportedMs: number;
 }
@@ -43,12 +44,15 @@ export class SharedAddresses {
   }
 
   /** Records a host's announced address. `self`: our own name, if that is our address too. */
-  note(now: number, { name, addr, incarnation }: Sighting, self?: string): void {
+  note(now: number, { name, addr, incarnation, meta }: Sighting, self?: string): void {
     // Only clones keep the same stand-in, and their shared identity has its own finding.
     if (isStandIn(addr.ip)) return;
     const place = this.#place(now, formatHostPort(addr.ip, addr.port));
-    const before = place.names.get(name);
-    place.names.set(name, incarnation);
+    const epoch = meta && decodeMeta(meta)?.epoch;
+    // A restart is no refutation, because the host may have returned to its former name.
+    if (place.names.get(name)?.epoch !== epoch) place.names.delete(name);
+    const before = place.names.get(name)?.incarnation;
+    place.names.set(name, { incarnation, epoch });
     dropOldest(place.names, MAX_NAMES);
     const latest = self ?? [...place.names.keys()].at(-1);
     if (before === undefined || latest === undefined || latest === name) return;
@@ -63,7 +67,7 @@ export class SharedAddresses {
   #place(now: number, key: string): Place {
     const known = this.#places.get(key);
     const isFresh = known !== undefined && now - known.atMs <= KEPT_MS;
-    const place = isFresh ? known : { names: new Map<string, number>(), atMs: now, reportedMs: -Infinity };
+    const place: Place = isFresh ? known : { names: new Map(), atMs: now, reportedMs: -Infinity };
     place.atMs = now;
     setNewest(this.#places, key, place, MAX_ADDRESSES);
     return place;

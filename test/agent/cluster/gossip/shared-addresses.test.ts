@@ -2,6 +2,7 @@ import tap from 'tap';
 import { Notices } from '../../../../agent/platform/base/notices.ts';
 import { SharedAddresses } from '../../../../agent/cluster/gossip/shared-addresses.ts';
 import type { Sighting } from '../../../../agent/cluster/gossip/shared-addresses.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 const at = (name: string, incarnation: number, port = 7946): Sighting => ({
@@ -45,6 +46,17 @@ void tap.test('a host that was renamed is not taken for two', async (t) => {
   seen.noteLeft(at('new', 2));
   seen.note(0, at('old', 6));
   t.strictSame(findings(), []);
+});
+
+void tap.test('a host that restarts under its former name is not taken for two', async (t) => {
+  const { seen, findings } = bench();
+  const run = (epoch: bigint) => ({ meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch }) });
+  seen.note(0, { ...at('old', 5), ...run(1n) });
+  seen.note(0, { ...at('new', 1), ...run(2n) });
+  seen.note(0, { ...at('old', 6), ...run(3n) });
+  t.strictSame(findings(), []);
+  seen.note(0, { ...at('new', 2), ...run(2n) });
+  t.equal(findings().length, 1, 'a second host still refutes its failure');
 });
 
 void tap.test('another host at our own address', async (t) => {
