@@ -119,7 +119,7 @@ void tap.test('what is not to be taken', async (t) => {
   t.match(await refused('10.55.0.3'), /^container web on network "blue": address 10\.55\.0\.3.*another/);
   for (const ip of ['10.55.255.255', '10.56.0.1']) await refused(ip);
   t.equal(host.lines.length, 1, 'one line a container and kind');
-  t.match(host.guard.findings(), [{ check: 'guard', severity: 'warn', cure: /option guard=off/ }]);
+  t.match(host.guard.findings(), [{ check: 'guard', severity: 'warn', cure: /blue --opt guard=off/ }]);
   for (let i = 1; i < 9; i++) await host.refuse({ ip: `10.55.9.${i}` });
   t.equal(host.ips()?.length, host.dataplane.limits.bindingIps, 'no more than a port has room for');
 });
