@@ -83,6 +83,7 @@ export async function startAttachedHosts(t: Test): Promise<AttachedHosts> {
 /** Whether a TCP connection opens within two seconds. */
 export async function connects(from: Host | Container, address: string, port: number): Promise<boolean> {
   return (
-    (await from.exec(['timeout', '2', 'bash', '-c', `exec 3<>/dev/tcp/${address}/${port}`])).status === 0
+    (await from.exec(['timeout', '2', 'bash', '--norc', '-c', `exec 3<>/dev/tcp/${address}/${port}`]))
+      .status === 0
   );
 }

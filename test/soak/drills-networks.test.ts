@@ -53,7 +53,12 @@ netnsTest('the settings of networks', ['ping', 'sysctl', 'iptables'], async (t) 
       async mishap() {
         for (const end of ends) await end.detach();
         await replace('pay', '');
-        await until('h2 has the new network', WAIT_MS, async () => !(await b.inspect('pay')).encrypted);
+        await until('h2 has the new network', WAIT_MS, () =>
+          b.inspect('pay').then(
+            ({ encrypted }) => !encrypted,
+            () => false,
+          ),
+        );
         await attach();
       },
       works: async () => (await b.inspect('pay')).encrypted && pings(ends[0]!.place, ends[1]!.ip),
@@ -178,7 +183,7 @@ netnsTest('the settings of networks', ['ping', 'sysctl', 'iptables'], async (t) 
         (await a.attempt(`overlayd attach right --netns /run/netns/${namespace}`)).status === 0,
       async follow(fix) {
         await fix.type(/networks rm/);
-        await fix.do(/"(\w+)".* create it again with another VNI/, ([, name]) =>
+        await fix.do(/"(\w+)".* create it again with .* another VNI/, ([, name]) =>
           a.type(`overlayd networks create ${name}`),
         );
       },

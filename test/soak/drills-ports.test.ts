@@ -67,7 +67,7 @@ netnsTest('published ports', ['sysctl', 'iptables', 'ss'], async (t) => {
       what: /mesh port 9091\/tcp is not open on this host/,
       async works() {
         const script = `exec 3<>/dev/tcp/${b.host.ipv4}/9091; echo hello >&3; head -c5 <&3`;
-        return (await outside.exec(['timeout', '2', 'bash', '-c', script])).stdout === 'hello';
+        return (await outside.exec(['timeout', '2', 'bash', '--norc', '-c', script])).stdout === 'hello';
       },
       async follow(fix) {
         t.match(await fix.type(/^ss /), `pid=${program.pid}`);

@@ -5,6 +5,7 @@ import { mock } from 'node:test';
 import t from 'tap';
 import type { Refusal } from '../../../../proto/ipam/ask.ts';
 import { parseAddress } from '../../../../proto/ipam/block.ts';
+import { capacityFindings } from '../../../../agent/overlay/ipam/capacity.ts';
 import { seenAddresses } from '../../../../agent/overlay/ipam/collisions.ts';
 import type { HandOut } from '../../../../agent/overlay/ipam/hand-out.ts';
 import { noAddressError } from '../../../../agent/overlay/ipam/refusals.ts';
@@ -345,4 +346,17 @@ void t.test('a request names the owner of the addresses if only other hosts are 
   mock.timers.tick(10_000);
   mock.timers.reset();
   await test.rejects(asked, { message: /no host that owns addresses of this network is reachable \(a\)$/ });
+});
+
+void t.test('the only host of a small open network reports that the network is full', async (test) => {
+  const cluster = new PoolHosts(test.testdir());
+  cluster.networks = [{ ...BLUE, subnet: '10.42.0.0/29' }];
+  const a = cluster.start('a');
+  cluster.run(5_000);
+  for (let count = 0; count < 5; count++) {
+    test.same(capacityFindings(a.pool), []);
+    await a.handOut.request('blue', ipv4);
+  }
+  test.match(capacityFindings(a.pool), [{ severity: 'warn', what: /^100 % of the IPv4 addresses/ }]);
+  test.match(noAddressError(a.pool, cluster.now, 'address'), { code: 'OVL_ADDRESSES_EXHAUSTED' });
 });
