@@ -32,7 +32,7 @@ async function flooded(t: Test) {
   const features = new Uint32Array(1);
   libc.ioctl(fd, TUNGETFEATURES, new Uint8Array(features.buffer));
   const sender = { isDone: false };
-  void host.exec(['bash', '-c', SEND]).then(() => (sender.isDone = true));
+  void host.exec(['bash', '--norc', '-c', SEND]).then(() => (sender.isDone = true));
   await until('the queue is full', 10_000, async () => {
     const { stdout } = await host.exec(['tc', '-s', 'qdisc', 'show', 'dev', 'tap7']);
     return sender.isDone || /backlog [1-9]/.test(stdout);

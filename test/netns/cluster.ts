@@ -118,7 +118,7 @@ export async function allLearnt(daemons: readonly Daemon[], containers: readonly
 export async function metricsOf(daemon: Daemon): Promise<string> {
   const request = 'GET /metrics HTTP/1.0\r\nHost: 127.0.0.1:9472\r\n\r\n';
   const script = 'exec 3<>/dev/tcp/127.0.0.1/9472 && printf %s "$0" >&3 && cat <&3';
-  const { stdout } = await daemon.host.exec(['bash', '-c', script, request]);
+  const { stdout } = await daemon.host.exec(['bash', '--norc', '-c', script, request]);
   return stdout.replace(/^[^]*?\r\n\r\n/, '');
 }
 

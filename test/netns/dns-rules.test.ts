@@ -132,7 +132,14 @@ rootTest('outbound rules by DNS name', problem, async (t) => {
       'containers share no lookups',
     );
     sub.equal(await dig(place, GATEWAY, 'overlay.example.com'), '10.81.0.99');
-    const probe = await place.exec(['timeout', '1', 'bash', '-c', 'exec 3<>/dev/tcp/10.81.0.99/80']);
+    const probe = await place.exec([
+      'timeout',
+      '1',
+      'bash',
+      '--norc',
+      '-c',
+      'exec 3<>/dev/tcp/10.81.0.99/80',
+    ]);
     sub.equal(probe.status, 124, 'a denial between containers stays silent');
   });
 

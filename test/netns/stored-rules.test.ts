@@ -116,7 +116,7 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
         const rules = [gossip, gossip.with(2, 'tcp')];
         for (const rule of rules) await b.host.exec(['iptables', '-I', ...rule]);
         const job = await attach(a, 'job', 'blue');
-        await job.place.exec(['bash', '-c', `printf first >/dev/udp/${db.ips[0]}/7`]);
+        await job.place.exec(['bash', '--norc', '-c', `printf first >/dev/udp/${db.ips[0]}/7`]);
         await until('the core has refused the datagram', WAIT_MS, async () => (await denials()) > before);
         for (const rule of rules) await b.host.exec(['iptables', '-D', ...rule]);
         await until('the datagram arrives', WAIT_MS, () => server.log().includes('got first'));
