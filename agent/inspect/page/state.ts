@@ -15,7 +15,7 @@ import { askRoutes } from './ask.ts';
 import type { Ask } from './ask.ts';
 import { FlowLists } from './flows.ts';
 import { Inventory } from './inventory.ts';
-import { Kept } from '../../platform/base/kept.ts';
+import { Kept, busyMs } from '../../platform/base/kept.ts';
 import { RemoteLists } from './remote.ts';
 import { endpointsOf, hostRows, networkRows, outsideHost, outsideNetwork } from './rows.ts';
 import { Searchable } from './search.ts';
@@ -61,7 +61,7 @@ export class PageState {
     this.#flows = new FlowLists(ask, clock);
     this.#inventory = new Kept(LISTS_MS, () => readInventory(ask, this.#remote), clock);
     this.#outside = new Kept(LISTS_MS, () => readOutside(ask), clock);
-    this.#findings = new Kept(FINDINGS_MS, () => ask(doctorApi.findings), clock);
+    this.#findings = new Kept(FINDINGS_MS, () => ask(doctorApi.findings), clock, busyMs);
   }
 
   /** Returns the detail view of `subject`, or else the overview. */
