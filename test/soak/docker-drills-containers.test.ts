@@ -132,14 +132,6 @@ dockerTest('mishaps with containers on two hosts', async (t) => {
       (await h1.doctor('--all')).some((each) => each.severity === 'warn' && what.test(each.what)),
     );
 
-  await t.test('dockerd hangs', async (sub) => {
-    await h2.type('kill -STOP $(cat /run/docker.pid)');
-    await isNamedByH1(/^Docker does not respond on .*h2/);
-    sub.match(await h2.attempt('overlayd doctor'), { status: 1, stdout: /Docker does not respond/ });
-    await h2.type('kill -CONT $(cat /run/docker.pid)');
-    await isClean(h2);
-  });
-
   await t.test('dockerd is stopped', (sub) =>
     runDrill(sub, {
       check: 'docker',
@@ -151,4 +143,13 @@ dockerTest('mishaps with containers on two hosts', async (t) => {
       follow: (fix) => fix.do(/^Start Docker/, () => two.startDockerd()),
     }),
   );
+
+  // This comes last, because the nsenter that has started dockerd stops with it, and stays stopped.
+  await t.test('dockerd hangs', async (sub) => {
+    await h2.type('kill -STOP $(cat /run/docker.pid)');
+    await isNamedByH1(/^Docker does not respond on .*h2/);
+    sub.match(await h2.attempt('overlayd doctor'), { status: 1, stdout: /Docker does not respond/ });
+    await h2.type('kill -CONT $(cat /run/docker.pid)');
+    await isClean(h2);
+  });
 });
