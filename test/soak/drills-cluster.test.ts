@@ -78,7 +78,7 @@ rootTest('an open cluster', PROBLEM, async (t) => {
   });
 });
 
-rootTest('a reinstalled host of a cluster with a keyring', PROBLEM, async (t) => {
+rootTest('an exposed keyring, and a reinstalled host', PROBLEM, async (t) => {
   const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
   const key = randomBytes(32).toString('base64');
   await b.set(`join: [${a.host.ipv4}]`);
@@ -89,6 +89,14 @@ rootTest('a reinstalled host of a cluster with a keyring', PROBLEM, async (t) =>
     await host.restart();
   }
   const [one, two] = [a, b].map(({ host }) => host.addContainer());
+  await runDrill(t, {
+    at: b,
+    others: [a],
+    check: 'keyring',
+    what: /readable by other users/,
+    mishap: () => b.type('chmod 644 /etc/overlayd/keyring; systemctl restart --no-block overlayd'),
+    works: () => pings(one!, two!.ipv4),
+  });
   await runDrill(t, {
     at: b,
     others: [a],

@@ -42,7 +42,9 @@ export async function checkContainers(links: Pick<Links, 'listOpen'>): Promise<F
     }
   }
   sockets.close();
-  return limited(findings);
+  if (started.length <= EXAMINED_MAX) return limited(findings);
+  const what = `the interfaces of only the newest ${EXAMINED_MAX} of ${started.length} containers were checked`;
+  return [...limited(findings), { check: 'unchecked', severity: 'info', what }];
 }
 
 async function problemOf(endpoint: Endpoint, sockets: SocketSource): Promise<string | undefined> {

@@ -285,7 +285,7 @@ export const CHECKS = {
     'Confirm, encrypt or remove the network as the finding says; see [Podman](../reference/podman.md#encrypted-networks).',
   ],
   unchecked: [
-    '`overlayd doctor --all` lacks findings of a host, because the host is down, sent no response, runs 0.4.0 or earlier, or has too many. As a note: some checks cover only this host.',
+    '`overlayd doctor --all` lacks findings of a host, because the host is down, sent no response, runs 0.4.0 or earlier, or has too many. As a note: some checks cover only this host, or only its newest containers.',
     'Run `overlayd doctor` on that host.',
   ],
   version: [

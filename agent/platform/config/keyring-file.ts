@@ -2,6 +2,7 @@ import { RING_MAX } from '../../../proto/memberlist/keyring.ts';
 import { SecretKey } from '../../../proto/secret-key.ts';
 import { sha256 } from '../crypto/aes-gcm.ts';
 import { OverlaydError } from '../base/errors.ts';
+import { quoted } from '../base/shell.ts';
 import { OperatorFile } from './operator-file.ts';
 
 /**
@@ -62,7 +63,7 @@ function keyringFile(path: string): OperatorFile {
         : 'Run as the owner of the file, or as root.',
     exposed: (mode) => ({
       message: `is readable by other users (mode ${mode.toString(8).padStart(4, '0')})`,
-      hint: `chmod 600 ${path}; replace the keys if others may have read them.`,
+      hint: `Run "chmod 600 ${quoted(path)}", and replace the keys if others may have read them.`,
     }),
     noFileHint: 'Use a file with one key per line.',
     tooLargeHint: 'Use one key per line.',
