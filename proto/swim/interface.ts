@@ -177,7 +177,7 @@ export interface SwimNode {
   undecryptableSenders(): ReadonlyMap<string, number>;
 
   readonly self: Member;
-  /** Changes whenever another member changes. */
+  /** Changes whenever another member changes or is forgotten. */
   readonly version: number;
   readonly userPacketBytes: number;
   /** All known members, this one included. Dead ones and those that left are kept for half a minute. */

@@ -18,6 +18,7 @@ export class MemberTable {
   /** Smoothed round-trip times in ms, by name. */
   readonly #rtts = new Map<string, number>();
   #upCount = 0;
+  #removals = 0;
 
   constructor(rng: Rng) {
     this.#rng = rng;
@@ -150,12 +151,18 @@ export class MemberTable {
       if (isGone(peer)) {
         this.#byName.delete(peer.name);
         this.#forget(peer);
+        this.#removals++;
       } else {
         peer.place = kept;
         this.#peers[kept++] = peer;
       }
     }
     this.#peers.length = kept;
+  }
+
+  /** The number of nodes that `startRound` has removed. */
+  get removals(): number {
+    return this.#removals;
   }
 
   /** Smooths the round-trip time as TCP does (RFC 6298). */

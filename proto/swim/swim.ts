@@ -157,7 +157,7 @@ export class Swim implements SwimNode {
   }
 
   get version(): number {
-    return this.#version;
+    return this.#version + this.#table.removals;
   }
 
   get userPacketBytes(): number {

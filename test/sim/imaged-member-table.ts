@@ -30,6 +30,7 @@ export class ImagedMemberTable implements Members {
   /** Smoothed round trips, ms, by name. */
   readonly #rtts = new Map<string, number>();
   #reaped = 0;
+  removals = 0;
   /** Where the next node of a push/pull probably is: lists from the same image have the same order. */
   #expected = 0;
   #upCount: number;
@@ -194,6 +195,7 @@ export class ImagedMemberTable implements Members {
       this.#forget(peer);
       this.#changed.set(place, undefined);
       this.#reaped += 1;
+      this.removals += 1;
     }
     let kept = 0;
     for (const peer of this.#added) {
@@ -205,6 +207,7 @@ export class ImagedMemberTable implements Members {
         this.#added[kept++] = peer;
       }
     }
+    this.removals += this.#added.length - kept;
     this.#added.length = kept;
   }
 

@@ -67,8 +67,10 @@ scenario('kill -9 is seen within the time of the formula', [1, 2, 3, 4], (test, 
   // Found in one round of probes, then a suspicion of 4 s (confirmed) to 24 s, then a second of gossip.
   test.ok(sim.runUntil(isDead, 5000 + 1000 + 24_000 + 1000), `dead after ${sim.now - startMs} ms`);
   test.ok(sim.now - startMs > 4000, 'not before the shortest suspicion');
+  const { version } = others[0]!.swim;
   sim.run(60_000);
   test.equal(others[0]?.stateOf(victim.name), undefined, 'forgotten after gossipToTheDead');
+  test.not(others[0]!.swim.version, version, 'the version shows that the member is forgotten');
 });
 
 scenario('a killed host that restarts at once refutes its old life', [1, 2, 3], (test, sim) => {
