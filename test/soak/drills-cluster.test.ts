@@ -1,8 +1,9 @@
 /** Drills for hosts that enter a cluster or vanish from it, under the shipped systemd unit. */
 import { randomBytes } from 'node:crypto';
+import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { Fix, runDrill } from '../drills/drill.ts';
-import { bootHosts } from '../drills/service-host.ts';
+import { bootHosts, formCluster } from '../drills/service-host.ts';
 import type { ServiceHost } from '../drills/service-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { pings } from '../netns/outside.ts';
@@ -10,6 +11,10 @@ import { systemdProblem } from '../netns/systemd-host.ts';
 import { tokenIn } from '../netns/tokens.ts';
 
 const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptables', 'ping', 'script']);
+
+/** A host that is down blocks the removal of a network on which it has a container. */
+const REMOVE_BLUE = 'overlayd networks rm blue || ! overlayd networks inspect blue';
+const OF_BLUE = ['blue exists', 'blue has a guard', 'blue is no mesh', 'blue is not routed'];
 
 const succeeds = async (host: ServiceHost, line: string) => (await host.attempt(line)).status === 0;
 const sees = (host: ServiceHost, other: ServiceHost) =>
@@ -48,10 +53,30 @@ rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROB
       at: a,
       check: 'peer',
       what: /^h2 .* is down since/,
-      works: () => succeeds(a, 'overlayd networks rm blue || ! overlayd networks inspect blue'),
+      works: () => succeeds(a, REMOVE_BLUE),
       follow: (fix) => fix.type(/peers rm h2$/),
-      lifts: ['blue exists', 'blue has a guard', 'blue is no mesh', 'blue is not routed'],
+      lifts: OF_BLUE,
     });
+  });
+});
+
+rootTest('a host that has taken over the address of a lost one', PROBLEM, async (t) => {
+  const [a, lost] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
+  await formCluster([a, lost]);
+  await lost.attach('blue');
+  await until('h1 knows the container', 30_000, () =>
+    succeeds(a, 'overlayd containers --host h2 | grep blue'),
+  );
+  await lost.systemd.close();
+  lost.host.ip('link', 'set', 'eth0', 'down');
+  await a.type(`ip address add ${lost.host.ipv4}/24 dev eth0`);
+  await runDrill(t, {
+    at: a,
+    check: 'address',
+    what: /^h2 announces .* which is an address of this host too/,
+    works: () => succeeds(a, REMOVE_BLUE),
+    follow: (fix) => fix.type(/peers rm h2$/),
+    lifts: OF_BLUE,
   });
 });
 

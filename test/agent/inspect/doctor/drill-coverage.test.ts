@@ -11,7 +11,6 @@ import { testFiles } from '../../../runner/suites.ts';
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 
 const WITHOUT_DRILL: Partial<Record<Check, string>> = {
-  address: 'Its fixes are settings and steps outside the host, such as starting a VPN.',
   clock: 'Its fix is a time service, and all hosts of a test bed share one clock.',
   clone: 'Its fixes are steps in words. A drill of `membership` covers a copied state directory.',
   'docker-t3': 'Its fixes are settings on all hosts, in words.',
