@@ -48,9 +48,11 @@ export class SharedAddresses {
     // Only clones keep the same stand-in, and their shared identity has its own finding.
     if (isStandIn(addr.ip)) return;
     const place = this.#place(now, formatHostPort(addr.ip, addr.port));
-    const epoch = meta && decodeMeta(meta)?.epoch;
+    const known = place.names.get(name)?.epoch;
+    // A sighting at our own address has no epoch.
+    const epoch = (meta && decodeMeta(meta)?.epoch) ?? known;
     // A restart is no refutation, because the host may have returned to its former name.
-    if (place.names.get(name)?.epoch !== epoch) place.names.delete(name);
+    if (known !== undefined && known !== epoch) place.names.delete(name);
     const before = place.names.get(name)?.incarnation;
     place.names.set(name, { incarnation, epoch });
     dropOldest(place.names, MAX_NAMES);

@@ -81,3 +81,11 @@ void tap.test(
     });
   },
 );
+
+void tap.test('a sighting without an epoch is not taken for a restart', async (t) => {
+  const { seen, findings } = bench();
+  const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n });
+  seen.note(0, { ...at('other', 1), meta });
+  seen.note(0, at('other', 2), 'self');
+  t.match(findings(), [{ what: /^other and self both announce/ }]);
+});
