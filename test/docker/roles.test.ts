@@ -84,7 +84,7 @@ dockerTest('Compose on a worker', async (t) => {
   await t.rejects(engine.docker(...create, '-o', 'name=secret', 'other'), /may not use network "secret"/);
   await t.rejects(
     engine.docker(...create, '-o', 'name=front', '-o', 'routed', 'other'),
-    /networks rm front && .*--opt routed=true/,
+    /^(?!.*networks rm).*"overlayd networks update" changes .* on an administrator: h1\./,
   );
   t.match(await compose(engine, 'down'), { status: 0 });
   t.equal(await inDocker(), 'granted');
