@@ -4,8 +4,6 @@
  * A flag overrides a variable, which overrides the file, so a setting that was given is named where it was
  * given. Any other is named where this daemon gets its other settings.
  */
-import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
-
 export const DEFAULT_CONFIG = '/etc/overlayd/overlayd.yaml';
 
 export interface SettingSources {
@@ -16,11 +14,11 @@ export interface SettingSources {
   readonly file: string | undefined;
 }
 
-const SOURCES = 'overlayd setting sources';
+let inUse: SettingSources | undefined;
 
-/** Applies to this thread, and to the worker threads that it starts later. */
+/** Applies to this thread only. */
 export function useSettingSources(sources: SettingSources): void {
-  setEnvironmentData(SOURCES, { ...sources, environment: { ...sources.environment } });
+  inUse = sources;
 }
 
 /** `advertise-addr` → `OVERLAYD_ADVERTISE_ADDR`. */
@@ -33,7 +31,7 @@ export function environmentName(flag: string): string {
  * a value `"io: batch" in /etc/overlayd/overlayd.yaml`. Call it when the message is made, not in a constant.
  */
 export function setting(key: string, value?: string | number | true): string {
-  const { flags, environment, file } = (getEnvironmentData(SOURCES) as SettingSources | undefined) ?? {
+  const { flags, environment, file } = inUse ?? {
     flags: [],
     environment: process.env,
     file: process.env['OVERLAYD_CONFIG'] || undefined,
