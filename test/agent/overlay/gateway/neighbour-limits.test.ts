@@ -48,7 +48,8 @@ void tap.test('the doctor names a nearly full table that overlayd may not raise'
   tables[6].entries = 820;
   t.strictSame(await features.findings(), [], 'permanent entries are no problem');
   tables[6].forcedCollections++;
-  const fix = /limits off\. Run "sysctl -w net.ipv6.neigh.default.gc_thresh2=131072 \S+thresh3=262144"/;
+  const fix =
+    /limits in \S+ is off\. Run "sysctl -w net.ipv6.neigh.default.gc_thresh2=131072 \S+thresh3=262144"/;
   t.match(await features.findings(), [
     { severity: 'warn', what: /IPv6 .* nearly full.* 1024 entries/, cure: fix },
   ]);

@@ -31,7 +31,7 @@ void t.test('--join-all: every network, those that cannot be are said once', asy
   const names = ['n1', 'n2', 'n3', 'n4'];
   for (const name of names) await networks.create({ name });
   test.equal(dataplane.open.size, 3, 'as many as there is room for');
-  const said = host.lines.filter(({ message }) => message.includes('--join-all'));
+  const said = host.lines.filter(({ message }) => message.includes('"join-all"'));
   test.equal(said.length, 1);
   test.match(said[0]?.fields, { network: 'n4', err: { code: 'OVL_NETWORKS_FULL' } });
   await test.rejects(networks.detach('n1', true), { code: 'OVL_JOIN_ALL' });
