@@ -1,4 +1,5 @@
 /** Drills for the doctor's findings about Docker's networks, with overlayd's driver and with macvlan. */
+import { until } from '../../agent/demo/process.ts';
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -114,7 +115,15 @@ dockerTest('mishaps with networks on two hosts', async (t) => {
         const page = await h2.attempt(`docker exec asker timeout 2 wget -qO- ${ipv4}`);
         return page.stdout === 'web\n';
       },
-      follow: (fix) => fix.do(/^Remove one of the two/, () => h2.type('docker rm -f twin')),
+      async follow(fix) {
+        await fix.do(/^Remove one of the two/, () => h2.type('docker rm -f twin'));
+        // If the MAC has moved often, it stays pinned for a while, as that finding says.
+        await until('the pin has ended', 240_000, async () =>
+          (await h1.doctor('--all')).every(
+            ({ severity, what }) => severity === 'info' || !what.includes('pinned'),
+          ),
+        );
+      },
     });
     await h2.type('docker rm -f asker; docker network rm ov');
   });

@@ -315,7 +315,7 @@ export class Reconciler {
       check: 'duplicate-mac',
       severity: 'error',
       what: `MAC ${macText(mac)} of VNI ${vni} moves back and forth between ${owners.join(' and ')}; it is pinned to the first`,
-      cure: 'Give one of the containers or machines another MAC. Docker may derive the MAC from the IP address.',
+      cure: 'Give one of the containers or machines another MAC. Docker may derive the MAC from the IP address. The pin and this finding then end within four minutes.',
     };
     // A pinned MAC does not move, so the event repeats only after the window.
     this.#notices?.note(monotonicMs(), finding, { isOver, quietMs: MOVE_WINDOW_MS + 60_000 });
