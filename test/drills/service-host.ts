@@ -86,6 +86,11 @@ export class ServiceHost extends Terminal {
     });
   }
 
+  /** Whether this host lists the other one as alive. */
+  sees({ host }: ServiceHost): Promise<boolean> {
+    return this.succeeds(`overlayd peers | grep '^${host.name} .* alive' >/dev/null`);
+  }
+
   restart(): Promise<string> {
     return this.type('systemctl restart overlayd');
   }

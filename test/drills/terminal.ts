@@ -52,6 +52,10 @@ export class Terminal {
     return run(this.#enter(['bash', '--norc', '-e', '-o', 'pipefail', '-c', line]), COMMAND_MS);
   }
 
+  async succeeds(line: string): Promise<boolean> {
+    return (await this.attempt(line)).status === 0;
+  }
+
   /** Runs a line that must succeed, and returns its standard output followed by its standard error. */
   async type(line: string): Promise<string> {
     const { status, stdout, stderr } = await this.attempt(line);

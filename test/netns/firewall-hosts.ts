@@ -81,9 +81,9 @@ export class FirewallHost extends Terminal {
   }
 
   /** Runs a command in a namespace of `attach`, or else on the host. */
-  async succeeds(line: string, container?: string): Promise<boolean> {
+  override succeeds(line: string, container?: string): Promise<boolean> {
     const enter = container === undefined ? '' : `nsenter --net=/run/netns/${container} `;
-    return (await this.attempt(enter + line)).status === 0;
+    return super.succeeds(enter + line);
   }
 
   connects(ip: string, port: number, container?: string): Promise<boolean> {

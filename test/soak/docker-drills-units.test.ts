@@ -20,7 +20,7 @@ rootTest('mishaps with the units of overlayd and Docker', bareHostsProblem(), as
     environment: { OVERLAYD_SOCKET: SOCKET, DOCKER_HOST: 'unix:///run/docker.sock' },
     programs: { docker: [DOCKER] },
   });
-  const succeeds = (line: string) => async (): Promise<boolean> => (await at.attempt(line)).status === 0;
+  const succeeds = (line: string) => () => at.succeeds(line);
   const starts = succeeds('docker run --rm --network blue busybox sh -c :');
 
   await t.test('Docker is stopped', (sub) =>

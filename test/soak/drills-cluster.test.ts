@@ -16,10 +16,6 @@ const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptab
 const REMOVE_BLUE = 'overlayd networks rm blue || ! overlayd networks inspect blue';
 const OF_BLUE = ['blue exists', 'blue has a guard', 'blue is no mesh', 'blue is not routed'];
 
-const succeeds = async (host: ServiceHost, line: string) => (await host.attempt(line)).status === 0;
-const sees = (host: ServiceHost, other: ServiceHost) =>
-  succeeds(host, `overlayd peers | grep '^${other.host.name} .* alive' >/dev/null`);
-
 rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROBLEM, async (t) => {
   const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
   await t.test('nobody has created a cluster', (t) =>
@@ -27,7 +23,7 @@ rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROB
       at: a,
       check: 'daemon',
       what: /cannot reach the daemon/,
-      works: () => succeeds(a, 'overlayd networks create blue'),
+      works: () => a.succeeds('overlayd networks create blue'),
       follow: (fix) => fix.type(/^overlayd init/),
     }),
   );
@@ -39,7 +35,7 @@ rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROB
       others: [a],
       check: 'seed',
       what: /closes the connection/,
-      works: () => sees(a, b),
+      works: () => a.sees(b),
       follow: async (fix) => {
         const token = tokenIn(await fix.type(/^overlayd invite/, a));
         await fix.do(/run the printed command on this host/, () => b.type(`overlayd join ${token}`));
@@ -53,7 +49,7 @@ rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROB
       at: a,
       check: 'peer',
       what: /^h2 .* is down since/,
-      works: () => succeeds(a, REMOVE_BLUE),
+      works: () => a.succeeds(REMOVE_BLUE),
       follow: (fix) => fix.type(/peers rm h2$/),
       lifts: OF_BLUE,
     });
@@ -65,7 +61,7 @@ rootTest('a host that has taken over the address of a lost one', PROBLEM, async 
   await formCluster([a, lost]);
   await lost.attach('blue');
   await until('h1 knows the container', 30_000, () =>
-    succeeds(a, 'overlayd containers --host h2 | grep blue'),
+    a.succeeds('overlayd containers --host h2 | grep blue'),
   );
   await lost.systemd.close();
   lost.host.ip('link', 'set', 'eth0', 'down');
@@ -74,7 +70,7 @@ rootTest('a host that has taken over the address of a lost one', PROBLEM, async 
     at: a,
     check: 'address',
     what: /^h2 announces .* which is an address of this host too/,
-    works: () => succeeds(a, REMOVE_BLUE),
+    works: () => a.succeeds(REMOVE_BLUE),
     follow: (fix) => fix.type(/peers rm h2$/),
     lifts: OF_BLUE,
   });
@@ -92,9 +88,9 @@ rootTest('an open cluster', PROBLEM, async (t) => {
     what: /any machine that reaches port 7946 can join/,
     works: async () => {
       await stranger.restart();
-      const hasJoined = await succeeds(stranger, `overlayd join ${a.host.ipv4} && overlayd leave`);
+      const hasJoined = await stranger.succeeds(`overlayd join ${a.host.ipv4} && overlayd leave`);
       await stranger.type('systemctl stop overlayd');
-      return !hasJoined && sees(a, b);
+      return !hasJoined && a.sees(b);
     },
     // The command asks for a confirmation at the terminal.
     follow: (fix) =>

@@ -12,10 +12,6 @@ import { systemdProblem } from '../netns/systemd-host.ts';
 const PROBLEM =
   testbedProblem()?.message ?? systemdProblem() ?? missing(['iptables', 'nft', 'ping', 'socat']);
 
-const succeeds = async (host: ServiceHost, line: string) => (await host.attempt(line)).status === 0;
-const sees = (host: ServiceHost, other: ServiceHost) =>
-  succeeds(host, `overlayd peers | grep '^${other.host.name} .* alive' >/dev/null`);
-
 /** Two hosts with an encrypted network, whose traffic needs both daemons. */
 async function pairFor(t: Test) {
   const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];
@@ -64,7 +60,7 @@ rootTest('a daemon that is stopped, cannot start or has left', PROBLEM, async (t
       check: 'state-dir',
       what: /accessible to other users/,
       mishap: () => b.type('chmod 755 /var/lib/overlayd'),
-      works: () => succeeds(b, '! setpriv --reuid 65534 --regid 65534 --clear-groups ls /var/lib/overlayd'),
+      works: () => b.succeeds('! setpriv --reuid 65534 --regid 65534 --clear-groups ls /var/lib/overlayd'),
     }),
   );
   await t.test('the host has left', (t) =>
@@ -73,7 +69,7 @@ rootTest('a daemon that is stopped, cannot start or has left', PROBLEM, async (t
       check: 'daemon',
       what: /it has left the cluster/,
       mishap: () => b.type('overlayd leave'),
-      works: async () => (await pair.works()) && sees(a, b),
+      works: async () => (await pair.works()) && a.sees(b),
       follow: async (fix) => {
         await sleep(10_000);
         t.notMatch(await b.type(`tail -n 3 ${b.systemd.directory}/overlayd.log`), /does not answer/);
