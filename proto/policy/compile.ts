@@ -63,6 +63,8 @@ interface DnsRules {
   readonly sets: ReadonlyMap<string, string>;
   /** A rule for `internet` or `outside` needs every name. */
   readonly allowsAllNames: boolean;
+  /** A rule names `host` or a prefix. */
+  readonly allowsAddresses: boolean;
 }
 
 export interface CompiledPolicy {
@@ -184,7 +186,10 @@ function dnsRulesOf(list: readonly SourcedRule[], described: readonly DescribedR
     if (set !== undefined && peer.kind === 'dns') sets.set(peer.pattern, set);
     if (set !== undefined && needsAllNames(peer)) allowsAllNames = true;
   }
-  return { sets, allowsAllNames };
+  const allowsAddresses = list.some(
+    ({ peer, isSurplus }) => isSurplus !== true && (peer.kind === 'host' || peer.kind === 'prefix'),
+  );
+  return { sets, allowsAllNames, allowsAddresses };
 }
 
 function compileList(

@@ -31,7 +31,7 @@ export function matchesName(pattern: string, name: string): boolean {
  *
  * - `named`: a rule has the name.
  * - `open`: the container may resolve it anyway.
- * - `denied`: the container has `dns:` rules, and may resolve only their names.
+ * - `denied`: the container may resolve only the names of its `dns:` rules, if it has any.
  * - `pending`, `invalid`: the container's rules are not known, or do not parse.
  */
 export function judgeName(
@@ -40,14 +40,32 @@ export function judgeName(
 ): 'named' | 'open' | 'denied' | 'pending' | 'invalid' {
   for (const { dns } of policies)
     for (const pattern of dns?.sets.keys() ?? []) if (matchesName(pattern, name)) return 'named';
+  const state = filteringPolicy(policies)?.state;
+  if (state === undefined) return 'open';
+  return state === 'pending' || state === 'invalid' ? state : 'denied';
+}
+
+/**
+ * The policy that keeps a container from resolving the names that no rule has. A rule for addresses needs DNS
+ * to find them, so only a `dns:` rule filters beside it.
+ */
+export function filteringPolicy<Policy extends NamePolicy>(policies: readonly Policy[]): Policy | undefined {
   const enforced = policies.filter(({ rows }) => rows?.isAudit !== true);
-  if (enforced.some(({ state }) => state === 'pending')) return 'pending';
-  if (enforced.some(({ state }) => state === 'invalid')) return 'invalid';
-  return policies.some(isConfined) && !policies.some(({ dns }) => dns?.allowsAllNames) ? 'denied' : 'open';
+  const closed =
+    enforced.find(({ state }) => state === 'pending') ?? enforced.find(({ state }) => state === 'invalid');
+  if (closed !== undefined || policies.some(({ dns }) => dns?.allowsAllNames)) return closed;
+  const byDnsRule = enforced.find(({ rows }) => rows?.rejects);
+  if (byDnsRule !== undefined || policies.some(({ dns }) => dns?.allowsAddresses)) return byDnsRule;
+  return enforced.find(({ dns }) => dns !== undefined);
 }
 
 /** Whether a container with these egress rules may resolve only the names in them, once they are enforced. */
 export function filtersNames(rules: readonly Pick<Rule, 'peer'>[]): boolean {
+  return filtersByDnsRules(rules) || rules.every(({ peer }) => peer.kind === 'name' || peer.kind === 'any');
+}
+
+/** Whether these egress rules filter names, and have some. The host then forwards all queries that leave. */
+export function filtersByDnsRules(rules: readonly Pick<Rule, 'peer'>[]): boolean {
   return rules.some(({ peer }) => peer.kind === 'dns') && !rules.some(({ peer }) => needsAllNames(peer));
 }
 
@@ -63,11 +81,6 @@ export function mayResolve(rules: readonly Pick<Rule, 'peer'>[], name: string): 
  */
 export function includesPattern(wide: string, narrow: string): boolean {
   return wide === narrow || (isWildcard(narrow) && matchesName(wide, narrow));
-}
-
-/** True if the policy has a `dns:` rule, and is enforced. */
-export function isConfined({ rows }: NamePolicy): boolean {
-  return rows?.rejects === true;
 }
 
 /** Anybody may be able to create a name below a wildcard, and to give it any address. */

@@ -129,6 +129,19 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     await until('all its queries arrive', WAIT_MS, async () => (await leaked('db.test')).length === 4);
   });
 
+  await t.test('a container with an empty list resolves only containers', async (sub) => {
+    const outcomes = { 'x.empty.test:80': 'unknown', ...bypassing('empty.test') };
+    await expectOfNew(sub, ['--label=overlayd.allow-out='], outcomes, 'no rule', 'glibc');
+    await expectOfNew(
+      sub,
+      ['--label=overlayd.allow-out=db:80'],
+      { ...outcomes, 'db:80': 'ok' },
+      'one',
+      'musl',
+    );
+    sub.strictSame(await leaked('empty.test'), []);
+  });
+
   await t.test('a response that the container forges opens no address', async (sub) => {
     // The rule for the internet keeps Docker's resolver open to this container.
     await start('forger', '--network=blue', `${RULES}, internet:81`);

@@ -2,7 +2,7 @@
  * Adds the verdicts of network policy to a hop: the rule or the reason at each port, and the rule that would
  * allow the packet.
  */
-import { isConfined, judgeName, matchesName, scopeOf } from '../../../proto/policy/dns-rules.ts';
+import { filteringPolicy, judgeName, matchesName, scopeOf } from '../../../proto/policy/dns-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
@@ -37,7 +37,7 @@ export function lookUp(
   const name = dnsNameOf(to);
   const locals = ports.flatMap((each) => policy.onPort(each) ?? []).filter(({ mode }) => mode !== 'off');
   if (judgeName(locals, name) === 'denied') {
-    const local = locals.find(isConfined)!;
+    const local = filteringPolicy(locals)!;
     const { from, to: query, decision } = deniedQueryOf(options, local, name);
     const path = { from, to: { ...query, kind: 'outside' }, protocol, port: port || undefined } as const;
     return {

@@ -5,7 +5,7 @@
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { isInAny } from '../../../proto/policy/classes.ts';
-import { filtersNames, isWildcard, matchesName, mayResolve } from '../../../proto/policy/dns-rules.ts';
+import { filtersByDnsRules, isWildcard, matchesName, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -81,7 +81,7 @@ export class FlowJudge {
     if (isDeniedQuery(other)) return !mayResolve(inForce, other.name);
     // A rule for the address does not help a container that cannot resolve the name.
     if (other.dnsName !== undefined && !mayResolve(inForce, other.dnsName)) return true;
-    return !this.covers(inForce, flow, direction) && !(isDockerQuery(flow) && filtersNames(inForce));
+    return !this.covers(inForce, flow, direction) && !(isDockerQuery(flow) && filtersByDnsRules(inForce));
   }
 
   /** Whether these rules together allow the flow for all its logged addresses. */

@@ -9,7 +9,7 @@
  * when it is known whether the list has this effect.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
+import { filtersByDnsRules, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
@@ -186,7 +186,7 @@ class Suggester {
     const namesOf = (flow: Flow): NamedFlow[] => dnsNamesOf(flow.to).map((name) => ({ flow, name }));
     const open = new Set(flows.filter((flow) => !isCovered(flow)));
     const next = open.size > 0 ? [...rules, ANY_DNS_RULE] : rules;
-    const startsFilter = filtersNames(next) && !filtersNames(rules);
+    const startsFilter = filtersByDnsRules(next) && !filtersByDnsRules(rules);
     const unreachable = [...open].flatMap(namesOf).filter(({ flow, name }) => !isCovered(flow, name));
     // A name needs a rule in order to resolve, even if a prefix or `host` allows its address.
     const unresolved = flows
@@ -217,7 +217,7 @@ class Suggester {
   /** A rule for the DNS server would let queries for any name out, and named lookups need none. */
   #addQueries(draft: Draft, flows: readonly Flow[]): void {
     for (const flow of flows) {
-      if (!filtersNames(this.#rulesOf(draft, flow.from, 'out'))) this.#addPeer(draft, flow, 'out');
+      if (!filtersByDnsRules(this.#rulesOf(draft, flow.from, 'out'))) this.#addPeer(draft, flow, 'out');
       else
         this.#warnings.add(
           `${draft.name} gets no rule for port 53, which its dns: rules do not need. Add one if a program in it asks a DNS server directly.`,

@@ -6,7 +6,7 @@
  * keeps its logged decision, and so does a pod, whose NetworkPolicies only its host can evaluate.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
+import { filtersByDnsRules, filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { parseRules } from '../../../proto/policy/rules.ts';
@@ -89,7 +89,7 @@ class PresentRules {
   /** True for the DNS queries that would be no flow under the present rules. */
   hasCeased(logged: Flow, present: Flow): boolean {
     if (present.verdict === 'allowed') return isDeniedQuery(logged.to);
-    return isDockerQuery(logged) && filtersNames(this.#judge.listsOf(present.from).out ?? []);
+    return isDockerQuery(logged) && filtersByDnsRules(this.#judge.listsOf(present.from).out ?? []);
   }
 
   #renamed(end: FlowEnd): FlowEnd {

@@ -1,6 +1,6 @@
 /**
  * Applies network policy to the DNS queries that a container sends to outside servers. It refuses the names
- * that the container's `dns:` rules do not allow, and gives the addresses of all responses to policy before
+ * that the container's egress rules do not allow, and gives the addresses of all responses to policy before
  * the container gets them. They count for the queried name, so the target of a CNAME needs no rule.
  *
  * Docker's resolver must not supply addresses for a rule. Its responses cross the container's own loopback
@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isStandardQuery } from '../../../proto/names/forwarding.ts';
 import type { Match } from '../../../proto/names/lookup.ts';
 import { RCODE, TYPE, readAddresses, readQuestion, writeFailure } from '../../../proto/names/message.ts';
-import { isConfined, judgeName } from '../../../proto/policy/dns-rules.ts';
+import { filteringPolicy, judgeName } from '../../../proto/policy/dns-rules.ts';
 import { isDnsName } from '../../../proto/policy/rules.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
@@ -140,7 +140,7 @@ export class PolicedUpstream implements QueryRouter {
     if (name === '' || /\.(in-addr|ip6)\.arpa$/.test(name)) return;
     if (this.#denied.some((earlier) => name.startsWith(`${earlier}.`))) return;
     this.#denied = [name, ...this.#denied.filter((earlier) => earlier !== name)].slice(0, RECENT_DENIALS);
-    this.#options.onDenied(endpoints.find(isConfined)!, name);
+    this.#options.onDenied(filteringPolicy(endpoints)!, name);
   }
 }
 

@@ -1,5 +1,7 @@
 /** Which DNS queries of a container leave the host, by which way, and when their responses arrive. */
+import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
+import * as fc from 'fast-check';
 import t from 'tap';
 import type { Forwarder, Upstream } from '../../../../agent/overlay/names/container-queries.ts';
 import { PolicedUpstream } from '../../../../agent/overlay/names/policed-upstream.ts';
@@ -9,8 +11,10 @@ import { RCODE, readQuestion, writeResponse } from '../../../../proto/names/mess
 import type { Question } from '../../../../proto/names/message.ts';
 import { compilePolicy } from '../../../../proto/policy/compile.ts';
 import type { EndpointPolicy, PolicyMode } from '../../../../proto/policy/declared.ts';
+import { mayResolve } from '../../../../proto/policy/dns-rules.ts';
 import { query, readResponse } from '../../../proto/names/dns-messages.ts';
 import type { TYPES } from '../../../proto/names/dns-messages.ts';
+import { testSeed } from '../../../seed.ts';
 
 const CONFINED = { allowOut: 'dns:api.example.com:443, dns:*.example.org:443' };
 
@@ -83,11 +87,24 @@ void t.test('a confined container resolves no other name', async (test) => {
   test.strictSame(seen.ways, []);
 });
 
-void t.test('the rules of all networks decide, and only an enforced dns: rule filters', async (test) => {
+void t.test('the rules of all networks decide, and only enforced rules filter', async (test) => {
   const cases: [string, PolicedEndpoint[], string | number][] = [
     ['no mode', [], 'docker'],
     ['audit', [endpointWith(CONFINED, 'audit')], 'docker'],
-    ['no dns: rule', [endpointWith({ allowOut: 'db:5432' })], 'docker'],
+    ['an empty list', [endpointWith({ allowOut: '' })], RCODE.nameError],
+    ['an empty list under audit', [endpointWith({ allowOut: '' }, 'audit')], 'docker'],
+    ['only containers', [endpointWith({ allowOut: 'db:5432, *' })], RCODE.nameError],
+    ['a prefix', [endpointWith({ allowOut: 'db:5432, 192.0.2.0/24' })], 'docker'],
+    [
+      'the host on another network',
+      [endpointWith({ allowOut: '' }), endpointWith({ allowOut: 'host' })],
+      'docker',
+    ],
+    [
+      'an isolated pod',
+      [endpointWith({ compiled: { ingress: [], egress: [], descriptions: [] } })],
+      'docker',
+    ],
     ['a rule on another network', [endpointWith(CONFINED), endpointWith({ allowOut: 'dns:b.test' })], 'host'],
     ['outside on another network', [endpointWith(CONFINED), endpointWith({ allowOut: 'outside' })], 'docker'],
     ['open egress on another network', [endpointWith(CONFINED), endpointWith({})], RCODE.nameError],
@@ -96,6 +113,56 @@ void t.test('the rules of all networks decide, and only an enforced dns: rule fi
   ];
   for (const [title, endpoints, expected] of cases)
     test.equal(await containerWith(...endpoints).ask('b.test'), expected, title);
+});
+
+void t.test('removing a rule lets no new query out, unless a rule for addresses remains', async (test) => {
+  const [containers, addresses] = [
+    ['db:5432', '*', '*:53/udp', 'db@far'],
+    ['host:80', '192.0.2.0/24', '[2001:db8::1]:53/udp'],
+  ];
+  const others = ['dns:a.example.org:443', 'dns:*.example.org', 'dns:b.test:80', 'internet:443', 'outside'];
+  const names = ['a.example.org', 'b.example.org', 'example.org', 'b.test', 'evil.test', 'word'];
+  const network = fc.record({
+    mode: fc.constantFrom<PolicyMode>('audit', 'labels', 'deny'),
+    list: fc.option(fc.subarray([...containers, ...addresses, ...others], { maxLength: 3 }), {
+      nil: undefined,
+    }),
+  });
+  type Network = { mode: PolicyMode; list: string[] | undefined };
+  const endpointOn = ({ mode, list }: Network) => endpointWith({ allowOut: list?.join() }, mode);
+  const leaving = (networks: readonly Network[]): string[] => {
+    const { upstream } = containerWith(...networks.map(endpointOn));
+    return names.filter((name) => !(upstream.route(query(name, 'TXT'), 0) instanceof Uint8Array));
+  };
+  const property = fc.property(fc.array(network, { minLength: 1, maxLength: 3 }), (networks) => {
+    const before = leaving(networks);
+    for (const removed of networks.flatMap(({ list = [] }) => list)) {
+      const fewer = networks.map(({ mode, list }) => ({
+        mode,
+        list: list?.filter((rule) => rule !== removed),
+      }));
+      const keepsDns = fewer.some(({ list }) => list?.some((rule) => addresses.includes(rule)));
+      if (!(keepsDns && removed.startsWith('dns:')))
+        assert.deepEqual(
+          leaving(fewer).filter((name) => !before.includes(name)),
+          [],
+          removed,
+        );
+    }
+    const enforced = networks.filter(({ mode, list }) => mode !== 'audit' && list !== undefined);
+    if (
+      enforced.length > 0 &&
+      networks.every(({ list = [] }) => list.every((rule) => containers.includes(rule)))
+    )
+      assert.deepEqual(before, []);
+    // The flow log judges by written rules, and must agree with the resolver.
+    for (const each of enforced)
+      assert.deepEqual(
+        names.filter((name) => mayResolve(endpointOn(each).lists.out!, name)),
+        leaving([each]),
+      );
+  });
+  test.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 500 }));
 });
 
 void t.test('the queries of a pending container wait for its rules, and then fail', async (test) => {
