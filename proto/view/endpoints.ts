@@ -129,6 +129,7 @@ export class EndpointAnnouncer {
   readonly #onCut: EndpointOptions['onCut'];
   readonly #counters = new Map<string, number>();
   #restoredLeft = 0;
+  #isChanged = false;
 
   constructor(options: EndpointOptions, state: StateNode) {
     this.#state = state;
@@ -418,6 +419,13 @@ export class EndpointAnnouncer {
     }
   }
 
+  /** Whether an endpoint of this host was written or deleted since the last call. */
+  takeIsChanged(): boolean {
+    const isChanged = this.#isChanged;
+    this.#isChanged = false;
+    return isChanged;
+  }
+
   /** The number of this host's endpoints on a network, not counting the MAC `except`. */
   count(vni: number, except?: number): number {
     const locals = this.#locals.get(vni);
@@ -505,6 +513,7 @@ export class EndpointAnnouncer {
     const locals = getOrInsert(this.#locals, vni, () => new Map<number, Local>());
     this.#addresses.replace(vni, mac, locals.get(mac)?.ips ?? [], local.ips);
     locals.set(mac, local);
+    this.#isChanged = true;
     return true;
   }
 
@@ -517,6 +526,7 @@ export class EndpointAnnouncer {
     this.#confirm(local);
     this.#addresses.replace(vni, mac, local.ips, []);
     locals!.delete(mac);
+    this.#isChanged = true;
     if (locals!.size === 0) this.#locals.delete(vni);
     this.#state.delete(now, vni, TABLE.endpoint, macKey(mac));
   }

@@ -47,7 +47,7 @@ const LOG_LINES = 25;
  * daemons audit their state often, and the test fails if an audit had to repair something.
  */
 export function testbedFor(t: Test, options: TestbedOptions = {}): { testbed: Testbed; daemons: Daemon[] } {
-  process.env['OVD_AUDIT_SECONDS'] = '3';
+  process.env['OVD_AUDIT_SECONDS'] ??= '3';
   const testbed = new Testbed({ runInProcess, ...options });
   const daemons: Daemon[] = [];
   t.teardown(() => {

@@ -64,6 +64,7 @@ export class Reconciler {
     endpoints: new Signal(),
     names: new Signal(),
     ports: new Signal(),
+    locals: new Signal(),
   };
   #repairs = 0;
 
@@ -233,8 +234,11 @@ export class Reconciler {
     return this.#announcer.announced();
   }
 
-  /** Signals changes of the view after their rows were sent to the data path. */
-  get changed(): Readonly<Record<ViewChange, Watchable>> {
+  /**
+   * Signals changes of the view after their rows were sent to the data path. `locals` signals those of this
+   * host's endpoints, because the view never sees an endpoint that ends in the turn in which it began.
+   */
+  get changed(): Readonly<Record<ViewChange | 'locals', Watchable>> {
     return this.#signals;
   }
 
@@ -307,6 +311,7 @@ export class Reconciler {
     }
     this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
     for (const kind of this.view.takeChangedKinds()) this.#signals[kind].emit();
+    if (this.#announcer.takeIsChanged()) this.#signals.locals.emit();
   }
 
   #reportDuplicate({ vni, mac, owners }: DuplicateMac): void {

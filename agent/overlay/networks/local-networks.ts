@@ -94,7 +94,7 @@ export class LocalNetworks implements Networks {
     });
     this.#unwatch = unwatchAll(
       definitions.changed.watch(() => void this.#followAll()),
-      watchBatched([reconciler.changed.endpoints], () => joined.announce(), {
+      watchBatched([reconciler.changed.locals], () => joined.announce(), {
         audit: { subject: 'the announced use of networks', log },
       }),
       watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.read(), {

@@ -291,7 +291,7 @@ void t.test(
       there.put(monotonicMs(), 0, TABLE.vtep, vtepKey('there'), encodeVtep({ ip: '192.0.2.3', port: 4789 }));
 
     t.same(signalled(put(MAC, address)), ['endpoints'], 'a MAC on another host');
-    t.same(signalled(learnLocally), ['endpoints'], 'a MAC on this host');
+    t.same(signalled(learnLocally), ['endpoints', 'locals'], 'a MAC on this host');
     t.same(signalled(put(MAC + 1, { name: 'web' })), ['endpoints', 'names'], 'a container with a name');
     t.same(
       signalled(put(MAC + 1, { name: 'web', ports })),

@@ -2,6 +2,8 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { until } from '../../../../agent/demo/process.ts';
+import { everySeconds } from '../../../../agent/platform/base/beat.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import { toHex } from '../../../../proto/bytes.ts';
@@ -90,6 +92,24 @@ void t.test(
     test.match(said(), [{ endpoints: 1, names: ['web 10.43.0.2'] }]);
   },
 );
+
+void t.test('the cluster learns that an endpoint has ended in the turn in which it began', async (test) => {
+  const { networks, joined, reconciler, state } = await localHost(test, directoryOf(test));
+  const { vni } = await networks.create({ name: 'blue' });
+  await networks.attach('blue', 'ovd-test-blue');
+  const announced = (): number =>
+    decodeInterest(state.claims(0, TABLE.interest, toHex(interestKey(vni)))[0]!.value).endpoints;
+  // The first batch runs without a signal.
+  await new Promise<void>((resolve) => {
+    const [timer, stop] = [setInterval(() => undefined, 1_000), everySeconds(1, () => resolve())];
+    test.teardown(() => [clearInterval(timer), stop()]);
+  });
+  reconciler.announce(vni, 0x02_42_0a_2b_00_02, { ips: WEB.ips, name: 'web' });
+  joined.announce();
+  test.equal(announced(), 1);
+  reconciler.withdraw(vni, 0x02_42_0a_2b_00_02);
+  await until('the use is withdrawn', 20_000, () => announced() === 0);
+});
 
 void t.test('of what is cut off one failure keeps nothing else, and is tried again', async (test) => {
   const directory = directoryOf(test);
