@@ -3,7 +3,9 @@
  * libnetwork/sandbox.go: ResolveName and ResolveIP). The first match wins; the addresses of different
  * networks are never combined.
  *
- * Unlike Docker, overlayd ignores the case of NETWORK in NAME.NETWORK, as DNS does everywhere else.
+ * Docker assumes that one person names all containers, but a worker may name only those of its own networks.
+ * So unlike in Docker, NAME.NETWORK means only that network, and a worker's name gives way to the networks
+ * that the worker was not given. NETWORK may also differ in case, as everywhere else in DNS.
  */
 import { bytesToIp } from '../address.ts';
 import { fromHex } from '../bytes.ts';
@@ -23,45 +25,83 @@ export interface NamedNetwork {
   readonly addresses: (name: string) => Match | undefined;
   /** The name of the container or service that has this address. */
   readonly nameOf?: (ip: string) => string | undefined;
+  /** overlayd's name for the network. Absent on a network of another driver. */
+  readonly overlay?: string;
+  /** Whether all containers with this name are on workers that were not given the other network. */
+  readonly yieldsTo?: (name: string, other: NamedNetwork) => boolean;
+}
+
+/** A name that exists on a network. */
+export interface FoundName {
+  readonly network: NamedNetwork;
+  /** In lower case. For a link, this is its target. */
+  readonly name: string;
+  readonly match: Match;
 }
 
 const REVERSE_4 = /^((?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){4})in-addr\.arpa$/i;
 const REVERSE_6 = /^((?:[\da-f]\.){32})ip6\.arpa$/i;
 
 /**
- * Both container names and network names may contain dots. For `a.b.c`, the order is `a.b.c` on all networks,
- * then `a.b` on the network `c`, then `a` on the network `b.c`.
+ * NAME.NETWORK has no addresses if only another network has it as an alias. The query must not be forwarded,
+ * because Docker's resolver would respond with that alias.
  */
 export function lookUpName(name: string, networks: readonly NamedNetwork[]): Match | undefined {
+  const found = findName(name, networks);
+  if (found !== undefined) return found.match;
+  const isQualified = networksOfSuffix(name, networks).length > 0;
+  return isQualified && findOn(name, networks, networksWithin(name, networks)) ? [] : undefined;
+}
+
+/** On the network `b.c`, the name `a.b.c` is looked up as a whole, and then as `a`. */
+export function findName(name: string, networks: readonly NamedNetwork[]): FoundName | undefined {
   if (name === '') return undefined;
-  let match = lookUpOn(name, networks);
-  for (
-    let dot = name.lastIndexOf('.');
-    match === undefined && dot > 0;
-    dot = name.lastIndexOf('.', dot - 1)
-  ) {
-    const suffix = name.slice(dot + 1).toLowerCase();
-    const named = networks.filter((network) => network.name.toLowerCase() === suffix);
-    match = lookUpOn(name.slice(0, dot), named);
+  const named = networksOfSuffix(name, networks);
+  if (named[0] === undefined) return findOn(name, networks, networksWithin(name, networks));
+  const head = name.slice(0, -named[0].name.length - 1);
+  const within = networksWithin(head, networks);
+  return findOn(name, named, within) ?? findOn(head, named, within);
+}
+
+/** The network with the longest name that ends `name`. Of names that differ only in case, the exact one. */
+function networksOfSuffix(name: string, networks: readonly NamedNetwork[]): NamedNetwork[] {
+  for (let dot = name.indexOf('.', 1); dot > 0; dot = name.indexOf('.', dot + 1)) {
+    const suffix = name.slice(dot + 1);
+    const named = networks.filter((network) => network.name.toLowerCase() === suffix.toLowerCase());
+    const exact = named.filter((network) => network.name === suffix);
+    if (named.length > 0) return exact.length > 0 ? exact : named;
   }
-  return match;
+  return [];
+}
+
+/** The networks that `name` refers to if it is NAME.NETWORK, perhaps with a search domain appended. */
+function networksWithin(name: string, networks: readonly NamedNetwork[]): NamedNetwork[] {
+  const labels = `${name.toLowerCase()}.`;
+  return networks.filter((network) => labels.includes(`.${network.name.toLowerCase()}.`));
 }
 
 /**
  * Searches the `--link` aliases of all networks first. A link hides the name on its network, even if its
- * target does not exist.
+ * target does not exist. A worker's name gives way to the networks in `within`, and to those that have the
+ * name too. If all names give way to each other, the first one stays.
  */
-function lookUpOn(name: string, networks: readonly NamedNetwork[]): Match | undefined {
-  for (const { links, addresses } of networks) {
-    const target = links?.get(name);
-    const match = target === undefined ? undefined : addresses(target.toLowerCase());
-    if (match !== undefined) return match;
-  }
-  for (const { links, addresses } of networks) {
-    const match = links?.has(name) === true ? undefined : addresses(name.toLowerCase());
-    if (match !== undefined) return match;
-  }
-  return undefined;
+function findOn(
+  name: string,
+  networks: readonly NamedNetwork[],
+  within: readonly NamedNetwork[],
+): FoundName | undefined {
+  const on = (network: NamedNetwork, target: string | undefined): FoundName[] => {
+    const match = target === undefined ? undefined : network.addresses(target.toLowerCase());
+    return match === undefined ? [] : [{ network, name: target!.toLowerCase(), match }];
+  };
+  const yields = (found: FoundName, others: readonly NamedNetwork[]): boolean =>
+    others.some((other) => other !== found.network && found.network.yieldsTo?.(found.name, other));
+  const all = [
+    ...networks.flatMap((network) => on(network, network.links?.get(name))),
+    ...networks.flatMap((network) => on(network, network.links?.has(name) === true ? undefined : name)),
+  ].filter((found) => !yields(found, within));
+  const rivals = all.map(({ network }) => network);
+  return all.find((found) => !yields(found, rivals)) ?? all[0];
 }
 
 /** Returns NAME.NETWORK for a name under `in-addr.arpa` or `ip6.arpa`. */

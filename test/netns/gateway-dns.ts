@@ -37,7 +37,7 @@ export async function startDnsServer(
   await until(`a DNS server listens on ${address}`, ANSWER_MS, () => server.log().includes('listening'));
 }
 
-export async function namesFindings(daemon: Daemon): Promise<Finding[]> {
+export async function namesFindings(daemon: Daemon, wanted = 'names'): Promise<Finding[]> {
   const findings = await new ApiClient(daemon.socket).ask(doctorApi.findings);
-  return findings.filter(({ check }) => check === 'names');
+  return findings.filter(({ check }) => check === wanted);
 }

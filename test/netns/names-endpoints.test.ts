@@ -41,9 +41,12 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
     },
     networks: { find: () => ({ name: 'blue' }) },
     policy: NO_POLICY,
+    self: 'h1',
+    rights: { isWorker: () => false, mayUseNetwork: () => true },
     services: {
       resolve: (_network, name, vni) => (name === 'db' ? [vni === 7 ? '240.8.0.1' : '10.0.0.2'] : undefined),
       reverse: () => undefined,
+      endpoints: () => [],
     },
     descriptors: NO_DESCRIPTORS,
     log: recordingLog().log,

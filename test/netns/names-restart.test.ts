@@ -73,7 +73,9 @@ class Scene {
       arrivalOf: () => arrival,
       networks: { find: () => ({ name: 'blue' }) },
       policy: NO_POLICY,
-      services: { resolve, reverse: () => undefined },
+      self: 'h1',
+      rights: { isWorker: () => false, mayUseNetwork: () => true },
+      services: { resolve, reverse: () => undefined, endpoints: () => [] },
       descriptors,
       log: recordingLog().log,
     });

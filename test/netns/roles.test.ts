@@ -1,10 +1,12 @@
-/** The other hosts keep a worker out of an encrypted network, whatever the worker believes. */
+/** The other hosts keep a worker out of other networks and their names, whatever the worker believes. */
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Container } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
+import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { WAIT_MS, lostPings, pingRing } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';
+import { dig, namesFindings } from './gateway-dns.ts';
 import { netnsTest } from './guard.ts';
 import { invite, startAlone } from './tokens.ts';
 
@@ -64,4 +66,43 @@ netnsTest('a worker that ignores its role reaches only its own networks', ['ping
   await worker.stop('SIGKILL');
   await startAlone(daemons, worker.host, NETWORKS, LAX);
   await isKeptOut('in a new session');
+});
+
+netnsTest('a worker takes no name from a network that it was not given', ['dig'], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const [home, server] = [testbed.addHost(), testbed.addHost()];
+  const admin = await startHost(home, { open: false, args: ['--init'] });
+  daemons.push(admin);
+  await admin.ready();
+  await admin.client('networks', 'create', 'front', '--subnet', '10.88.0.0/24');
+  await admin.client('networks', 'create', 'private', '--subnet', '10.89.0.0/24');
+  const { token } = await invite(admin, { worker: true, allowedNetworks: ['front'] });
+  const worker = await startAlone(daemons, server, ['--join', token]);
+  await worker.ready(1);
+  const [atHome, atServer] = [new AttachClient(admin.socket), new AttachClient(worker.socket)];
+  const app = addNamespace(home, 'app');
+  await atHome.attach(app, { network: 'front', aliases: ['shop'] });
+  await atHome.attach(app, { network: 'private', aliases: ['shop'], interface: 'eth1' });
+  const db = await atHome.attach(addNamespace(home, 'db'), { network: 'private' });
+  const aliases = ['db', 'db.private', 'tasks.db.private'];
+  const other = await atServer.attach(addNamespace(server, 'other'), { network: 'front', aliases });
+  const lookUp = (name: string): Promise<string> => dig(app, '10.88.0.1', name);
+  await until('the names arrive', WAIT_MS, async () => (await lookUp('db.front')) === ipOf(other));
+
+  for (const name of [...aliases, 'tasks.db', 'DB.Private']) {
+    t.equal(await lookUp(name), ipOf(db), name);
+    t.match(await admin.json('explain', 'app', name), { to: ipOf(db) }, `explain ${name}`);
+  }
+  t.match(await namesFindings(admin, 'ambiguous-name'), {
+    length: aliases.length,
+    0: {
+      what: /^for app, the name "db" resolves to db on h1 in network "private".* other on h2 in network "front"/,
+      cure: '"db.private" or "db.front"',
+    },
+  });
+
+  await atHome.detach(db);
+  await until('only the worker has db', WAIT_MS, async () => (await lookUp('db')) === ipOf(other));
+  t.not(await lookUp('db.private'), ipOf(other), 'the qualified name stays with its network');
+  t.match(await admin.client('explain', 'app', 'db.private'), { stderr: '"db.private" does not resolve' });
 });

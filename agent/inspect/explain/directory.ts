@@ -1,6 +1,7 @@
 /** Finds containers and services by name or address in this host's view of the cluster. */
 import { toHex } from '../../../proto/bytes.ts';
 import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
+import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -12,6 +13,7 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { EndpointSource } from '../../overlay/endpoints/endpoint.ts';
 import type { Links } from '../../overlay/endpoints/links.ts';
+import type { NamesFeature } from '../../overlay/names/feature.ts';
 import type { ExplainNetwork } from './networks.ts';
 
 export interface DirectoryOptions {
@@ -21,6 +23,7 @@ export interface DirectoryOptions {
   readonly state: Pick<State, 'hiddenRecords' | 'rights'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly endpointLinks: Pick<Links, 'listOpen'>;
+  readonly names: Pick<NamesFeature, 'networksOf'>;
   readonly networks: () => readonly ExplainNetwork[];
 }
 
@@ -110,6 +113,13 @@ export class Directory {
       dataplane.fdb().find((row) => row.local && row.mac === mac && row.network === network.index)
         ?.destination;
     return own?.port ?? learnt() ?? [...dataplane.taps].find(([, { name }]) => name === network.tap)?.[0];
+  }
+
+  /** The networks on which the resolver looks up names for a local container, in search order. */
+  searchedBy({ network, mac }: Endpoint): NamedNetwork[] {
+    const { endpoints, names } = this.#options;
+    const own = endpoints.list().find((each) => each.network === network.id && parseMac(each.mac) === mac);
+    return own === undefined ? [] : names.networksOf(own);
   }
 
   /** Resolves a container name, service name or alias on a network. */

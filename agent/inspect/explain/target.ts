@@ -2,6 +2,7 @@
  * Resolves the destination of `overlayd explain`, and explains why the gateway would not route a packet to
  * it.
  */
+import { findName } from '../../../proto/names/lookup.ts';
 import { cidrContains } from '../../../proto/prefix.ts';
 import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -48,17 +49,37 @@ export function targetOf(directory: Directory, senders: readonly Endpoint[], to:
 }
 
 /**
- * Resolves a name, starting with the sender's own networks. An address of an IP version that the sender has
- * is preferred.
+ * Resolves a name as the sender's resolver does, and then on the other networks. An address of an IP version
+ * that the sender has is preferred.
  */
 function resolve(directory: Directory, senders: readonly Endpoint[], name: string): string {
   const own = senders.flatMap(({ ips }) => ips);
-  for (const network of [...senders.map((sender) => sender.network), ...directory.networks]) {
-    const addresses = directory.addressesOf(name, network);
-    const address = addresses.find((ip) => ofFamily(own, ip) !== undefined) ?? addresses[0];
-    if (address !== undefined) return address;
-  }
-  throw notFound('container or service', name);
+  const networks = [...senders.map((sender) => sender.network), ...directory.networks];
+  const addresses =
+    resolveAsSender(directory, senders[0]!, name) ??
+    networks.map((network) => directory.addressesOf(name, network)).find(({ length }) => length > 0);
+  const address = addresses?.find((ip) => ofFamily(own, ip) !== undefined) ?? addresses?.[0];
+  if (address === undefined) throw notFound('container or service', name);
+  return address;
+}
+
+/** Throws OverlaydError if the resolver hides the name, or finds it on a network of another driver. */
+function resolveAsSender(
+  directory: Directory,
+  sender: Endpoint,
+  name: string,
+): readonly string[] | undefined {
+  const networks = directory.searchedBy(sender);
+  const found = findName(name, networks);
+  if (found?.network.overlay !== undefined && found.match !== 'upstream') return found.match;
+  if (!found && !networks.some(({ addresses }) => addresses(name.toLowerCase()))) return undefined;
+  const result = found
+    ? `resolves on network "${found.network.name}", which is not a network of overlayd`
+    : 'does not resolve, because a link or the name of a network hides it';
+  throw new OverlaydError('OVL_EXPLAIN', `for ${labelOf(sender)}, the name "${name}" ${result}`, {
+    hint: 'Give the destination as NAME.NETWORK, or give its address.',
+    exitCode: 5,
+  });
 }
 
 export function notFound(what: string, name: string): OverlaydError {

@@ -31,6 +31,7 @@ import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
 import { SocketSource } from '../../platform/io/socket-source.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
+import { ambiguousNames } from './ambiguous-names.ts';
 import type { Outcome, Upstream } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
@@ -195,7 +196,18 @@ export class NamesFeature implements Feature {
       severity: 'warn',
       what: `containers cannot resolve the names of containers on other hosts (${failures.length} affected): ${message}`,
     }));
-    return [...limited(findings), ...this.gatewayResolver.findings()];
+    const clients = [...this.#endpoints.values()].flatMap((endpoints) => {
+      const client = endpoints.findLast(({ dns, hasGatewayDns }) => dns !== undefined || hasGatewayDns);
+      const name = client?.workload?.name;
+      return client && name ? { name, networks: this.networksOf(client) } : [];
+    });
+    const ambiguous = ambiguousNames(clients, this.#options);
+    return [...limited(findings), ...this.gatewayResolver.findings(), ...ambiguous];
+  }
+
+  /** The networks on which the queries of an endpoint's container are looked up, in search order. */
+  networksOf({ id, hasGatewayDns }: Endpoint): NamedNetwork[] {
+    return hasGatewayDns ? this.#networksAtGateway(id) : this.#networksOfEndpoint(id);
   }
 
   /** Stops answering, because the features that know the names close next. */

@@ -1,13 +1,19 @@
 /** Lists the networks on which the DNS queries of a network namespace are looked up, in search order. */
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
 import type { Container, Endpoint, SearchedNetwork } from '../endpoints/endpoint.ts';
 
 export interface NameSources {
+  readonly self: string;
+  readonly rights: Pick<StateNode['rights'], 'isWorker' | 'mayUseNetwork'>;
   readonly networks: { find(id: string): { readonly name: string } | undefined };
   /** Looks up names and addresses on an overlay network, which is given by its name. */
   readonly services: {
     resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined;
     reverse(network: string, ip: string): string | undefined;
+    /** The endpoints that a name stands for, or all endpoints of the network. */
+    endpoints(network: string, name?: string): readonly Winner[];
   };
 }
 
@@ -15,8 +21,11 @@ export interface NameSources {
 export function searchedNetworks(
   endpoints: readonly Endpoint[],
   container: Container | undefined,
-  { networks, services }: NameSources,
+  { self, rights, networks, services }: NameSources,
 ): NamedNetwork[] {
+  // A network of another driver belongs to this host, and no other worker can be given it.
+  const lacks = (host: string, { overlay }: NamedNetwork): boolean =>
+    host !== self && (overlay === undefined ? rights.isWorker(host) : !rights.mayUseNetwork(host, overlay));
   return (container?.searchOrder ?? alphabeticalOrder(endpoints, networks)).map((network): NamedNetwork => {
     if ('names' in network)
       return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
@@ -25,6 +34,8 @@ export function searchedNetworks(
       ...network,
       addresses: (name) => services.resolve(network.overlay, name, routedVni),
       nameOf: (ip) => services.reverse(network.overlay, ip),
+      yieldsTo: (name, other) =>
+        services.endpoints(network.overlay, name).every(({ owner }) => lacks(owner, other)),
     };
   });
 }

@@ -4,6 +4,7 @@
  */
 import { endpointName } from '../../../proto/names/endpoint-addresses.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -114,14 +115,21 @@ export class ServicesFeature implements Feature {
 
   /** Returns the addresses of a name, or undefined if it does not exist. See `KnownServices.resolve`. */
   resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined {
-    const vni = this.#options.networks().find((each) => each.name === network)?.vni;
+    const vni = this.#vniOf(network);
     return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni);
+  }
+
+  /** The endpoints that a name stands for, or all endpoints of the network. */
+  endpoints(network: string, name?: string): readonly Winner[] {
+    const vni = this.#vniOf(network);
+    if (vni === undefined) return [];
+    return name === undefined ? [...this.#options.cache.view.winners(vni)] : this.#known.named(vni, name);
   }
 
   /** The name of the container or service that has an address on a network. */
   reverse(network: string, ip: string): string | undefined {
-    const { networks, cache } = this.#options;
-    const vni = networks().find((each) => each.name === network)?.vni;
+    const { cache } = this.#options;
+    const vni = this.#vniOf(network);
     if (vni === undefined) return undefined;
     return endpointName(cache.view.endpointWith(vni, ip), ip) ?? this.#known.nameOf(vni, ip);
   }
@@ -161,6 +169,10 @@ export class ServicesFeature implements Feature {
   close(): Promise<void> {
     this.#unwatch();
     return this.#task.close();
+  }
+
+  #vniOf(network: string): number | undefined {
+    return this.#options.networks().find(({ name }) => name === network)?.vni;
   }
 
   #listed(network: string | undefined): { vni: number; services: Service[] }[] {

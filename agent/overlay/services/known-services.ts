@@ -10,6 +10,7 @@ import type { Service } from '../../../proto/services/services.ts';
 import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
@@ -150,19 +151,20 @@ export class KnownServices {
    * has a route to it: `routedVni` is the VNI whose service prefix the client has a route to.
    */
   resolve(vni: number, name: string, routedVni: number | undefined): readonly string[] | undefined {
-    const { view } = this.#options;
     const known = this.#known.get(vni);
     const service = known?.services.get(name);
-    if (known === undefined || service === undefined) {
-      const named = view.named(vni, name);
-      return endpointAddresses(
-        named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named,
-      );
-    }
+    if (known === undefined || service === undefined) return endpointAddresses(this.named(vni, name));
     const { addresses, backends } = service;
     const isInstalled =
       addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
     return routedVni === vni && isInstalled ? addresses : backendAddresses(backends);
+  }
+
+  /** The endpoints that a name stands for. */
+  named(vni: number, name: string): readonly Winner[] {
+    const { view } = this.#options;
+    const named = view.named(vni, name);
+    return named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named;
   }
 
   /** The name of the service that has this virtual IP. */

@@ -11,6 +11,10 @@ export const CHECKS = {
     'New containers get no address in a network, because this host needs a host that is down. Or containers use addresses that another host has taken over. Or a network is running out of addresses, or a member pauses their clean-up.',
     'Bring that host back or reclaim its ranges, or restart those containers; see [addresses](../reference/addresses.md#when-another-host-is-down).',
   ],
+  'ambiguous-name': [
+    'A name means different containers on two networks of a container, or an alias is hidden because it contains the name of another network.',
+    'Use `NAME.NETWORK`, or rename a container; see [a name on several networks](../reference/names.md#a-name-on-several-networks).',
+  ],
   clock: [
     'The clocks of this host and another host differ by a second or more.',
     'Run a time service, such as chrony, on both hosts.',

@@ -44,6 +44,7 @@ export function openInspect(below: RuntimesLayer): void {
       networks: () => explainNetworks(joined, definitions, gateway.networks()),
       endpoints: below.endpoints,
       endpointLinks: below.endpointLinks,
+      names: below.names,
       interfaces: below.interfaces,
       ports: below.ports,
       listings,

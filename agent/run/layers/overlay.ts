@@ -284,6 +284,8 @@ async function openTraffic(
   };
   const names = features.add(
     new NamesFeature({
+      self: config.nodeName,
+      rights: state.rights,
       endpoints,
       networks: local,
       services,

@@ -48,9 +48,33 @@ void t.test('NAME.NETWORK resolves a name on that network', async (test) => {
   test.equal(ask([OWN, SHARED], 'proxy.own'), 'unknown');
   const [long, short] = [network('b.c', { a: ['10.0.0.3'] }), network('c', { 'a.b': ['10.0.0.2'] })];
   const whole = network('z', { 'a.b.c': ['10.0.0.1'] });
-  test.equal(ask([long, short, whole], 'a.b.c'), '10.0.0.1', 'the whole name on any network comes first');
-  test.equal(ask([long, short], 'a.b.c'), '10.0.0.2', 'then the shortest network name');
-  test.equal(ask([long], 'a.b.c'), '10.0.0.3');
+  test.equal(ask([whole, short, long], 'a.b.c'), '10.0.0.3', 'the longest network name decides');
+  test.equal(ask([whole, short], 'a.b.c'), '10.0.0.2');
+  test.equal(ask([short, network('b.c', {})], 'a.b.c'), 'unknown', 'also if that network lacks the name');
+  test.equal(ask([whole, network('c', {})], 'a.b.c'), '', "Docker's resolver must not supply the alias");
+  test.equal(ask([network('OWN', { db: ['10.0.0.4'] }), OWN], 'db.own'), '10.1.0.2', 'the exact case first');
+});
+
+void t.test('dotted aliases and public names that end in the name of a network resolve', async (test) => {
+  const jitsi = network('meet.jitsi', { 'xmpp.meet.jitsi': ['10.0.0.2'], 'meet.jitsi': ['10.0.0.3'] });
+  const networks = [network('meet', {}), network('dev', {}), { ...jitsi, yieldsTo: () => true }];
+  test.equal(ask(networks, 'xmpp.meet.jitsi'), '10.0.0.2');
+  test.equal(ask(networks, 'meet.jitsi'), '10.0.0.3');
+  test.equal(ask(networks, 'go.dev'), 'unknown');
+  test.equal(ask([OWN, network('z', { 'a.own.test': ['10.0.0.4'] })], 'a.own.test'), '10.0.0.4');
+});
+
+void t.test('a worker takes no name from a network that it was not given', async (test) => {
+  const aliases = ['db', 'db.own', 'gone.own', 'db.own.example.com', 'api.example.com'];
+  const names = Object.fromEntries(aliases.map((alias) => [alias, ['10.9.0.2']]));
+  const web = { ...network('web', names), yieldsTo: () => true };
+  for (const name of ['db', 'db.own', 'DB.Own']) test.equal(ask([web, OWN], name), '10.1.0.2', name);
+  for (const name of ['gone.own', 'db.own.example.com', 'db.own.web'])
+    test.equal(ask([web, OWN], name), 'unknown', name);
+  for (const name of ['db.web', 'api.example.com']) test.equal(ask([web, OWN], name), '10.9.0.2', name);
+  test.equal(ask([web, BRIDGE], 'db'), 'unknown', 'Docker answers for the bridge');
+  test.equal(ask([{ ...web, links: new Map([['db', 'db']]) }, OWN], 'db'), '10.1.0.2', 'nor through a link');
+  test.equal(ask([web, { ...OWN, yieldsTo: () => true }], 'db'), '10.9.0.2', 'between workers, the first');
 });
 
 void t.test('aliases from --link take precedence over container names', async (test) => {

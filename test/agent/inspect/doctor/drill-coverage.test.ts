@@ -11,6 +11,7 @@ import { testFiles } from '../../../runner/suites.ts';
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 
 const WITHOUT_DRILL: Partial<Record<Check, string>> = {
+  'ambiguous-name': 'Its fix is another name in the settings of an application, in words.',
   clock: 'Its fix is a time service, and all hosts of a test bed share one clock.',
   clone: 'Its fixes are steps in words. A drill of `membership` covers a copied state directory.',
   'docker-t3': 'Its fixes are settings on all hosts, in words.',
