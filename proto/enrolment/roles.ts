@@ -58,8 +58,8 @@ export function promote(now: number, roster: Roster, name: string): boolean {
 }
 
 /**
- * Without `networks`, a worker keeps its list, and an administrator gets all networks. Throws EnrolmentError,
- * or the error of the disk.
+ * Without `networks`, a worker keeps its list, and an administrator gets all networks. A repeated list is
+ * signed too, because it must outrank an unseen change. Throws EnrolmentError, or the error of the disk.
  */
 export function demote(
   now: number,
@@ -78,7 +78,7 @@ export function demote(
   const signer = deps.state.revocations.demotionOf(keyHex)?.byKeyHex ?? roster.self.keyHex;
   if (before === undefined || signer !== roster.self.keyHex)
     return { ...roster.revoke(now, { action: 'demote', name, keyHex, grant }, false, admission), hasChanged };
-  if (hasChanged) roster.admit(now, [admission]);
+  if (networks !== undefined) roster.admit(now, [admission]);
   return { hasChanged, invited: invitedBy(roster.view.membership, keyHex, false), closedInvitations: [] };
 }
 

@@ -92,7 +92,7 @@ dockerTest('Compose on a worker', async (t) => {
     t.match(await daemon.client('networks', 'inspect', 'front'), { status: 0 });
 
   const lost = await engine.run('lost', 'granted');
-  await onAdmin('peers demote h2 --networks front');
+  await onAdmin('peers demote h2 --networks front --force');
   await finding(
     worker,
     /container lost has lost its interface on network granted, because this host is a worker/,

@@ -22,6 +22,8 @@ const HISTORIES = {
     'cluster 1 a y; create a red; run y red box1; wait 12; cut y; wait 110; heal; wait 75; create y blue',
   'of two lists from two sides of a partition, the later one applies':
     'cluster 1 a b p; create a red; create a blue; run p red box1; wait 12; cut b; demote b p *; wait 2; demote a p blue',
+  'the later list applies even if it repeats the one that its host knew':
+    'cluster 1 a b p; create a red; wait 12; cut a; demote b p blue,red; wait 3; demote a p red',
   'a promotion reaches a host that was down':
     'cluster 1 a b p; create a red; create a blue; kill b; promote a p; wait 12; run p blue box1',
 };

@@ -212,7 +212,6 @@ const COMMANDS: Record<string, Step> = {
     if (!(isFinal ? mayDemote(world, host, other) : world.roles.isAdmin(host))) return 'impossible';
     const role = world.roles.of(other, member.keyHex);
     const request = { name: member.name, role: 'worker', allowedNetworks: namesIn(networks) } as const;
-    if (listOf(member.grant?.networks) === networks) return 'unchanged';
     world.exceptions.add('roles');
     if (networks !== '*') world.exceptions.add('removal');
     const facts = [role.networks.begin(host.name, clockOf(world, host), networks)];
@@ -479,7 +478,11 @@ async function changeRole(
   facts: readonly object[],
 ): Promise<unknown> {
   world.admissions.push(...facts);
-  const result = await world.command(host, (daemon) => daemon.api(clusterApi.setRole, request));
+  const send = (body: RoleRequest) => world.command(host, (daemon) => daemon.api(clusterApi.setRole, body));
+  let result = await send(request);
+  // Release 0.5.0 never refuses for this reason, and does not know `force`.
+  if (result instanceof Refusal && result.code === 'OVL_NETWORK_IN_USE')
+    result = await send({ ...request, force: true });
   if (!(result instanceof Refusal)) for (const fact of facts) world.knowledge.learn(host.name, fact);
   return result;
 }

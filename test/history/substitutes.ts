@@ -120,7 +120,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   },
   'overlay/networks/remote-addresses': { remoteAddresses: () => [] },
   'overlay/ports/mesh-targets': { hasMeshRoute: () => false },
-  'overlay/ports/open-ports': { openPorts: inert },
+  'overlay/ports/open-ports': { openPorts: () => partly({ ports: partly({ lossesOn: () => [] }) }) },
   'overlay/services/feature': { ServicesFeature: inert },
   'runtimes/attachments/container-interface': {
     checkNameIsFree: nothing,

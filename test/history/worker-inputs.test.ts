@@ -70,7 +70,7 @@ const INPUTS: Record<string, Input> = {
   'a promotion': (sender) => sender.api(clusterApi.setRole, { name: 'p', role: 'admin' }),
   'a wider list': (sender) =>
     sender.api(clusterApi.setRole, { name: 'p', role: 'worker', allowedNetworks: ['*'] }),
-  'a demotion': (sender) => sender.api(clusterApi.setRole, { name: 'a', role: 'worker' }),
+  'a demotion': (sender) => sender.api(clusterApi.setRole, { name: 'a', role: 'worker', force: true }),
   'a revocation and its notice': (sender) => sender.api(identityApi.revoke, { node: 'a' }),
   'the removal of a host': (sender) => sender.api(removalApi.remove, { name: 'p' }),
 };

@@ -42,7 +42,7 @@ class Roles extends Operator {
   }
 
   async grant(via: Host, { nodeName: name }: Host, ...allowedNetworks: string[]): Promise<void> {
-    await this.ask(via, clusterApi.setRole, { name, role: 'worker', allowedNetworks });
+    await this.ask(via, clusterApi.setRole, { name, role: 'worker', allowedNetworks, force: true });
     await this.wait(15);
   }
 
@@ -64,6 +64,13 @@ class Roles extends Operator {
     // A simulated host has no TAP for its configured network.
     const expected = /^(info: this host is the only permanent|error: tap0, the TAP).*\n?/gm;
     return (await this.doctor(host)).replaceAll(expected, '');
+  }
+
+  /** The result of a demotion that is not forced. */
+  demotion(via: Host, name: string, ...allowedNetworks: string[]): Promise<string> {
+    return this.refusal(via, (daemon) =>
+      daemon.api(clusterApi.setRole, { name, role: 'worker', allowedNetworks }),
+    );
   }
 
   /** The code, message and hint of the command's error. */
@@ -329,7 +336,12 @@ await t.test('a demotion names what it disconnects, and one grant restores all o
   await user.wait(5);
   for (const network of ['red', 'blue', 'web']) await user.start(b, network);
   await user.wait(5);
-  const request = { name: 'b', role: 'worker', allowedNetworks: ['web'] };
+  test.match(
+    await user.demotion(a, 'b', 'wbe'),
+    /^OVL_NETWORK_IN_USE.*\(blue2.*\(red1.*\(web3.*No network is named "wbe".*--force/s,
+  );
+  test.notOk(a.daemon!.state.rights.isWorker('b'), 'a refusal changes nothing');
+  const request = { name: 'b', allowedNetworks: ['web'], force: true };
   test.match((await user.ask(a, clusterApi.setRole, { ...request, role: 'worker' })).warnings, [
     /"blue" is disconnected on b: 1 endpoint \(blue2/,
     /"red" is disconnected on b: 1 endpoint \(red1/,
@@ -338,6 +350,31 @@ await t.test('a demotion names what it disconnects, and one grant restores all o
   await user.wait(15);
   const grant = '"overlayd peers demote b --networks web,blue,red"';
   test.same((await user.doctor(b)).match(/"overlayd peers demote[^"]*"/g), [grant, grant]);
+  test.match(await user.demotion(a, 'b', 'web', 'blue', 'red'), /^no error/);
+});
+
+await t.test('a demotion needs force only if its host is absent or loses something', async (test) => {
+  const { user, a, b } = await Roles.start(test, ['red', 'blue']);
+  await user.start(b, 'red');
+  await user.wait(5);
+  test.match(await user.demotion(a, 'b', 'red', 'later'), /^no error.*no network is named/);
+  test.match(await user.demotion(a, 'b'), /"red" is disconnected on b/);
+  b.kill();
+  await user.wait(30);
+  test.match(await user.demotion(a, 'b', 'red', 'blue'), /^no error/, 'a wider list does no damage');
+  test.match(await user.demotion(a, 'b', 'red'), /"b" is unreachable.* networks: blue\./);
+  test.match(await user.demotion(a, 'nobody'), /no member is named/);
+});
+
+await t.test('a repeated list is signed only while a member cannot confirm it', async (test) => {
+  const { user, a, b } = await Roles.start(test, ['red']);
+  const stamp = (): number => a.daemon!.cluster.node.members().get('b')!.grant!.stamp;
+  const first = stamp();
+  test.match(await user.demotion(a, 'b', 'red'), '"changed":false');
+  test.equal(stamp(), first);
+  user.cut(b);
+  test.match(await user.demotion(a, 'b', 'red'), /"changed":false.*"unconfirmed":\["b"\]/);
+  test.ok(stamp() > first);
 });
 
 await t.test('the last administrator keeps its key, and a renamed worker is told its name', async (test) => {

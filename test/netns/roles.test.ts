@@ -1,9 +1,9 @@
 /** The other hosts keep a worker out of other networks and their names, whatever the worker believes. */
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import type { Container } from '../../agent/demo/hosts.ts';
+import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
+import { AttachClient, PORT, addNamespace, ipOf, startHost } from './attached.ts';
 import { WAIT_MS, lostPings, pingRing } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';
 import { dig, namesFindings } from './gateway-dns.ts';
@@ -51,7 +51,7 @@ netnsTest('a worker that ignores its role reaches only its own networks', ['ping
   await until('an administrator reaches db', WAIT_MS, pingDb);
   t.ok((await echoRequestsAt(db)) > 0);
   const pings = await pingRing(web);
-  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web'), { status: 0 });
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web', '--force'), { status: 0 });
   await isKeptOut('after the demotion');
   for (const daemon of [admin, worker])
     t.match(await daemon.client('explain', client.ipv4, db.ipv4), {
@@ -60,7 +60,7 @@ netnsTest('a worker that ignores its role reaches only its own networks', ['ping
     });
   t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web,db'), { status: 0 });
   await until('the worker reaches db again', WAIT_MS, pingDb);
-  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web'), { status: 0 });
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web', '--force'), { status: 0 });
   t.same(await lostPings(pings), [0, 0], 'the granted network loses no ping');
 
   await worker.stop('SIGKILL');
@@ -105,4 +105,31 @@ netnsTest('a worker takes no name from a network that it was not given', ['dig']
   await until('only the worker has db', WAIT_MS, async () => (await lookUp('db')) === ipOf(other));
   t.not(await lookUp('db.private'), ipOf(other), 'the qualified name stays with its network');
   t.match(await admin.client('explain', 'app', 'db.private'), { stderr: '"db.private" does not resolve' });
+});
+
+netnsTest('a demotion that closes mesh ports needs force', [], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const admin = await startHost(testbed.addHost(), { open: false, args: ['--init'] });
+  daemons.push(admin);
+  await admin.ready();
+  await admin.client('networks', 'create', 'blue', '--opt', 'mesh');
+  const { token } = await invite(admin);
+  const other = await startHost(testbed.addHost(), { join: [], open: false, args: ['--join', token] });
+  daemons.push(other);
+  await other.ready(1);
+  const publish = (daemon: Daemon, name: string, ...hostPorts: number[]): Promise<unknown> =>
+    new AttachClient(daemon.socket).attach(addNamespace(daemon.host, name), {
+      ports: hostPorts.map((hostPort) => ({ ...PORT, hostPort })),
+    });
+  await publish(admin, 'one', 8081);
+  await publish(other, 'two', 8080, 8081);
+  const demote = (...args: string[]) => admin.client('peers', 'demote', 'h2', ...args);
+  const ORPHANED = /mesh ports of network "blue" lose their last backend: 8080\/tcp$/m;
+  await until('the ports arrive', WAIT_MS, async () =>
+    (await admin.client('services')).stdout.includes('8080'),
+  );
+  t.match(await demote('--no-networks'), { status: 1, stderr: /\(two .*close on "h2": 8081\/tcp$/ms });
+  t.match(await demote('--networks', 'blue'), { status: 1, stderr: ORPHANED });
+  await admin.client('services', 'publish', 'two', `8080:${PORT.port}`);
+  t.match(await demote('--networks', 'blue'), { status: 0 }, 'the port of a service stays open');
 });

@@ -44,7 +44,7 @@ netnsTest('a worker serves Podman and CNI only on its networks', ['chromium', 'c
   await tab.look({ width: 1_240, height: 900 });
   await tab.shows('#hosts tbody', /h1\s[^]*admin[^]*h2\s[^]*worker.*blue/);
 
-  await admin.client('peers', 'demote', 'h2', '--no-networks');
+  await admin.client('peers', 'demote', 'h2', '--no-networks', '--force');
   await until('the containers have lost their network', WAIT_MS, async () => {
     return (await worker.client('doctor')).stdout.match(/has lost its interface/g)?.length === 2;
   });

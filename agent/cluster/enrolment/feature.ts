@@ -13,6 +13,7 @@ import type {
 } from '../../../proto/enrolment/interface.ts';
 import type { Address } from '../../../proto/env.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
@@ -124,6 +125,8 @@ export class ClusterFeature implements Feature {
       ...shared,
       networks: () => this.#networks?.grantable() ?? [],
       isSeen: (host) => swim.member(host) !== undefined,
+      isUp: (host) => isUp(swim.member(host)),
+      hasRecordsOf: (host) => options.state.hasRecordsOf(0, host),
     });
     const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
     this.#tokens = new TokenFindings(node, self, otherIps);

@@ -1,6 +1,12 @@
 /** Changes the roles of members for the API, and reports problems with roles to the doctor. */
 import type { EnrolmentNode, RoleOutcome } from '../../../proto/enrolment/interface.ts';
-import { GRANTED_MAX, GRANTED_MAX_BYTES, includesNetwork, isValidList } from '../../../proto/state/grant.ts';
+import {
+  GRANTED_MAX,
+  GRANTED_MAX_BYTES,
+  includesNetwork,
+  isValidList,
+  networksText,
+} from '../../../proto/state/grant.ts';
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -14,6 +20,10 @@ import { enrolmentCommand } from './refusals.ts';
 import { roleOf } from './schemas.ts';
 import type { RoleChange, RoleRequest } from './schemas.ts';
 import { soleAdministrator } from '../identity/administrators.ts';
+import { waitUntil } from './wait.ts';
+
+/** The records of a host that has just come up arrive within this time. */
+const RECORDS_WAIT_MS = 5_000;
 
 export interface GrantableNetwork {
   readonly name: string;
@@ -22,6 +32,8 @@ export interface GrantableNetwork {
   readonly isMesh: boolean;
   /** Describes the containers and the TAP that a host has on the network, if there are any. */
   readonly useBy: (host: string) => string | undefined;
+  /** The mesh ports, each with whether it loses its last backend if the host is a worker. */
+  readonly portLosses: (host: string, isGranted: boolean) => [port: string, isOrphaned: boolean][];
 }
 
 export interface RolesParts extends RoleParts {
@@ -30,6 +42,9 @@ export interface RolesParts extends RoleParts {
   readonly networks: () => readonly GrantableNetwork[];
   /** Whether gossip knows a member. */
   readonly isSeen: (host: string) => boolean;
+  readonly isUp: (host: string) => boolean;
+  /** Whether this host has the records of a member, which tell what runs there. */
+  readonly hasRecordsOf: (host: string) => boolean;
   readonly log: Log;
 }
 
@@ -40,17 +55,27 @@ export class Roles {
     this.#parts = parts;
   }
 
-  /** The change is stored before this waits for the other members. Throws OverlaydError. */
-  async change({ name, role, allowedNetworks }: RoleRequest): Promise<RoleChange> {
-    const { self, node, confirmations, log } = this.#parts;
+  /** The change is stored before this waits for its confirmation. Throws OverlaydError. */
+  async change({ name, role, allowedNetworks, force = false }: RoleRequest): Promise<RoleChange> {
+    const { self, node, confirmations, isUp, hasRecordsOf, log } = this.#parts;
     const verb = role === 'admin' ? 'promote' : 'demote';
     checkAdministrator(this.#parts, 'change roles');
     if (role === 'admin' && allowedNetworks !== undefined)
       throw new OverlaydError('OVL_USAGE', 'an administrator may use all networks', { exitCode: 2 });
     const networks = allowedNetworks && grantedNetworksOf(allowedNetworks);
-    const losses = role === 'worker' ? this.#lossesOf(name, networks) : [];
+    const others = (): string[] => [...node.members().keys()].filter((each) => each !== self);
+    const isRepeated = (): boolean => {
+      const known = node.members().get(name)?.grant?.networks;
+      return known !== undefined && networks !== undefined && networksText(known) === networksText(networks);
+    };
+    // A repeated list costs an admission, which is needless if all members have that list.
+    const mayAgree = isRepeated() && others().every(isUp);
+    const isAgreed = mayAgree && (await confirmations.collect(others())).length === 0 && isRepeated();
+    const isDemotion = role === 'worker' && others().includes(name) && !isAgreed;
+    if (isDemotion && !force) await waitUntil(RECORDS_WAIT_MS, () => !isUp(name) || hasRecordsOf(name));
+    const losses = isDemotion ? this.#checkLosses(name, networks, force) : [];
     const { hasChanged, invited, closedInvitations } = enrolmentCommand((): RoleOutcome => {
-      if (role === 'worker') return node.demote(monotonicMs(), name, networks);
+      if (role === 'worker') return node.demote(monotonicMs(), name, isAgreed ? undefined : networks);
       return { hasChanged: node.promote(monotonicMs(), name), invited: [], closedInvitations: [] };
     });
     const { grant } = node.members().get(name)!;
@@ -65,7 +90,7 @@ export class Roles {
         grant === undefined
           ? []
           : [...losses, ...this.warningsOf(grant.networks), ...this.#widerTokens(name)],
-      unconfirmed: await confirmations.collect([...node.members().keys()].filter((each) => each !== self)),
+      unconfirmed: await confirmations.collect(others()),
     };
   }
 
@@ -73,12 +98,13 @@ export class Roles {
   warningsOf(networks: GrantedNetworks): string[] {
     if (networks === 'all') return [];
     const known = this.#parts.networks();
-    const unknown = networks.filter((name) => !known.some((each) => each.name === name));
     const exposed = known.flatMap(({ name, isExposed }) =>
       isExposed && !networks.includes(name) ? name : [],
     );
     return [
-      ...unknown.map((name) => `no network is named "${name}" yet. A worker may use it once it exists.`),
+      ...this.#unknownOf(networks).map(
+        (name) => `no network is named "${name}" yet. A worker may use it once it exists.`,
+      ),
       ...(exposed.length === 0
         ? []
         : [
@@ -109,16 +135,50 @@ export class Roles {
     return findings;
   }
 
-  /** Call before the change, because the uses of a host count only in the networks that it may use. */
-  #lossesOf(host: string, networks: GrantedNetworks | undefined): string[] {
-    return this.#parts.networks().flatMap(({ name, isMesh, useBy }) => {
-      const use = useBy(host);
-      if (use === undefined) return [];
-      if (!includesNetwork(networks, name))
-        return `network "${name}" is disconnected on ${use}. After a new grant, restart these containers.`;
-      if (!isMesh || this.#parts.state.rights.isWorker(host)) return [];
-      return `any port that a container of "${host}" publishes on the mesh network "${name}" now opens only on that host. To open one on all hosts, run "overlayd services publish SERVICE PORT".`;
-    });
+  #unknownOf(networks: GrantedNetworks = 'all'): string[] {
+    const known = this.#parts.networks().map(({ name }) => name);
+    return networks === 'all' ? [] : networks.filter((name) => !known.includes(name));
+  }
+
+  /**
+   * Returns the warnings of a demotion, or throws OverlaydError if it does damage and is not forced. Call
+   * before the change, because the uses of a host count only in the networks that it may use.
+   */
+  #checkLosses(host: string, networks: GrantedNetworks | undefined, force: boolean): string[] {
+    const { node, isUp, hasRecordsOf } = this.#parts;
+    const before = node.members().get(host)?.grant?.networks;
+    const isKept = ({ name }: GrantableNetwork): boolean => includesNetwork(networks ?? before, name);
+    // An administrator also loses the right to open mesh ports.
+    const affected = this.#parts
+      .networks()
+      .filter((each) => includesNetwork(before, each.name))
+      .filter((each) => !isKept(each) || (each.isMesh && before === undefined));
+    const losses = affected.flatMap((each) => lossesOn(each, host, isKept(each)));
+    const isUnknown = affected.length > 0 && !(isUp(host) && hasRecordsOf(host));
+    if (isUnknown)
+      losses.push(
+        `"${host}" is unreachable, so it may have unknown containers or ports on these networks: ${listed(affected.map(({ name }) => name))}`,
+      );
+    if (losses.length > 0 && !force) {
+      const fixes = [
+        ...this.#unknownOf(networks).map((name) => `No network is named "${name}", so check its spelling.`),
+        !affected.every(isKept) &&
+          'The list replaces the earlier one, so name every network that is to stay.',
+        affected.some(isKept) && 'To keep a port of a container open, use "overlayd services publish".',
+        isUnknown && 'Try again when the host is reachable.',
+        'To demote the host anyway, add --force.',
+      ];
+      const message = `demoting "${host}" may disconnect containers or close ports:\n    ${losses.join('\n    ')}`;
+      throw new OverlaydError('OVL_NETWORK_IN_USE', message, { hint: fixes.filter(Boolean).join(' ') });
+    }
+    const limited = affected.filter((each) => isKept(each) && each.useBy(host) !== undefined);
+    return [
+      ...losses,
+      ...limited.map(
+        ({ name }) =>
+          `any port that a container of "${host}" publishes on the mesh network "${name}" now opens only on that host. To open one on all hosts, run "overlayd services publish SERVICE PORT".`,
+      ),
+    ];
   }
 
   /** A reusable token admits a host again under a new key, with the token's own rights. */
@@ -140,6 +200,19 @@ export class Roles {
           `"${host}" may have token ${id}, which gives more networks. Cancel it with "overlayd invite rm ${id}".`,
       );
   }
+}
+
+/** Describes what breaks on a network if a host is a worker with or without that network. */
+function lossesOn({ name, useBy, portLosses }: GrantableNetwork, host: string, isKept: boolean): string[] {
+  const use = isKept ? undefined : useBy(host);
+  const ports = portLosses(host, isKept);
+  const orphaned = listed(ports.flatMap(([port, isOrphaned]) => (isOrphaned ? port : [])));
+  const closed = listed(ports.flatMap(([port, isOrphaned]) => (isOrphaned || isKept ? [] : port)));
+  return [
+    use && `network "${name}" is disconnected on ${use}. After a new grant, restart these containers.`,
+    orphaned && `these mesh ports of network "${name}" lose their last backend: ${orphaned}`,
+    closed && `these mesh ports of network "${name}" close on "${host}": ${closed}`,
+  ].flatMap((line) => line || []);
 }
 
 /** Takes the list of the API, in which "*" stands for all networks. Throws OverlaydError. */

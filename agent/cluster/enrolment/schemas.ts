@@ -24,7 +24,14 @@ export const roleOf = (networks: GrantedNetworks | undefined): Role =>
     ? { role: 'admin' }
     : { role: 'worker', allowedNetworks: networks === 'all' ? ['*'] : [...networks] };
 
-export const roleRequestSchema = z.strictObject({ name: nodeSchema, ...roleSchema.shape });
+export const roleRequestSchema = z.strictObject({
+  name: nodeSchema,
+  ...roleSchema.shape,
+  force: z
+    .boolean()
+    .optional()
+    .describe('Demote the host even if that disconnects containers or closes ports'),
+});
 export type RoleRequest = z.infer<typeof roleRequestSchema>;
 
 export const roleChangeSchema = z.object({

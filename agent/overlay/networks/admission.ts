@@ -40,6 +40,7 @@ export interface AdmissionParts {
   readonly definitions: NetworkDefinitions;
   readonly joined: Pick<JoinedNetworks, 'announce' | 'endpointCount'>;
   readonly addresses: { pools(): readonly Pool[]; reset(pool: Pool): void; giveUp(pool: Pool): void };
+  readonly portLossesOn: (network: string) => GrantableNetwork['portLosses'];
   /** Forgets the changes of service ports on the networks that the cluster has. Throws OverlaydError. */
   readonly yieldPorts: (isShared: (network: string) => boolean) => void;
   /** The same for stored rules, which belong to the name of a network. */
@@ -62,7 +63,7 @@ export class NetworkAdmission implements NetworkPort {
 
   /** Most clusters have a configured network that they never use. */
   grantable(): GrantableNetwork[] {
-    const { definitions, addresses } = this.#parts;
+    const { definitions, addresses, portLossesOn } = this.#parts;
     const used = addresses.pools().flatMap((pool) => (this.#isInUse(pool) ? pool.network.id : []));
     return definitions.list().map(({ id, name, encrypted, createdBy, labels }) => ({
       name,
@@ -72,6 +73,7 @@ export class NetworkAdmission implements NetworkPort {
         const use = definitions.usersOf(definitions.known(id)).find((each) => each.host === host);
         return use && describeUse(use);
       },
+      portLosses: portLossesOn(name),
     }));
   }
 

@@ -40,7 +40,7 @@ import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
 import { findBlockingRule } from './blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
-import { canBeMeshPort, keyOfPort, portKey } from './mesh-ports.ts';
+import { canBeMeshPort, keyOfPort, meshPorts, portKey } from './mesh-ports.ts';
 import { isForwarded } from './rules.ts';
 import type { ServicePublisherOptions } from './service-publisher.ts';
 import { ServicePublisher } from './service-publisher.ts';
@@ -189,6 +189,21 @@ export class PortsFeature implements Feature {
   /** The name of the network that has this mesh port. */
   meshNetworkOf({ protocol, port }: Pick<PortConnection, 'protocol' | 'port'>): string | undefined {
     return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
+  }
+
+  /**
+   * Maps each mesh port of a network to whether it loses its last backend if a host is a worker, with or
+   * without that network.
+   */
+  lossesOn(name: string, host: string, isGranted: boolean): [port: string, isOrphaned: boolean][] {
+    const before = [...this.#options.mesh.ports].filter(([, { network }]) => network.name === name);
+    const network = before[0]?.[1].network;
+    if (network === undefined) return [];
+    const endpoints = network.endpoints.flatMap((each) =>
+      each.host !== host ? each : isGranted ? { ...each, ports: [] } : [],
+    );
+    const after = meshPorts([{ ...network, endpoints }]);
+    return before.map(([key, { backends }]) => [key, backends.size > 0 && !after.get(key)?.backends.size]);
   }
 
   /**

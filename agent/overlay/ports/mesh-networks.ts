@@ -71,6 +71,7 @@ function endpointsOf(
     const backend = backendOf(endpoint);
     const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
     found.push({
+      host: endpoint.owner,
       ips: backend.addresses,
       names: namesOf(endpoint),
       ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),

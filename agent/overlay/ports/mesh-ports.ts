@@ -10,6 +10,7 @@ import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
 
 export interface MeshEndpoint {
+  readonly host?: string;
   readonly ips: readonly string[];
   /** The container's name and aliases, which `overlayd services publish` refers to. */
   readonly names: readonly string[];

@@ -325,6 +325,7 @@ async function openTraffic(
     self: config.nodeName,
     state,
     addresses: below.addresses,
+    portLossesOn: (network) => (host, isGranted) => ports.lossesOn(network, host, isGranted),
     yieldPorts: (isShared) => servicePorts.yieldTo(isShared),
     yieldRules: (isShared) => below.rules.yieldTo(isShared),
     log,
