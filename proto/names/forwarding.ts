@@ -1,4 +1,4 @@
-/** Checks the DNS messages that overlayd exchanges with the host's DNS servers for a container. */
+/** Checks the DNS messages that overlayd exchanges with other DNS servers for a container. */
 import { viewOf } from '../bytes.ts';
 import { FLAG, HEADER_BYTES, RCODE, RCODE_MASK, TYPE, readQuestion } from './message.ts';
 
@@ -13,10 +13,27 @@ export function isStandardQuery(message: Uint8Array): boolean {
   return typeof question !== 'string' && question.type !== TYPE.ixfr && question.type !== TYPE.axfr;
 }
 
+/** Compares the ID and the question (RFC 5452, section 9.1). Only the ID counts for an unusual query. */
 export function isResponseTo(query: Uint8Array, message: Uint8Array): boolean {
   if (message.length < HEADER_BYTES) return false;
   const view = viewOf(message);
-  return view.getUint16(0) === viewOf(query).getUint16(0) && (view.getUint16(2) & FLAG.response) !== 0;
+  const flags = view.getUint16(2);
+  if (view.getUint16(0) !== viewOf(query).getUint16(0) || (flags & FLAG.response) === 0) return false;
+  const question = readQuestion(query);
+  if (typeof question === 'string') return true;
+  // A server may omit the question if it has no result.
+  if (view.getUint16(4) === 0)
+    return (
+      isServerFailure(message) || (flags & RCODE_MASK) === RCODE.formatError || (flags & FLAG.truncated) !== 0
+    );
+  // The type and the class follow the name, whose letters may differ in case.
+  const isSame = (byte: number, at: number): boolean =>
+    at < question.end - 4 ? lowerCase(byte) === lowerCase(message[at]!) : byte === message[at];
+  return query.subarray(0, question.end).every((byte, at) => at < HEADER_BYTES || isSame(byte, at));
+}
+
+function lowerCase(byte: number): number {
+  return byte >= 0x41 && byte <= 0x5a ? byte | 0x20 : byte;
 }
 
 /** Whether a response says nothing about the name, so that another server may know more. */

@@ -7,10 +7,21 @@ import { bytesToIp } from '../address.ts';
 import { encodeText, viewOf } from '../bytes.ts';
 
 export const DNS_PORT = 53;
-export const TYPE = { a: 1, ptr: 12, mx: 15, aaaa: 28, opt: 41, ixfr: 251, axfr: 252 } as const;
+export const TYPE = {
+  a: 1,
+  cname: 5,
+  ptr: 12,
+  mx: 15,
+  aaaa: 28,
+  srv: 33,
+  opt: 41,
+  ixfr: 251,
+  axfr: 252,
+} as const;
 /** Response codes. `badVersion` (BADVERS) has more than four bits, so it needs an OPT record. */
 export const RCODE = {
   noError: 0,
+  formatError: 1,
   serverFailure: 2,
   nameError: 3,
   notImplemented: 4,
@@ -44,6 +55,8 @@ const DNSSEC_OK = 0x8000;
 /** The first byte of a compressed name has these bits (section 4.1.4). */
 const POINTER = 0xc0;
 const ADDRESS_BYTES: Readonly<Record<number, number>> = { [TYPE.a]: 4, [TYPE.aaaa]: 16 };
+/** The offset of the target in the RDATA. An SRV record begins with its priority, weight and port. */
+const TARGET_OFFSETS: Readonly<Record<number, number>> = { [TYPE.cname]: 0, [TYPE.srv]: 6 };
 const DOT = 0x2e;
 
 export type Transport = keyof typeof MAX_BYTES;
@@ -66,6 +79,21 @@ export interface Question {
 export interface AddressRecord {
   readonly ip: string;
   readonly ttlSeconds: number;
+}
+
+/** A CNAME or SRV record. */
+export interface TargetRecord {
+  readonly type: number;
+  /** In lower case. */
+  readonly target: string;
+}
+
+/** A resource record, with the offsets of its fixed fields and of its RDATA. */
+interface Answer {
+  readonly type: number;
+  readonly fields: number;
+  readonly data: number;
+  readonly end: number;
 }
 
 export interface Response {
@@ -123,28 +151,63 @@ function readEdns(view: DataView, start: number): Edns | 'other' | undefined {
 }
 
 /**
- * The A and AAAA records in the answer section of a successful response, whichever name they have. A record
- * that is cut short ends the list, because a client may use the beginning of a truncated response.
+ * The records in the answer section of a successful response, whichever name they have. A record that is cut
+ * short ends the list, because a client may use the beginning of a truncated response.
  */
+function* answersOf(response: Uint8Array): Generator<Answer> {
+  const view = viewOf(response);
+  if (response.length < HEADER_BYTES || view.getUint16(4) !== 1) return;
+  if ((view.getUint16(2) & (FLAG.response | FLAG.opcode | RCODE_MASK)) !== FLAG.response) return;
+  let end = skipName(view, HEADER_BYTES) + 4;
+  for (let left = view.getUint16(6); left > 0; left--) {
+    const fields = skipName(view, end);
+    const data = fields + RECORD_FIELDS_BYTES;
+    if (data > response.length) return;
+    end = data + view.getUint16(fields + 8);
+    if (end > response.length) return;
+    if (view.getUint16(fields + 2) === CLASS_IN) yield { type: view.getUint16(fields), fields, data, end };
+  }
+}
+
+/** The A and AAAA records among the answers of a response. */
 export function readAddresses(response: Uint8Array): AddressRecord[] {
   const view = viewOf(response);
-  if (response.length < HEADER_BYTES || view.getUint16(4) !== 1) return [];
-  if ((view.getUint16(2) & (FLAG.response | FLAG.opcode | RCODE_MASK)) !== FLAG.response) return [];
-  const records: AddressRecord[] = [];
-  let at = skipName(view, HEADER_BYTES) + 4;
-  for (let left = view.getUint16(6); left > 0; left--) {
-    const fields = skipName(view, at);
-    const data = fields + RECORD_FIELDS_BYTES;
-    if (data > response.length) break;
-    at = data + view.getUint16(fields + 8);
-    if (at > response.length) break;
-    if (view.getUint16(fields + 2) !== CLASS_IN || at - data !== ADDRESS_BYTES[view.getUint16(fields)])
-      continue;
+  return [...answersOf(response)].flatMap(({ type, fields, data, end }) => {
+    if (end - data !== ADDRESS_BYTES[type]) return [];
     // A TTL with the highest bit counts as 0 (RFC 2181, section 8).
-    const ttlSeconds = Math.max(view.getInt32(fields + 4), 0);
-    records.push({ ip: bytesToIp(response.subarray(data, at))!, ttlSeconds });
+    return {
+      ip: bytesToIp(response.subarray(data, end))!,
+      ttlSeconds: Math.max(view.getInt32(fields + 4), 0),
+    };
+  });
+}
+
+/** The first `max` CNAME and SRV records among the answers of a response, except those that are damaged. */
+export function readTargets(response: Uint8Array, max: number): TargetRecord[] {
+  const answers = [...answersOf(response)].filter(({ type }) => type in TARGET_OFFSETS).slice(0, max);
+  return answers.flatMap(({ type, data }) => {
+    const target = readName(response, data + TARGET_OFFSETS[type]!)?.toLowerCase();
+    return target === undefined ? [] : { type, target };
+  });
+}
+
+/** Sets the TTL of the CNAME records among the answers of a response to 0. */
+export function clearCnameTtls(response: Uint8Array): void {
+  for (const { type, fields } of answersOf(response))
+    if (type === TYPE.cname) viewOf(response).setUint32(fields + 4, 0);
+}
+
+/** Reads a name that may be compressed. Returns undefined if it is damaged, or has a loop of pointers. */
+function readName(message: Uint8Array, start: number): string | undefined {
+  const labels: string[] = [];
+  for (let at = start, left = NAME_MAX_BYTES; at < message.length && left > 0; left--) {
+    const length = message[at++]!;
+    if (length === 0) return labels.join('.');
+    if (length > LABEL_MAX_BYTES && length < POINTER) break;
+    if (length >= POINTER) at = ((length - POINTER) << 8) | (message[at] ?? 0);
+    else labels.push(String.fromCharCode(...message.subarray(at, (at += length))));
   }
-  return records;
+  return undefined;
 }
 
 /** Returns the offset after a name, which may be beyond the end of the message. Pointers are not followed. */

@@ -1,7 +1,8 @@
 /**
  * A DNS server on port 53, over UDP and TCP. It responds to every query with one A record.
  *
- * Arguments: the address to listen on, and the address in the record, or `refuse`, or `silent`.
+ * Arguments: the address to listen on, and the address in the record, or `refuse`, or `silent`. A third
+ * argument delays each record by that many milliseconds.
  */
 import { createSocket } from 'node:dgram';
 import { createServer } from 'node:net';
@@ -15,13 +16,17 @@ import {
 } from '../../proto/names/message.ts';
 import { FrameReader, frame } from '../../proto/names/tcp-framing.ts';
 
-const [address = '', record = ''] = process.argv.slice(2);
+const [address = '', record = '', delayMs] = process.argv.slice(2);
 
 function respond(query: Uint8Array, send: (response: Uint8Array) => void): void {
   const question = readQuestion(query);
   if (record === 'silent' || typeof question === 'string') return;
   if (record === 'refuse') send(writeFailure(query, RCODE.refused));
-  else send(writeResponse(query, question, 'tcp', { records: [ipToBytes(record)!] }));
+  else {
+    const response = writeResponse(query, question, 'tcp', { records: [ipToBytes(record)!] });
+    if (delayMs === undefined) send(response);
+    else setTimeout(send, Number(delayMs), response);
+  }
 }
 
 const udp = createSocket(address.includes(':') ? 'udp6' : 'udp4');

@@ -91,6 +91,11 @@ async function forwarding(t: Test, { daemon, outside, web, cache, db }: Scene): 
 
   outside.ip('addr', 'add', '10.77.0.53/24', 'dev', 'eth0');
   await startDnsServer(outside, '10.77.0.53', 'silent');
+  outside.ip('addr', 'add', '10.77.0.54/24', 'dev', 'eth0');
+  // This server responds only after the next one was asked.
+  await startDnsServer(outside, '10.77.0.54', '192.0.2.54', '2100');
+  setNameServers(host, '10.77.0.54', '10.77.0.53');
+  await resolves(t, web, GATEWAY, 'example.test', '192.0.2.54');
   setNameServers(host, '10.77.0.53', outside.ipv6);
   await resolves(t, web, GATEWAY, 'example.test', FROM_OUTSIDE);
   await until('queries beyond the limit of waiting ones are dropped', ANSWER_MS, async () => {

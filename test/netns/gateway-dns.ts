@@ -30,10 +30,10 @@ export async function dig(
 export async function startDnsServer(
   host: Pick<Host, 'spawn'>,
   address: string,
-  record: string,
+  ...response: string[]
 ): Promise<void> {
   const program = fileURLToPath(new URL('dns-server-child.js', import.meta.url));
-  const server = host.spawn([process.execPath, program, address, record]);
+  const server = host.spawn([process.execPath, program, address, ...response]);
   await until(`a DNS server listens on ${address}`, ANSWER_MS, () => server.log().includes('listening'));
 }
 

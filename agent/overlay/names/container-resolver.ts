@@ -6,6 +6,7 @@
 import { randomInt } from 'node:crypto';
 import type { Socket } from 'node:dgram';
 import { viewOf } from '../../../proto/bytes.ts';
+import { isResponseTo } from '../../../proto/names/forwarding.ts';
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { SerialQueue } from '../../platform/base/serial-queue.ts';
@@ -52,6 +53,8 @@ interface Sockets {
 /** The sender of a forwarded UDP query. */
 interface Client {
   readonly id: number;
+  /** The query as it was forwarded. */
+  readonly query: Uint8Array;
   readonly respond: (response: Uint8Array) => void;
 }
 
@@ -186,7 +189,7 @@ export class ContainerResolver {
     let id: number;
     do id = randomInt(0x1_0000);
     while (this.#waiting.has(id));
-    this.#waiting.set(id, { id: view.getUint16(0), respond });
+    this.#waiting.set(id, { id: view.getUint16(0), query, respond });
     if (this.#waiting.size > WAITING_MAX) this.#waiting.delete(this.#waiting.keys().next().value!);
     view.setUint16(0, id);
     this.#sockets.forward.send(query, DNS_PORT, this.#options.upstream, ignore);
@@ -198,7 +201,7 @@ export class ContainerResolver {
     const view = viewOf(response);
     const id = view.getUint16(0);
     const client = this.#waiting.get(id);
-    if (client === undefined) return;
+    if (client === undefined || !isResponseTo(client.query, response)) return;
     this.#waiting.delete(id);
     view.setUint16(0, client.id);
     client.respond(response);

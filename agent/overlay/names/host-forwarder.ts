@@ -28,15 +28,13 @@ const SERVERS_MAX = 3;
 const DEFAULT_SERVER = '127.0.0.1';
 /** resolv.conf is read again for a query that comes this long after the last reading. */
 const REREAD_MS = 1_000;
-/**
- * With this timeout, the third server is asked before the container gives up, which most clients do after 5
- * s.
- */
+/** The third server is then asked before the container gives up, which most clients do after 5 s. */
 const NEXT_SERVER_MS = 2_000;
-const LAST_SERVER_MS = 5_000;
+/** A server's response still counts after the next server was asked. Docker waits 4 s for each. */
+const RESPONSE_MS = 5_000;
 /**
- * Each forwarded UDP query occupies a socket until its response arrives. These limits are per container and
- * per host.
+ * Each forwarded UDP query occupies a socket for each server until a response arrives. These limits on
+ * queries are per container and per host.
  */
 const FORWARDS_MAX = 256;
 const ALL_FORWARDS_MAX = 4_096;
@@ -75,22 +73,14 @@ export class HostForwarder {
    * Resolves to the response of a server, or to SERVFAIL if none responds or `signal` is aborted. Never
    * rejects. The container's `ownServers`, if it has any, replace the host's.
    */
-  async #forward(
+  #forward(
     query: Uint8Array,
     transport: Transport,
     signal: AbortSignal,
     ownServers: readonly string[] = [],
   ): Promise<Uint8Array> {
     const servers = ownServers.length > 0 ? ownServers.slice(0, SERVERS_MAX) : this.#currentServers();
-    let failure: Uint8Array | undefined;
-    for (const [i, server] of servers.entries()) {
-      if (signal.aborted) break;
-      const timeoutMs = i === servers.length - 1 ? LAST_SERVER_MS : NEXT_SERVER_MS;
-      const response = await ask(server, query, transport, timeoutMs, signal);
-      if (response !== undefined && !isServerFailure(response)) return response;
-      failure ??= response;
-    }
-    return failure ?? writeFailure(query);
+    return firstResponse(servers, query, transport, signal);
   }
 
   #currentServers(): readonly string[] {
@@ -111,17 +101,47 @@ function readServers(): string[] {
   }
 }
 
+/** Asks the next server when one has failed or is slow. */
+async function firstResponse(
+  servers: readonly string[],
+  query: Uint8Array,
+  transport: Transport,
+  signal: AbortSignal,
+): Promise<Uint8Array> {
+  const all = new AbortController();
+  const abort = (): void => all.abort();
+  signal.addEventListener('abort', abort);
+  const attempts: Promise<void>[] = [];
+  let best: Uint8Array | undefined;
+  for (const server of servers) {
+    if (signal.aborted || all.signal.aborted) break;
+    await new Promise<void>((askNext) => {
+      const timer = setTimeout(askNext, NEXT_SERVER_MS);
+      const attempt = ask(server, query, transport, all.signal).then((response) => {
+        const isFinal = response !== undefined && !isServerFailure(response);
+        best = isFinal ? response : (best ?? response);
+        if (isFinal) abort();
+        clearTimeout(timer);
+        askNext();
+      });
+      attempts.push(attempt);
+    });
+  }
+  await Promise.all(attempts);
+  signal.removeEventListener('abort', abort);
+  return best ?? writeFailure(query);
+}
+
 /** Resolves to the server's response with the ID of `query`, or to undefined if there is none. */
 async function ask(
   server: string,
   query: Uint8Array,
   transport: Transport,
-  timeoutMs: number,
   signal: AbortSignal,
 ): Promise<Uint8Array | undefined> {
   const attempt = new AbortController();
   const abort = (): void => attempt.abort();
-  const timer = setTimeout(abort, timeoutMs);
+  const timer = setTimeout(abort, RESPONSE_MS);
   signal.addEventListener('abort', abort);
   try {
     const sent = Uint8Array.from(query);
@@ -152,8 +172,6 @@ async function askOverUdp(server: string, query: Uint8Array, signal: AbortSignal
   }
 }
 
-async function askOverTcp(server: string, query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-  const response = await exchangeOverTcp(addAbortSignal(signal, connect(DNS_PORT, server)), query);
-  if (isResponseTo(query, response)) return response;
-  throw new Error('the response does not belong to the query');
+function askOverTcp(server: string, query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  return exchangeOverTcp(addAbortSignal(signal, connect(DNS_PORT, server)), query);
 }

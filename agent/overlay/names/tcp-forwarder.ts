@@ -7,6 +7,7 @@
  */
 import { Socket } from 'node:net';
 import { addAbortSignal } from 'node:stream';
+import { isResponseTo } from '../../../proto/names/forwarding.ts';
 import { FrameReader, frame } from '../../../proto/names/tcp-framing.ts';
 import { SerialQueue } from '../../platform/base/serial-queue.ts';
 import { close } from '../../platform/io/libc.ts';
@@ -48,7 +49,7 @@ export class TcpForwarder {
 
 /**
  * Sends one query, resolves to the response and closes the socket. Rejects if the connection ends before
- * that.
+ * that, or if another message arrives.
  */
 export async function exchangeOverTcp(socket: Socket, query: Uint8Array): Promise<Uint8Array> {
   socket.write(frame(query));
@@ -58,7 +59,8 @@ export async function exchangeOverTcp(socket: Socket, query: Uint8Array): Promis
     if (!(response instanceof Uint8Array)) continue;
     // TIME_WAIT would hold the port for a minute, so 500 queries a second would use up all ports.
     socket.resetAndDestroy();
-    return response;
+    if (isResponseTo(query, response)) return response;
+    throw new Error('the response does not belong to the query');
   }
   throw new Error('the upstream resolver closed the connection');
 }

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import * as fc from 'fast-check';
 import t from 'tap';
 import { bytesToIp } from '../../../proto/address.ts';
-import { readAddresses } from '../../../proto/names/message.ts';
+import { readAddresses, readTargets } from '../../../proto/names/message.ts';
 import { testSeed } from '../../seed.ts';
 import { IS_SOAK } from '../../soak.ts';
 import { TYPES, query } from './dns-messages.ts';
@@ -81,9 +81,26 @@ void t.test('damaged bytes give no exception, and no address that they do not co
     for (const [at, value] of changes) bytes[at % bytes.length] = value;
     const contained = (ip: string): boolean =>
       bytes.some((_, at) => [4, 16].some((length) => bytesToIp(bytes.subarray(at, at + length)) === ip));
+    readTargets(bytes, 8);
     return readAddresses(bytes).every(({ ip, ttlSeconds }) => ttlSeconds >= 0 && contained(ip));
   });
   test.doesNotThrow(() => fc.assert(property, settings));
+});
+
+void t.test('the target of a CNAME or SRV record may be compressed', async (test) => {
+  const withData = (type: number, ...data: number[]) => ({ ...A, type, data: Uint8Array.from(data) });
+  // The RDATA of the first record is at the offset 45, so its pointer is a loop.
+  const answers = [
+    withData(CNAME, 0xc0, 45),
+    withData(CNAME, 1, 0x41, 0xc0, 16),
+    A,
+    withData(TYPES.SRV, 0, 1, 0, 1, 0, 80, 1, 0x62, 1, 0x63, 0),
+    withData(CNAME, 0xc0, 255),
+  ];
+  test.strictSame(readTargets(response(answers), 8), [
+    { type: CNAME, target: 'a.example.com' },
+    { type: TYPES.SRV, target: 'b.c' },
+  ]);
 });
 
 void t.test('a failure, a query and another opcode have no addresses', async (test) => {
