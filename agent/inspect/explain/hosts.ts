@@ -6,8 +6,8 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { decodeMeta, isOverlaydMeta, shownAddress } from '../../../proto/swim/meta.ts';
 import { isPrivateIp } from '../../platform/config/address.ts';
-import { underlayAddresses } from '../../platform/config/own-address.ts';
-import { thisMachine } from '../../platform/config/underlay.ts';
+import { isUnderlayIp } from '../../platform/config/own-address.ts';
+import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
@@ -54,7 +54,7 @@ export function knownHosts(
 
 /** The addresses at which other machines may reach this host. */
 export function ownIps({ self }: Swim): string[] {
-  return [...announcedIps(self), ...underlayAddresses(thisMachine).map(({ ip }) => ip)];
+  return [...announcedIps(self), ...rtnetlink.localIps().filter(isUnderlayIp)];
 }
 
 /** Behind 1:1 NAT, a packet for this host's public address arrives with its private address. */

@@ -8,7 +8,7 @@ import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { isPrivateIp } from '../../platform/config/address.ts';
-import { thisMachine } from '../../platform/config/underlay.ts';
+import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { waitUntil } from '../../cluster/enrolment/wait.ts';
 import type { JoinProblems } from '../../cluster/gossip/join-problems.ts';
@@ -137,7 +137,7 @@ export class StatusFeature implements Feature {
         dataPort,
         fastPathPort,
         expectsPeers: join.length > 0,
-        ownIps: new Set(thisMachine.addresses().map(({ ip }) => ip)),
+        ownIps: new Set(rtnetlink.localIps()),
         outOfReach: await this.#outOfReach(peers),
         router: isStandIn(swim.self.addr.ip) ? { hasRelay: hasRelay(swim) } : undefined,
       }),

@@ -2,7 +2,7 @@
 import type { Rng } from '../../../proto/env.ts';
 import { chooseUnrouted } from '../../../proto/networks/choose.ts';
 import { canonicalCidr, cidrsOverlap, hostRoute } from '../../../proto/prefix.ts';
-import { thisMachine } from '../../platform/config/underlay.ts';
+import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import { isDefault, localRoutes } from './local-routes.ts';
 import { remoteAddresses } from './remote-addresses.ts';
 
@@ -33,7 +33,7 @@ export function freeSubnet(
 export function routedPrefixes(): string[] {
   const routes = localRoutes();
   const addresses = [
-    ...thisMachine.addresses().map(({ ip }) => ip),
+    ...rtnetlink.localIps(),
     ...routes.flatMap(({ via }) => via ?? []),
     ...remoteAddresses(),
   ];

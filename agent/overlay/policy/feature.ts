@@ -22,7 +22,7 @@ import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { ipKind } from '../../platform/config/address.ts';
-import { thisMachine } from '../../platform/config/underlay.ts';
+import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { monitorNetlink } from '../../platform/io/netlink-monitor.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
@@ -402,6 +402,5 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 }
 
 function ownAddresses(): string[] {
-  const ips = thisMachine.addresses().map(({ ip }) => ip);
-  return ips.filter((ip) => ipKind(ip) !== 'loopback' && !ip.startsWith('fe80:'));
+  return rtnetlink.localIps().filter((ip) => ipKind(ip) !== 'loopback' && !ip.startsWith('fe80:'));
 }

@@ -11,7 +11,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { formatHostPort, ipFamily, ipKind } from '../../platform/config/address.ts';
-import { thisMachine } from '../../platform/config/underlay.ts';
+import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { Address, Listener } from './proxy.ts';
@@ -150,7 +150,7 @@ const NO_SUCH_ADDRESS: ReadonlySet<string> = new Set(['EADDRNOTAVAIL', 'EAFNOSUP
  * clients.
  */
 async function listenOnEachAddress(family: 4 | 6, listen: (ip: string) => Promise<unknown>): Promise<void> {
-  for (const ip of new Set(thisMachine.addresses().map((address) => address.ip))) {
+  for (const ip of new Set(rtnetlink.localIps())) {
     if (ipFamily(ip) !== family || ipKind(ip) === 'linkLocal') continue;
     await listen(ip).catch((error: NodeJS.ErrnoException) => {
       const isLeftToOther = error.code === 'EADDRINUSE' && ipKind(ip) === 'loopback';

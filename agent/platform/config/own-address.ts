@@ -35,9 +35,13 @@ export interface ChoiceOptions {
 /** Kinds of addresses (`ipKind`) that are only valid on this host or with an interface. */
 const HOST_ONLY: ReadonlySet<string> = new Set(['loopback', 'linkLocal']);
 
+export function isUnderlayIp(ip: string): boolean {
+  return !HOST_ONLY.has(ipKind(ip));
+}
+
 /** The addresses at which other hosts may reach this one. */
 export function underlayAddresses(machine: Machine): LocalAddress[] {
-  return machine.addresses().filter(({ ip }) => !HOST_ONLY.has(ipKind(ip)));
+  return machine.addresses().filter(({ ip }) => isUnderlayIp(ip));
 }
 
 /**

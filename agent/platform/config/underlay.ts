@@ -73,7 +73,7 @@ export interface Machine {
   underlayBefore(stateDir: string): StoredUnderlay | undefined;
   /** The address that this state directory tells the host to announce. */
   addressBefore(stateDir: string): StoredAddress;
-  /** Local addresses of interfaces that are up. */
+  /** Local addresses of interfaces that have a carrier. `rtnetlink.localIps` has the others too. */
   addresses(): readonly LocalAddress[];
   /** Whether this is a local address, even if its interface is not up yet. */
   owns(ip: string): Promise<boolean>;

@@ -139,12 +139,10 @@ function parseAll(texts: RuleTexts): NatRule[] {
   return texts.flatMap(({ rule }) => parseNatRule(rule) ?? []);
 }
 
-/**
- * Node's own list omits the interfaces that have no carrier. Returns undefined if the kernel does not answer.
- */
+/** Returns undefined if the kernel does not answer. */
 function hostAddresses(): Set<string> | undefined {
   try {
-    return new Set(rtnetlink.addresses().map(({ ip }) => ip));
+    return new Set(rtnetlink.localIps());
   } catch {
     return undefined;
   }

@@ -52,6 +52,7 @@ export const SCOPE = { universe: 0, link: 253, nowhere: 255 } as const;
 export const MAIN_TABLE = 254;
 export const DEFAULT_ROUTES = { 4: '0.0.0.0/0', 6: '::/0' } as const;
 const [RTPROT_STATIC, RTN_UNICAST, RTNH_F_ONLINK, FR_ACT_TO_TBL] = [4, 1, 4, 1];
+const IFA_F_TENTATIVE = 0x40;
 const FOREVER = 0xffff_ffff;
 const NEW = NLM_F_CREATE | NLM_F_EXCL;
 
@@ -165,6 +166,14 @@ export class Rtnetlink {
         return ip === undefined ? [] : { ...entry, device: deviceOf(body), ip, prefixLength, scope, flags };
       },
     );
+  }
+
+  /**
+   * The addresses at which this host receives packets. Node's own list omits the interfaces that have no
+   * carrier, such as an idle bridge. Throws OverlaydError.
+   */
+  localIps(): string[] {
+    return this.addresses().flatMap(({ ip, flags }) => ((flags & IFA_F_TENTATIVE) === 0 ? ip : []));
   }
 
   /**
