@@ -36,8 +36,9 @@ rootTest(
       listen(outside, 80),
     ]);
     await hosts.createNetwork('blue', ['--subnet=10.91.0.0/24', '--opt=policy=audit']);
+    const dns = [`--dns=${outside.ipv4}`];
     const run = async (...wanted: string[]): Promise<string[]> => {
-      const flags = ['--rm', '--name=job', '--network=blue', `--dns=${outside.ipv4}`, clients];
+      const flags = ['--rm', '--name=job', '--network=blue', ...dns, clients];
       return Object.values(
         outcomesIn(await engine.docker('run', ...flags, IMAGE, '/clients/musl', ...wanted)),
       );
@@ -62,6 +63,13 @@ rootTest(
     );
     await daemon.json('networks', 'update', 'blue', '--policy', 'deny');
     t.strictSame(await run(...traffic, 'other.example.com:80'), ['ok', 'ok', 'unknown']);
+
+    dns.length = 0;
+    t.notSame(await run(...traffic), ['ok', 'ok'], 'the host has no DNS server');
+    await engine.stopDockerd();
+    writeFileSync(engine.path('/etc/docker/daemon.json'), JSON.stringify({ dns: [outside.ipv4] }));
+    await engine.startDockerd();
+    t.strictSame(await run(...traffic), ['ok', 'ok'], 'the rules use the servers of daemon.json');
   },
 );
 

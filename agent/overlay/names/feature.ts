@@ -34,6 +34,7 @@ import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
 import { ambiguousNames } from './ambiguous-names.ts';
 import type { Outcome, Upstream } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
+import { DockerServers, daemonConfigOf } from './docker-servers.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
 import { HostForwarder } from './host-forwarder.ts';
 import { hasRuntimeRestarted, isProvisional, isReady, isReusable } from './interception.ts';
@@ -67,7 +68,7 @@ export interface RuntimeNames {
   readonly upstream: readonly string[];
 }
 
-/** A query for a name that the `dns:` rules of a container do not allow. */
+/** A query for a name that the egress rules of a container do not allow. */
 export interface DeniedQuery {
   readonly endpoint: PolicedEndpoint;
   readonly name: string;
@@ -106,6 +107,7 @@ export class NamesFeature implements Feature {
   readonly #kept: KeptSockets;
   readonly #sockets = new SocketSource();
   readonly #forwarder = new HostForwarder();
+  readonly #dockerServers = new DockerServers();
   /**
    * The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list.
    */
@@ -202,7 +204,12 @@ export class NamesFeature implements Feature {
       return client && name ? { name, networks: this.networksOf(client) } : [];
     });
     const ambiguous = ambiguousNames(clients, this.#options);
-    return [...limited(findings), ...this.gatewayResolver.findings(), ...ambiguous];
+    return [
+      ...limited(findings),
+      ...this.gatewayResolver.findings(),
+      ...this.#dockerServers.findings(),
+      ...ambiguous,
+    ];
   }
 
   /** The networks on which the queries of an endpoint's container are looked up, in search order. */
@@ -364,7 +371,7 @@ export class NamesFeature implements Feature {
         count: (outcome) => this.#count(outcome),
         access: this.#accessOf(interception),
         police: (usual, closed) => {
-          const fromHost = this.#forwarder.upstream(() => interception.container?.dnsServers, closed);
+          const fromHost = this.#forwarder.upstream(() => this.#serversOf(interception), closed);
           return this.#policed(
             () => netns,
             () => this.#networksOf(interception),
@@ -399,6 +406,13 @@ export class NamesFeature implements Feature {
       if (interception.container !== undefined)
         log.debug({ err: error, container: name() }, 'cannot intercept the DNS queries of a container');
     }
+  }
+
+  /** The DNS servers that Docker's resolver asks for a container. Empty if these are the host's. */
+  #serversOf({ netns, container }: Interception): readonly string[] {
+    return (
+      container?.dnsServers ?? this.#dockerServers.of(daemonConfigOf(netns), container?.resolverGeneration)
+    );
   }
 
   #policed(

@@ -192,7 +192,7 @@ export const CHECKS = {
     'Follow the finding; see [hosts](../reference/membership.md#when-a-host-cannot-join).',
   ],
   names: [
-    'Containers cannot resolve the names of other containers.',
+    "Containers cannot resolve the names of other containers, or overlayd cannot read the DNS servers in Docker's `daemon.json`.",
     'See the cause that the finding names, and [names](../reference/names.md#where-names-do-not-work).',
   ],
   network: [

@@ -12,8 +12,8 @@ import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint
 import type { Finding } from '../../../platform/base/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';
-import { ipKind } from '../../../platform/config/address.ts';
 import type { Container, SearchedNetwork, Workload } from '../../../overlay/endpoints/endpoint.ts';
+import { reachableServers } from '../../../overlay/names/docker-servers.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../../engine-api/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
@@ -358,9 +358,7 @@ function detailsOf(
     }),
   );
   const namespace = NetworkSettings.SandboxKey;
-  const dnsServers = HostConfig.Dns.filter(
-    (ip) => !['loopback', 'unspecified', 'invalid'].includes(ipKind(ip)),
-  );
+  const dnsServers = reachableServers(HostConfig.Dns);
   const servers = dnsServers.length > 0 && { dnsServers };
   return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...servers, ...labels, networks };
 }
