@@ -142,6 +142,23 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     sub.strictSame(await leaked('empty.test'), []);
   });
 
+  await t.test('the flow log quotes the invalid rule of a job that has ended', async (sub) => {
+    const flags = ['--name=typo', '--label=overlayd.allow-out=dns:.example.com:80'];
+    await engine.tryDocker(
+      'run',
+      '--rm',
+      '--network=blue',
+      ...flags,
+      IMAGE,
+      'wget',
+      'http://api.example.com',
+    );
+    sub.match(
+      (await hosts.daemon(0).client('flows', '--denied')).stdout,
+      /api\.example\.com \(DNS query\) .* denied .* are invalid: .*"dns:\.example\.com:80"/,
+    );
+  });
+
   await t.test('a response that the container forges opens no address', async (sub) => {
     // The rule for the internet keeps Docker's resolver open to this container.
     await start('forger', '--network=blue', `${RULES}, internet:81`);

@@ -107,10 +107,11 @@ rootTest('rules by DNS name follow from an audit', problem, async (t) => {
     {
       verdict: 'denied',
       to: { addresses: { length: 0 } },
-      allowWith: [{ rule: 'dns:other.example.com:443' }],
+      allowWith: { length: 0 },
     },
   ]);
   t.match(await output('flows', '--denied'), /other\.example\.com \(DNS query\) +53\/udp +denied/);
+  t.match(await output('flows', '--denied', '-o', 'wide'), '--allow-out "dns:other.example.com:PORT" on job');
   t.notMatch(
     await asker
       .json<{ workloads: unknown }>('policy', 'suggest', 'blue')

@@ -92,7 +92,7 @@ rootTest('outbound rules by DNS name', problem, async (t) => {
     const names = [
       'other.example.com',
       'example.org',
-      'edge.example.net',
+      'x.edge.example.net',
       'x.api.example.com',
       'notexample.org',
     ];
@@ -106,6 +106,28 @@ rootTest('outbound rules by DNS name', problem, async (t) => {
     );
     sub.ok(server.queries().includes(ALIAS), 'the server logs its queries');
     sub.ok((await readMetrics(daemon))('names_questions_total{outcome="denied"}') >= 10);
+  });
+
+  await t.test('a client may ask for the target of a CNAME, as Netty does', async (sub) => {
+    const place = await attach(daemon, 'netty', '--allow-out', `dns:${ALIAS}:80`);
+    const [, edge6] = ZONE['edge.example.net'];
+    sub.equal(await dig(place, GATEWAY, 'edge.example.net'), 'NXDOMAIN', 'not before its alias');
+    const { stdout } = await place.exec(['dig', `@${GATEWAY}`, '+noall', '+answer', ALIAS]);
+    sub.match(stdout, /\s0\sIN\sCNAME\s[^]*\s1\sIN\sA\s/, 'the CNAME is not cached');
+    sub.equal(await dig(place, GATEWAY, 'edge.example.net AAAA'), edge6);
+    await expect(sub, place, { [`${edge6}:80/6`]: 'ok', [`${edge6}:81/6`]: REFUSED }, 'its rule applies');
+  });
+
+  await t.test('the address of an interface without a carrier belongs to the host', async (sub) => {
+    host.ip('link', 'add', 'idle', 'type', 'veth', 'peer', 'name', 'idle-peer');
+    host.ip('link', 'set', 'idle', 'up');
+    host.ip('addr', 'add', '203.0.113.129/25', 'dev', 'idle');
+    const toHost = await attach(daemon, 'to-host', '--allow-out', 'host:80');
+    const toInternet = await attach(daemon, 'to-internet', '--allow-out', 'internet:80,dns:a.test');
+    await until('the rule for the host has the address', WAIT_MS, async () =>
+      Object.values(await client<object>(toHost, 'reach', '203.0.113.129:80')).includes('ok'),
+    );
+    await expect(sub, toInternet, { '203.0.113.129:80': REFUSED }, 'the rule for the internet lacks it');
   });
 
   await t.test('other addresses and ports are refused at once', async (sub) => {

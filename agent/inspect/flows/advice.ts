@@ -10,8 +10,6 @@ import type { Decision, Flow, FlowEnd } from './schemas.ts';
 
 export type Path = Pick<Flow, 'from' | 'to' | 'protocol' | 'port'>;
 
-/** A denied query does not show the port that the container wanted. */
-const HTTPS = { protocol: 'tcp', port: 443 } as const;
 const LABELS = { in: 'overlayd.allow', out: 'overlayd.allow-out' } as const;
 const CNI_ARGS = { in: 'ALLOW', out: 'ALLOW_OUT' } as const;
 const SETTINGS: ReadonlyMap<string | undefined, Readonly<Record<Direction, string>>> = new Map([
@@ -33,9 +31,10 @@ export function reasonText(
   decision: Decision,
 ): string {
   const { name, runtime } = container;
-  const { cause, rule, number, stored, isolatedBy } = decision;
+  const { cause, rule, number, stored, isolatedBy, problem } = decision;
   const kind = direction === 'in' ? 'ingress' : 'egress';
   if (cause === 'open') return `${name} has no ${kind} rules`;
+  if (problem !== undefined) return `the rules of ${name} are invalid: ${problem}`;
   if (cause === 'pending') return `the rules of ${name} are pending or invalid`;
   if (cause === 'old-host') return "the sender's host runs a release that enforces no policy";
   if (cause === 'no-rule')
@@ -69,7 +68,8 @@ export function reasonsOf(
 
 /**
  * The rules that would let a denied or audited flow pass. No rule helps a pod, a pending port or an old host.
- * The clients of a published port change, so only egress rules get outside addresses.
+ * A denied query does not show the port that its rule needs. The clients of a published port change, so only
+ * egress rules get outside addresses.
  */
 export function allowances(flow: Path & Pick<Flow, 'ingress' | 'egress'>): Flow['allowWith'] {
   return (['out', 'in'] as const).flatMap((direction) => {
@@ -78,10 +78,10 @@ export function allowances(flow: Path & Pick<Flow, 'ingress' | 'egress'>): Flow[
         ? (['to', flow.from, flow.ingress] as const)
         : (['from', flow.to, flow.egress] as const);
     const { runtime, project } = flow[end];
-    if (decision?.cause !== 'no-rule' || runtime === 'kubernetes') return [];
+    if (decision?.cause !== 'no-rule' || runtime === 'kubernetes' || isDeniedQuery(other)) return [];
     const isOtherProject =
       project !== undefined && other.project !== project && policyName(other.project ?? '');
-    const rules = rulesFor(isDeniedQuery(other) ? { ...flow, ...HTTPS } : flow, direction, {
+    const rules = rulesFor(flow, direction, {
       dnsName: other.dnsName,
       name: isOtherProject && other.policyName ? `${other.project}/${other.policyName}` : undefined,
       addresses: direction === 'out' && isFew(other.addresses) ? other.addresses : undefined,

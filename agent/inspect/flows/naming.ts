@@ -71,7 +71,10 @@ export function deniedQueryOf(
     to: deniedQueryEnd(name),
     protocol: 'udp',
     port: DNS_PORT,
-    decision: { verdict: 'denied', cause: 'no-rule' },
+    decision: {
+      verdict: 'denied',
+      ...(local.state === 'active' ? { cause: 'no-rule' } : closedCause(local)),
+    },
   };
 }
 
@@ -93,6 +96,7 @@ export function isStray(
 function decisionOf(local: PolicedEndpoint, record: VerdictRecord): Decision {
   const { verdict, cause, direction } = record;
   if (isGatewayQuery(local, record)) return GATEWAY_DNS;
+  if (cause === 'pending') return { verdict, ...closedCause(local) };
   const { compiled } = local.declared;
   const rule = local.rules.find((each) => each.direction === direction && each.id === record.rule);
   const isolatedBy = cause === 'no-rule' ? compiled?.isolatedBy?.[direction] : undefined;
@@ -104,6 +108,11 @@ function decisionOf(local: PolicedEndpoint, record: VerdictRecord): Decision {
     ...(rule?.stored !== undefined && { stored: rule.stored.entry }),
     ...(isolatedBy !== undefined && { isolatedBy }),
   };
+}
+
+/** The log keeps the mistake, because a short job has ended before anybody can ask the doctor. */
+function closedCause({ state, problem }: PolicedEndpoint): Pick<Decision, 'cause' | 'problem'> {
+  return { cause: 'pending', ...(state === 'invalid' && { problem }) };
 }
 
 /**

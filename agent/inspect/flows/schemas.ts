@@ -85,6 +85,7 @@ export const decisionSchema = z.object({
   isolatedBy: text
     .optional()
     .describe('The NetworkPolicies that select a pod, if none of their rules matched'),
+  problem: text.optional().describe('The mistake in the rules, if they did not parse'),
 });
 
 const allowanceSchema = z.object({
@@ -113,7 +114,9 @@ export const flowSchema = z.object({
   why: z.string().describe('The rule or the reason, in words'),
   allowWith: z
     .array(allowanceSchema)
-    .describe('The rules that would allow a denied or audited flow. Empty for Kubernetes pods'),
+    .describe(
+      'The rules that would allow a denied or audited flow. Empty for Kubernetes pods, and for a denied DNS query, which does not show a port',
+    ),
 });
 
 const configured = z

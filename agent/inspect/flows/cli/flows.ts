@@ -16,7 +16,8 @@ import {
 } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
-import { portText } from '../advice.ts';
+import { portText, settingOf } from '../advice.ts';
+import { isDeniedQuery } from '../dns-names.ts';
 import { pathKey } from '../flow-log.ts';
 import type { Flow, FlowListing } from '../schemas.ts';
 import { durationText, endText, lossNote, modeNotes, unloggedNotes } from './notes.ts';
@@ -135,6 +136,9 @@ function columns(context: CliContext, { output }: FlowsFlags): Column<Flow>[] {
 }
 
 function allowText(flow: Flow): string {
+  const { from, to, egress } = flow;
+  if (isDeniedQuery(to) && to.dnsName !== undefined && egress?.cause === 'no-rule')
+    return `${settingOf(from.runtime, 'out')} "dns:${to.dnsName}:PORT" on ${from.name}`;
   return flow.allowWith
     .map(({ end, setting, rule }) => `${setting} "${rule}" on ${flow[end].name}`)
     .join(', ');

@@ -181,10 +181,7 @@ void tap.test('DNS names have their own nodes, and follow the dns: rules', async
       ({ to, ports, verdict, fixes }) =>
         [to.name, ports.first, verdict, ...(fixes[0]?.missing ?? [])].join(' '),
     );
-  t.strictSame(drawn('dns:*.cdn.test:443'), [
-    'no.test DNS query denied dns:no.test:443',
-    'a.cdn.test 443 allowed',
-  ]);
+  t.strictSame(drawn('dns:*.cdn.test:443'), ['no.test DNS query denied', 'a.cdn.test 443 allowed']);
   t.strictSame(drawn('dns:no.test:22'), ['a.cdn.test 443 denied dns:a.cdn.test:443']);
   t.strictSame(drawn('outside'), ['outside 53/udp allowed', 'a.cdn.test 443 allowed']);
   const many = Array.from({ length: NODES_MAX }, (_, i) => toName(`n${i}.test`));

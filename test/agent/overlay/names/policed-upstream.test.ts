@@ -7,7 +7,7 @@ import type { Forwarder, Upstream } from '../../../../agent/overlay/names/contai
 import { PolicedUpstream } from '../../../../agent/overlay/names/policed-upstream.ts';
 import type { PolicedEndpoint } from '../../../../agent/overlay/policy/interface.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
-import { RCODE, readQuestion, writeResponse } from '../../../../proto/names/message.ts';
+import { RCODE, TYPE, encodeName, readQuestion, writeResponse } from '../../../../proto/names/message.ts';
 import type { Question } from '../../../../proto/names/message.ts';
 import { compilePolicy } from '../../../../proto/policy/compile.ts';
 import type { EndpointPolicy, PolicyMode } from '../../../../proto/policy/declared.ts';
@@ -26,10 +26,18 @@ function endpointWith(policy: Partial<EndpointPolicy>, mode: PolicyMode = 'label
 function containerWith(...endpoints: PolicedEndpoint[]) {
   const seen = { ways: [] as string[], learnt: [] as string[], denied: [] as string[], charged: 0 };
   const state = { endpoints, hasRoom: true, addresses: 1, applied: Promise.resolve() };
+  /** The CNAME or SRV record of each name that has one. */
+  const referrals = new Map<string, { type: number; data: Uint8Array }>();
   const server = (way: string): Upstream => {
     const answer = (bytes: Uint8Array): Uint8Array => {
       seen.ways.push(way);
-      return writeResponse(bytes, readQuestion(bytes) as Question, 'tcp', {
+      const question = readQuestion(bytes) as Question;
+      const referral = referrals.get(question.name);
+      if (referral !== undefined)
+        return writeResponse(bytes, { ...question, type: referral.type }, 'tcp', {
+          records: [referral.data],
+        });
+      return writeResponse(bytes, question, 'tcp', {
         records: Array.from({ length: state.addresses }, () => Uint8Array.of(192, 0, 2, 7)),
       });
     };
@@ -62,7 +70,7 @@ function containerWith(...endpoints: PolicedEndpoint[]) {
     const response = await new Promise<Uint8Array>((resolve) => void route.forwardUdp(bytes, resolve, gate));
     return readResponse(response).rcode || seen.ways.at(-1);
   };
-  return { upstream, seen, state, ask, gate, waiting };
+  return { upstream, seen, state, ask, gate, waiting, referrals };
 }
 
 void t.test("only the host's queries supply addresses for a rule", async (test) => {
@@ -163,6 +171,44 @@ void t.test('removing a rule lets no new query out, unless a rule for addresses 
       );
   });
   test.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 500 }));
+});
+
+void t.test("a query for a CNAME's target counts for its alias, while that has a rule", async (test) => {
+  const { ask, seen, state, referrals } = containerWith(endpointWith(CONFINED));
+  referrals.set('api.example.com', { type: TYPE.cname, data: encodeName('a.cdn.test')! });
+  referrals.set('a.cdn.test', { type: TYPE.cname, data: encodeName('b.cdn.test')! });
+  for (const name of ['api.example.com', 'a.cdn.test', 'b.cdn.test'])
+    test.equal(await ask(name), 'host', name);
+  test.strictSame([seen.learnt, seen.denied], [['api.example.com'], []]);
+  test.equal(await ask('b.cdn.test', 'A', monotonicMs() + 60_000), RCODE.nameError, 'a minute later');
+  state.endpoints = [endpointWith({ allowOut: '' })];
+  test.equal(await ask('b.cdn.test'), RCODE.nameError, 'without the rule');
+});
+
+void t.test(
+  "an SRV record's target is logged under its name too, but gets nothing from its rule",
+  async (test) => {
+    const { ask, seen, state, referrals } = containerWith(endpointWith({}, 'audit'));
+    const service = '_http._tcp.example.org';
+    referrals.set(service, {
+      type: TYPE.srv,
+      data: Buffer.concat([Buffer.alloc(6), encodeName('cdn.test')!]),
+    });
+    await ask(service, 'SRV');
+    await ask('cdn.test');
+    test.strictSame(seen.learnt.splice(0), [service, 'cdn.test']);
+    state.endpoints = [endpointWith(CONFINED)];
+    test.equal(await ask('cdn.test'), RCODE.nameError);
+    state.endpoints = [endpointWith({ allowOut: `${CONFINED.allowOut}, internet:80` })];
+    await ask('cdn.test');
+    test.strictSame(seen.learnt, ['cdn.test']);
+  },
+);
+
+void t.test('the queries of a container with an invalid rule are reported', async (test) => {
+  const { ask, seen } = containerWith(endpointWith({ allowOut: 'dns:.example.com:443' }));
+  test.equal(await ask('api.example.com'), RCODE.serverFailure);
+  test.strictSame(seen.denied, ['api.example.com']);
 });
 
 void t.test('the queries of a pending container wait for its rules, and then fail', async (test) => {
