@@ -164,7 +164,8 @@ export class Roles {
         ...this.#unknownOf(networks).map((name) => `No network is named "${name}", so check its spelling.`),
         !affected.every(isKept) &&
           'The list replaces the earlier one, so name every network that is to stay.',
-        affected.some(isKept) && 'To keep a port of a container open, use "overlayd services publish".',
+        affected.some((each) => isKept(each) && lossesOn(each, host, true).length > 0) &&
+          'To keep a port of a container open, first run "overlayd services publish SERVICE PORT".',
         isUnknown && 'Try again when the host is reachable.',
         'To demote the host anyway, add --force.',
       ];
