@@ -55,10 +55,10 @@ const NO_RULES_HINT =
 const INDENTATION_HINT =
   'Check the indentation. Rules belong under "services", a service\'s name, and "labels".';
 
-/** `source` names the file in messages. Throws OverlaydError. */
-export function parseRuleFile(text: string, source: string): RulesRequest {
+/** `source` names the file in messages, and `warnings` gets those about the file. Throws OverlaydError. */
+export function parseRuleFile(text: string, source: string, warnings: string[] = []): RulesRequest {
   const [reviewed, revision] = [reviewedBy(text), revisionIn(text)];
-  const request = new RuleFile(new YamlFile(text, source)).read(reviewed !== undefined);
+  const request = new RuleFile(new YamlFile(text, source), warnings).read(reviewed !== undefined);
   return {
     ...request,
     ...(reviewed !== undefined && { reviewed }),
@@ -68,10 +68,12 @@ export function parseRuleFile(text: string, source: string): RulesRequest {
 
 class RuleFile {
   readonly #yaml: YamlFile;
+  readonly #warnings: string[];
   /** The nodes that `#refuseLabelsIn` has searched. */
   readonly #searched = new Set<unknown>();
 
-  constructor(yaml: YamlFile) {
+  constructor(yaml: YamlFile, warnings: string[]) {
+    this.#warnings = warnings;
     this.#yaml = yaml;
   }
 
@@ -183,6 +185,7 @@ class RuleFile {
       const settings =
         isScalar(node) && !isEmpty(node) ? this.#options(node) : this.#labels(this.#filled(field));
       if (settings.size === 0) continue;
+      if (isMap(node)) this.#checkNetworkMode(field);
       if (entries.length === ENTRIES_MAX)
         throw this.#yaml.error(
           field.at,
@@ -192,6 +195,20 @@ class RuleFile {
       entries.push(this.#entry(field, settings));
     }
     return entries;
+  }
+
+  /** Another mode may be the name of a network. */
+  #checkNetworkMode(service: Field): void {
+    const field = this.#filled(service).find(({ key }) => key === 'network_mode');
+    const node = this.#yaml.resolve(field?.value);
+    const [mode, owner] =
+      /^(?:host|none|bridge|(?:service|container):(.+))$/.exec(isScalar(node) ? String(node.value) : '') ??
+      [];
+    if (mode === undefined) return;
+    const fix = owner === undefined ? 'Put the service on the network' : `Move them to ${quote(owner)}`;
+    this.#warnings.push(
+      `the rules of ${quote(service.key)} never apply, because it has the network_mode ${quote(mode)}. ${fix}.`,
+    );
   }
 
   #entry({ key, at }: Field, settings: ReadonlyMap<List, Field>): StoredEntry {

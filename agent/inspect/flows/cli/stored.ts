@@ -57,14 +57,19 @@ export function applyCommand(context: CliContext): Command {
     .action(async (name: string, path: string, options: ApplyFlags) => {
       const { parseRuleFile } = await import('./rule-file.ts');
       const source = path === '-' ? 'stdin' : path;
-      const { services, fileProject, ...file } = parseRuleFile(await readText(path, source), source);
+      const warnings: string[] = [];
+      const { services, fileProject, ...file } = parseRuleFile(
+        await readText(path, source),
+        source,
+        warnings,
+      );
       const { dryRun, project, all = false, ifUnchanged } = options;
       const scope = project !== undefined ? { project, services } : all ? {} : { fileProject };
       const body = { ...file, ...scope, ifUnchanged, dryRun };
       const change = await withClient(options.socket, (client) =>
         client.ask(rulesApi.apply, { parameters: { name }, body }),
       );
-      printChange(context, options, change);
+      printChange(context, options, { ...change, warnings: [...warnings, ...change.warnings] });
     });
 }
 

@@ -103,3 +103,16 @@ void tap.test('the file of "policy show" gives its entries back, and declines no
       t.strictSame(parseRuleFile(text, 'f'), { entries: each, reviewed: 'none', revision: set.revision });
   }
 });
+
+void tap.test('rules of a service without a network of its own get a warning', async (t) => {
+  const warningsOf = (mode: string): string[] => {
+    const warnings: string[] = [];
+    parseRuleFile(`${PLAIN}    network_mode: ${mode}\n  idle: { network_mode: host }`, 'f', warnings);
+    return warnings;
+  };
+  t.strictSame(warningsOf('service:vpn'), [
+    'the rules of "db" never apply, because it has the network_mode "service:vpn". Move them to "vpn".',
+  ]);
+  t.match(warningsOf('host'), [/"host". Put the service on the network/]);
+  t.strictSame(warningsOf('blue'), []);
+});
