@@ -127,6 +127,8 @@ export interface Container {
   readonly pid?: number;
   /** The container is also attached to networks that overlayd does not provide. */
   readonly hasOtherNetworks: boolean;
+  /** Where those networks lead, once the runtime has confirmed that they are not overlayd's. */
+  readonly bypass?: 'internal' | 'egress';
   /**
    * Changes when the runtime restarts, because the runtime's DNS resolver in the container then has another
    * port.

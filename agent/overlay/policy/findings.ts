@@ -7,10 +7,10 @@ import { getOrInsert } from '../../../proto/maps.ts';
 import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyNetwork } from '../../../proto/policy/compile.ts';
 import { HOST_MEMBERS_MAX, HOST_RULES_MAX, PORT_RULES_MAX } from '../../../proto/policy/rows.ts';
-import { POLICY_LABELS, dnsRuleFor, quote } from '../../../proto/policy/rules.ts';
+import { POLICY_LABELS, dnsRuleFor, policyName, quote } from '../../../proto/policy/rules.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { limited } from '../../platform/base/finding.ts';
+import { FindingLog, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { limitFinding, listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -68,12 +68,12 @@ export class PolicyReport implements Feature {
   readonly #options: PolicyReportOptions;
   /** When each endpoint was first seen without its labels, by ID. */
   #pendingSinceMs = new Map<string, number>();
-  /** The texts of the findings that were logged and still hold. */
-  #logged: ReadonlySet<string> = new Set();
 
   constructor(options: PolicyReportOptions) {
     this.#options = options;
-    const logging = new CoalescedTask(() => this.#logNew(), { delayMs: DELAY_MS });
+    const log = new FindingLog(options.log);
+    const logNew = (): void => void log.replace([...this.#ofContainers(), ...this.#ofNetworks()]);
+    const logging = new CoalescedTask(logNew, { delayMs: DELAY_MS });
     this.close = unwatchAll(
       options.policy.changed.watch(() => logging.schedule()),
       everySeconds(CHECK_SECONDS, () => logging.schedule()),
@@ -106,15 +106,6 @@ export class PolicyReport implements Feature {
         'error',
       );
     });
-  }
-
-  #logNew(): void {
-    const current = new Map(
-      [...this.#ofContainers(), ...this.#ofNetworks()].map((each) => [each.what, each]),
-    );
-    for (const { severity, what, cure } of current.values())
-      if (!this.#logged.has(what)) this.#options.log[severity]({}, `${what}. ${cure}`);
-    this.#logged = new Set(current.keys());
   }
 
   #ofContainers(): Finding[] {
@@ -189,6 +180,8 @@ export class PolicyReport implements Feature {
       const lists = policy.get(id)?.lists;
       return (lists?.in ?? lists?.out) !== undefined;
     };
+    const hasOutList = ({ id }: Endpoint): boolean => policy.get(id)?.lists.out !== undefined;
+    const hasEgress = ({ id }: Endpoint): boolean => policy.get(id)?.network.internal !== true;
     const containers = new Map<string, Endpoint[]>();
     for (const each of endpoints.list()) {
       const isConnected = each.link === 'shared' || policy.get(each.id) !== undefined;
@@ -199,22 +192,29 @@ export class PolicyReport implements Feature {
       const ruled = all.filter(
         (each) => (hasRules(each) || hasStoredRules(each)) && each.workload?.container !== undefined,
       );
-      if (ruled.length === 0) return [];
+      if (ruled.length === 0) return all.some(isPoliced) ? [] : ignoredGroups(all);
       if (!ruled.some(isPoliced)) return ruled.map((each) => this.#ignoredFinding(each));
       const unpoliced = all.filter((each) => !isPoliced(each));
-      const open = unpoliced.map(({ network }) => `network "${networkName(network)}"`);
-      if (all.some(({ workload }) => workload?.container?.hasOtherNetworks))
-        open.push('a network of another driver');
+      const isConfined = ruled.some((each) => hasOutList(each) && isEnforcing(policy.get(each.id)!.mode));
+      // Stored rules and Podman's options belong to one network. A pending endpoint is closed.
+      const unlisted = all.filter(
+        (each) =>
+          isConfined && hasEgress(each) && !hasOutList(each) && policy.get(each.id)?.state !== 'pending',
+      );
+      const gaps = [...new Set([...unpoliced, ...unlisted])];
+      const open = gaps.map(({ network }) => `network "${networkName(network)}"`);
+      const bypass = ruled[0]!.workload?.container?.bypass;
+      if (bypass !== undefined) open.push('a network of another driver');
       if (open.length === 0) return [];
+      const commands = unpoliced.flatMap((each) => this.#modeCommand(each) ?? []);
+      const steps = [
+        ...commands.map((command) => `run ${command}`),
+        ...(unlisted.some(({ link }) => link !== 'shared') ? ['give it an outbound list there too'] : []),
+      ];
       return finding(
-        'warn',
+        isConfined && (bypass === 'egress' || gaps.some(hasEgress)) ? 'error' : 'warn',
         `container "${nameOf(ruled[0]!)}" has rules, but they do not apply to its traffic on ${open.join(' and ')}`,
-        [
-          'Disconnect the container from there.',
-          ...unpoliced
-            .flatMap((each) => this.#modeCommand(each) ?? [])
-            .map((command) => `Or run ${command}.`),
-        ].join(' '),
+        `Disconnect the container from there.${steps.length > 0 ? ` Or ${steps.join(', and ')}.` : ''}`,
       );
     });
   }
@@ -336,6 +336,23 @@ function nameOf({ policy, workload, ips, mac }: Endpoint): string {
 function hasRules({ runtime, policy }: Endpoint): boolean {
   return (
     (policy?.allow ?? policy?.allowOut ?? (runtime === 'docker' ? policy?.pending : undefined)) !== undefined
+  );
+}
+
+/**
+ * This is only a note, because groups protect nothing, and are often given before the mode. An allocation of
+ * Nomad has its alias as a group without asking for it.
+ */
+function ignoredGroups(all: readonly Endpoint[]): Finding | [] {
+  const endpoint = all.find(
+    ({ policy, workload }) =>
+      policy?.groups && workload?.container && !workload.aliases?.map(policyName).includes(policy.groups),
+  );
+  if (endpoint === undefined) return [];
+  return finding(
+    'info',
+    `the groups of container "${nameOf(endpoint)}" have no effect, because none of its networks has a policy mode`,
+    'Give its network a policy mode before you use the groups in rules.',
   );
 }
 

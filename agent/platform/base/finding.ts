@@ -7,6 +7,7 @@
 import { z } from 'zod';
 import { OverlaydError } from './errors.ts';
 import type { Check } from './checks.ts';
+import type { Log } from './log.ts';
 
 export const findingSchema = z.object({
   /** The check that reported it. A daemon of another version may have more checks. */
@@ -67,6 +68,38 @@ export function limited(findings: readonly Finding[]): Finding[] {
       ...(possibleCauses !== undefined && { possibleCauses }),
     },
   ];
+}
+
+export function logFinding(log: Log, { severity, what, cure }: Finding): void {
+  log[severity]({}, `${what}. ${cure}`);
+}
+
+/** Bounds the memory of a `FindingLog` that only gets additions. */
+const LOGGED_MAX = 1_000;
+
+/** Logs each finding once while it holds. */
+export class FindingLog {
+  readonly #log: Log;
+  #logged = new Set<string>();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  add(findings: readonly Finding[]): void {
+    if (this.#logged.size > LOGGED_MAX + findings.length) this.#logged.clear();
+    for (const finding of findings) {
+      if (!this.#logged.has(finding.what)) logFinding(this.#log, finding);
+      this.#logged.add(finding.what);
+    }
+  }
+
+  /** Takes all findings that hold now, and returns them. */
+  replace(findings: readonly Finding[]): readonly Finding[] {
+    this.add(findings);
+    this.#logged = new Set(findings.map(({ what }) => what));
+    return findings;
+  }
 }
 
 /** Turns an error into a finding; the hint becomes the fix. */

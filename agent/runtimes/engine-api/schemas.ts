@@ -102,6 +102,7 @@ const endpointSettingsSchema = z.object({
   /** Since Docker 25: all names of the container on this network. */
   DNSNames: names,
   Links: names,
+  DriverOpts: texts,
   /** Since Docker 28. */
   GwPriority: z.number().default(0),
   /** Empty if the network gives the container no gateway of this family. */
@@ -181,9 +182,15 @@ export const listedSchema = z.object({
     .transform((value) => value ?? { NetworkMode: '' }),
 });
 
-/** The same row with the container's labels, which include those of its image. */
+/** The same row with the container's labels, including those of its image. `podman ps` prints it too. */
 export const labelledSchema = z.object({
   Id: z.string().min(1),
+  Names: z.array(z.string()).nullish(),
+  State: z.string().nullish(),
+  HostConfig: z.object({ NetworkMode: text }).nullish(),
+  NetworkSettings: z
+    .object({ Networks: z.record(z.string(), z.object({ NetworkID: text })).nullish() })
+    .nullish(),
   ImageID: text,
   ImageManifestDescriptor: manifestSchema,
   Labels: texts,

@@ -9,11 +9,13 @@
 import { getOrInsert } from '../../../../proto/maps.ts';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
+import { logFinding } from '../../../platform/base/finding.ts';
 import type { Finding } from '../../../platform/base/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import type { Container, SearchedNetwork, Workload } from '../../../overlay/endpoints/endpoint.ts';
 import { reachableServers } from '../../../overlay/names/docker-servers.ts';
+import { CONTAINER_LABELS, ignoredKeysFinding } from '../../../overlay/endpoints/label-keys.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../../engine-api/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
@@ -113,7 +115,8 @@ export class ContainerDetails {
     return [...this.#containers.values()].flatMap(({ name, attached, details }) => {
       const overlays = [...attached.values()].flatMap(({ overlay }) => overlay ?? []);
       if (details === undefined || overlays.length === 0) return [];
-      const ignored = ignoredLabels(details).map((each) => labelFinding(name, each));
+      const labels = ignoredLabels(details).map((each) => labelFinding(name, each));
+      const ignored = [...labels, ...ignoredOptions(name, attached, details)];
       return overlays.some(hasPolicy) ? [...ignored, ...imagePolicyFindings(name, details)] : ignored;
     });
   }
@@ -181,11 +184,13 @@ export class ContainerDetails {
     return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
   }
 
-  /** Undefined unless the container has been inspected and has rules. */
+  /** Undefined unless the container has been inspected and has a label of network policy. */
   rules(id: string): EndpointPolicy | undefined {
     const details = this.#containers.get(id)?.details;
     const policy = details && policyOfLabels(details);
-    return (policy?.allow ?? policy?.allowOut) === undefined ? undefined : policy;
+    return (policy?.allow ?? policy?.allowOut ?? policy?.groups ?? policy?.pending) === undefined
+      ? undefined
+      : policy;
   }
 
   /** Undefined until the container has been inspected. */
@@ -284,6 +289,8 @@ export class ContainerDetails {
         { container: watched.name },
         `a label of a container is ignored: ${problem}. ${fix}`,
       );
+    for (const each of ignoredOptions(watched.name, watched.attached, details))
+      logFinding(this.#deps.log, each);
   }
 
   /** Forgets the networks of other drivers that no container of an overlay network is attached to. */
@@ -318,6 +325,7 @@ export class ContainerDetails {
         id,
         pid: details.pid,
         hasOtherNetworks: details.networks.length > networks.length,
+        ...bypassOf(attached, details),
         resolverGeneration: run,
         ...(details.dnsServers && { dnsServers: details.dnsServers }),
         searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
@@ -348,11 +356,12 @@ function detailsOf(
   labels: SortedLabels,
 ): Details {
   const networks = Object.entries(NetworkSettings.Networks).map(
-    ([name, { NetworkID, Aliases, DNSNames, Links, GwPriority, Gateway, IPv6Gateway }]) => ({
+    ([name, { NetworkID, Aliases, DNSNames, Links, DriverOpts, GwPriority, Gateway, IPv6Gateway }]) => ({
       id: NetworkID,
       name,
       aliases: [...Aliases, ...DNSNames],
       links: Links,
+      options: Object.keys(DriverOpts).filter((key) => !key.startsWith('com.docker.')),
       priority: GwPriority,
       gateways: Number(Gateway !== '') + Number(IPv6Gateway !== ''),
     }),
@@ -361,6 +370,26 @@ function detailsOf(
   const dnsServers = reachableServers(HostConfig.Dns);
   const servers = dnsServers.length > 0 && { dnsServers };
   return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...servers, ...labels, networks };
+}
+
+/** A network that has not been read yet may be an overlay network. Docker's default bridge is never read. */
+function bypassOf(attached: Watched['attached'], { networks }: Details): Pick<Container, 'bypass'> {
+  const others = [...attached.values()].filter(({ overlay }) => overlay === undefined);
+  if (networks.some(({ name }) => name === 'bridge') || others.some(({ isInternal }) => isInternal !== true))
+    return { bypass: 'egress' };
+  return others.length > 0 ? { bypass: 'internal' } : {};
+}
+
+/** Podman takes rules as options of a container's network, but Docker's driver has no such options. */
+function ignoredOptions(container: string, attached: Watched['attached'], { networks }: Details): Finding[] {
+  return networks.flatMap(({ id, name, options = [] }) =>
+    ignoredKeysFinding(
+      attached.get(id)?.overlay === undefined ? [] : options,
+      `the driver options of container "${container}" on network "${name}" are ignored`,
+      `Recreate the container without them. overlayd reads only its labels: ${CONTAINER_LABELS.join(', ')}.`,
+      'docker-option',
+    ),
+  );
 }
 
 function isOnOverlay({ attached }: Watched): boolean {

@@ -34,6 +34,8 @@ const detailsSchema = z.object({
       name: z.string(),
       aliases: textsSchema,
       links: textsSchema.exactOptional(),
+      /** The keys of `driver-opt` that are not Docker's own. */
+      options: textsSchema.exactOptional(),
       /** The value of `gw-priority`. */
       priority: z.number().exactOptional(),
       /** The number of address families for which the network gives the container a gateway. */

@@ -63,9 +63,10 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
     ...more,
   });
   t.teardown(report.close);
-  const set = (id: string, fields: Partial<Endpoint> = {}, hasOtherNetworks = false): void => {
-    const endpoint = containerEndpoint(id, 'blue', `/run/netns/${id}`, hasOtherNetworks);
-    endpoints.set(id, { ...endpoint, runtime: 'docker', link: { tap: id }, ...fields });
+  const set = (id: string, fields: Partial<Endpoint> = {}, bypass?: 'internal' | 'egress'): void => {
+    const endpoint = containerEndpoint(id, 'blue', `/run/netns/${id}`);
+    const workload = { name: id, container: { ...endpoint.workload!.container!, ...(bypass && { bypass }) } };
+    endpoints.set(id, { ...endpoint, workload, runtime: 'docker', link: { tap: id }, ...fields });
     changed.emit();
   };
   const texts = (): string[] => report.findings().map(({ severity, what }) => `${severity}: ${what}`);
@@ -109,17 +110,36 @@ void tap.test('rules that do not apply to some or all traffic are reported', asy
   const policy = { names: {}, allow: '' };
   const off = setUp(t, 'off', { isIsolated: () => false, isClusterOpen: () => true });
   off.set('plain', { policy: { names: {}, groups: 'a' } });
+  const container = { id: 'a', hasOtherNetworks: false, resolverGeneration: 0 };
+  const workload = { name: 'nomad', aliases: ['API.shop'], container };
+  off.set('nomad', { policy: { names: {}, groups: 'api.shop' }, workload });
   off.set('unread');
   off.set('db', { policy });
   off.set('macvlan', { policy, link: 'shared' });
   t.strictSame(off.texts(), [
+    'info: the groups of container "plain" have no effect, because none of its networks has a policy mode',
     'error: the rules of container "db" are ignored, because network "blue" has the policy mode off',
     'error: the rules of container "macvlan" are ignored, because it is on network "blue" through macvlan',
   ]);
   const on = setUp(t, 'deny');
-  on.set('db', { policy }, true);
+  on.set('db', { policy }, 'egress');
   t.strictSame(on.texts(), [
     'warn: container "db" has rules, but they do not apply to its traffic on a network of another driver',
+  ]);
+  for (const [bypass, severity] of [
+    ['internal', /^warn/],
+    ['egress', /^error/],
+  ] as const) {
+    on.set('db', { policy: { names: {}, allowOut: '' } }, bypass);
+    t.match(on.texts(), [severity], bypass);
+  }
+  on.set('db', { policy: { names: {}, allowOut: '' } });
+  const second = { netns: '/run/netns/db', network: 'green' };
+  on.set('second', second);
+  t.strictSame(on.texts(), [], 'an endpoint that waits for its labels is closed');
+  on.set('second', { ...second, policy: { names: {} } });
+  t.match(on.report.findings(), [
+    { severity: 'error', what: /"db" has rules, .* on network "green"$/, cure: /give it an outbound list/ },
   ]);
 });
 

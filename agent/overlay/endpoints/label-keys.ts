@@ -1,0 +1,39 @@
+/** Recognises and reports the keys of labels and options that are meant for overlayd, even if misspelt. */
+import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { nearest } from '../../platform/config/nearest.ts';
+
+/** The labels that apply to a Docker container. */
+export const CONTAINER_LABELS: readonly string[] = [
+  ...Object.values(POLICY_LABELS),
+  'overlayd.service',
+  'overlayd.endpoint',
+  'overlayd.image-labels',
+];
+
+/** Other programs may use a similar prefix, so it counts only before the name of a list of rules. */
+const OUR_KEY = /^\s*(overlayd\.|overl\w*[._:/-]allow([_-]out)?\s*$)/i;
+const PREFIX = /^\s*overl[a-z]*[._:/-]/i;
+const PROTECTIONS = ['allow', 'allow-out', 'policy', 'encrypted', 'guard'];
+
+export function ourKeys(labels: Readonly<Record<string, unknown>>): string[] {
+  return Object.keys(labels).filter((key) => OUR_KEY.test(key));
+}
+
+/** A protection without effect is an error. */
+export function severityOf(keys: readonly string[]): 'error' | 'warn' {
+  const names = keys.map((key) => key.replace(PREFIX, ''));
+  return names.some((name) => /^allow/i.test(name) || nearest(name, PROTECTIONS)) ? 'error' : 'warn';
+}
+
+/** Lists the keys after `what`, unless there are none. */
+export function ignoredKeysFinding(
+  keys: readonly string[],
+  what: string,
+  cure: string,
+  check: Finding['check'] = 'labels',
+): Finding[] {
+  if (keys.length === 0) return [];
+  return [{ check, severity: severityOf(keys), what: `${what}: ${listed(keys.map(quote))}`, cure }];
+}
