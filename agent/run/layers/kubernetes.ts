@@ -84,7 +84,7 @@ export function openKubernetes(
       whyNoAddress: () => attachments.whyNotReady(POD_NETWORK),
       networks,
       gateway,
-      localPods: new LocalPods({ self: host.name, pods, endpoints, naming: policies, now: monotonicMs }),
+      localPods: new LocalPods({ self: host.name, pods, endpoints, naming: policies, now: monotonicMs, log }),
       installPlugin: async (isRepair) =>
         config.installsCni
           ? installOnNode({

@@ -7,10 +7,12 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
+import { ignoredKeysFinding } from '../../overlay/endpoints/label-keys.ts';
 import type { Losses } from '../../overlay/endpoints/losses.ts';
 import { CAUSE } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
+import { FindingLog, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
+import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { PodReference, Pods } from '../cni/pods.ts';
@@ -32,6 +34,7 @@ export interface LocalPodsParts {
   readonly naming: Pick<Pods, 'describe'>;
   /** Monotonic milliseconds. */
   readonly now: () => number;
+  readonly log: Log;
 }
 
 /** What this run has seen of a Pod. */
@@ -57,11 +60,13 @@ export class LocalPods {
   readonly #local = new Map<string, LocalPod>();
   /** By the Pod's ID. An endpoint may precede its Pod. */
   readonly #histories = new Map<string, History>();
+  readonly #log: FindingLog;
   #isExpected = false;
 
   constructor(parts: LocalPodsParts) {
     const { pods, endpoints } = parts;
     this.#parts = parts;
+    this.#log = new FindingLog(parts.log);
     for (const [key, pod] of pods.objects) this.#add(key, pod);
     this.close = unwatchAll(
       pods.changed.watch((changes) => {
@@ -106,14 +111,16 @@ export class LocalPods {
     );
     const isUnproven = this.#isExpected && attached.size === 0;
     return [
+      ...limited([...this.#local.values()].flatMap(ignoredLabels)),
       ...limited(unattached.filter(({ pod }) => pod.hasSandbox).map(strayFinding)),
       ...(waiting !== undefined && isUnproven ? [waitingFinding(waiting)] : []),
     ];
   }
 
   #add(key: string, pod: Pod | null | undefined): void {
-    if (pod?.node === this.#parts.self)
-      this.#local.set(pod.id, { key, pod, history: this.#historyOf(pod.id) });
+    if (pod?.node !== this.#parts.self) return;
+    this.#local.set(pod.id, { key, pod, history: this.#historyOf(pod.id) });
+    this.#log.add(ignoredLabels({ key, pod }));
   }
 
   #historyOf(id: string): History {
@@ -149,6 +156,11 @@ function podIdOf(endpoint: Endpoint | undefined): string | undefined {
 
 function referenceOf(key: string, { namespace, id }: Pod): PodReference {
   return { namespace, name: key.slice(namespace.length + 1), uid: id };
+}
+
+function ignoredLabels({ key, pod: { ignoredKeys = [] } }: Pick<LocalPod, 'key' | 'pod'>): Finding[] {
+  const fix = 'Remove them, and use a NetworkPolicy or a Service instead.';
+  return ignoredKeysFinding(ignoredKeys, `overlayd ignores these labels or annotations of pod ${key}`, fix);
 }
 
 function strayFinding(local: LocalPod): Finding {

@@ -8,6 +8,7 @@ import { canonicalIp } from '../../../platform/config/address.ts';
 import { addressFor } from './blocks.ts';
 import type { Address } from './blocks.ts';
 import type { Labels } from './selector.ts';
+import { ourKeys } from '../../../overlay/endpoints/label-keys.ts';
 
 export type Protocol = 'tcp' | 'udp' | 'sctp';
 
@@ -34,6 +35,8 @@ export interface Pod {
   readonly hasSandbox: boolean;
   /** A RuntimeClass can have its own CNI directory, and Multus lets a pod replace the pod network. */
   readonly mayChooseNetwork: boolean;
+  /** The labels and annotations that are meant for overlayd, for example from a converted Compose file. */
+  readonly ignoredKeys?: readonly string[];
 }
 
 export interface Namespace {
@@ -121,9 +124,7 @@ export const podSchema = z
     metadata: metadataSchema.extend({
       uid: z.string(),
       labels: labelsSchema,
-      annotations: z
-        .object({ [MIRROR_ANNOTATION]: z.string().optional(), [MULTUS_ANNOTATION]: z.string().optional() })
-        .nullish(),
+      annotations: labelsSchema,
     }),
     spec: z.object({
       hostNetwork: z.boolean().nullish(),
@@ -138,7 +139,8 @@ export const podSchema = z
   })
   .transform(({ metadata: { namespace, uid, labels, annotations }, spec, status }): Pod | null => {
     if (spec.hostNetwork === true || status?.phase === 'Succeeded' || status?.phase === 'Failed') return null;
-    const hash = annotations?.[MIRROR_ANNOTATION];
+    const hash = annotations[MIRROR_ANNOTATION];
+    const ignoredKeys = ourKeys({ ...labels, ...annotations }).filter((key) => !key.includes('/'));
     const sidecars = spec.initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always');
     const addresses = addressesOf(status?.podIPs ?? []);
     const sandbox = status?.conditions.find(({ type }) => type === 'PodReadyToStartContainers');
@@ -152,7 +154,8 @@ export const podSchema = z
       addresses,
       node: spec.nodeName,
       hasSandbox: addresses.length > 0 && sandbox?.status !== 'False',
-      mayChooseNetwork: Boolean(spec.runtimeClassName ?? annotations?.[MULTUS_ANNOTATION]),
+      mayChooseNetwork: Boolean(spec.runtimeClassName ?? annotations[MULTUS_ANNOTATION]),
+      ...(ignoredKeys.length > 0 && { ignoredKeys }),
     };
   });
 

@@ -28,6 +28,7 @@ class TestNode {
     changed: new Signal<readonly ObjectChange<Pod | null>[]>(),
   };
   readonly losses: Loss[] = [];
+  readonly recorded = recordingLog();
   readonly localPods: LocalPods;
   readonly plugin: CniPlugin;
   /** The outcome of the next installations: an error, or the name of a rival configuration. */
@@ -50,6 +51,7 @@ class TestNode {
         describe: ({ name, namespace }) => ({ name: `${name}.${namespace}`, policy: { names: {} } }),
       },
       now: () => this.#now,
+      log: this.recorded.log,
     });
     this.plugin = new CniPlugin({
       self: 'a',
@@ -68,8 +70,8 @@ class TestNode {
     this.nodes.objects.set('a', NODES.schema.parse({ status: { conditions } }));
   }
 
-  putPod(name: string, spec: object = {}, status: object = RUNNING): void {
-    const metadata = { namespace: 'shop', name, uid: `uid-${name}` };
+  putPod(name: string, spec: object = {}, status: object = RUNNING, annotations: object = {}): void {
+    const metadata = { namespace: 'shop', name, uid: `uid-${name}`, annotations };
     this.#change(name, podSchema.parse({ metadata, spec: { nodeName: 'a', ...spec }, status }));
   }
 
@@ -209,4 +211,12 @@ void tap.test('a pod that keeps waiting on a Node without endpoints points to th
   t.same([await node.run(50), node.localPods.findings()], [true, []]);
   await node.run(20);
   t.match(node.localPods.findings(), [{ severity: 'warn', what: /shop\/web/, cure: /cni\.binDir/ }]);
+});
+
+void tap.test("Docker's labels on a pod are reported, and logged once", async (t) => {
+  const node = new TestNode('job');
+  const annotations = { 'overlayd.allow-out': 'db', 'example.com/allow': '' };
+  for (const status of [{}, RUNNING]) node.putPod('job', {}, status, annotations);
+  t.match(node.localPods.findings(), [{ severity: 'error', what: /pod shop\/job: "overlayd.allow-out"$/ }]);
+  t.equal(node.recorded.lines.length, 1);
 });
