@@ -2,6 +2,7 @@
 import { runNow, until } from '../../agent/demo/process.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
@@ -274,6 +275,20 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
     sub.strictSame([allow, allowOut, groups], ['web:80,host', '', 'backend,api.shop']);
     sub.strictSame(await call(RECORDED.nomadDel), SILENT_SUCCESS);
   });
+
+  await t.test(
+    'CNI arguments without effect are reported, and those of other plugins are not',
+    async (sub) => {
+      const netns = newNamespace();
+      const args = { cni: { allow: 'db', labels: [{ key: 'overlayd.service' }, { key: 'service' }] } };
+      const CNI_ARGS = 'NAME=typo;ALLOWOUT=;DEVICE=a;SERVICE=shop;OVERLAYD_RETRY=1';
+      sub.match(await call(withEnv(cniCall('ADD', 'typo', netns, { args }), { CNI_ARGS })), { status: 0 });
+      const what = /arguments of container "typo" are ignored: "ALLOWOUT", "allow", "overlayd.service"$/;
+      const found = (await api.ask(doctorApi.findings)).filter(({ check }) => check === 'labels');
+      sub.match(found, [{ severity: 'error', what }]);
+      sub.strictSame(await call(cniCall('DEL', 'typo', netns)), SILENT_SUCCESS);
+    },
+  );
 
   await t.test("invalid input gets CNI's error codes", async (sub) => {
     const netns = newNamespace();

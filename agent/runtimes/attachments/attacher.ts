@@ -138,6 +138,7 @@ export class Attacher {
       routes: [...config.routes],
       dns: { servers: [...config.dnsServers] },
       ports,
+      ...(request.ignored && { ignored: request.ignored }),
     };
     configureInterface(interfaces, endpoint, record, network.vni);
     await this.#publish(record);

@@ -3,6 +3,7 @@ import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { limited, logFinding } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { KeyedQueue } from '../../platform/base/serial-queue.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -13,6 +14,7 @@ import { gatewayOf, hostGatewayOf, subnetOf } from '../../overlay/networks/host-
 import type { NetworkSpec } from '../../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
 import { guardOf, optionOf } from '../../overlay/networks/options.ts';
+import { ignoredKeysFinding } from '../../overlay/endpoints/label-keys.ts';
 import { omittedAliases } from '../../overlay/endpoints/omitted-aliases.ts';
 import { attachmentRoutes } from './api.ts';
 import { Attacher } from './attacher.ts';
@@ -63,6 +65,7 @@ export class AttachmentsFeature implements Attachments, Feature {
     });
     const ip = record.addresses.map(({ cidr }) => cidr).join(',');
     this.#options.log.info({ container: record.name, network: network.name, ip }, 'attached a namespace');
+    for (const finding of ignoredArguments(record)) logFinding(this.#options.log, finding);
     return this.#viewOf(record);
   }
 
@@ -180,7 +183,8 @@ export class AttachmentsFeature implements Attachments, Feature {
   }
 
   findings(): Finding[] {
-    return this.#sweeper.findings();
+    const records = this.#options.runtime.records.list();
+    return [...this.#sweeper.findings(), ...limited(records.flatMap(ignoredArguments))];
   }
 
   limits(): Finding[] {
@@ -214,4 +218,10 @@ export class AttachmentsFeature implements Attachments, Feature {
     const policyMode = hasRules ? optionOf(networks.find(record.network) ?? {}, 'policy') : undefined;
     return { ...record, ports: [...published], allow, allowOut, groups, policyMode };
   }
+}
+
+function ignoredArguments({ name, ignored = [] }: AttachmentRecord): Finding[] {
+  const fix =
+    'Recreate the container with the keys ALLOW, ALLOW_OUT, GROUPS, SERVICE or ALIASES in CNI_ARGS.';
+  return ignoredKeysFinding(ignored, `these CNI arguments of container "${name}" are ignored`, fix);
 }

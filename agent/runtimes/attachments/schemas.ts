@@ -47,6 +47,8 @@ const policyShape = {
   groups: z.string().optional().describe('Further names by which rules match the container, with commas'),
 };
 
+const ignoredSchema = z.array(z.string()).optional().describe('The keys of CNI arguments without effect');
+
 export const attachRequestSchema = z.strictObject({
   runtime: z
     .string()
@@ -61,6 +63,7 @@ export const attachRequestSchema = z.strictObject({
   mac: z.string().optional(),
   ports: z.array(portSchema).max(PORTS_MAX).optional().describe('Ports to publish'),
   ...policyShape,
+  ignored: ignoredSchema,
 });
 export type AttachRequest = z.infer<typeof attachRequestSchema>;
 
@@ -87,6 +90,7 @@ export const attachmentSchema = z.object({
   dns: z.object({ servers: z.array(z.string()).describe('Empty if the network has no DNS server') }),
   ports: z.array(portSchema).describe('The published ports'),
   ...policyShape,
+  ignored: ignoredSchema,
   policyMode: z
     .enum(POLICY_MODES)
     .optional()

@@ -38,6 +38,10 @@ const portMappingSchema = z.preprocess(
 );
 
 const textsSchema = z.array(z.string());
+const labelsSchema = z
+  .array(z.object({ key: z.string() }))
+  .optional()
+  .catch(undefined);
 const dnsSchema = z.looseObject({ nameservers: textsSchema.nullish() });
 
 const resultSchema = z.looseObject({
@@ -54,7 +58,9 @@ export const configSchema = networkSchema.extend({
   ipam: z.object({ type: z.string().optional() }).nullish(),
   /** The operator's DNS settings. They replace overlayd's in the result. */
   dns: dnsSchema.nullish(),
-  args: z.object({ cni: z.object({ ips: textsSchema.nullish() }).nullish() }).nullish(),
+  args: z
+    .looseObject({ cni: z.looseObject({ ips: textsSchema.nullish(), labels: labelsSchema }).nullish() })
+    .nullish(),
   runtimeConfig: z
     .object({
       portMappings: z.array(portMappingSchema).nullish(),

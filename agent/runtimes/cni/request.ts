@@ -20,6 +20,10 @@ const POD_KEY = /^[\w-]{1,64}$/;
  * An ignored list of rules would leave the container open, so these keys match in any case and with a dash.
  */
 const POLICY_KEY = /^\s*(allow|allow[_-]out|groups)\s*$/i;
+/** Other plugins get the same arguments, so only these keys count as meant for overlayd. */
+const MEANT_KEY =
+  /^\s*(overlayd(?!_RETRY).*|al+ow[._ -]?(in|out\w*|[ie]n?gress)?|groups?|services?|alias(es)?)\s*$/i;
+const READ_KEYS = ['ALLOW', 'ALLOW_OUT', 'GROUPS', 'SERVICE', 'ALIASES'];
 /**
  * packaging/plugin.sh adds this to CNI_ARGS with rules. A daemon that would ignore the rules refuses it, and
  * quotes it.
@@ -65,6 +69,7 @@ export function attachRequestOf(
     allow: args.get('ALLOW'),
     allowOut: args.get('ALLOW_OUT'),
     groups: [args.get('GROUPS'), caller.group].filter(Boolean).join() || undefined,
+    ignored: ignoredKeys(args, config),
     ips: (ips ?? config.args?.cni?.ips ?? listOf(args.get('IP'))).map(addressOf),
     mac: mac || args.get('MAC'),
     ports: (portMappings ?? []).map(({ protocol, hostip, hostport, containerport }) => ({
@@ -112,9 +117,19 @@ function parseArgs(text: string): Args {
     if (key === undefined) throw cniError('invalidEnvironment', `CNI_ARGS: "${pair}" is not KEY=VALUE`);
     const list = POLICY_KEY.exec(key)?.[1]?.toUpperCase().replace('-', '_');
     if (list !== undefined) args.set(list, value ?? '');
-    else if (value) args.set(key, value);
+    else if (value || (MEANT_KEY.test(key) && !READ_KEYS.includes(key))) args.set(key, value ?? '');
   }
   return args;
+}
+
+/** The configuration's `args` is the conventional place for labels, but overlayd reads only its `ips`. */
+function ignoredKeys(args: Args, { args: more }: CniConfig): string[] | undefined {
+  const labels = more?.cni?.labels?.map(({ key }) => key).filter((key) => key.startsWith('overlayd')) ?? [];
+  const unread = [...args.keys()].filter((key) => !READ_KEYS.includes(key));
+  const keys = [...unread, ...Object.keys({ ...more, ...more?.cni }), ...labels].filter((key) =>
+    MEANT_KEY.test(key),
+  );
+  return keys.length > 0 ? keys : undefined;
 }
 
 function callerOf(args: Args, container: string): Caller {
