@@ -1,5 +1,6 @@
 /** Opens the runtimes layer: the adapters that turn containers and machines into endpoints. */
 import { AttachmentsFeature } from '../../runtimes/attachments/feature.ts';
+import { reportOtherInterfaces } from '../../runtimes/attachments/other-interfaces.ts';
 import { openAttachmentsRuntime } from '../../runtimes/attachments/runtime.ts';
 import type { AttachmentsRuntime } from '../../runtimes/attachments/runtime.ts';
 import { openDocker } from '../../runtimes/docker/docker.ts';
@@ -95,6 +96,7 @@ export async function openRuntimes(
   const bridgeNames = features.add(new BridgeNames({ ...attachmentsRuntime, log }));
   below.names.setRuntimeNames((endpoint) => bridgeNames.namesOf(endpoint));
   await attachments.start();
+  features.add(reportOtherInterfaces(attachmentsRuntime.namespaces, below.policy, log));
   const podman = features.add(new HealthWatcher({ socket: config.podmanSocket, attachments, log }));
   const plugins = features.add(
     new PluginsFeature({
