@@ -174,6 +174,22 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     );
   });
 
+  await t.test(
+    "without Podman's API, the doctor reports a label, and a bridge that bypasses rules",
+    async () => {
+      await podman.sh('podman network create -d overlayd --opt policy=labels leaky');
+      await podman.sh(
+        'podman run -d --name job --network leaky:allow-out=db --network local --label overlayd.allow=db my-server',
+      );
+      for (const finding of [
+        /overlayd\.allow of container \\"job\\" is ignored/,
+        /apply to its traffic on eth\d/,
+      ])
+        await podman.untilPrints('overlayd doctor -o json || true', finding);
+      await podman.sh('podman rm -f -t 0 job && podman network rm leaky && overlayd networks rm leaky');
+    },
+  );
+
   const service = await startPodmanApi(podman);
   await t.test(
     'health checks decide which backends get connections, with and without their events',

@@ -184,6 +184,14 @@ dockerTest("policy from Docker's labels", async (t) => {
     },
   );
 
+  await t.test('rules that reach no endpoint are reported', async () => {
+    await start('sidecar', `container:${web.name}`, ['--label', 'overlayd.allow-out=db']);
+    await start('optioned', `name=${SHOP},driver-opt=allow-out=db`, []);
+    await reports(/"sidecar" are ignored, because it shares the network of container/);
+    await reports(/options of container "optioned" on network "shop_default" are ignored: "allow-out"/);
+    await engine.docker('rm', '-f', 'sidecar', 'optioned');
+  });
+
   const store = (name: string, ...entries: { name: string; allow: string[] }[]): Promise<unknown> =>
     apiOf(hosts.daemon(0)).ask(rulesApi.apply, { parameters: { name }, body: { entries } });
 

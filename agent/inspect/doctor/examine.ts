@@ -113,6 +113,10 @@ async function examineDaemon(options: ExamineOptions, configFile: string | undef
   if (status === undefined) return { findings, own: NO_FACTS, isDaemonUp: true };
   const reported = await client.ask(doctorApi.findings).catch(report);
   findings.push(...readiness(status), ...(reported ?? []));
+  if (findings.some(({ check }) => check === 'podman')) {
+    const { checkPodmanLabels } = await import('./podman-labels.ts');
+    findings.push(...(await checkPodmanLabels(client)));
+  }
   const own = await factsOf(client, status).catch(report);
   return { findings, own: own ?? NO_FACTS, isDaemonUp: true };
 }

@@ -48,8 +48,8 @@ export const CHECKS = {
     'Run the command that the finding prints; see [networks](../reference/networks.md#networks-in-docker).',
   ],
   'docker-option': [
-    "A network has an option of Docker's bridge driver, which overlayd ignores.",
-    'See [differences from a bridge network](../reference/docker.md#differences-from-a-bridge-network).',
+    'An option of a Docker network or of a container has no effect, or a network keeps an option that Docker no longer requests.',
+    'Follow the finding; see [labels and options without effect](../reference/policy.md#labels-and-options-without-effect), and [differences from a bridge network](../reference/docker.md#differences-from-a-bridge-network).',
   ],
   'docker-standby': [
     'While overlayd is down, nothing responds on its Docker plugin socket, which delays the start of dockerd by minutes.',
@@ -168,8 +168,8 @@ export const CHECKS = {
     'See [NetworkPolicy](../reference/kubernetes-policy.md#when-a-pod-is-closed), and [its limits with Services](../reference/kubernetes-policy.md#services).',
   ],
   labels: [
-    'An overlayd label of a container is ignored, because it is invalid, comes from the image, or may come from an image that no longer exists.',
-    'Correct the label, recreate the container, or [trust the labels of the image](../reference/services.md#labels).',
+    'An overlayd label of a container is ignored, because it is unknown or invalid, may come from the image, or is on a container that has no overlayd network of its own, on a Podman container or on a pod.',
+    'Correct or [move the label](../reference/policy.md#labels-and-options-without-effect), recreate the container, or [trust the labels of the image](../reference/services.md#labels).',
   ],
   keyring: [
     'The keyring file is unreadable or invalid, a host lacks a key, or gossip from another machine cannot be decrypted.',

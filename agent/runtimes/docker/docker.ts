@@ -117,10 +117,15 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     routes: [route(mirrorApi.cleanUp, () => driver?.mirror?.cleanUp() ?? { removed: [], inUse: [] })],
     stopped: stoppedSource(runtime, driver?.mirror),
     lostInterfaces: () => driver?.lost.list() ?? [],
-    findings: async () => [
-      ...(api === undefined ? [] : await checkAvailability(api.socket, store.networks.size > 0)),
-      ...[watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
-    ],
+    async findings() {
+      const absence = api === undefined ? [] : await checkAvailability(api.socket, store.networks.size > 0);
+      const responds = absence.length === 0 && watcher?.isConnected === true;
+      return [
+        ...absence,
+        ...(responds ? await watcher.strayLabels.findings() : []),
+        ...[watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
+      ];
+    },
     limits: () => watcher?.limits() ?? [],
     async close() {
       unwatchAll(...subscriptions)();

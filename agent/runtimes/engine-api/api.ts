@@ -80,10 +80,10 @@ export class DockerApi {
   }
 
   /** All networks, or those of one driver, without their containers. */
-  async networks(driver?: string): Promise<DockerNetwork[]> {
+  async networks(driver?: string, signal?: AbortSignal): Promise<DockerNetwork[]> {
     const filters =
       driver === undefined ? '' : `?filters=${encodeURIComponent(JSON.stringify({ driver: [driver] }))}`;
-    return this.#get(`/networks${filters}`, z.array(networkSchema));
+    return this.#get(`/networks${filters}`, z.array(networkSchema), signal);
   }
 
   /** The network with its containers; undefined if none has this ID or name. */
@@ -145,9 +145,9 @@ export class DockerApi {
   }
 
   /** The labels of the containers with these IDs, or of all. Docker answers this while a container starts. */
-  labelled(ids?: readonly string[]): Promise<LabelledContainer[]> {
+  labelled(ids?: readonly string[], signal?: AbortSignal): Promise<LabelledContainer[]> {
     const filters = ids === undefined ? '' : `&filters=${encodeURIComponent(JSON.stringify({ id: ids }))}`;
-    return this.#get(`/containers/json?all=1${filters}`, z.array(labelledSchema));
+    return this.#get(`/containers/json?all=1${filters}`, z.array(labelledSchema), signal);
   }
 
   /** Whether a container holds the namespaces of a pod. Only Podman has this route. */

@@ -9,12 +9,10 @@
  * stay unhealthy forever.
  */
 import { existsSync } from 'node:fs';
-import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
 import type { Health } from '../../../proto/state/values/endpoint.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
@@ -25,10 +23,12 @@ import type { Attachments } from '../attachments/interface.ts';
 import type { Attachment } from '../attachments/schemas.ts';
 import { DockerApi, silenceOf } from '../engine-api/api.ts';
 import { EventStream } from '../engine-api/events.ts';
+import { LabelReport } from '../engine-api/label-report.ts';
 import type { DockerEvent } from '../engine-api/schemas.ts';
 import { stoppedOn } from '../engine-api/stopped.ts';
 import type { LocalStopped } from '../engine-api/stopped.ts';
 import { roleOf } from '../../overlay/endpoints/service-role.ts';
+import { podmanLabelFindings } from './labels.ts';
 
 /** The runtime of attachments that Podman has made, through netavark or through CNI. */
 export const PODMAN = 'podman';
@@ -63,8 +63,7 @@ export class HealthWatcher implements Feature {
   readonly #inspecting = new Set<string>();
   /** The time of each container's last health event, unless it is too old. */
   readonly #eventMs = new Map<string, number>();
-  /** The findings about the policy labels of each inspected container. */
-  readonly #labelFindings = new Map<string, readonly Finding[]>();
+  readonly #labels: LabelReport | undefined;
   readonly #stopPolling = everySeconds(POLL_SECONDS, () => this.poll(monotonicMs()));
   #stream: EventStream | undefined;
   #isConnected = false;
@@ -75,6 +74,13 @@ export class HealthWatcher implements Feature {
     this.#api = socket === undefined ? undefined : new DockerApi(socket);
     this.#attachments = attachments;
     this.#log = log;
+    this.#labels =
+      this.#api &&
+      new LabelReport({
+        api: this.#api,
+        examine: (containers) => podmanLabelFindings(containers, this.#watched()),
+        log,
+      });
     this.#markOutdated(this.#watched());
     this.#streamTask.schedule();
   }
@@ -106,8 +112,6 @@ export class HealthWatcher implements Feature {
   poll(nowMs: number): void {
     for (const [container, eventMs] of this.#eventMs)
       if (nowMs - eventMs > EVENT_VALID_MS) this.#eventMs.delete(container);
-    for (const container of this.#labelFindings.keys())
-      if (this.#watchedOf(container).length === 0) this.#labelFindings.delete(container);
     const isDue = (container: string): boolean =>
       nowMs - (this.#eventMs.get(container) ?? nowMs) <= RECHECK_MS;
     this.#markOutdated(
@@ -115,17 +119,18 @@ export class HealthWatcher implements Feature {
     );
   }
 
+  /** Also examines the labels of containers without an attachment, which need no event stream. */
   async findings(): Promise<Finding[]> {
-    const containers = new Set(this.#watched().map(({ container }) => container));
-    const labels = limited([...containers].flatMap((container) => this.#labelFindings.get(container) ?? []));
-    if (this.#api === undefined || containers.size === 0) return labels;
-    if (this.#isConnected && (await silenceOf(this.#api.socket)) === undefined) return labels;
+    if (this.#api === undefined) return [];
+    const responds = existsSync(this.#api.socket) && (await silenceOf(this.#api.socket)) === undefined;
+    const hasContainers = this.#watched().length > 0;
+    if (responds && (this.#isConnected || !hasContainers)) return this.#labels!.findings();
+    if (!hasContainers) return [];
     return [
-      ...labels,
       {
         check: 'podman',
         severity: 'info',
-        what: `Podman's API does not respond on ${this.#api.socket}, so the health checks of its containers are ignored`,
+        what: `Podman's API does not respond on ${this.#api.socket}, so the health checks of its containers are ignored, and the daemon cannot report their labels`,
         cure: 'Run "systemctl enable --now podman.socket", or set podman-socket to "none".',
       },
     ];
@@ -157,6 +162,7 @@ export class HealthWatcher implements Feature {
     const listener = {
       connected: async (): Promise<void> => {
         this.#isConnected = true;
+        void this.#labels?.findings();
         this.#markOutdated(this.#watched());
       },
       event: (event: DockerEvent): void => this.#handleEvent(event),
@@ -169,7 +175,9 @@ export class HealthWatcher implements Feature {
     this.#stream ??= new EventStream(this.#api, listener, this.#log, 'Podman');
   }
 
-  #handleEvent({ Type, Action, Actor }: DockerEvent): void {
+  #handleEvent(event: DockerEvent): void {
+    const { Type, Action, Actor } = event;
+    this.#labels?.handleEvent(event);
     if (Type !== 'container') return;
     this.#streamTask.schedule();
     if (Action.startsWith('health_status')) this.#eventMs.set(Actor.ID, monotonicMs());
@@ -194,9 +202,8 @@ export class HealthWatcher implements Feature {
   async #update(container: string): Promise<void> {
     let delayMs = 0;
     try {
-      const { health, name, labels } = await this.#inspect(container);
+      const { health, name } = await this.#inspect(container);
       if (this.#isClosed) return;
-      if (labels !== undefined) this.#checkLabels(container, labels);
       for (const attachment of this.#watchedOf(container))
         if (attachment.health !== health) await this.#attachments.describe(attachment.id, { health });
       if (name !== undefined) await this.#rename(container, name);
@@ -209,31 +216,6 @@ export class HealthWatcher implements Feature {
     if (this.#outdated.has(container)) this.#inspectTask.schedule(delayMs);
   }
 
-  /**
-   * The API is optional and may be late, so policy labels never apply. They are reported unless an option
-   * replaces them.
-   */
-  #checkLabels(container: string, labels: Readonly<Record<string, string>>): void {
-    const findings = this.#watchedOf(container).flatMap((attachment) =>
-      POLICY_LISTS.flatMap((list): Finding | [] => {
-        const label = POLICY_LABELS[list];
-        if (labels[label] === undefined || attachment[list] !== undefined) return [];
-        const option = `podman run --network ${attachment.network}:${label.replace('overlayd.', '')}=A+B`;
-        return {
-          check: 'labels',
-          severity: list === 'groups' ? 'warn' : 'error',
-          what: `the label ${label} of container "${attachment.name}" is ignored on network "${attachment.network}", because Podman passes no labels to its plugins`,
-          cure: `Recreate the container with the list as an option, as in "${option}".`,
-        };
-      }),
-    );
-    const logged = new Set(this.#labelFindings.get(container)?.map(({ what }) => what));
-    for (const { severity, what, cure } of findings)
-      if (!logged.has(what)) this.#log[severity]({}, `${what}. ${cure}`);
-    if (findings.length > 0) this.#labelFindings.set(container, findings);
-    else this.#labelFindings.delete(container);
-  }
-
   /** The attachment of a pod's infra container keeps the name of the pod. */
   async #rename(container: string, name: string): Promise<void> {
     const renamed = this.#watchedOf(container).filter((attachment) => attachment.name !== name);
@@ -242,14 +224,12 @@ export class HealthWatcher implements Feature {
   }
 
   /** Rejects if the request is worth repeating, because Podman is connected but busy. */
-  async #inspect(
-    container: string,
-  ): Promise<{ health: Health; name?: string; labels?: Readonly<Record<string, string>> }> {
+  async #inspect(container: string): Promise<{ health: Health; name?: string }> {
     if (this.#api === undefined) return { health: 'running' };
     try {
-      const { State, Name, Config } = await this.#api.container(container);
+      const { State, Name } = await this.#api.container(container);
       const state = { health: State.Health?.Status ?? '', isPaused: State.Paused, isEnding: false };
-      return { health: roleOf({}, state).health, name: Name.replace(/^\//, ''), labels: Config.Labels };
+      return { health: roleOf({}, state).health, name: Name.replace(/^\//, '') };
     } catch (error) {
       // The API does not know containers of a Podman with another storage directory.
       const isUnknown = error instanceof OverlaydError && error.details['status'] === 404;

@@ -101,7 +101,7 @@ export function policyOfLabels({ labels, imageLabels, isImageGone = false }: Sor
  * A misspelt key closes the container, as a misspelt rule does. Otherwise the container would run without its
  * rules.
  */
-function misspelling(key: string): string | undefined {
+export function misspelling(key: string): string | undefined {
   if (POLICY_KEYS.includes(key) || !PREFIX.test(key) || key.length > KEY_MAX_CHARS) return undefined;
   const lists = POLICY_KEYS.map((each) => each.replace(PREFIX, ''));
   const list = key.replace(PREFIX, '').trim();

@@ -24,7 +24,9 @@ import type { Networks } from '../../../overlay/networks/interface.ts';
 import { optionOf } from '../../../overlay/networks/options.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { EventListener } from '../../engine-api/events.ts';
+import { LabelReport } from '../../engine-api/label-report.ts';
 import type { Attachment, DockerEvent, DockerNetwork } from '../../engine-api/schemas.ts';
+import { isDriver } from '../driver/deps.ts';
 import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import { ContainerDetails } from './container-details.ts';
 import type { RunningContainer, SeenNetwork } from './container-details.ts';
@@ -32,6 +34,7 @@ import type { ContainerFile, StoredContainer } from './container-file.ts';
 import { ContainerLabels } from './container-labels.ts';
 import type { LabelsDeps } from './container-labels.ts';
 import { ContainerPolicies } from './container-policies.ts';
+import { strayLabels } from './stray-labels.ts';
 import { omittedAliases } from '../../../overlay/endpoints/omitted-aliases.ts';
 
 /** A container causes several events; its network is read once for all of them. */
@@ -81,6 +84,8 @@ export class DockerWatcher implements EventListener {
   readonly networksRead = new AwaitedSignal<readonly DockerNetwork[]>();
   /** The running containers of a Docker network were read. `network` is the name of the overlay network. */
   readonly containersRead = new Signal<{ readonly network: string; readonly holders: AddressHolder[] }>();
+  /** Reports the labels that reach no endpoint. */
+  readonly strayLabels: LabelReport;
   readonly #deps: WatcherDeps;
   readonly #labels: ContainerLabels;
   readonly #details: ContainerDetails;
@@ -114,6 +119,13 @@ export class DockerWatcher implements EventListener {
     });
     this.#policies = new ContainerPolicies({ ...deps, labels: this.#labels });
     this.#policies.read.watch(() => this.#updateEndpoints());
+    // Another daemon, such as the managed plugin, may be the driver of a network.
+    const isOverlay = (network: DockerNetwork): boolean =>
+      this.#overlayOf(network) !== undefined || isDriver(network.Driver, 'overlayd');
+    this.strayLabels = new LabelReport({
+      ...deps,
+      examine: (containers) => strayLabels(containers, { ...deps, labels: this.#labels, isOverlay }),
+    });
     if (deps.file !== undefined) this.#restore(deps.file.containers);
   }
 
@@ -157,6 +169,7 @@ export class DockerWatcher implements EventListener {
     await this.#queue.run(() => this.#readAll());
     this.#isConnected = true;
     this.#labels.readAll();
+    void this.strayLabels.findings();
     if (this.#failed.size > 0) this.#retryLater();
   }
 
@@ -166,6 +179,7 @@ export class DockerWatcher implements EventListener {
   }
 
   event(event: DockerEvent): void {
+    this.strayLabels.handleEvent(event);
     if (event.Type === 'network') this.#networkEvent(event);
     else if (event.Type === 'container') this.#containerEvent(event);
   }

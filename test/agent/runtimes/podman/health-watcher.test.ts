@@ -50,28 +50,25 @@ function scene(t: Test) {
   };
 }
 
-void tap.test('a policy label is reported, unless an option replaces it', async (t) => {
-  const { podman, watcher, list, attach, becomes } = scene(t);
+void tap.test('a label is reported, unless an option replaces it', async (t) => {
+  const { podman, watcher, list, attach } = scene(t);
   await podman.start();
-  const Labels = { 'overlayd.allow': 'web', 'overlayd.allow-out': 'db' };
-  podman.others.set('/containers/api/json', {
-    Name: '/api',
-    State: {},
-    Config: { Labels },
-    NetworkSettings: { Networks: {} },
-  });
+  const put = (id: string, Labels: Record<string, string>, State = 'running'): void =>
+    void podman.labelled.set(id, { ImageID: '', Names: [`/${id}`], State, Labels });
+  const found = async (): Promise<string[]> =>
+    (await watcher.findings()).map(({ severity, cure }) => `${severity} ${cure}`);
+  put('in-pod', { 'overlayd.allow': '' });
+  t.match(await found(), [/^error Remove the label. Give the option allow=A\+B/], 'without an attachment');
+  put('in-pod', { 'overlayd.allow': '' }, 'exited');
+
+  put('api', { 'overlayd.allow': 'web', 'overlayd.allow-out': 'db', 'overlayd.service': 'shop' });
   attach('api');
   Object.assign(list[0]!, { network: 'blue', allow: 'web' });
-  await becomes('api running');
-  const found = async (): Promise<string[]> =>
-    (await watcher.findings()).flatMap(({ check, severity, cure }) =>
-      check === 'labels' ? `${severity} ${cure}` : [],
-    );
+  await until('the watcher is connected', 10_000, async () => (await found()).length > 1);
   t.strictSame(await found(), [
-    'error Recreate the container with the list as an option, as in "podman run --network blue:allow-out=A+B".',
+    'error Recreate the container with the label as an option, as in "podman run --network blue:allow-out=A+B".',
+    'warn Recreate the container with the label as an option, as in "podman run --network blue:service=NAME".',
   ]);
-  list.length = 0;
-  t.strictSame(await found(), []);
 });
 
 void tap.test('health, pauses and names follow the events', async (t) => {

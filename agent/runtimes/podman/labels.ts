@@ -1,0 +1,39 @@
+/** Reports the labels of Podman's containers. They never apply, because Podman's API is optional. */
+import type { Finding } from '../../platform/base/finding.ts';
+import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
+import type { Attachment } from '../attachments/schemas.ts';
+import { isRunning, nameOf } from '../engine-api/label-report.ts';
+import type { LabelledContainer } from '../engine-api/schemas.ts';
+
+/** The field of an attachment that has the option for each label. */
+const FIELDS = new Map<string, 'allow' | 'allowOut' | 'groups' | 'service'>([
+  ['overlayd.allow', 'allow'],
+  ['overlayd.allow-out', 'allowOut'],
+  ['overlayd.groups', 'groups'],
+  ['overlayd.service', 'service'],
+]);
+
+/** Skips a label that an option replaces, and a container that has ended, because its options are unknown. */
+export function podmanLabelFindings(
+  containers: readonly LabelledContainer[],
+  attachments: readonly Attachment[],
+): Finding[] {
+  return containers.filter(isRunning).flatMap((container) =>
+    ourKeys(container.Labels).flatMap((label): Finding | [] => {
+      const own = attachments.filter((attachment) => attachment.container === container.Id);
+      const field = FIELDS.get(label);
+      const lacking = own.find((attachment) => field === undefined || attachment[field] === undefined);
+      if (own.length > 0 && lacking === undefined) return [];
+      const option = `${label.replace('overlayd.', '')}=${field === 'service' ? 'NAME' : 'A+B'}`;
+      const fix = lacking
+        ? `Recreate the container with the label as an option, as in "podman run --network ${lacking.network}:${option}".`
+        : `Remove the label. Give the option ${option} to an overlayd network of the container, or of the pod or container whose network it shares.`;
+      return {
+        check: 'labels',
+        severity: severityOf([label]),
+        what: `the label ${label} of container "${nameOf(container)}" is ignored${lacking ? ` on network "${lacking.network}"` : ''}, because Podman passes no labels to its plugins`,
+        cure: field ? fix : 'Recreate the container without the label.',
+      };
+    }),
+  );
+}
