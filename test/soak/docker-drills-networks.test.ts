@@ -7,7 +7,7 @@ import tap from 'tap';
 import { DriverHosts, dockerTest } from '../docker/driver-hosts.ts';
 import { IMAGE } from '../docker/engine.ts';
 import { dockerTerminal, reaches, reconnecting } from '../drills/docker-terminal.ts';
-import { Fix, runDrill } from '../drills/drill.ts';
+import { Fix, isClean, runDrill } from '../drills/drill.ts';
 
 tap.setTimeout(1_800_000);
 
@@ -73,6 +73,26 @@ dockerTest('mishaps with networks on two hosts', async (t) => {
       what: /enable_icc=false has no effect/,
       ...onH2,
       works: async () => !(await reaches(two, 'neighbour', ipv4)),
+    });
+  });
+
+  await t.test('Docker recreates a network without the option mesh', async (sub) => {
+    await h1.type(`${DRIVER} --subnet 10.64.0.0/24 -o mesh front`);
+    await hosts.networkKnown('front');
+    await h2.type(`${DRIVER} --subnet 10.64.0.0/24 front`);
+    await two.run('stall', 'front', { args: ['-p', '8064:80'] });
+    const isOpen = async (): Promise<boolean> =>
+      (await h1.attempt('timeout 2 busybox wget -qO- 127.0.0.1:8064')).status === 0;
+    await until('the port is open on the other host', 30_000, isOpen);
+    for (const terminal of [h1, h2]) await isClean(terminal);
+    await h1.type(`docker network rm front && ${DRIVER} --subnet 10.64.0.0/24 front`);
+    await runDrill(sub, {
+      check: 'docker-option',
+      what: /"front" still has the option mesh/,
+      at: h1,
+      others: [h2],
+      works: async () => !(await isOpen()),
+      follow: (fix) => fix.type(/mesh=false$/),
     });
   });
 

@@ -64,7 +64,7 @@ export async function openRuntimes(
 ): Promise<RuntimesLayer> {
   const { config, running, features, log, keys, cluster } = below;
   const { networks, endpoints, addresses, isolation, services, gateway } = below;
-  const { joined, local } = networks.open;
+  const { joined, local, definitions } = networks.open;
   const [dockerRuntime, attachmentsRuntime] = recovered.runtimes;
   const machines = new Machines({
     self: config.nodeName,
@@ -80,6 +80,10 @@ export async function openRuntimes(
       scope: config.dockerScope,
       encryptionProblem: () => (keys.isEncrypted ? undefined : 'this host has no keyring'),
       isMirroring: () => ({ on: true, off: false, auto: cluster.isClosed() })[running.now.dockerNetworks],
+      ownOrigin: (id) => {
+        const origin = definitions.resolve(id)?.value.made;
+        return origin?.creator === config.nodeName ? origin : undefined;
+      },
       networks: local,
       joined,
       endpoints,

@@ -4,11 +4,13 @@
  * starts, so that it is there for containers that start with the host.
  */
 import { basename } from 'node:path';
+import type { NetworkOrigin } from '../../../proto/state/values/network.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
+import { FindingLog, limited } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { polled, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -32,6 +34,7 @@ import { ContainerStarter } from './failed-starts.ts';
 import { LostInterfaces } from './lost-interfaces.ts';
 import { mirrorApi } from './mirror/api.ts';
 import { DockerMirror } from './mirror/mirror.ts';
+import { remainingOptions } from './remaining-options.ts';
 import type { DockerRuntime } from './runtime.ts';
 import type { LostInterface } from './schemas.ts';
 import { watchSwarmVips } from './swarm-vips.ts';
@@ -56,6 +59,8 @@ export interface DockerOptions extends Pick<
   readonly joined: Pick<JoinedNetworks, 'list' | 'isAttachedByHand'>;
   /** Whether overlayd creates and removes Docker networks. */
   readonly isMirroring: () => boolean;
+  /** The origin of the network with this ID, if this host has created it. */
+  readonly ownOrigin?: (id: string) => NetworkOrigin | undefined;
   readonly services?: Pick<ServicesFeature, 'setVips'>;
   readonly isolation?: Pick<IsolationFeature, 'setContainerBridges'>;
   readonly retryMs?: number;
@@ -98,8 +103,12 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       throw error;
     }));
   const subscriptions: Unwatch[] = [];
+  const optionLog = new FindingLog(log);
+  const optionFindings = (): readonly Finding[] =>
+    optionLog.replace(remainingOptions([...store.networks.values()], options.ownOrigin));
   if (watcher !== undefined) {
     subscriptions.push(
+      watcher.networksRead.watch(() => void optionFindings()),
       watcher.networksRead.watch((found) => options.isolation?.setContainerBridges(namedBridges(found))),
       watcher.containersRead.watch(({ network, holders }) => options.addresses.name?.(network, holders)),
       networks.changed.watch(() => watcher.refresh()),
@@ -123,6 +132,7 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
       return [
         ...absence,
         ...(responds ? await watcher.strayLabels.findings() : []),
+        ...limited(optionFindings()),
         ...[watcher, driver?.lost, driver?.mirror].flatMap((part) => part?.findings() ?? []),
       ];
     },

@@ -17,6 +17,9 @@ import type { Test } from 'tap';
 import { Pool } from 'undici';
 import { until } from '../../../../agent/demo/process.ts';
 import { openDocker } from '../../../../agent/runtimes/docker/docker.ts';
+import type { NetworkOrigin } from '../../../../proto/state/values/network.ts';
+import type { NetworkRecord } from '../../../../agent/runtimes/docker/driver/driver-store.ts';
+import { remainingOptions } from '../../../../agent/runtimes/docker/remaining-options.ts';
 import { openDockerRuntime } from '../../../../agent/runtimes/docker/runtime.ts';
 import { EndpointJournal } from '../../../../agent/overlay/endpoints/endpoint-journal.ts';
 import { memoryStore } from '../../overlay/endpoints/fake-links.ts';
@@ -195,4 +198,71 @@ void tap.test('without a Docker the driver is there and waits', async (t) => {
   t.match(await scene.call('Plugin.Activate', {}), { Implements: ['NetworkDriver', 'IpamDriver'] });
   const errors = scene.lines.filter(({ level }) => level === 'warn' || level === 'error');
   t.strictSame(errors, []);
+});
+
+void tap.test('labels and options without effect are reported, and logged once', async (t) => {
+  const scene = setUp(t);
+  const { docker, lines } = scene;
+  await docker.start();
+  const side = await scene.open();
+  await createBlue(scene);
+  const Options = { policy: 'deny' };
+  docker.networks.set('plain', { Id: 'plain', Name: 'plain', Driver: 'bridge', Options, Containers: {} });
+  docker.emit('network', 'create', 'plain', { type: 'bridge' });
+  await until('the network is logged', 20_000, () =>
+    lines.some(({ message }) => message.includes('"plain"')),
+  );
+  const put = (id: string, NetworkMode: string, Labels: Record<string, string>, State = 'running'): void => {
+    const NetworkID = NetworkMode === 'blue' ? NETWORK : NetworkMode;
+    const Networks = NetworkMode.startsWith('container:') ? {} : { [NetworkMode]: { NetworkID } };
+    const settings = { HostConfig: { NetworkMode }, NetworkSettings: { Networks } };
+    docker.labelled.set(id, { ImageID: '', Names: [`/${id}`], State, Labels, ...settings });
+  };
+  const rules = { 'overlayd.allow-out': 'db' };
+  put('vpn', 'blue', rules);
+  put('twin', 'container:vpn', rules);
+  put('stopped', 'plain', rules, 'exited');
+  put('other', 'plain', { 'overlay.service': 'a' });
+  put('app', 'container:vpn', { 'overlayd.allow': '' });
+  put('bridged', 'plain', rules);
+  put('hosted', 'host', { 'overlayd.service': 'a' });
+  put('typo', 'blue', { 'overlayd.servce': 'a', overlayd_allow: '' });
+  const texts = async (): Promise<string[]> =>
+    (await side.findings()).map(({ severity, what }) => `${severity}: ${what}`);
+  const expected = [
+    /^error: .*"app" are ignored, because it shares the network of container "vpn": "overlayd.allow"$/,
+    /^error: .*"bridged" are ignored, because it is on no overlayd network, only on "plain"/,
+    /^warn: .*"hosted" are ignored/,
+    /^error: container "typo" has unknown labels: "overlayd.servce", "overlayd_allow"$/,
+    /^error: network "plain" has the driver bridge, .*: "policy"$/,
+  ];
+  await until('all are reported', 20_000, async () => (await texts()).length >= expected.length);
+  const found = await texts();
+  t.match(found, expected);
+  t.equal(found.length, expected.length);
+
+  docker.emit('container', 'start', 'stopped', rules);
+  await until('a job that has ended is logged', 20_000, () =>
+    lines.some(({ level, message }) => level === 'error' && message.includes('"stopped"')),
+  );
+  t.equal(lines.filter(({ message }) => message.includes('"bridged"')).length, 1);
+});
+
+void tap.test('an opening option is reported only after its creator has dropped it', async (t) => {
+  const count = (labels: object, record: object = {}): number => {
+    const all = { 'overlayd.docker': 'true', 'overlayd.mesh': 'true', ...labels };
+    const origin = { hlc: 1000n << 16n, labels: all } as unknown as NetworkOrigin;
+    const overlay = { id: 'id', name: 'blue' };
+    return remainingOptions(
+      [{ options: {}, sinceMs: 2000, overlay, ...record } as NetworkRecord],
+      () => origin,
+    ).length;
+  };
+  t.equal(count({}), 1);
+  t.equal(count({ 'overlayd.routed': 'true', 'overlayd.guard': 'off' }), 3);
+  t.equal(count({}, { options: { mesh: true } }), 0, 'Docker requests it');
+  t.equal(count({}, { awaitsLabels: true }), 0, 'a label may request it');
+  t.equal(count({}, { sinceMs: 500 }), 0, 'the host has restored a network that it only names');
+  t.equal(count({ 'overlayd.changed': 'm1' }), 0, 'an update has set it');
+  t.equal(count({ 'overlayd.docker': undefined }), 0, '"networks create" has set it');
 });

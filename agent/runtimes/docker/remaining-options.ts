@@ -1,0 +1,45 @@
+/** Finds the options that open a network, and remain after Docker has recreated it without them. */
+import { timeOf } from '../../../proto/networks/change-times.ts';
+import { hlcMs } from '../../../proto/state/records/hlc.ts';
+import type { NetworkOrigin } from '../../../proto/state/values/network.ts';
+import type { Finding } from '../../platform/base/finding.ts';
+import { quoted } from '../../platform/base/shell.ts';
+import { optionOf, optionText } from '../../overlay/networks/options.ts';
+import type { NetworkRecord } from './driver/driver-store.ts';
+import { DOCKER_LABEL } from './driver/resolver.ts';
+
+/** The values that make a network more open than by default, and the updates that undo them. */
+const OPENING = [
+  ['mesh', true, 'mesh=false'],
+  ['routed', true, 'routed=false'],
+  ['guard', 'off', 'guard=default'],
+] as const;
+
+/** Only the host that has created the network reports them, because any other host may only name it. */
+export function remainingOptions(
+  records: readonly NetworkRecord[],
+  ownOrigin?: (id: string) => NetworkOrigin | undefined,
+): Finding[] {
+  return [...new Set(records.flatMap(({ overlay }) => overlay?.id ?? []))].flatMap((id) => {
+    const origin = ownOrigin?.(id);
+    if (origin?.labels[DOCKER_LABEL] !== 'true') return [];
+    const own = records.filter(({ overlay }) => overlay?.id === id);
+    if (own.some(({ sinceMs, awaitsLabels }) => sinceMs <= hlcMs(origin.hlc) || awaitsLabels)) return [];
+    const { name } = own[0]!.overlay!;
+    return OPENING.flatMap(([key, value, undo]): Finding | [] => {
+      const isRequested = own.some(
+        ({ options, hasRoutedLabel }) => options[key] === value || (key === 'routed' && hasRoutedLabel),
+      );
+      const isUpdated = timeOf(origin.labels, key) >= 0;
+      if (isRequested || isUpdated || optionOf(origin, key) !== value) return [];
+      const option = optionText(key, value);
+      const update = (text: string): string => `"overlayd networks update ${quoted(name)} --opt ${text}"`;
+      return {
+        check: 'docker-option',
+        severity: 'warn',
+        what: `network "${name}" still has the option ${option}, although Docker on this host has recreated it without that option`,
+        cure: `To remove the option on all hosts, run ${update(undo)}. To keep it, run ${update(option)}.`,
+      };
+    });
+  });
+}
