@@ -73,7 +73,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Apply the fix that `overlayd doctor` prints.',
       ],
       [
-        "The container's outbound rules do not allow the destination. With a `dns:` rule, other outside names do not resolve either.",
+        "The container's outbound rules do not allow the destination. They can also keep [outside names](../reference/policy.md#dns-queries) from resolving.",
         '`overlayd flows --denied` lists the flow; [add a rule](policy.md#limit-outgoing-connections).',
       ],
       ['overlayd runs with `host-link: off`.', 'Remove that option and restart overlayd.'],

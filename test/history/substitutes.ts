@@ -84,6 +84,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'platform/io/ifreq': { interfaceIndex: nothing },
   'platform/io/netlink-monitor': { monitorNetlink: inert },
   'platform/io/netns': { namespaceExists: (path: string) => current.machine.namespaces.has(path) },
+  'platform/io/rtnetlink': { rtnetlink: partly({ localIps: () => [] }) },
   'platform/io/source-route': { removeSourceRules: nothing },
   'platform/io/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
   'platform/store/checks': { checkStateDir: () => [] },

@@ -11,12 +11,13 @@ import { netnsPath } from './endpoints.ts';
 import { missing, rootTest } from './guard.ts';
 import { NO_POLICY } from './no-policy.ts';
 
-/** Responds to every UDP query with the address 192.0.2.1. */
+/** Responds to every UDP query with the address 192.0.2.1, after a response to another question. */
 const UPSTREAM = `
 const socket = require('node:dgram').createSocket('udp4');
 socket.on('message', (query, { address, port }) => {
   const question = query.subarray(12, query.indexOf(0, 12) + 5);
   const [header, record] = ['81800001000100000000', 'c00c000100010000003c0004c0000201'].map((hex) => Buffer.from(hex, 'hex'));
+  socket.send(Buffer.concat([query.subarray(0, 2), Buffer.from('818300010000000000000000010001', 'hex')]), port, address);
   socket.send(Buffer.concat([query.subarray(0, 2), header, question, record]), port, address);
 }).bind(53, () => console.log('listening'));
 `;

@@ -85,7 +85,7 @@ setInterval(() => {
 /** Stands in for Docker's resolver: it has a port of its own, and gives 10.9.9.9 for every query. */
 const DOCKER_RESOLVER = `
 const socket = require('node:dgram').createSocket('udp4');
-socket.on('message', (query, { port, address }) => socket.send(Buffer.concat([query, Buffer.of(10, 9, 9, 9)]), port, address));
+socket.on('message', (query, { port, address }) => socket.send(Buffer.concat([query.fill(0x81, 2, 3), Buffer.of(10, 9, 9, 9)]), port, address));
 socket.bind(5353, '127.0.0.11', () => console.log('listening'));
 `;
 const DOCKER_RULE = 'iptables -t nat -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -j DNAT --to 127.0.0.11:5353';
