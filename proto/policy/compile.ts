@@ -6,6 +6,7 @@
  * therefore changes only sets.
  */
 import { DNS_PORT } from '../names/message.ts';
+import { isPod } from './declared.ts';
 import type { EndpointPolicy, PolicyMode, PolicyNames } from './declared.ts';
 import { announcedNames } from './names-record.ts';
 import type { Direction, PolicyRule, PortPolicy } from './rows.ts';
@@ -137,8 +138,7 @@ function setsIn(rules: readonly PolicyRule[]): string[] {
 export function compilePolicy(declared: EndpointPolicy, placement: Placement): CompiledPolicy {
   const { mode } = placement.network;
   const { value: parsed, error } = parsePolicy(declared);
-  const isPod = declared.compiled !== undefined || declared.names.pod !== undefined;
-  const stored = (isPod ? undefined : placement.stored) ?? NO_STORED_RULES;
+  const stored = (isPod(declared) ? undefined : placement.stored) ?? NO_STORED_RULES;
   const own = { ...parsed, isEgressOfImage: declared.isEgressOfImage };
   const lists = stored.addTo(own, ownNames(declared.names, parsed?.groups));
   const known = {
@@ -152,7 +152,7 @@ export function compilePolicy(declared: EndpointPolicy, placement: Placement): C
   if (declared.pending !== undefined) return { ...closed, state: 'pending', problem: declared.pending };
   if (parsed === undefined) return { ...closed, state: 'invalid', problem: error.message };
 
-  if (placement.areRulesMissing === true && !isPod)
+  if (placement.areRulesMissing === true && !isPod(declared))
     return { ...closed, state: 'pending', problem: MISSING_RULES };
   const flags = {
     ...(mode === 'audit' && { isAudit: true }),

@@ -62,5 +62,10 @@ export interface EndpointPolicy extends PolicyText {
   readonly compiled?: CompiledRules | undefined;
 }
 
+/** Stored rules do not apply to a Kubernetes pod. */
+export function isPod({ compiled, names }: EndpointPolicy): boolean {
+  return compiled !== undefined || names.pod !== undefined;
+}
+
 /** The key of the set of this host's own addresses, for `CompiledRules`. */
 export const THIS_HOST = 'overlayd this-host';

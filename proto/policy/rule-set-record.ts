@@ -4,15 +4,19 @@
  *
  *   key    u64 hash of the network's name · index varint
  *   value  u64 hash of the whole set · number of parts varint · the part's bytes
- *   set    network text · changed at, ms since 1970, varint · changed by text · entries · declined entries
+ *   set    [ff 7f] · network text · changed at, ms since 1970, varint · changed by text · entries ·
+ *          declined entries
  *   entries  n varint · n × (name text · u8 flags (1 allow, 2 allow-out, 4 groups) · a text for each flag)
  *
  * A set counts only when all parts with its hash have arrived, from whichever hosts. So no host applies half
  * a change, or a mixture of two. Bytes after the end of a set belong to later versions.
+ *
+ * Only a set with the entry `*` begins with ff 7f. A host of 0.5.0 would ignore that entry and leave the
+ * containers open. It reads the prefix as an excessive length, so it lacks the set and keeps them closed.
  */
 import { ByteReader, ByteWriter, WireError, encodeText, toHex } from '../bytes.ts';
 import { Hash64 } from '../state/records/hash.ts';
-import { POLICY_LISTS } from './rules.ts';
+import { EVERY_CONTAINER, POLICY_LISTS } from './rules.ts';
 import type { RuleEntry } from './stored-rules.ts';
 
 export interface RuleSet {
@@ -43,6 +47,7 @@ export const DECLINED_MAX_BYTES = 16 << 10;
 const PART_BYTES = 752;
 const PARTS_MAX = 128;
 const NAME_MAX_BYTES = 512;
+const PREFIX_FOR_ALL = Uint8Array.of(0xff, 0x7f);
 
 function writeEntries(out: ByteWriter, entries: readonly RuleEntry[]): ByteWriter {
   out.varint(entries.length);
@@ -78,13 +83,16 @@ export function revisionOf(entries: readonly RuleEntry[]): string {
 }
 
 export function encodeRuleSet({ network, atMs, by, entries, declined }: RuleSet): Uint8Array {
-  const out = new ByteWriter(256).text(network).varint(atMs).text(by);
+  const out = new ByteWriter(256);
+  if (entries.some(({ name }) => name === EVERY_CONTAINER)) out.raw(PREFIX_FOR_ALL);
+  out.text(network).varint(atMs).text(by);
   return writeEntries(writeEntries(out, entries), declined).finish();
 }
 
 /** Throws WireError. */
 export function decodeRuleSet(bytes: Uint8Array): RuleSet {
-  const r = new ByteReader(bytes);
+  const hasPrefix = PREFIX_FOR_ALL.every((byte, index) => bytes[index] === byte);
+  const r = new ByteReader(bytes, hasPrefix ? PREFIX_FOR_ALL.length : 0);
   const head = { network: r.text(NAME_MAX_BYTES), atMs: r.varint(), by: r.text(NAME_MAX_BYTES) };
   return { ...head, entries: readEntries(r), declined: readEntries(r) };
 }

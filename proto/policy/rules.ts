@@ -24,6 +24,9 @@ export const NAME_MAX = 128;
 /** The longest list of rules or groups, in characters. */
 export const TEXT_MAX = 32_768;
 
+/** The name of the stored entry that applies to all containers of a network. */
+export const EVERY_CONTAINER = '*';
+
 const CLASSES = ['host', 'outside', 'internet'] as const;
 const PROTOCOLS = ['tcp', 'udp', 'sctp'] as const;
 const ITEM = /[^\s,+]+/g;
@@ -194,7 +197,7 @@ export function projectName(text: string): string | undefined {
  */
 export function parseTarget(text: string): Parsed<string> {
   try {
-    return { value: parseQualified(text, spellingMistake) };
+    return { value: text === EVERY_CONTAINER ? text : parseQualified(text, spellingMistake) };
   } catch (error) {
     if (!(error instanceof Mistake)) throw error;
     const message = `${quote(text)} is not a policy name: ${error.message}`;

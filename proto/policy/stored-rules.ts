@@ -1,13 +1,13 @@
 /**
  * The rules that are stored with a network, and how they add up with those that a container has itself.
  *
- * An entry applies to each container that has its name. It may put the container into groups, whose entries
- * then apply too.
+ * An entry applies to each container that has its name, and the entry `*` to all. An entry may put the
+ * container into groups, whose entries then apply too.
  */
 import type { PolicyNames } from './declared.ts';
 import { qualifiedNames } from './names-record.ts';
 import type { Direction } from './rows.ts';
-import { RULES_MAX, itemsOf, parsePolicy, policyName } from './rules.ts';
+import { EVERY_CONTAINER, RULES_MAX, itemsOf, parsePolicy, policyName } from './rules.ts';
 import type { ParsedPolicy, PolicyError, PolicyText, Rule } from './rules.ts';
 
 export interface RuleEntry extends PolicyText {
@@ -63,6 +63,7 @@ export class StoredRules {
   /** The entries that do not parse, by name. */
   readonly errors = new Map<string, PolicyError>();
   readonly hasDnsRules: boolean;
+  readonly hasEntryForAll: boolean;
   readonly #entries = new Map<string, ParsedPolicy>();
 
   constructor(entries: readonly RuleEntry[]) {
@@ -71,6 +72,7 @@ export class StoredRules {
       this.#entries.set(entry.name, value ?? closedEntry(entry));
       if (error !== undefined) this.errors.set(entry.name, error);
     }
+    this.hasEntryForAll = this.#entries.has(EVERY_CONTAINER);
     this.hasDnsRules = [...this.#entries.values()].some(({ allowOut }) =>
       allowOut?.some(({ peer }) => peer.kind === 'dns'),
     );
@@ -81,9 +83,9 @@ export class StoredRules {
     return this.#entries.get(name)?.[LIST_OF[direction]];
   }
 
-  /** These names, and the groups that their entries add. */
+  /** These names, `*` if it has an entry, and the groups that their entries add. */
   withGroups(names: readonly string[]): Set<string> {
-    const all = new Set(names);
+    const all = new Set(this.hasEntryForAll ? [...names, EVERY_CONTAINER] : names);
     for (const name of all) for (const group of this.#entries.get(name)?.groups ?? []) all.add(group);
     return all;
   }

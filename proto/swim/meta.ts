@@ -94,6 +94,8 @@ export const CAPABILITY = {
   roles: 8_388_608,
   /** Applies rules for DNS names. An older host empties both lists of a stored entry that has one. */
   dnsRules: 16_777_216,
+  /** Applies the stored entry `*` (proto/policy/rule-set-record.ts). */
+  entryForAll: 33_554_432,
 } as const;
 
 const MAGIC_O = 0x4f;

@@ -2,7 +2,7 @@
  * Outbound rules by DNS name for Docker's containers, with glibc, musl and dnsmasq. The host's DNS server has
  * a loopback address, so Docker's resolver forwards queries from the host's namespace, past all policy.
  */
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
@@ -183,6 +183,43 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
     };
     await expect(sub, 'db', { ...outcomes, ...bypassing('stored.test') }, 'the rule applies', 'glibc');
     sub.strictSame(await leaked('stored.test'), []);
+  });
+
+  await t.test('--allow-out confines containers without labels, and the steps of a build', async (sub) => {
+    const daemon = hosts.daemon(0);
+    await createNetwork('ci', 93);
+    await start('service', '--network=ci');
+    const confine = (rules: string) => daemon.json('networks', 'update', 'ci', '--allow-out', rules);
+    await confine('dns:api.example.com:80');
+    const outcomes = {
+      'api.example.com:80': 'ok',
+      'service:80': 'ok',
+      'other.example.com:80': 'unknown',
+      [`${OTHER}:80`]: 'refused',
+    };
+    await client(sub, ['run', '--rm', '--network=ci', clients, IMAGE], outcomes, 'a new container', 'musl');
+
+    const context = join(host.scratch, 'context');
+    mkdirSync(context);
+    const fetch = (to: string): string => `RUN nc -w 20 ${to} 80 </dev/null 2>&1 && echo =reached || echo =failed`;
+    const labels = 'overlayd.allow-out=outside overlayd.image-labels=trust';
+    const steps = [
+      `FROM ${IMAGE}`,
+      `LABEL ${labels}`,
+      ...['api.example.com', 'other.example.com', OTHER].map(fetch),
+    ];
+    writeFileSync(join(context, 'Dockerfile'), steps.join('\n'));
+    const output = await engine.docker(
+      'build',
+      '--network=ci',
+      '--label=overlayd.allow-out=outside',
+      context,
+    );
+    sub.strictSame(output.match(/^=\w+/gm), ['=reached', '=failed', '=failed'], 'the image allows more');
+
+    await confine('dns:other.example.com:80');
+    const replaced = { 'api.example.com:80': 'unknown', 'other.example.com:80': 'ok' };
+    await expect(sub, 'service', replaced, 'a running container gets the next list');
   });
 
   await t.test('lookups outlast "network connect", and the names on a bridge resolve', async (sub) => {

@@ -43,7 +43,15 @@ export function generate(seed: number): string {
     (on) => [`update ${on} ${pick(UPDATES)}`],
     (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
     (on) => [`encrypt ${on}`, ...times(1, () => [`down ${on}`, `rm ${on}`, `create ${on}`])],
-    (on) => [pick([`rules ${on} ${++count}`, `rules ${on} ${++count}`, `rules ${on}`, `project ${on}`])],
+    (on) => [
+      pick([
+        `rules ${on} ${++count}`,
+        `rules ${on} ${++count}`,
+        `rules ${on}`,
+        `project ${on}`,
+        `confine ${on} ${count + 1}`,
+      ]),
+    ],
     (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on), `confirm ${on}`])],
   ];
   const disturb = (host: string): string[] =>

@@ -31,7 +31,7 @@ export interface RunOptions {
   /** Gets each step, its result and the daemons' logs. */
   readonly trace?: ((line: string) => void) | undefined;
   /** Further checks at the end. */
-  readonly inspect?: (world: World) => void | Promise<void>;
+  readonly inspect?: (world: World, step: (line: string) => Promise<void>) => void | Promise<void>;
 }
 
 /** The user needs this long to type the next command. */
@@ -140,7 +140,7 @@ class Run {
     await this.#repeatLostRemovals();
     await this.#rejoinStrayWorkers();
     await this.#promises.checkAgreement();
-    await this.#options.inspect?.(world);
+    await this.#options.inspect?.(world, (line) => this.step(line));
     for (const { name } of world.hosts)
       for (const network of NETWORKS) await this.step(`run ${name} ${network} last-${network}-${name}`);
     // Most of these addresses must come from another host.

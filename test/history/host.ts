@@ -137,15 +137,17 @@ export class Host {
     });
     const layers = await program.openRuntimes(overlay, recovered, undefined);
     const { routes } = features;
+    const ruleCommands = new program.RuleCommands({
+      ...layers,
+      definitions: layers.networks.open.definitions,
+      modeChanges: layers.policy.modeChanges,
+      evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
+      allContainers: async () => [],
+    });
+    layers.networks.outboundLists = ruleCommands;
     return {
       ...layers,
-      ruleCommands: new program.RuleCommands({
-        ...layers,
-        definitions: layers.networks.open.definitions,
-        modeChanges: layers.policy.modeChanges,
-        evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
-        allContainers: async () => [],
-      }),
+      ruleCommands,
       async api({ method, path }, body, name) {
         const route = routes.find(({ spec }) => spec.method === method && spec.path === path)!;
         const parameters = { name, id: name };

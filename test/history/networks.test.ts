@@ -2,7 +2,9 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { rulesMarkOf } from '../../proto/networks/change-times.ts';
 import { runHistory } from './history.ts';
+import { Operator } from './operator.ts';
 import { loadProgram } from './program.ts';
 import { optionsIn } from './promises.ts';
 
@@ -166,3 +168,62 @@ await t.test(
       test.match(await outcomeOf(test, `${history}; ${steps}`), { trace: /> rm . red\n.*"refused"/ });
   },
 );
+
+await t.test('the later outbound list wins, and keeps the other rules', async (test) => {
+  const history =
+    'cluster 1 a b; create a red; rules a red 80; wait 12; cut b; confine a red 1; confine b red 2';
+  test.match(await outcomeOf(test, history), {
+    options: { policy: 'labels' },
+    shown: '[{"name":"*","allowOut":["*","host:2"]},{"name":"db","allow":["host:80"]}]',
+  });
+});
+
+await t.test('a network is confined by one request, or stays as it was', async (test) => {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  const b = await user.add('b', a);
+  const create = (more: object = {}) => user.ask(a, networksApi.create, { name: 'red', ...more });
+  const update = (body: object) => user.ask(a, networksApi.update, body, 'red');
+  const allowOut = ['host:80'];
+  const refused = {
+    'is not a port': { allowOut: ['host:http'] },
+    'names a container': { allowOut: ['git.example.com:443'] },
+    'mode off': { allowOut, labels: { 'overlayd.policy': 'off' } },
+    'guard=off': { allowOut, labels: { 'overlayd.guard': 'off' } },
+    'is not in subnet': { allowOut, subnets: ['10.60.0.0/24'], gateways: ['10.61.0.1'] },
+  };
+  for (const [message, request] of Object.entries(refused)) await test.rejects(create(request), { message });
+  test.same([a.daemon!.rules.get('red'), a.daemon!.networks.open.definitions.find('red')], [null, null]);
+
+  const marks: unknown[] = [];
+  const { definitions } = b.daemon!.networks.open;
+  definitions.changed.watch(() => marks.push(rulesMarkOf(definitions.known('red').made!.made.labels)));
+  test.match(await create({ allowOut }), { policy: 'labels', allowOut: ['*', 'host:80'], changed: true });
+  await user.wait(3);
+  test.match(marks, [{ hasRules: true }], 'another host never knows the network without its rules');
+  await user.restart(b);
+  await user.run(b);
+  await user.wait(3);
+  const egress = () => b.daemon!.policy.list().map(({ rules }) => rules.slice(0, 2).map(({ text }) => text));
+  test.strictSame(egress(), [['*', 'host:80']]);
+  test.match(await create({ allowOut }), { changed: false });
+  await test.rejects(create({ allowOut: ['host:81'] }), { code: 'OVL_NETWORK_EXISTS' });
+
+  await test.rejects(update({ allowOut: ['host:81'], guard: 'off' }), { message: 'guard=off' });
+  await test.rejects(update({ allowOut: ['host:0'], policy: 'deny' }), { message: 'is not a port' });
+  test.match(await update({ allowOut }), { policy: 'labels', changed: false }, 'nothing was stored');
+  test.match(await update({ allowOut: ['host:81'], policy: 'audit' }), {
+    policy: 'audit',
+    unconfirmed: { length: 0 },
+  });
+  test.strictSame(egress(), [['*', 'host:81']], 'the running container has the list at once');
+  test.match(await update({ allowOut }), { policy: 'labels', warnings: [/from audit to labels/] });
+  await update({ policy: 'deny' });
+  test.match(await update({ allowOut: ['host:82'] }), { policy: 'deny', changed: true });
+
+  const remove = () => user.on(a, ({ networks }) => networks.open.local.remove('red', { force: true }));
+  await remove();
+  test.match(await create(), { policy: 'deny', allowOut: ['*', 'host:82'] }, 'a successor inherits both');
+  await remove();
+  test.match(await create({ allowOut: [] }), { policy: 'deny', allowOut: { length: 1 } });
+});

@@ -41,7 +41,11 @@ const CONFLICT_CODES = ['OVL_NETWORK_AMBIGUOUS', 'OVL_VNI_TAKEN'];
 const HOSTS_WITH_RANGES = 3;
 
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
-const rulesOn = ({ rules }: Daemon, name: string): string => rules.get(name)?.entries[0]?.allow ?? '';
+const entryOn = ({ rules }: Daemon, network: string, entry: string) =>
+  rules.get(network)?.entries.find(({ name }) => name === entry);
+export const rulesOn = (daemon: Daemon, name: string): string => entryOn(daemon, name, 'db')?.allow ?? '';
+export const outboundOn = (daemon: Daemon, name: string): string =>
+  entryOn(daemon, name, '*')?.allowOut ?? '';
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
   [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
@@ -272,6 +276,11 @@ export class Promises {
         rulesOn(daemon, network.name),
         this.#world.rulesOf(network.name).content.valuesOn(name),
       );
+      expect(
+        `the outbound list of ${network.name}`,
+        outboundOn(daemon, network.name),
+        this.#world.rulesOf(network.name).outbound.valuesOn(name),
+      );
     }
   }
 
@@ -309,6 +318,11 @@ function viewOf(daemon: Daemon): object {
       .sort(),
     networks: networks.open.definitions
       .all()
-      .map((each) => ({ ...each, labels: withoutTimes(each.labels), rules: rulesOn(daemon, each.name) })),
+      .map((each) => ({
+        ...each,
+        labels: withoutTimes(each.labels),
+        rules: rulesOn(daemon, each.name),
+        outbound: outboundOn(daemon, each.name),
+      })),
   };
 }

@@ -11,7 +11,7 @@ import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';
 import type { Daemon, Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS, Setting } from './knowledge.ts';
-import { Broken, optionsIn } from './promises.ts';
+import { Broken, optionsIn, outboundOn, rulesOn } from './promises.ts';
 import type { Promises } from './promises.ts';
 import { listOf, namesIn } from './roles.ts';
 import { Refusal } from './world.ts';
@@ -111,33 +111,30 @@ const COMMANDS: Record<string, Step> = {
 
   /** `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. */
   rules(context, name, port) {
-    const { content, exist } = context.world.rulesOf(name);
     const rule = port === undefined ? '' : `host:${port}`;
-    return change(
-      context,
-      [
-        [content, rule],
-        [exist, rule && 'yes'],
-      ],
-      ({ ruleCommands }) =>
-        rule === ''
-          ? ruleCommands.remove(name, false)
-          : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }] }),
+    return change(context, storedRules(context, name, { rule, list: '' }), ({ ruleCommands }) =>
+      rule === ''
+        ? ruleCommands.remove(name, false)
+        : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }] }),
     );
   },
 
   /** `project HOST NETWORK` stores the entry of another project, beside the rules that the host has. */
   project(context, name) {
-    const { content, exist } = context.world.rulesOf(name);
-    const rule = context.host.daemon?.rules.get(name)?.entries[0]?.allow ?? '';
-    return change(
-      context,
-      [
-        [content, rule],
-        [exist, rule && 'yes'],
-      ],
-      ({ ruleCommands }) =>
-        ruleCommands.apply(name, { project: 'zoo', entries: [{ name: 'zoo/web', allow: [] }] }),
+    return change(context, storedRules(context, name), ({ ruleCommands }) =>
+      ruleCommands.apply(name, { project: 'zoo', entries: [{ name: 'zoo/web', allow: [] }] }),
+    );
+  },
+
+  /** `confine HOST NETWORK PORT` runs `networks update --allow-out host:PORT`. */
+  confine(context, name, port) {
+    const network = networkOn(context, name);
+    if (network === undefined) return 'no network';
+    const { policy } = optionsIn(context.host.daemon!.networks.open.definitions.find(name)!);
+    const values = storedRules(context, name, { list: `*,host:${port}` });
+    if (policy === 'off' || policy === 'audit') values.push([network.options['policy']!, 'labels']);
+    return change(context, values, (daemon) =>
+      daemon.api(networksApi.update, { allowOut: [`host:${port}`] }, network.id),
     );
   },
 
@@ -509,6 +506,20 @@ function forget(world: World, container: Container): void {
 
 function networkOn({ world, host }: Context, name: string): Network | undefined {
   return world.networks.get(host.daemon?.networks.open.definitions.find(name)?.id ?? '');
+}
+
+/** A change replaces all stored rules of a network, so it also sets those that it keeps. */
+function storedRules(
+  { world, host: { daemon } }: Context,
+  name: string,
+  { rule = daemon ? rulesOn(daemon, name) : '', list = daemon ? outboundOn(daemon, name) : '' } = {},
+): [Setting, string][] {
+  const { content, outbound, exist } = world.rulesOf(name);
+  return [
+    [content, rule],
+    [outbound, list],
+    [exist, rule && 'yes'],
+  ];
 }
 
 async function change(

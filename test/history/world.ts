@@ -69,23 +69,29 @@ export class World {
   /** The kinds of events so far that the manual lists as exceptions to a promise. */
   readonly exceptions = new Set<Exception>();
   check = async (): Promise<void> => {};
-  readonly #rules = new Map<string, { readonly content: Setting; readonly exist: Setting }>();
+  readonly #rules = new Map<string, Record<'content' | 'outbound' | 'exist', Setting>>();
 
   constructor(seed: number) {
     this.scheduler = new Scheduler(seed);
   }
 
-  /** A host that has lost the content of a network's rules must still know that they exist. */
-  rulesOf(name: string): { readonly content: Setting; readonly exist: Setting } {
+  /**
+   * `content` is the inbound rule, and `outbound` that of the entry `*`. A host that has lost both must
+   * still know that the inbound rule exists.
+   */
+  rulesOf(name: string): Record<'content' | 'outbound' | 'exist', Setting> {
     return getOrInsert(this.#rules, name, () => ({
       content: new Setting(this.knowledge, ''),
+      outbound: new Setting(this.knowledge, ''),
       exist: new Setting(this.knowledge, ''),
     }));
   }
 
   /** What a host knows, apart from the content of rules. */
   factsWithoutRules(host: Host): object[] {
-    const rules = new Set<object>([...this.#rules.values()].flatMap(({ content }) => content.changes));
+    const rules = new Set<object>(
+      [...this.#rules.values()].flatMap(({ content, outbound }) => [...content.changes, ...outbound.changes]),
+    );
     return this.knowledge.factsOf(host.name).filter((fact) => !rules.has(fact));
   }
 

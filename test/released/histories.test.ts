@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { CASES } from '../history/cases.ts';
 import { runHistory } from '../history/history.ts';
+import type { Host } from '../history/host.ts';
 import { loadProgram } from '../history/program.ts';
 import { PROMISES } from '../history/promises.ts';
 import { withSoak } from '../soak.ts';
@@ -57,6 +58,33 @@ for (const release of withSoak(['71c9094'], ['a1cfed7']))
     for (const [title, history] of Object.entries({ ...MIXED, ...(release !== 'a1cfed7' && WITH_WORKERS) }))
       test.error(await runHistory(history, { programOf }), title);
   });
+
+await t.test('a host of 0.5.0 leaves no container of a confined network open', { skip }, async (test) => {
+  const [released, current] = [await loadRelease('71c9094'), await loadProgram()];
+  const programOf = (host: string) => (host === 'c' ? released : current);
+  let trace = '';
+  const refused = 'cluster 1 a c; create a red; wait 12; confine a red 80';
+  test.error(await runHistory(refused, { programOf, trace: (line) => (trace += line) }));
+  test.match(trace, 'overlayd on c cannot apply rules to all containers');
+
+  // The model expects all hosts to have the rules, so the late host joins after the history.
+  const failure = await runHistory('cluster 1 a; create a red; confine a red 80', {
+    programOf,
+    async inspect(world, step) {
+      world.check = async () => {};
+      for (const line of ['join a c', 'wait 12', 'run c red box9']) await step(line);
+      const [a, c] = world.hosts as [Host, Host];
+      const errorsOf = async (host: Host) =>
+        (await world.read(host, ({ features }) => features.findings()))!.flatMap(({ severity, what }) =>
+          severity === 'error' ? what : [],
+        );
+      test.match((await errorsOf(a)).join(), 'host "c" runs a version that cannot apply the stored entry');
+      test.match((await errorsOf(c)).join(), 'lacks the stored rules of network "red"');
+      test.match(c.daemon!.policy.list(), [{ rows: { isPending: true } }], 'its container is closed');
+    },
+  });
+  test.error(failure);
+});
 
 await t.test('lost encryption is reported beside a host of 0.4.0', { skip }, async (test) => {
   const [released, current] = [await loadRelease(), await loadProgram()];

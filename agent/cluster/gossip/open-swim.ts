@@ -74,6 +74,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     CAPABILITY.policy |
     CAPABILITY.storedRules |
     CAPABILITY.dnsRules |
+    CAPABILITY.entryForAll |
     CAPABILITY.checkpoints |
     CAPABILITY.roles |
     CAPABILITY.keeper |

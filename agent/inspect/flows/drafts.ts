@@ -3,7 +3,7 @@
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
-import { formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
+import { EVERY_CONTAINER, formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
@@ -43,7 +43,10 @@ export const compare = new Intl.Collator('en', { numeric: true }).compare;
 
 export class Drafts {
   readonly warnings: string[] = [];
+  /** The entry `*`, if it has an outbound list. */
+  readonly forAll: Draft | undefined;
   readonly #network: string;
+  readonly #judge: FlowJudge;
   readonly #drafts = new Map<string, Draft>();
   /** By the network, host and name of a container. */
   readonly #byContainer = new Map<string, Draft>();
@@ -58,6 +61,9 @@ export class Drafts {
     judge: FlowJudge,
   ) {
     this.#network = network;
+    this.#judge = judge;
+    const forAll = { name: EVERY_CONTAINER, workload: '', runtime: '', hasEgressRules: true };
+    this.forAll = stored.rulesOf(forAll.name, 'out') && newDraft(forAll, stored);
     this.#separate = new Set(entries.flatMap(({ name }) => projectOf(name) ?? []));
     const all = [...containers, ...flows.flatMap(({ from, to }) => [from, to])];
     for (const each of all)
@@ -81,7 +87,8 @@ export class Drafts {
         const draft = getOrInsert(this.#drafts, JSON.stringify([runtime, name]), () =>
           newDraft({ name, workload, runtime, hasEgressRules: withEgress }, stored),
         );
-        draft.hasEgressRules ||= judge.listsOf(container).out !== undefined;
+        draft.hasEgressRules ||=
+          judge.listsOf(container).out !== undefined && !this.hasOnlyListForAll(container);
         return draft;
       });
     }
@@ -106,6 +113,16 @@ export class Drafts {
     const draft = this.#byContainer.get(containerKey(container));
     if (draft !== undefined || !hasLabels) return draft;
     return this.#byContainer.get(containerKey({ ...container, network: this.#network }));
+  }
+
+  /**
+   * Whether the entry `*` alone limits the container's egress. Its new outbound rules then belong there,
+   * because such a container is often a job whose name never returns.
+   */
+  hasOnlyListForAll(container: Container): boolean {
+    const { network, runtime } = container;
+    if (this.forAll === undefined || network !== this.#network || runtime === 'kubernetes') return false;
+    return this.#judge.listsOf(container).out!.every(({ stored }) => stored?.entry === EVERY_CONTAINER);
   }
 
   list(): Draft[] {

@@ -13,6 +13,7 @@ import { parseInterval } from '../../platform/config/interval.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
+import type { OutboundLists } from '../../overlay/networks/outbound-list.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
 import type { PolicyEnforcer } from '../../overlay/policy/interface.ts';
 import { hostState, listingTransport, notReadyGaps } from '../listings/hosts.ts';
@@ -75,6 +76,7 @@ export function narrowingAdvice({ subject, network }: FlowsRequest, isSuggestion
 export class FlowsFeature implements Feature {
   readonly routes: readonly Route[];
   readonly metrics: readonly Metric[];
+  readonly outboundLists: OutboundLists;
   readonly #options: FlowsOptions;
   readonly #recorder: Recorder;
   readonly #exchange: FlowsExchange;
@@ -96,6 +98,7 @@ export class FlowsFeature implements Feature {
       evidenceOf: (network) => this.#evidence(network, { network }),
       allContainers: () => this.containers(),
     });
+    this.outboundLists = stored;
     this.routes = [
       route(flowsApi.flows, async ({ query }) => {
         const isDenied = flagOf(query, 'denied');

@@ -96,7 +96,7 @@ export function changesOf(before: readonly RuleEntry[], after: readonly RuleEntr
 export function nextDeclined(
   earlier: readonly RuleEntry[],
   changes: readonly ListChange[],
-  leftOut: readonly NewRule[],
+  leftOut: readonly NewRule[] = [],
 ): RuleEntry[] {
   const all = DIRECTIONS.flatMap((direction) =>
     changes

@@ -1,6 +1,7 @@
 /**
- * `overlayd policy show`, `apply` and `rm`. They are beside the flow log, because a change reports the logged
- * flows that it denies, and remembers them for `suggest`.
+ * `overlayd policy show`, `apply` and `rm`, and the stored part of `networks create --allow-out`. They are
+ * beside the flow log, because a change reports the logged flows that it denies, and remembers them for
+ * `suggest`.
  */
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
@@ -12,6 +13,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { definitionOf } from '../../overlay/networks/definitions.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
+import type { OutboundLists, PendingList } from '../../overlay/networks/outbound-list.ts';
 import type { ModeChange } from '../../overlay/policy/mode-change.ts';
 import type { KeptRules } from '../../overlay/policy/rule-store.ts';
 import { DIRECTIONS } from './drafts.ts';
@@ -19,6 +21,7 @@ import { entryJson, projectOf } from './entries.ts';
 import { FlowJudge, sideOf } from './judge.ts';
 import { paced } from './merge.ts';
 import { Matches, openingsOf } from './openings.ts';
+import { listOf, listWarnings, withList } from './outbound-list.ts';
 import { changesOf, nextDeclined, validEntries } from './rule-changes.ts';
 import { scopedChange } from './rule-scope.ts';
 import type { ScopedChange } from './rule-scope.ts';
@@ -40,7 +43,7 @@ export interface RuleCommandsOptions {
     KeptRules,
     'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing' | 'refuseGap' | 'previous'
   >;
-  readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'confirmRules'>;
+  readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'checkEntryForAll' | 'confirmRules'>;
   readonly evidenceOf: (network: string) => Promise<Evidence>;
   /** The running containers of all networks. */
   readonly allContainers: () => Promise<readonly ContainerPolicy[]>;
@@ -53,9 +56,18 @@ interface Target {
   readonly network: ResolvedNetwork | undefined;
 }
 
-const NO_EVIDENCE: Evidence = { flows: [], containers: [], missing: [] };
+type DeclinedAfter = (earlier: readonly RuleEntry[], changes: readonly ListChange[]) => RuleEntry[];
 
-export class RuleCommands {
+interface Written extends Pick<RulesChange, 'changes'> {
+  readonly revision: string;
+  readonly isChanged: boolean;
+}
+
+const NO_EVIDENCE: Evidence = { flows: [], containers: [], missing: [] };
+const LOST_LIST =
+  'the change removes the outbound list of the entry "*", so a container without another list reaches everything.';
+
+export class RuleCommands implements OutboundLists {
   readonly #options: RuleCommandsOptions;
 
   constructor(options: RuleCommandsOptions) {
@@ -110,6 +122,40 @@ export class RuleCommands {
     );
   }
 
+  listOf(network: string): string[] | undefined {
+    return listOf(this.#entriesOf(network));
+  }
+
+  async prepareList(name: string, list: readonly string[]): Promise<PendingList> {
+    const { definitions, rules, modeChanges, evidenceOf } = this.#options;
+    const network = definitions.resolve(name);
+    if (network !== undefined) refuseConfigured(network);
+    const { containers } = network === undefined ? NO_EVIDENCE : await evidenceOf(name);
+    const change = (isDryRun: boolean): Written => {
+      rules.refresh();
+      rules.refuseGap(name);
+      modeChanges.checkEntryForAll(name);
+      return this.#write(name, withList(this.#entriesOf(name), list), isDryRun, nextDeclined);
+    };
+    let written = change(true);
+    const { isChanged: isChange } = written;
+    if (isChange) definitions.role.checkAdministrator(`change the rules of network "${name}"`);
+    return {
+      isChange,
+      store: () => void (written = change(false)),
+      confirm: async () => {
+        // A new network gets the mark of its rules before other hosts learn of it.
+        rules.refresh();
+        const unconfirmed = await modeChanges.confirmRules(definitions.known(name));
+        const warnings = [
+          ...listWarnings(this.#storedOf(name), containers),
+          ...this.#storageWarnings(name, written.revision, unconfirmed),
+        ];
+        return { unconfirmed, warnings };
+      },
+    };
+  }
+
   /**
    * The rules of a removed network wait for the next one of its name, so they can still be shown and removed.
    */
@@ -125,29 +171,16 @@ export class RuleCommands {
     { name, network }: Target,
     request: RulesRequest,
     evidence: Evidence,
-    declinedAfter: (earlier: readonly RuleEntry[], changes: readonly ListChange[]) => RuleEntry[],
+    declinedAfter: DeclinedAfter,
   ): Promise<RulesChange> {
-    const { rules, modeChanges, log } = this.#options;
+    const { modeChanges } = this.#options;
     const { dryRun = false } = request;
     const mode = network === undefined ? 'off' : optionOf(definitionOf(network), 'policy');
     const scoped = this.#scoped(name, request, evidence);
     const { entries } = scoped;
-    const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
+    const before = this.#entriesOf(name);
     const staleness = this.#checkRevision(name, request);
-    const changes = changesOf(before, entries);
-    const revision = revisionOf(entries);
-    // A host that lacks the latest rules replaces them with whatever it writes.
-    const gap = rules.gapOf(name);
-    const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
-    const declined = declinedAfter(earlier, changes);
-    const { role } = this.#options.definitions;
-    if (!dryRun && isChanged) role.checkAdministrator(`change the rules of network "${name}"`);
-    // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
-    if (dryRun || role.isWorker) rules.checkRoom({ network: name, entries, declined });
-    else rules.change({ network: name, entries, declined });
-    const changed = [...new Set(changes.map((each) => each.name))];
-    if (!dryRun && changed.length > 0)
-      log.info({ network: name }, `the stored rules of a network were changed: ${listed(changed)}`);
+    const { changes, revision, isChanged } = this.#write(name, entries, dryRun, declinedAfter);
     const unconfirmed = dryRun || network === undefined ? [] : await modeChanges.confirmRules(network);
 
     const { denied, opened, warnings: effects } = await this.#effects(name, mode, before, scoped, evidence);
@@ -172,6 +205,32 @@ export class RuleCommands {
       lost,
       missing,
     };
+  }
+
+  /** Throws OverlaydError, and then changes nothing. */
+  #write(
+    name: string,
+    entries: readonly RuleEntry[],
+    dryRun: boolean,
+    declinedAfter: DeclinedAfter,
+  ): Written {
+    const { rules, log } = this.#options;
+    const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
+    const changes = changesOf(before, entries);
+    const revision = revisionOf(entries);
+    // A host that lacks the latest rules replaces them with whatever it writes.
+    const gap = rules.gapOf(name);
+    const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
+    const declined = declinedAfter(earlier, changes);
+    const { role } = this.#options.definitions;
+    if (!dryRun && isChanged) role.checkAdministrator(`change the rules of network "${name}"`);
+    // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
+    if (dryRun || role.isWorker) rules.checkRoom({ network: name, entries, declined });
+    else rules.change({ network: name, entries, declined });
+    const changed = [...new Set(changes.map((each) => each.name))];
+    if (!dryRun && changed.length > 0)
+      log.info({ network: name }, `the stored rules of a network were changed: ${listed(changed)}`);
+    return { changes, revision, isChanged };
   }
 
   /** Throws OverlaydError. */
@@ -235,10 +294,11 @@ export class RuleCommands {
         ? []
         : `the change lifts all limits on the ${kind} connections of ${listed(names)}.`;
     });
+    const lost = listOf(before) !== undefined && listOf(entries) === undefined ? [LOST_LIST] : [];
     return {
       denied: await deniedFlows(network, mode, flows, next.judge, present.judge),
       opened,
-      warnings: [...ruleWarnings(network, mode, given, containers, next), ...unrestricted],
+      warnings: [...ruleWarnings(network, mode, given, containers, next), ...unrestricted, ...lost],
     };
   }
 

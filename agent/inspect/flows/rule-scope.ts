@@ -5,9 +5,18 @@
  *   `fileProject`   all entries, except those of other projects that the request does not have
  *   neither         all entries
  *
+ * Compose rejects a service `*`, so a Compose file that lacks this entry does not remove it.
+ *
  * The name of an entry shows its owner, because an older host would drop any further field.
  */
-import { POLICY_LISTS, formatRule, parseRules, projectName, quote } from '../../../proto/policy/rules.ts';
+import {
+  EVERY_CONTAINER,
+  POLICY_LISTS,
+  formatRule,
+  parseRules,
+  projectName,
+  quote,
+} from '../../../proto/policy/rules.ts';
 import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
@@ -35,10 +44,10 @@ export interface ScopedChange {
 
 /** Throws OverlaydError. */
 export function scopedChange(request: RulesRequest, input: ScopeInput): ScopedChange {
-  const { project, fileProject } = request;
+  const { project } = request;
   const { given, kept, warnings } =
     project === undefined
-      ? besideOtherProjects(withoutOwn(request, input.stored), fileProject?.toLowerCase(), input)
+      ? besideOtherProjects(request, input)
       : withinProject(request, validProject(project), input);
   const entries = sortBy([...given, ...kept], ({ name }) => name);
   checkSize(entries);
@@ -76,22 +85,29 @@ function withoutOwn(
   return summedEntries(entries.filter((entry) => POLICY_LISTS.some((list) => entry[list] !== undefined)));
 }
 
-function besideOtherProjects(
-  given: readonly RuleEntry[],
-  project: string | undefined,
-  input: ScopeInput,
-): Parts {
-  if (project === undefined) return { given, kept: [], warnings: [] };
-  const [names, users] = [new Set(given.map(({ name }) => name)), projectsByEntry(input)];
+function besideOtherProjects(request: RulesRequest, input: ScopeInput): Parts {
+  const [given, project] = [withoutOwn(request, input.stored), request.fileProject?.toLowerCase()];
+  if ((project ?? request.services) === undefined) return { given, kept: [], warnings: [] };
+  const absent = input.stored.filter(({ name }) => !given.some((entry) => entry.name === name));
+  const kept = absent.filter(({ name }) => name === EVERY_CONTAINER);
+  const warnings = kept.map(
+    () => 'the entry "*" is kept, which applies to all containers. To remove it, add --all.',
+  );
+  if (project === undefined) return { given, kept, warnings };
+  const users = projectsByEntry(input);
   const isForeign = (name: string): boolean => {
     const owners = [...(projectOf(name) === undefined ? (users.get(name) ?? []) : [projectOf(name)])];
     // The entry may be for a container on a host that did not answer.
     if (owners.length === 0) return !input.isComplete;
     return owners.every((owner) => owner !== undefined && owner !== project);
   };
-  const kept = input.stored.filter(({ name }) => !names.has(name) && isForeign(name));
-  const warning = `the file is for project ${quote(project)}, so the entries ${listed(kept.map(({ name }) => name))} are kept, which ${input.isComplete ? '' : 'may '}belong to other projects. To remove them, add --all.`;
-  return { given, kept, warnings: kept.length === 0 ? [] : [warning] };
+  const foreign = absent.filter(({ name }) => name !== EVERY_CONTAINER && isForeign(name));
+  const warning = `the file is for project ${quote(project)}, so the entries ${listed(foreign.map(({ name }) => name))} are kept, which ${input.isComplete ? '' : 'may '}belong to other projects. To remove them, add --all.`;
+  return {
+    given,
+    kept: [...kept, ...foreign],
+    warnings: foreign.length === 0 ? warnings : [...warnings, warning],
+  };
 }
 
 function withinProject(request: RulesRequest, project: string, input: ScopeInput): Parts {
@@ -117,7 +133,11 @@ function withinProject(request: RulesRequest, project: string, input: ScopeInput
     });
   const users = projectsByEntry(input);
   const leftovers = stored.flatMap(({ name }) =>
-    projectOf(name) === undefined && (services.has(name) || users.get(name)?.has(project)) ? name : [],
+    projectOf(name) === undefined &&
+    name !== EVERY_CONTAINER &&
+    (services.has(name) || users.get(name)?.has(project))
+      ? name
+      : [],
   );
   const warnings = [
     skipped.length > 0 &&

@@ -1,5 +1,11 @@
 /** Warns where the entries of `policy apply` match fewer or more containers than their author expects. */
-import { RULES_MAX, dnsRuleFor, formatPeer, parsePolicy } from '../../../proto/policy/rules.ts';
+import {
+  EVERY_CONTAINER,
+  RULES_MAX,
+  dnsRuleFor,
+  formatPeer,
+  parsePolicy,
+} from '../../../proto/policy/rules.ts';
 import type { ParsedPolicy } from '../../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { listed } from '../../platform/base/limits.ts';
@@ -24,7 +30,7 @@ export function ruleWarnings(
   const containers = all.filter(({ runtime }) => runtime !== 'kubernetes');
   const used = new Set(containers.flatMap((each) => judge.listsOf(each).entries));
   const targets = entries.map(({ name }) => name);
-  const unused = targets.filter((name) => !used.has(name));
+  const unused = targets.filter((name) => name !== EVERY_CONTAINER && !used.has(name));
   const policies = entries.flatMap((entry) => parsePolicy(entry).value ?? []);
   const peers = [...new Set(policies.flatMap(peersOf))];
   const holdersOf = (peer: string): ContainerPolicy[] => [...matches.of(...partsOf(peer, network))];

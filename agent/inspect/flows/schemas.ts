@@ -209,7 +209,9 @@ export const rulesRequestSchema = z.strictObject({
   services: z
     .array(text)
     .optional()
-    .describe('The services of the project. The default is those that are running'),
+    .describe(
+      'The services of a Compose file, by default those of the project that are running. With this field, the entry * stays unless entries has it',
+    ),
   fileProject: text
     .optional()
     .describe('The name in a Compose file. Entries of other projects stay, unless entries has them'),

@@ -106,7 +106,8 @@ class Suggester {
 
   add(flow: Flow, direction: Direction): void {
     const [own, other, decision] = sideOf(flow, direction);
-    const draft = this.#drafts.of(own);
+    const isForAll = direction === 'out' && !isOwnRule(decision) && this.#drafts.hasOnlyListForAll(own);
+    const draft = isForAll ? this.#drafts.forAll : this.#drafts.of(own);
     if (draft === undefined) return;
     this.#used.push(flow);
     if ((direction === 'out' && !draft.hasEgressRules) || isBuiltIn(decision)) return;
@@ -135,6 +136,12 @@ class Suggester {
     for (const [draft, { queries }] of this.#byName) this.#addQueries(draft, queries);
     this.#flush();
     const drafts = this.#drafts.list().filter((draft) => this.#isWorthWriting(draft));
+    const { forAll } = this.#drafts;
+    const widened = [...this.#added.values()].flatMap(([draft, { rule }]) => (draft === forAll ? rule : []));
+    if (widened.length > 0)
+      this.#warnings.add(
+        `The entry "*" gets ${listed(widened)}, and applies to all containers of the network.`,
+      );
     const times = this.#used.flatMap(({ first, last }) => [first, last]).sort();
     return {
       workloads: workloadRules(drafts),
@@ -338,6 +345,9 @@ class Suggester {
     const names = new Set(drafts.map(({ name }) => name.toLowerCase()));
     return (this.#input.entries ?? []).flatMap((entry) => {
       const { name, groups } = entry;
+      const { forAll } = this.#drafts;
+      if (name === forAll?.name && !this.#stored.errors.has(name))
+        return { ...entryJson(entry), allowOut: [...forAll.out.keys()] };
       if (!names.has(name) || this.#stored.errors.has(name)) return entryJson(entry);
       return groups === undefined ? [] : entryJson({ name, groups });
     });

@@ -96,7 +96,7 @@ export interface NetworkCommands {
   list(): readonly NetworkSummary[];
   find(nameOrId: string): NetworkDetail | undefined;
   /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
-  create(spec: NetworkSpec): Promise<NetworkDetail>;
+  create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail>;
   update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail>;
   remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
   /** Creates a TAP for the whole network on this host. Without `tap`, its name is derived from the VNI. */
@@ -114,7 +114,7 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
       ),
     ),
     route(networksApi.show, ({ parameters: { name = '' } }) => knownNetwork(networks, name)),
-    route(networksApi.create, ({ body }) => networks.create(specOf(body))),
+    route(networksApi.create, ({ body: { allowOut, ...body } }) => networks.create(specOf(body), allowOut)),
     route(networksApi.update, ({ parameters: { name = '' }, body }) =>
       networks.update(wholeId(networks, name), body),
     ),

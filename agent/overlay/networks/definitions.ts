@@ -22,6 +22,7 @@ import type {
 } from '../../../proto/networks/resolve.ts';
 import { reservedSubnets } from '../../../proto/networks/reserved-subnets.ts';
 import { subnetsOf } from '../../../proto/networks/resolve.ts';
+import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { hlcMs } from '../../../proto/state/records/hlc.ts';
@@ -293,7 +294,13 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return definition;
   }
 
-  create(spec: NetworkSpec): NetworkDefinition {
+  /** The policy mode of the network that `create` would return. Throws OverlaydError. */
+  modeFor(spec: NetworkSpec): PolicyMode {
+    return optionOf(this.find(spec.name) ?? this.#inherit(spec).request, 'policy');
+  }
+
+  /** `beforeStoring` runs if the network is new and valid, and may throw to prevent it. */
+  create(spec: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
     checkSpec(spec, this.#options.limits);
     this.#timer.step();
     const standing = this.find(spec.name);
@@ -317,6 +324,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
     try {
       const network = this.#newNetwork(complete);
+      beforeStoring?.();
       if (spec.isRestored !== true)
         this.confirmSubnets([network.subnet, network.made.subnet6].filter(Boolean));
       this.#keeper.make(monotonicMs(), network);

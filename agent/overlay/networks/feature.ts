@@ -26,6 +26,8 @@ import { NetworkView } from './network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
+import { createWithList } from './outbound-list.ts';
+import type { OutboundLists } from './outbound-list.ts';
 import type { PassiveNetwork } from './passive.ts';
 import type { NetworkDetail, Stranded } from './schemas.ts';
 import { strandedWarnings, withStranded } from './stranded.ts';
@@ -55,6 +57,8 @@ export class NetworksFeature implements Feature {
   readonly limitCounters: readonly LimitCounter[] = [
     { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
   ];
+  /** A later layer sets it before the API opens. */
+  outboundLists!: OutboundLists;
   readonly #options: NetworksFeatureOptions;
   readonly #losses: LostProtections;
   readonly #unwatch: Unwatch;
@@ -96,15 +100,17 @@ export class NetworksFeature implements Feature {
     const commands: NetworkCommands = {
       list: () => this.view.list(),
       find: (nameOrId) => this.#detail(nameOrId, docker),
-      create: async (spec) => {
+      create: async (spec, allowOut) => {
         definitions.refresh();
         const before = definitions.find(spec.name);
+        const warnings = allowOut && (await createWithList(definitions, this.outboundLists, spec, allowOut));
         const { id } = await local.create(spec);
-        const notes = inheritance.findings(id).map(warningOf);
+        const notes = [...inheritance.findings(id).map(warningOf), ...(warnings ?? [])];
         return withWarnings({ ...(await changed(id)), changed: id !== before?.id }, notes);
       },
-      async update(nameOrId, update) {
-        const { id, warnings, ...outcome } = await runUpdate(definitions, modes, nameOrId, update);
+      update: async (nameOrId, update) => {
+        const parts = { definitions, modes, lists: this.outboundLists };
+        const { id, warnings, ...outcome } = await runUpdate(parts, nameOrId, update);
         return withWarnings({ ...(await changed(id)), ...outcome }, warnings);
       },
       remove: async (nameOrId, force) => {
@@ -197,7 +203,8 @@ export class NetworksFeature implements Feature {
     const detail = found && withWarnings(found, this.#losses.findings(found.id ?? '').map(warningOf));
     const definition = this.open.definitions.find(detail?.id ?? '');
     const docker = definition && mirror?.stateOf(definition);
-    return detail && docker ? { ...detail, docker } : detail;
+    const allowOut = detail && this.outboundLists.listOf(detail.name);
+    return detail && { ...detail, ...(docker && { docker }), ...(allowOut && { allowOut }) };
   }
 
   /** A network can become encrypted while a host that cannot encrypt is absent. */

@@ -10,6 +10,7 @@ import type { Labels } from '../../../proto/networks/change-times.ts';
 import { HOST_GATEWAY_LABEL, OPTION_LABELS, POLICY_MODES } from '../../../proto/networks/option-merge.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { outboundList } from '../../platform/config/schema.ts';
 
 export type { Labels };
 
@@ -126,6 +127,7 @@ export const networkUpdateSchema = z.strictObject({
   routed: z.boolean().optional(),
   guard: z.enum(['default', 'strict', 'off']).optional(),
   policy: z.enum(POLICY_MODES).optional(),
+  allowOut: outboundList,
   encrypted: z.literal(true).optional().describe('Encrypts the network. This cannot be undone'),
   confirm: z
     .literal(true)
@@ -133,7 +135,9 @@ export const networkUpdateSchema = z.strictObject({
     .describe('Ends the warnings that the network lacks a protection of a removed network of its name'),
 });
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>;
-export const UPDATABLE_KEYS = networkUpdateSchema.keyof().exclude(['encrypted', 'confirm']).options;
+export const UPDATABLE_KEYS = networkUpdateSchema
+  .keyof()
+  .exclude(['allowOut', 'encrypted', 'confirm']).options;
 
 /** Whether the update sets an option that has a time. Encryption has none. */
 export function setsOptions(update: NetworkUpdate): boolean {

@@ -78,6 +78,10 @@ export const networkDetailSchema = networkSummarySchema.extend({
       "Gateway addresses that the network's definition does not specify: the first address of each subnet.",
     ),
   labels: z.record(z.string(), z.string()).optional(),
+  allowOut: z
+    .array(z.string())
+    .optional()
+    .describe('The outbound rules of the stored entry `*`, which apply to all containers'),
   /** The host that created the network. Absent for configured networks. */
   createdBy: z.string().optional(),
   /** Hosts with the network in their configuration, sorted. */
@@ -90,7 +94,9 @@ export const networkDetailSchema = networkSummarySchema.extend({
   unconfirmed: z
     .array(z.string())
     .optional()
-    .describe('Only after an update of `policy` or `encrypted`: the hosts that have not confirmed it'),
+    .describe(
+      'Only after an update of `policy`, `allowOut` or `encrypted`: the hosts that have not confirmed it',
+    ),
   changed: z
     .boolean()
     .optional()

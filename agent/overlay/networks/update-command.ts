@@ -6,8 +6,10 @@ import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { definitionOf } from './definitions.ts';
 import type { NetworkDefinitions } from './definitions.ts';
-import { setsOptions } from './options.ts';
+import { optionOf, setsOptions } from './options.ts';
 import type { NetworkUpdate } from './options.ts';
+import { modeForList } from './outbound-list.ts';
+import type { OutboundLists } from './outbound-list.ts';
 import { isChange } from './update.ts';
 
 /** The steps of an update that involve other hosts. */
@@ -26,6 +28,12 @@ export interface ModeChanges {
   isAgreed(network: ResolvedNetwork): Promise<boolean>;
 }
 
+interface UpdateParts {
+  readonly definitions: NetworkDefinitions;
+  readonly modes: ModeChanges;
+  readonly lists: OutboundLists;
+}
+
 export interface UpdateOutcome {
   readonly id: string;
   readonly changed: boolean;
@@ -38,37 +46,49 @@ const NO_ROOM_FOR_TIMES =
 
 /** Rejects with OverlaydError, and then nothing has changed. */
 export async function runUpdate(
-  definitions: NetworkDefinitions,
-  modes: ModeChanges,
+  { definitions, modes, lists }: UpdateParts,
   nameOrId: string,
-  update: NetworkUpdate,
+  { allowOut, ...given }: NetworkUpdate,
 ): Promise<UpdateOutcome> {
+  /** A list may need a mode, which depends on the mode that the network has at the moment. */
+  const updateOf = (network: ResolvedNetwork): NetworkUpdate =>
+    allowOut === undefined
+      ? given
+      : { ...given, policy: modeForList(given.policy, optionOf(definitionOf(network), 'policy')) };
   definitions.refresh();
-  definitions.checkUpdate(nameOrId, update);
   const asked = definitions.known(nameOrId);
-  const hasOptions = setsOptions(update);
+  let update = updateOf(asked);
+  definitions.checkUpdate(nameOrId, update);
+  const list = allowOut && (await lists.prepareList(asked.value.name, allowOut));
   if (update.policy !== undefined) await modes.check(asked.id, update.policy);
   if (update.encrypted === true) await modes.checkEncryption(asked);
-  const isRepeat = hasOptions && !isChange(definitionOf(asked), update) && (await modes.isAgreed(asked));
+  const isRepeat =
+    setsOptions(update) && !isChange(definitionOf(asked), update) && (await modes.isAgreed(asked));
 
   definitions.refresh();
   const latest = definitions.known(asked.id);
   const before = definitionOf(latest);
+  update = updateOf(latest);
   const confirmsLoss = update.confirm === true && definitions.expectedProtections().has(before.name);
   const { id, mtu } = definitions.update(asked.id, update, isRepeat ? asked.made : undefined);
+  list?.store();
   const stored = definitions.known(id).made?.made;
   const warnings: string[] = [];
-  if (hasOptions && stored !== latest.made?.made && !(TIMES_LABEL in stored!.labels))
+  if (setsOptions(update) && stored !== latest.made?.made && !(TIMES_LABEL in stored!.labels))
     warnings.push(NO_ROOM_FOR_TIMES);
   if (mtu !== before.mtu && !stored!.chosen.mtu)
     warnings.push(
       `the MTU has fallen from ${before.mtu} to ${mtu}. Change it in the Compose file or script that creates the network, which is otherwise refused.`,
     );
+  if (update.policy !== given.policy && optionOf(before, 'policy') === 'audit')
+    warnings.push('the policy mode has changed from audit to labels, so all rules are now enforced.');
 
-  const [unpoliced, unencrypted] = await Promise.all([
+  const [unpoliced, unencrypted, listed] = await Promise.all([
     update.policy && modes.confirm(id),
     update.encrypted && modes.confirmEncryption(id),
+    list?.confirm(),
   ]);
+  warnings.push(...(listed?.warnings ?? []));
   if (unpoliced?.length)
     warnings.push(
       `the policy mode is stored, but ${unpoliced.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
@@ -77,7 +97,8 @@ export async function runUpdate(
     warnings.push(
       `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
     );
-  const unconfirmed = [...new Set([...(unpoliced ?? []), ...(unencrypted ?? [])])].sort();
-  const changed = isChange(before, update) || confirmsLoss;
-  return { id, changed, ...((unpoliced ?? unencrypted) && { unconfirmed }), warnings };
+  const results = [unpoliced, unencrypted, listed?.unconfirmed].filter((hosts) => hosts !== undefined);
+  const unconfirmed = [...new Set(results.flat())].sort();
+  const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
+  return { id, changed, ...(results.length > 0 && { unconfirmed }), warnings };
 }

@@ -247,6 +247,11 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     return stored?.hasDnsRules === true ? this.#attachedWithout(nameOrId, 'dnsRules') : [];
   }
 
+  entryForAll(network: string): { readonly oldHosts: readonly string[] } | undefined {
+    if (this.#options.rules.get(network)?.rules.hasEntryForAll !== true) return undefined;
+    return { oldHosts: this.modeChanges.hostsWithoutEntryForAll(network) };
+  }
+
   closedTaps(): readonly ClosedTap[] {
     return this.#closedTaps;
   }

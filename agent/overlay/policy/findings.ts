@@ -6,6 +6,7 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyNetwork } from '../../../proto/policy/compile.ts';
+import { isPod } from '../../../proto/policy/declared.ts';
 import { HOST_MEMBERS_MAX, HOST_RULES_MAX, PORT_RULES_MAX } from '../../../proto/policy/rows.ts';
 import { POLICY_LABELS, dnsRuleFor, policyName, quote } from '../../../proto/policy/rules.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -22,6 +23,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import type { PolicyProblem } from '../../datapath/dataplane/policy.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
+import { editStoredRules } from './rule-store.ts';
 
 export interface PolicyReportOptions {
   readonly policy: Pick<
@@ -34,6 +36,7 @@ export interface PolicyReportOptions {
     | 'oldHosts'
     | 'hostsIgnoringRules'
     | 'hostsWithoutDnsRules'
+    | 'entryForAll'
     | 'projectsWith'
     | 'closedTaps'
   >;
@@ -271,6 +274,7 @@ export class PolicyReport implements Feature {
           ),
         );
     }
+    findings.push(...all.flatMap((network) => this.#ofEntryForAll(network)));
     if (!isIsolated()) {
       findings.push(
         finding(
@@ -290,6 +294,28 @@ export class PolicyReport implements Feature {
       );
     }
     return limited(findings);
+  }
+
+  /** The hosts and the local pods that the stored entry `*` of the network does not confine. */
+  #ofEntryForAll({ id, name, mode }: Pick<PolicyNetwork, 'id' | 'name' | 'mode'>): Finding[] {
+    const { policy } = this.#options;
+    const entry = policy.entryForAll(name);
+    if (entry === undefined) return [];
+    const severity = isEnforcing(mode) ? 'error' : 'warn';
+    const findings = entry.oldHosts.map((host) =>
+      finding(
+        severity,
+        `host "${host}" runs a version that cannot apply the stored entry "*" of network "${name}", so that network's containers there are either closed or not confined`,
+        `Upgrade overlayd on "${host}".`,
+      ),
+    );
+    if (!policy.list().some(({ network, declared }) => network.id === id && isPod(declared))) return findings;
+    const ofPods = finding(
+      severity,
+      `the stored entry "*" of network "${name}" does not apply to its Kubernetes pods`,
+      `Confine the pods with a NetworkPolicy, and remove the entry. ${editStoredRules(name)}`,
+    );
+    return [...findings, ofPods];
   }
 }
 

@@ -18,7 +18,7 @@ export interface HostsOptions {
   readonly ownAddresses: () => readonly string[];
 }
 
-export type PolicyCapability = 'policy' | 'storedRules' | 'dnsRules' | 'encryptsInPlace';
+export type PolicyCapability = 'policy' | 'storedRules' | 'dnsRules' | 'entryForAll' | 'encryptsInPlace';
 
 export class Hosts {
   readonly #options: HostsOptions;

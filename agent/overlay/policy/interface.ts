@@ -100,6 +100,8 @@ export interface PolicyEnforcer {
   hostsIgnoringRules(network: string): string[];
   /** The hosts that are attached to the network, and cannot read the `dns:` rules that are stored with it. */
   hostsWithoutDnsRules(network: string): string[];
+  /** Undefined unless the network of this name has the stored entry `*`. `oldHosts` cannot apply it. */
+  entryForAll(network: string): { readonly oldHosts: readonly string[] } | undefined;
   closedTaps(): readonly ClosedTap[];
   /**
    * Defines, replaces or removes a set for `CompiledRules`, and stores the definition for the next run. Keys

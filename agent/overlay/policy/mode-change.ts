@@ -18,6 +18,7 @@ import { POLICY_MODE } from '../../../proto/state/wire/rpc.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
@@ -137,7 +138,8 @@ export class ModeChange implements ModeChanges {
   }
 
   /** Throws OverlaydError if a host on the network would ignore or misread these stored rules. */
-  checkStoredRules(network: ResolvedNetwork, { hasDnsRules }: Pick<StoredRules, 'hasDnsRules'>): void {
+  checkStoredRules(network: ResolvedNetwork, { hasDnsRules, hasEntryForAll }: StoredRules): void {
+    if (hasEntryForAll) this.checkEntryForAll(network.value.name);
     const demand = (capability: PolicyCapability, fault: string): void => {
       const old = this.hostsWithout(network, capability);
       if (old.length === 0) return;
@@ -149,6 +151,22 @@ export class ModeChange implements ModeChanges {
     };
     demand('storedRules', 'would ignore the stored rules');
     if (hasDnsRules) demand('dnsRules', 'cannot read the stored dns: rules');
+  }
+
+  /** Throws OverlaydError if a host could not apply the entry `*` of the network with this name. */
+  checkEntryForAll(network: string): void {
+    const old = this.hostsWithoutEntryForAll(network);
+    if (old.length === 0) return;
+    throw new OverlaydError(
+      'OVL_POLICY_OBSTACLE',
+      `the release of overlayd on ${listed(old)} cannot apply rules to all containers of network "${network}"`,
+      { hint: 'Upgrade overlayd there, or use labels.' },
+    );
+  }
+
+  /** A host that is not attached counts too, because a job may start and end there before any report. */
+  hostsWithoutEntryForAll(network: string): string[] {
+    return [...this.#othersOn(network).keys()].filter((host) => this.#options.lacks(host, 'entryForAll'));
   }
 
   hostsWithout(network: ResolvedNetwork, capability: PolicyCapability): string[] {
@@ -197,7 +215,7 @@ export class ModeChange implements ModeChanges {
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
     const { self, definitions, lacks } = this.#options;
-    const others = this.#othersOn(definitions.known(id));
+    const others = this.#othersOn(definitions.known(id).value.name);
     const isEncrypted: ReportTest = (report) => report.encrypted === true;
     return this.#unconfirmed(
       [self, ...others.keys()],
@@ -208,7 +226,7 @@ export class ModeChange implements ModeChanges {
 
   async isAgreed(network: ResolvedNetwork): Promise<boolean> {
     const version = versionOf(network);
-    const hosts = [this.#options.self, ...this.#othersOn(network).keys()];
+    const hosts = [this.#options.self, ...this.#othersOn(network.value.name).keys()];
     const reports = await this.#askPresent(hosts, network.id, 1);
     return reports.every((report) => report?.version === version);
   }
@@ -244,8 +262,8 @@ export class ModeChange implements ModeChanges {
     return false;
   }
 
-  /** The other hosts that may use the network, each with whether it is present. */
-  #othersOn({ value: { name } }: ResolvedNetwork): Map<string, boolean> {
+  /** The other hosts that may use the network of this name, each with whether it is present. */
+  #othersOn(name: string): Map<string, boolean> {
     const { definitions, otherHosts } = this.#options;
     return new Map([...otherHosts()].filter(([host]) => definitions.role.mayUse(name, host)));
   }

@@ -171,6 +171,10 @@ export const networkSchema = z.strictObject({
 export type RawNetwork = z.infer<typeof networkSchema>;
 
 const LABEL_TEXT_MAX = 255;
+export const outboundList = z
+  .array(z.string())
+  .optional()
+  .describe("Confines all containers to these outbound rules and to the network's other containers");
 /** `POST /v1/networks`: missing values are chosen automatically. */
 export const networkCreateSchema = z.strictObject({
   name: networkName,
@@ -182,6 +186,7 @@ export const networkCreateSchema = z.strictObject({
   encrypted: z.boolean().optional(),
   internal: z.boolean().optional(),
   labels: z.record(z.string().min(1).max(LABEL_TEXT_MAX), z.string().max(LABEL_TEXT_MAX)).optional(),
+  allowOut: outboundList,
 });
 export type NetworkCreate = z.infer<typeof networkCreateSchema>;
 export const networkAttachSchema = z.strictObject({ tap: interfaceName.optional() });

@@ -71,6 +71,7 @@ export function openInspect(below: RuntimesLayer): void {
       podServices: below.podServices,
     }),
   );
+  networks.outboundLists = flows.outboundLists;
   features.add(
     new StatusFeature({
       running,

@@ -46,7 +46,7 @@ export function applyCommand(context: CliContext): Command {
       "replace only the rules of this Compose project, and let the file's services mean only its containers",
     )
     .addOption(
-      new Option('--all', 'replace the rules of other projects too, although the file has a name').conflicts(
+      new Option('--all', 'replace all entries, also those of other projects and the entry *').conflicts(
         'project',
       ),
     )
@@ -64,7 +64,7 @@ export function applyCommand(context: CliContext): Command {
         warnings,
       );
       const { dryRun, project, all = false, ifUnchanged } = options;
-      const scope = project !== undefined ? { project, services } : all ? {} : { fileProject };
+      const scope = project !== undefined ? { project, services } : all ? {} : { fileProject, services };
       const body = { ...file, ...scope, ifUnchanged, dryRun };
       const change = await withClient(options.socket, (client) =>
         client.ask(rulesApi.apply, { parameters: { name }, body }),

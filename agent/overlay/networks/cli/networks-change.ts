@@ -28,6 +28,7 @@ import type { Labels } from '../options.ts';
 export interface OptionFlags {
   readonly opt?: readonly string[];
   readonly policy?: string;
+  readonly allowOut?: string[];
   readonly mesh?: true;
   readonly routed?: true;
 }
@@ -53,6 +54,12 @@ const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
 export function withOptionFlags(command: Command): Command {
   return command
     .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
+    .addOption(
+      new Option(
+        '--allow-out <RULES>',
+        'let every container reach only the other containers and these rules; sets the mode labels unless the mode is deny; repeatable',
+      ).argParser(collect),
+    )
     .option('--mesh', 'the same as --opt mesh')
     .option('--routed', 'the same as --opt routed');
 }
@@ -74,6 +81,7 @@ export function createCommand(context: CliContext): Command {
     'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1',
     'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64',
     'overlayd networks create blue --encrypted --policy audit --label team=web',
+    "overlayd networks create ci --allow-out 'dns:git.example.com:443'",
   ])
     .argument('<NAME>', 'name of the network, the same on every host')
     .addOption(
@@ -120,9 +128,17 @@ export function createCommand(context: CliContext): Command {
       // Scripts parse the line above, so it keeps its form.
       const encryption = network.encrypted ? 'encrypted' : 'not encrypted';
       context.err(`The network is ${encryption}${network.internal === true ? ', and is internal' : ''}.\n`);
-      context.err(dockerAdvice(network));
+      context.err(outboundNote(network) + dockerAdvice(network));
     }
   });
+}
+
+/** A network may also have inherited its list. */
+export function outboundNote({ allowOut, policy = 'off' }: NetworkDetail): string {
+  if (allowOut === undefined) return '';
+  const effect = policy === 'off' || policy === 'audit' ? `, which the mode ${policy} does not enforce` : '';
+  const rules = allowOut.map((rule) => (rule === '*' ? "* (the network's containers)" : rule));
+  return `All its containers have the outbound list${effect}: ${printable(rules.join(', '))}\n`;
 }
 
 /** Prints the Docker command unless overlayd creates the network in Docker itself. */
@@ -224,6 +240,7 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
     mtu: mtu === undefined ? undefined : numberIfDigits(mtu),
     encrypted: encryptionOf(flags),
     internal,
+    allowOut: flags.allowOut,
     labels: label.length + opts.length === 0 ? undefined : labels,
   };
   const result = networkCreateSchema.safeParse(

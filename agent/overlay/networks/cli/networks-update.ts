@@ -15,7 +15,7 @@ import {
   parsePolicyMode,
 } from '../options.ts';
 import type { NetworkUpdate } from '../options.ts';
-import { optsOf, pairOf, withOptionFlags } from './networks-change.ts';
+import { optsOf, outboundNote, pairOf, withOptionFlags } from './networks-change.ts';
 import type { OptionFlags } from './networks-change.ts';
 
 const CHOICES =
@@ -42,6 +42,7 @@ export function updateCommand(context: CliContext): Command {
       'overlayd networks update blue --opt routed=false --opt guard=strict',
       'overlayd networks update blue --policy audit',
       'overlayd networks update blue --encrypted',
+      "overlayd networks update ci --allow-out 'dns:git.example.com:443, dns:*.example.org:443'",
     ],
   )
     .argument('<NETWORK>', 'name or ID of the network')
@@ -63,16 +64,18 @@ export function updateCommand(context: CliContext): Command {
       if (body.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
       context.out(`network ${printable(network.name)}: ${values.join(', ')}\n`);
       if (body.encrypted && network.changed) context.err(ENCRYPTION_NOTE);
+      if (body.allowOut ?? body.policy) context.err(outboundNote(network));
     });
 }
 
-export function updateOf({ encrypted, confirm, ...flags }: UpdateFlags): NetworkUpdate {
+export function updateOf({ encrypted, confirm, allowOut, ...flags }: UpdateFlags): NetworkUpdate {
   const updates = optsOf(flags).map(readOption);
   if (encrypted === true) updates.push({ encrypted });
+  if (allowOut !== undefined) updates.push({ allowOut });
   if (confirm === true) updates.push({ confirm });
   if (updates.length > 0) return Object.assign({}, ...updates);
   throw new OverlaydError('OVL_USAGE', 'no option to change was specified', {
-    hint: 'Use --opt KEY=VALUE, --policy MODE or --encrypted.',
+    hint: 'Use --opt KEY=VALUE, --policy MODE, --allow-out RULES or --encrypted.',
     exitCode: 2,
   });
 }

@@ -98,6 +98,7 @@ function renderNetwork(network: NetworkDetail): string {
     ...(network.routed === true ? [['routed', 'yes'] as [string, string]] : []),
     ...(network.mesh === true ? [['mesh', 'yes'] as [string, string]] : []),
     ...((network.policy ?? 'off') === 'off' ? [] : [['policy', network.policy] as [string, string]]),
+    ...(network.allowOut ? [['allow out', network.allowOut.join(', ')] as [string, string]] : []),
     ...Object.entries(network.labels ?? {}).map(([key, text]): [string, string] => [
       'label',
       `${key}=${text}`,

@@ -59,7 +59,7 @@ async function setUp(
       refuseMissing() {},
       refuseGap() {},
     },
-    modeChanges: { checkStoredRules: () => undefined, confirmRules: async () => [] },
+    modeChanges: { checkStoredRules() {}, checkEntryForAll() {}, confirmRules: async () => [] },
     evidenceOf,
     allContainers: async () => containers,
     log: recordingLog().log,
@@ -75,7 +75,12 @@ async function setUp(
   /** Each entry as `NAME ALLOW`. */
   const stored = () =>
     commands.show('blue').entries.map(({ name, allow = [] }) => [name, ...allow].join(' '));
-  return { commands, suggested, rulesOfDb, apply, stored, missing };
+  const confine = async (...rules: string[]): Promise<readonly string[]> => {
+    const list = await commands.prepareList('blue', rules);
+    list.store();
+    return (await list.confirm()).warnings;
+  };
+  return { commands, confine, suggested, rulesOfDb, apply, stored, missing };
 }
 
 const deniedBy = ({ denied }: RulesChange): string[] =>
@@ -384,4 +389,40 @@ void tap.test('a change of dns: rules reports what it denies and opens', async (
   t.match(await change('*.example.com:443').catch((error: unknown) => error), {
     hint: /write "dns:\*\.example\.com:443" in allow-out/,
   });
+});
+
+void tap.test('a suggestion adds to the entry * for the containers that have no other list', async (t) => {
+  const job = container('eager_hopper', { runtime: 'docker' });
+  const lines = [
+    line('out', job, named('git.test'), AUDITED),
+    line('out', job, named('mirror.test'), AUDITED),
+    line('out', job, db, AUDITED),
+    line('out', api, named('pay.test'), AUDITED),
+  ];
+  const containers = [running(db), running(api, { allowOut: ['host:80'] })];
+  const { commands, confine, suggested, apply } = await setUp(t, lines, containers);
+  t.match(await confine('dns:git.test:80'), [/adds to the other outbound rules of api-1\./]);
+  const file = await suggested();
+  t.match(file, 'The entry "*" gets dns:mirror.test:80, and applies to all containers');
+  await apply(file);
+  t.strictSame(commands.show('blue').entries, [
+    { name: '*', allowOut: ['*', 'dns:git.test:80', 'dns:mirror.test:80'] },
+    { name: 'api', allow: [], allowOut: ['dns:pay.test:80'] },
+    { name: 'db', allow: ['eager_hopper:80'] },
+  ]);
+  t.equal((await apply(storedFile(commands.show('blue')))).changed, false, 'the output of show applies');
+  await confine('dns:git.test:80');
+  await apply(await suggested());
+  t.strictSame(commands.listOf('blue'), ['*', 'dns:git.test:80'], 'a removed rule does not return');
+});
+
+void tap.test('a Compose file keeps the entry *, and a removal of its list warns', async (t) => {
+  const { commands, confine, apply } = await setUp(t, [], [running({ ...db, project: 'shop' })]);
+  await confine('host:80');
+  const file = 'services: { db: { labels: { overlayd.allow: db } } }';
+  for (const more of [{}, { fileProject: 'shop' }])
+    t.match((await apply(file, more)).warnings, [/the entry "\*" is kept/]);
+  t.notMatch((await apply(file, { project: 'shop' })).warnings.join(), '*');
+  t.strictSame(commands.listOf('blue'), ['*', 'host:80']);
+  t.match((await commands.remove('blue', false)).warnings.join(), 'removes the outbound list');
 });

@@ -31,12 +31,13 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
           port,
           mode,
           declared,
-          network: { name: 'blue' } as NetworkDefinition,
+          network: { id: network.id, name: 'blue' } as NetworkDefinition,
         };
       });
   const changed = new Signal();
   const { log, lines } = recordingLog();
   const clock = { ms: 0 };
+  const cluster: { entryForAll?: { oldHosts: string[] } } = {};
   const report = new PolicyReport({
     policy: {
       changed,
@@ -46,6 +47,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
       matches: ({ text }) => Number(text.startsWith('shop.web')),
       hostsIgnoringRules: () => [],
       hostsWithoutDnsRules: () => [],
+      entryForAll: () => cluster.entryForAll,
       projectsWith: (_, name) => (name === 'api' ? ['blog', 'shop'] : ['shop']),
       oldHosts: () => oldHosts,
       closedTaps: () => [],
@@ -70,7 +72,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
     changed.emit();
   };
   const texts = (): string[] => report.findings().map(({ severity, what }) => `${severity}: ${what}`);
-  return { report, set, texts, lines, clock };
+  return { report, set, texts, lines, clock, cluster };
 }
 
 void tap.test('a container that waits for its labels is reported only after ten seconds', async (t) => {
@@ -208,4 +210,12 @@ void tap.test('an egress rule that may lack "dns:" is noted once the records hav
     'info: the rule "API.example.com:443" of container "job" matches no running container',
   ]);
   t.equal(report.findings()[0]?.cure, 'If you mean a DNS name, write "dns:api.example.com:443".');
+});
+
+void tap.test('the pods and the hosts that the entry * does not confine are errors', async (t) => {
+  const { set, texts, cluster } = setUp(t, 'labels');
+  set('pod', { runtime: 'kubernetes', policy: { names: { pod: ['uid'] } } });
+  t.strictSame(texts(), []);
+  cluster.entryForAll = { oldHosts: ['b'] };
+  t.match(texts(), [/^error: host "b" runs a version that cannot apply/, /^error: .* its Kubernetes pods$/]);
 });

@@ -1,0 +1,61 @@
+/** Reads and replaces the outbound list of the stored entry `*`, which `--allow-out` stands for. */
+import {
+  EVERY_CONTAINER,
+  dnsRuleFor,
+  formatRule,
+  itemsOf,
+  parseRules,
+  quote,
+} from '../../../proto/policy/rules.ts';
+import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { listed } from '../../platform/base/limits.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
+import { entryJson } from './entries.ts';
+import { FlowJudge } from './judge.ts';
+import { checkSize, invalidRules, validEntries } from './rule-changes.ts';
+import type { ContainerPolicy } from './schemas.ts';
+
+const isForAll = ({ name }: RuleEntry): boolean => name === EVERY_CONTAINER;
+
+export function listOf(entries: readonly RuleEntry[]): string[] | undefined {
+  const text = entries.find(isForAll)?.allowOut;
+  return text === undefined ? undefined : itemsOf(text);
+}
+
+/**
+ * The entries with this list, after a rule for the network's containers. All other lists stay as they are.
+ * Throws OverlaydError.
+ */
+export function withList(entries: readonly RuleEntry[], list: readonly string[]): RuleEntry[] {
+  const { value: rules, error } = parseRules(list.join());
+  if (error !== undefined) throw invalidRules({ ...error, message: `the outbound list: ${error.message}` });
+  const needless = rules.find(({ peer }) => peer.kind === 'name' && peer.network === undefined);
+  if (needless !== undefined) {
+    const meant = dnsRuleFor(needless);
+    throw invalidRules({
+      message: `the rule ${quote(needless.text)} names a container, and the list allows all containers of the network anyway`,
+      fix: meant === undefined ? 'Remove the rule.' : `For a DNS name, write "${meant}".`,
+    });
+  }
+  const present = entryJson(entries.find(isForAll) ?? { name: EVERY_CONTAINER });
+  const changed = validEntries([{ ...present, allowOut: ['*', ...rules.map(formatRule)] }]);
+  const all = sortBy([...changed, ...entries.filter((entry) => !isForAll(entry))], ({ name }) => name);
+  checkSize(all);
+  return all;
+}
+
+/** Names the running containers that may reach more than the list. */
+export function listWarnings(stored: StoredRules, containers: readonly ContainerPolicy[]): string[] {
+  const judge = new FlowJudge(containers, () => stored);
+  const namesOf = (test: (each: ContainerPolicy) => unknown): string =>
+    listed(containers.filter(test).map(({ name }) => name));
+  const isPod = ({ runtime }: ContainerPolicy): boolean => runtime === 'kubernetes';
+  const pods = namesOf(isPod);
+  const wider = namesOf(
+    (each) => !isPod(each) && judge.listsOf(each).out?.some((rule) => rule.stored?.entry !== EVERY_CONTAINER),
+  );
+  return [
+    pods && `the list does not confine the Kubernetes pods ${pods}, which keep to NetworkPolicy.`,
+    wider && `the list adds to the other outbound rules of ${wider}. "overlayd policy ls" shows them.`,
+  ].filter((warning) => warning !== '');
+}
