@@ -10,7 +10,6 @@ import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-be
 import { missing, rootTest } from '../netns/guard.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
 import { bareHostStarter, bareHostsProblem, shell } from './bare-hosts.ts';
-import { DocumentedCommands } from './documented.ts';
 
 const PAGE = 'docs/guides/outbound.md';
 const SERVERS = {
@@ -66,8 +65,8 @@ rootTest('a build job reaches only its Git server and its mirror', problem, asyn
   });
 
   writeFileSync(join(host.directory, 'compose.yaml'), read('examples/build-job.yaml'));
-  const label = new DocumentedCommands(PAGE, '2. Name the servers').code('yaml');
-  t.match(read('examples/build-job.yaml'), label, 'the page shows the label of the example');
+  const [creation] = /overlayd networks create .*/.exec(read(PAGE))!;
+  t.match(read('examples/build-job.yaml'), creation, 'the example names the command of the page');
   for (const [, line = '', shown = ''] of read(PAGE).matchAll(/^a# (.*)\n((?:(?!a# |```).*\n)*)/gm)) {
     if (line.endsWith('--policy audit'))
       t.strictSame([...new Set(dns.queries())], Object.keys(SERVERS).slice(0, 2), 'no other query has left');

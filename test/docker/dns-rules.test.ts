@@ -201,7 +201,8 @@ rootTest("outbound rules by DNS name for Docker's containers", problem, async (t
 
     const context = join(host.scratch, 'context');
     mkdirSync(context);
-    const fetch = (to: string): string => `RUN nc -w 20 ${to} 80 </dev/null 2>&1 && echo =reached || echo =failed`;
+    const fetch = (to: string): string =>
+      `RUN nc -w 20 ${to} 80 </dev/null 2>&1 && echo =reached || echo =failed`;
     const labels = 'overlayd.allow-out=outside overlayd.image-labels=trust';
     const steps = [
       `FROM ${IMAGE}`,

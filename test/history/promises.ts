@@ -316,13 +316,11 @@ function viewOf(daemon: Daemon): object {
       .members()
       .flatMap(({ name, state }) => (state === 'alive' ? name : []))
       .sort(),
-    networks: networks.open.definitions
-      .all()
-      .map((each) => ({
-        ...each,
-        labels: withoutTimes(each.labels),
-        rules: rulesOn(daemon, each.name),
-        outbound: outboundOn(daemon, each.name),
-      })),
+    networks: networks.open.definitions.all().map((each) => ({
+      ...each,
+      labels: withoutTimes(each.labels),
+      rules: rulesOn(daemon, each.name),
+      outbound: outboundOn(daemon, each.name),
+    })),
   };
 }
