@@ -174,21 +174,21 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     );
   });
 
-  await t.test(
-    "without Podman's API, the doctor reports a label, and a bridge that bypasses rules",
-    async () => {
-      await podman.sh('podman network create -d overlayd --opt policy=labels leaky');
-      await podman.sh(
-        'podman run -d --name job --network leaky:allow-out=db --network local --label overlayd.allow=db my-server',
-      );
-      for (const finding of [
-        /overlayd\.allow of container \\"job\\" is ignored/,
-        /apply to its traffic on eth\d/,
-      ])
-        await podman.untilPrints('overlayd doctor -o json || true', finding);
-      await podman.sh('podman rm -f -t 0 job && podman network rm leaky && overlayd networks rm leaky');
-    },
-  );
+  const logs = (what: RegExp): Promise<unknown> =>
+    until(`the log has ${what.source}`, 60_000, () => what.test(podman.daemon.process.log()));
+  await t.test("without Podman's API, an ignored label and a bypassed list are errors", async (sub) => {
+    await podman.sh('podman network create -d overlayd --opt policy=labels leaky');
+    await podman.sh(
+      'podman run -d --name job --network leaky:allow-out=db --network local --label overlayd.allow=db my-server',
+    );
+    await logs(/apply to its traffic on eth\d/);
+    const findings = JSON.parse(await podman.sh('overlayd doctor -o json || true')) as Finding[];
+    sub.match(
+      findings.filter(({ severity }) => severity === 'error'),
+      [{ what: /overlayd\.allow of container "job" is ignored/ }, { what: /apply to its traffic on eth\d/ }],
+    );
+    await podman.sh('podman rm -f -t 0 job && podman network rm leaky && overlayd networks rm leaky');
+  });
 
   const service = await startPodmanApi(podman);
   await t.test(
@@ -244,6 +244,11 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
       'overlayd doctor -o json || true',
       /overlayd\.groups of container \\"posing\\" is ignored/,
     );
+    await podman.sh(
+      'podman run -d --name guest --network container:friend -l overlayd.allow-out= busybox sleep 600',
+    );
+    await logs(/overlayd\.allow-out of container .?"guest.?" is ignored/);
+    await podman.sh('podman rm -f -t 0 guest');
     await podman.sh('podman rm -f -t 0 friend muted posing && podman stop -t 0 vault');
     await docker.untilPrints(
       'overlayd networks rm ruled --force 2>&1 || true',

@@ -184,12 +184,42 @@ dockerTest("policy from Docker's labels", async (t) => {
     },
   );
 
-  await t.test('rules that reach no endpoint are reported', async () => {
-    await start('sidecar', `container:${web.name}`, ['--label', 'overlayd.allow-out=db']);
-    await start('optioned', `name=${SHOP},driver-opt=allow-out=db`, []);
-    await reports(/"sidecar" are ignored, because it shares the network of container/);
-    await reports(/options of container "optioned" on network "shop_default" are ignored: "allow-out"/);
-    await engine.docker('rm', '-f', 'sidecar', 'optioned');
+  await t.test('the doctor and the log report protections without effect', async () => {
+    const confined = ['--label', 'overlayd.allow-out=db'];
+    await engine.docker('network', 'create', '-o', 'policy=deny', 'plain');
+    const networks = {
+      sidecar: `container:${web.name}`,
+      bridged: 'plain',
+      leaky: `name=${SHOP},driver-opt=allow=db`,
+    };
+    for (const [name, network] of Object.entries(networks))
+      await engine.docker(
+        'run',
+        '-d',
+        '--name',
+        name,
+        '--network',
+        network,
+        ...confined,
+        IMAGE,
+        'sleep',
+        '3600',
+      );
+    await engine.docker('network', 'connect', 'plain', 'leaky');
+    const { process: daemon } = hosts.daemon(0);
+    for (const what of [
+      /network .?"plain.?" has the driver bridge, which ignores/,
+      /"sidecar.?" are ignored, because it shares the network of container/,
+      /"bridged.?" are ignored, because it is on no overlayd network/,
+      /driver options of container .?"leaky.?" on network .?"shop_default.?" are ignored/,
+      /"leaky.?" has rules, but they do not apply to its traffic on a network of another driver/,
+    ]) {
+      const isError = (line: string): boolean => what.test(line) && /error/i.test(line);
+      await until(`the log has ${what.source}`, WAIT_MS, () => daemon.log().split('\n').some(isError));
+      await reports(what);
+    }
+    await engine.docker('rm', '-f', ...Object.keys(networks));
+    await engine.docker('network', 'rm', 'plain');
   });
 
   const store = (name: string, ...entries: { name: string; allow: string[] }[]): Promise<unknown> =>
