@@ -29,6 +29,10 @@ export const DIFFERENCES = {
     what: 'The network in `NAME.NETWORK` is compared without case.',
     reason: 'DNS ignores case, and some clients change it.',
   },
+  qualifiedName: {
+    what: 'An alias that ends in `.NETWORK` is [hidden on the other networks](names.md#a-name-on-several-networks).',
+    reason: 'A worker could take a name from a network that it was not given.',
+  },
   oneSetOfRules: {
     what: 'On Docker 20.10, an AAAA query stops at the first network that has the name, as on Docker 28.',
     reason: 'A later network would give the address of a different container.',

@@ -127,7 +127,7 @@ const severalNetworks = scenario(
     const [app, remote] = await Promise.all([
       site.run('app', c),
       site.run('remote', c, { far: true, args: aliased('db', 'cache', 'queue') }),
-      site.run('bridged', b, { args: aliased('db', 'cache') }),
+      site.run('bridged', b, { args: aliased('db', 'cache', `vault.${c.name}`) }),
     ]);
     await site.connect(remote, a, '--alias=db');
     await site.connect(remote, internal, '--alias=queue', '--alias=vault');
@@ -150,6 +150,12 @@ const severalNetworks = scenario(
       observe: ({ app, a, b, c }, site) =>
         site.lookUpAll(app, `db.${b.name}`, `db.${c.name}`, `cache.${a.name}`),
       expected: ['bridged', 'remote', 'forwarded'],
+    },
+    {
+      name: 'an alias can look like NAME.NETWORK',
+      observe: ({ app, c }, site) => site.lookUp(app, `vault.${c.name}`),
+      expected: 'bridged',
+      differs: { by: DIFFERENCES.qualifiedName, overlayd: 'empty' },
     },
     {
       name: 'the first network wins also without an IPv6 address',
