@@ -272,10 +272,10 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     const network = `--network 'named:allow-out=dns:api.example.com:80+dns:*.example.org:80'`;
     const expect = async (flags: string, library: string, outcomes: Record<string, string>) => {
       const client = `/clients/${library} ${Object.keys(outcomes).join(' ')}`;
-      const output = await podman.sh(`podman run --rm ${clients} ${network} ${flags} busybox ${client}`);
+      const output = await podman.sh(`podman run --rm ${clients} ${flags} busybox ${client}`);
       sub.strictSame(outcomesIn(output), outcomes, library);
     };
-    await expect('', 'musl', {
+    await expect(network, 'musl', {
       'api.example.com:80/4': 'ok',
       'a.b.example.org:80/6': 'ok',
       'other.example.com:80': 'unknown',
@@ -285,13 +285,19 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     // Podman passes --dns only to a bridge.
     await podman.sh('podman network create --internal inner');
     await podman.sh('podman run -d --network inner --name cache my-server');
-    await expect(`--network inner --dns ${outside.ipv4}`, 'glibc', {
+    await expect(`${network} --network inner --dns ${outside.ipv4}`, 'glibc', {
       'cache:80': 'ok',
       'api.example.com:80': 'ok',
       'other.example.com:80': 'unknown',
     });
     sub.strictSame([...new Set(server.queries())], ['api.example.com', 'a.b.example.org']);
     sub.strictSame(ownServer.queries(), ['api.example.com']);
+
+    await podman.sh('overlayd networks update named --allow-out dns:other.example.com:80');
+    await expect('--network named', 'musl', {
+      'other.example.com:80': 'ok',
+      'api.example.com:80': 'unknown',
+    });
     await podman.sh('podman rm -f -t 0 cache && podman network rm inner named');
   });
 
