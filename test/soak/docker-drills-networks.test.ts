@@ -86,6 +86,9 @@ dockerTest('mishaps with networks on two hosts', async (t) => {
     await until('the port is open on the other host', 30_000, isOpen);
     for (const terminal of [h1, h2]) await isClean(terminal);
     await h1.type(`docker network rm front && ${DRIVER} --subnet 10.64.0.0/24 front`);
+    await until('the log warns', 60_000, () =>
+      hosts.daemon(0).process.log().includes('still has the option mesh'),
+    );
     await runDrill(sub, {
       check: 'docker-option',
       what: /"front" still has the option mesh/,

@@ -170,4 +170,24 @@ netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
       },
     });
   });
+
+  await t.test('a container of a confined network is also on a network without a list', async (t) => {
+    await a.type(
+      "overlayd networks create ci --allow-out '' && overlayd networks create lab --opt policy=labels",
+    );
+    const { server } = await pair('lab');
+    const job = await a.attach('ci', 'job');
+    await a.attach('lab', job.place.name, '--interface', 'eth1');
+    await until('the job escapes', WAIT_MS, () => connects(job.place, server.ip, 80));
+    await runDrill(t, {
+      ...hosts,
+      check: 'policy',
+      what: /do not apply to its traffic on network "lab"/,
+      works: async () => !(await connects(job.place, server.ip, 80)),
+      follow: (fix) =>
+        fix.do(/give it an outbound list there/, () =>
+          a.type(`echo "services: { job: { labels: [overlayd.allow-out] } }" | overlayd policy apply lab -`),
+        ),
+    });
+  });
 });
