@@ -42,7 +42,7 @@ export function updateCommand(context: CliContext): Command {
       'overlayd networks update blue --opt routed=false --opt guard=strict',
       'overlayd networks update blue --policy audit',
       'overlayd networks update blue --encrypted',
-      "overlayd networks update ci --allow-out 'dns:git.example.com:443, dns:*.example.org:443'",
+      "overlayd networks update ci --allow-out 'dns:*.example.org:443'",
     ],
   )
     .argument('<NETWORK>', 'name or ID of the network')
