@@ -150,7 +150,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       definitions,
       state,
       gossip,
-      lacks: (host, capability) => this.#lacks(host, capability),
+      lacking: (capability) => this.#lacking(capability),
       rules: options.rules,
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
@@ -287,9 +287,9 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.#save();
   }
 
-  #lacks(host: string, capability: PolicyCapability): boolean {
+  #lacking(capability: PolicyCapability): (host: string) => boolean {
     if (this.#unwatchCluster === undefined) this.#hosts.update();
-    return this.#hosts.lacks(host, capability);
+    return (host) => this.#hosts.lacks(host, capability);
   }
 
   #attachedWithout(nameOrId: string, capability: PolicyCapability): string[] {

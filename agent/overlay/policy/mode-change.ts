@@ -35,8 +35,8 @@ export interface ModeChangeOptions {
   readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'known' | 'usesOf' | 'strangersTo' | 'role'>;
   readonly state: Pick<StateNode, 'interested'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
-  /** Whether a host is known to lack the capability. */
-  readonly lacks: (host: string, capability: PolicyCapability) => boolean;
+  /** Returns the test of whether a host is known to lack the capability. It may first read all members. */
+  readonly lacking: (capability: PolicyCapability) => (host: string) => boolean;
   readonly rules: Pick<KeptRules, 'get'>;
   /** The name of this host's TAP for the whole network with this ID. */
   readonly sharedTap: (network: string) => string | undefined;
@@ -102,7 +102,7 @@ export class ModeChange implements ModeChanges {
   }
 
   async check(nameOrId: string, mode: PolicyMode): Promise<void> {
-    const { definitions, lacks, rules } = this.#options;
+    const { definitions, lacking, rules } = this.#options;
     const resolved = definitions.known(nameOrId);
     const network = definitionOf(resolved);
     // `NetworkDefinitions.update` refuses a configured network, and only such a network has static peers.
@@ -114,7 +114,7 @@ export class ModeChange implements ModeChanges {
         { hint },
       );
     const hosts = this.attachedHosts(resolved);
-    const old = hosts.filter((host) => lacks(host, 'policy'));
+    const old = hosts.filter(lacking('policy'));
     if (old.length > 0) {
       const obstacle = `the release of overlayd on ${old.join(', ')} enforces no policy`;
       throw refusal(obstacle, 'Upgrade overlayd there, or stop the containers that use the network there.');
@@ -166,38 +166,37 @@ export class ModeChange implements ModeChanges {
 
   /** A host that is not attached counts too, because a job may start and end there before any report. */
   hostsWithoutEntryForAll(network: string): string[] {
-    return [...this.#othersOn(network).keys()].filter((host) => this.#options.lacks(host, 'entryForAll'));
+    return [...this.#othersOn(network).keys()].filter(this.#options.lacking('entryForAll'));
   }
 
   hostsWithout(network: ResolvedNetwork, capability: PolicyCapability): string[] {
-    return this.attachedHosts(network).filter((host) => this.#options.lacks(host, capability));
+    return this.attachedHosts(network).filter(this.#options.lacking(capability));
   }
 
   confirm(id: string): Promise<string[]> {
     const network = this.#options.definitions.known(id);
     const mode = optionOf(definitionOf(network), 'policy');
+    const isOld = this.#options.lacking('policy');
     return this.#unconfirmedUsers(network, (host) =>
-      this.#options.lacks(host, 'policy') ? mode === 'off' : (report) => report.mode === mode,
+      isOld(host) ? mode === 'off' : (report) => report.mode === mode,
     );
   }
 
   /** Like `confirm`, for the stored rules that this host has now. An older host has nothing to confirm. */
   confirmRules(network: ResolvedNetwork): Promise<string[]> {
     const digest = this.#digestOf(network.value.name);
-    return this.#unconfirmedUsers(
-      network,
-      (host) => this.#options.lacks(host, 'storedRules') || ((report) => report.rules === digest),
-    );
+    const isOld = this.#options.lacking('storedRules');
+    return this.#unconfirmedUsers(network, (host) => isOld(host) || ((report) => report.rules === digest));
   }
 
   async checkEncryption(network: ResolvedNetwork): Promise<void> {
-    const { self, state, lacks } = this.#options;
+    const { self, state, lacking } = this.#options;
     const { name, vni, encrypted } = network.value;
     // `NetworkDefinitions.update` refuses a configured network.
     if (encrypted || network.definers.length > 0) return;
     // Hosts that only route to the network, or open its mesh ports, also send its frames.
     const hosts = [...new Set([self, ...this.attachedHosts(network), ...state.interested(vni)])].sort();
-    const old = hosts.filter((host) => lacks(host, 'encryptsInPlace'));
+    const old = hosts.filter(lacking('encryptsInPlace'));
     if (old.length > 0) {
       const obstacle = `the release of overlayd on ${old.join(', ')} cannot encrypt a network that is in use`;
       throw encryptionObstacle(name, obstacle, 'Upgrade overlayd there.');
@@ -214,13 +213,14 @@ export class ModeChange implements ModeChanges {
 
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
-    const { self, definitions, lacks } = this.#options;
+    const { self, definitions, lacking } = this.#options;
     const others = this.#othersOn(definitions.known(id).value.name);
+    const isOld = lacking('encryptsInPlace');
     const isEncrypted: ReportTest = (report) => report.encrypted === true;
     return this.#unconfirmed(
       [self, ...others.keys()],
       id,
-      (host) => others.get(host) !== false && !lacks(host, 'encryptsInPlace') && isEncrypted,
+      (host) => others.get(host) !== false && !isOld(host) && isEncrypted,
     );
   }
 

@@ -212,7 +212,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     definitions,
     state,
     gossip: { send() {}, onMessages() {} },
-    lacks: () => false,
+    lacking: () => () => false,
     rules: { get: () => undefined },
     sharedTap: () => undefined,
     otherHosts: () => new Map(),
