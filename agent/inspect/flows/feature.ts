@@ -96,7 +96,7 @@ export class FlowsFeature implements Feature {
       ...options,
       definitions,
       evidenceOf: (network) => this.#evidence(network, { network }),
-      allContainers: () => this.containers(),
+      allContainers: (network) => this.containers(network),
     });
     this.outboundLists = stored;
     this.routes = [
@@ -122,8 +122,8 @@ export class FlowsFeature implements Feature {
   }
 
   /** The containers of all hosts that answer, with their rules. */
-  async containers(): Promise<PolicyListing['rows']> {
-    return (await this.#policies(undefined)).rows;
+  async containers(network?: string): Promise<PolicyListing['rows']> {
+    return (await this.#policies(network)).rows;
   }
 
   close(): void {

@@ -45,8 +45,8 @@ export interface RuleCommandsOptions {
   >;
   readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'checkEntryForAll' | 'confirmRules'>;
   readonly evidenceOf: (network: string) => Promise<Evidence>;
-  /** The running containers of all networks. */
-  readonly allContainers: () => Promise<readonly ContainerPolicy[]>;
+  /** The running containers of all hosts, on this network or on all. */
+  readonly allContainers: (network?: string) => Promise<readonly ContainerPolicy[]>;
   readonly log: Log;
 }
 
@@ -127,10 +127,10 @@ export class RuleCommands implements OutboundLists {
   }
 
   async prepareList(name: string, list: readonly string[]): Promise<PendingList> {
-    const { definitions, rules, modeChanges, evidenceOf } = this.#options;
+    const { definitions, rules, modeChanges, allContainers } = this.#options;
     const network = definitions.resolve(name);
     if (network !== undefined) refuseConfigured(network);
-    const { containers } = network === undefined ? NO_EVIDENCE : await evidenceOf(name);
+    const containers = network === undefined ? [] : await allContainers(name);
     const change = (isDryRun: boolean): Written => {
       rules.refresh();
       rules.refuseGap(name);

@@ -88,7 +88,8 @@ function withoutOwn(
 function besideOtherProjects(request: RulesRequest, input: ScopeInput): Parts {
   const [given, project] = [withoutOwn(request, input.stored), request.fileProject?.toLowerCase()];
   if ((project ?? request.services) === undefined) return { given, kept: [], warnings: [] };
-  const absent = input.stored.filter(({ name }) => !given.some((entry) => entry.name === name));
+  const names = new Set(given.map(({ name }) => name));
+  const absent = input.stored.filter(({ name }) => !names.has(name));
   const kept = absent.filter(({ name }) => name === EVERY_CONTAINER);
   const warnings = kept.map(
     () => 'the entry "*" is kept, which applies to all containers. To remove it, add --all.',
