@@ -3,13 +3,16 @@ import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { listed } from '../../platform/base/limits.ts';
 import { nearest } from '../../platform/config/nearest.ts';
+import { ENDPOINT_LABEL, SERVICE_LABEL } from './service-role.ts';
 
+/** The label with which a container trusts the labels of its image. */
+export const OPT_IN = 'overlayd.image-labels';
 /** The labels that apply to a Docker container. */
 export const CONTAINER_LABELS: readonly string[] = [
   ...Object.values(POLICY_LABELS),
-  'overlayd.service',
-  'overlayd.endpoint',
-  'overlayd.image-labels',
+  SERVICE_LABEL,
+  ENDPOINT_LABEL,
+  OPT_IN,
 ];
 
 /** Other programs may use a similar prefix, so it counts only before the name of a list of rules. */

@@ -6,8 +6,8 @@ import { constants } from 'node:os';
 import type { Health } from '../../../proto/state/values/endpoint.ts';
 import type { Workload } from './endpoint.ts';
 
-const SERVICE = 'overlayd.service';
-const ENDPOINT = 'overlayd.endpoint';
+export const SERVICE_LABEL = 'overlayd.service';
+export const ENDPOINT_LABEL = 'overlayd.endpoint';
 /** A label of a host name: RFC 1123, section 2.1, and the underscore, which containers' names have. */
 const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;
 const CHECKED: readonly string[] = ['healthy', 'starting', 'unhealthy'] satisfies Health[];
@@ -19,7 +19,7 @@ type Labels = Readonly<Record<string, string>>;
 
 /** The service that the container's label names, if the name is valid. */
 export function labelledService(labels: Labels): string | undefined {
-  const name = labels[SERVICE];
+  const name = labels[SERVICE_LABEL];
   return name !== undefined && NAME.test(name) ? name : undefined;
 }
 
@@ -40,21 +40,23 @@ function healthOf({ health, isEnding, isPaused }: ContainerState): Health {
 export function roleOf(labels: Labels, state: ContainerState): NonNullable<Workload['role']> {
   return {
     health: healthOf(state),
-    isRoundRobin: labels[ENDPOINT] === 'dnsrr',
+    isRoundRobin: labels[ENDPOINT_LABEL] === 'dnsrr',
     isLabelled: labelledService(labels) !== undefined,
   };
 }
 
 /** Describes the labels that have invalid values. */
 export function labelProblems(labels: Labels): string[] {
-  const { [SERVICE]: service, [ENDPOINT]: endpoint = 'vip' } = labels;
+  const { [SERVICE_LABEL]: service, [ENDPOINT_LABEL]: endpoint = 'vip' } = labels;
   return [
     ...(service === undefined || NAME.test(service)
       ? []
       : [
-          `${SERVICE}="${service}" is not a valid name: use up to 63 letters, digits, dots, dashes and underscores`,
+          `${SERVICE_LABEL}="${service}" is not a valid name: use up to 63 letters, digits, dots, dashes and underscores`,
         ]),
-    ...(['vip', 'dnsrr'].includes(endpoint) ? [] : [`${ENDPOINT}="${endpoint}" is neither vip nor dnsrr`]),
+    ...(['vip', 'dnsrr'].includes(endpoint)
+      ? []
+      : [`${ENDPOINT_LABEL}="${endpoint}" is neither vip nor dnsrr`]),
   ];
 }
 

@@ -1,16 +1,16 @@
 /** Reports the labels of Podman's containers. They never apply, because Podman's API is optional. */
+import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
+import { SERVICE_LABEL } from '../../overlay/endpoints/service-role.ts';
 import type { Attachment } from '../attachments/schemas.ts';
 import { isRunning, nameOf } from '../engine-api/label-report.ts';
 import type { LabelledContainer } from '../engine-api/schemas.ts';
 
 /** The field of an attachment that has the option for each label. */
 const FIELDS = new Map<string, 'allow' | 'allowOut' | 'groups' | 'service'>([
-  ['overlayd.allow', 'allow'],
-  ['overlayd.allow-out', 'allowOut'],
-  ['overlayd.groups', 'groups'],
-  ['overlayd.service', 'service'],
+  ...POLICY_LISTS.map((list) => [POLICY_LABELS[list], list] as const),
+  [SERVICE_LABEL, 'service'],
 ]);
 
 /** Skips a label that an option replaces, and a container that has ended, because its options are unknown. */

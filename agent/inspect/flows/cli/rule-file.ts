@@ -17,6 +17,7 @@ import {
 import type { PolicyText } from '../../../../proto/policy/rules.ts';
 import { ENTRIES_MAX } from '../../../platform/api/input.ts';
 import { didYouMean, nearest } from '../../../platform/config/nearest.ts';
+import { CONTAINER_LABELS } from '../../../overlay/endpoints/label-keys.ts';
 import type { RulesRequest, StoredEntry } from '../schemas.ts';
 import { OTHERS_KEY, OWN_KEY, reviewedBy, revisionIn } from './override-file.ts';
 import { YamlFile, isEmpty } from './yaml-file.ts';
@@ -25,7 +26,6 @@ import type { Field } from './yaml-file.ts';
 type List = keyof PolicyText;
 
 const LABEL_PREFIX = /^overlayd[._-]/;
-const OTHER_LABELS = /^overlayd\.(service|endpoint|image-labels)$/;
 /**
  * One setting in a runtime's options, such as `--label "overlayd.allow=a,b"`, `,allow-out=a+b` or
  * `;GROUPS=a`.
@@ -266,7 +266,7 @@ class RuleFile {
   #listOf({ key, at }: Field): List | undefined {
     const label = key.trim().toLowerCase();
     const list = POLICY_LISTS.find((each) => POLICY_LABELS[each] === label);
-    if (list !== undefined || OTHER_LABELS.test(label)) return list;
+    if (CONTAINER_LABELS.includes(label)) return list;
     const known = Object.values(POLICY_LABELS);
     const isOurs = LABEL_PREFIX.test(label) || nearest(label, known) !== undefined;
     if (!isOurs) return undefined;

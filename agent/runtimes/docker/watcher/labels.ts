@@ -15,6 +15,7 @@ import type { Finding } from '../../../platform/base/finding.ts';
 import { nearest } from '../../../platform/config/nearest.ts';
 import type { LabelledContainer } from '../../engine-api/schemas.ts';
 import type { Details } from './container-file.ts';
+import { OPT_IN } from '../../../overlay/endpoints/label-keys.ts';
 import { labelProblems, labelledService } from '../../../overlay/endpoints/service-role.ts';
 
 export type Labels = Readonly<Record<string, string>>;
@@ -22,7 +23,6 @@ export type SortedLabels = Pick<Details, 'labels' | 'imageLabels' | 'isImageGone
 
 /** A key in the wrong case is kept, so that it is reported as misspelt. */
 const PREFIX = /^\s*overlayd\./i;
-const OPT_IN = 'overlayd.image-labels';
 const TRUST = 'trust';
 const COMPOSE_SERVICE = 'com.docker.compose.service';
 export const COMPOSE_PROJECT = 'com.docker.compose.project';
