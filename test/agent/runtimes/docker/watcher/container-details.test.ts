@@ -126,9 +126,12 @@ void tap.test('health, labels and the end of a container are told at once', asyn
     lines.find(({ level }) => level === 'warn')?.message,
     'a label of a container is ignored: overlayd.endpoint="dns" is neither vip nor dnsrr',
   );
-  // The lists that follow the connection may still be on their way.
-  const requests = (): number => docker.asked.filter((path) => /[cn]1/.test(path)).length;
-  const asked = requests();
+  await until('the watcher and the report on labels have each listed networks and containers', 5_000, () =>
+    ['/networks', '/json?all=1'].every(
+      (end) => docker.asked.filter((path) => path.endsWith(end)).length >= 2,
+    ),
+  );
+  const asked = docker.asked.length;
   for (const health of ['healthy', 'unhealthy', 'healthy']) {
     docker.emit('container', `health_status: ${health}`, 'c1');
     await isNow(health);
@@ -136,7 +139,7 @@ void tap.test('health, labels and the end of a container are told at once', asyn
   docker.emit('container', 'kill', 'c1', { signal: '15' });
   docker.emit('container', 'kill', 'c1', { signal: '37' });
   await isNow('draining');
-  t.equal(requests(), asked, 'without a question to Docker');
+  t.equal(docker.asked.length, asked, 'without a question to Docker');
   t.strictSame(
     said.slice(-4).map((info) => info?.role?.health),
     ['healthy', 'unhealthy', 'healthy', 'draining'],
