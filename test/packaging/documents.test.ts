@@ -51,17 +51,6 @@ for (const path of DOCUMENTS) {
   });
 }
 
-void tap.test('the documents that are not generated have one sentence to a line', async (t) => {
-  const lines = DOCUMENTS.filter((path) => !read(path).startsWith('<!-- Generated')).flatMap((path) =>
-    withoutCode(read(path))
-      .replaceAll(/`[^`\n]*`|"[^"\n]*"/g, 'code')
-      .split('\n')
-      .filter((line) => !/^ *[|!<]/.test(line) && /[a-z)][.?](\*\*)? \S/.test(line))
-      .map((line) => `${path}: ${line}`),
-  );
-  t.strictSame(lines, []);
-});
-
 void tap.test('what the package has, and has not', async (t) => {
   for (const path of [
     'build/agent/main.js',

@@ -101,7 +101,7 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
 function record(results: readonly JobResult[]): void {
   const known = new Set([...jobsOf('full', ROOT), ...jobsOf('soak', ROOT)].map(jobName));
   const recorded = new Map(Object.entries(readDurations(ROOT)).filter(([name]) => known.has(name)));
-  // The soak suite runs the gate's files with more cases, which must not count against the gate's budget.
+  // The soak suite runs the gate's files with more cases, so its times would misorder the gate's queue.
   const foreign = new Set(suite === 'soak' ? jobsOf('full', ROOT).map(jobName) : []);
   for (const { job, failures, skips, cpuSeconds, seconds } of results) {
     if (failures.length + skips.length > 0 || foreign.has(jobName(job))) continue;

@@ -12,23 +12,23 @@ export interface JobResult extends FileResult {
 const FAILURES_SHOWN = 3;
 const FAILURE_LINES = 40;
 const STDERR_LINES = 100;
-const SLOWEST_SHOWN = 10;
+const SLOWEST_SHOWN = 20;
 
 export function say(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
+function timesOf({ seconds, cpuSeconds }: Pick<FileResult, 'seconds' | 'cpuSeconds'>): string {
+  return `${seconds.toFixed(1)} s${cpuSeconds === undefined ? '' : ` (CPU ${cpuSeconds.toFixed(1)} s)`}`;
+}
+
 /**
  * One line for the file. After a failure, also what failed and its stderr, which contains the daemons' logs.
  */
-export function reportFile(
-  { job, passed, failures, seconds, cpuSeconds }: JobResult,
-  progress: string,
-  log?: string,
-): void {
+export function reportFile(result: JobResult, progress: string, log?: string): void {
+  const { job, passed, failures } = result;
   const verdict = failures.length > 0 ? 'FAILED' : passed === 0 ? 'skipped' : 'ok';
-  const cpu = cpuSeconds === undefined ? '' : ` (CPU ${cpuSeconds.toFixed(1)} s)`;
-  say(`${progress} ${verdict} ${jobName(job)}, ${seconds.toFixed(1)} s${cpu}`);
+  say(`${progress} ${verdict} ${jobName(job)}, ${timesOf(result)}`);
   if (failures.length === 0) return;
   const lines = failures.slice(0, FAILURES_SHOWN).flatMap((text) => text.split('\n').slice(0, FAILURE_LINES));
   if (log !== undefined) {
@@ -45,9 +45,11 @@ export function reportRun(
   areSkipsFailures: boolean,
 ): boolean {
   if (results.length > SLOWEST_SHOWN) {
+    // A run is bound by CPU time, and a file's running time depends on the files beside it.
+    const costOf = (result: JobResult): number => result.cpuSeconds ?? result.seconds;
     say('\nThe slowest files:');
-    for (const result of results.toSorted((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_SHOWN))
-      say(`${result.seconds.toFixed(0).padStart(6)} s  ${jobName(result.job)}`);
+    for (const result of results.toSorted((a, b) => costOf(b) - costOf(a)).slice(0, SLOWEST_SHOWN))
+      say(`  ${jobName(result.job)}, ${timesOf(result)}`);
   }
   const listed = (kind: 'skips' | 'failures'): string[] =>
     results.flatMap((result) => result[kind].map((text) => `${jobName(result.job)}: ${text.split('\n')[0]}`));
@@ -57,7 +59,8 @@ export function reportRun(
   if (areSkipsFailures && skips.length > 0) failures.push('OVERLAYD_TEST=required does not allow skips');
   if (skips.length > 0) say(['\nSkipped:', ...skips].join('\n  '));
   if (failures.length > 0) say(['\nFailed:', ...failures].join('\n  '));
-  say(`\nThe run took ${Math.round(seconds)} s.`);
+  const cpuSeconds = results.reduce((sum, result) => sum + (result.cpuSeconds ?? 0), 0);
+  say(`\nThe run took ${timesOf({ seconds, cpuSeconds: cpuSeconds > 0 ? cpuSeconds : undefined })}.`);
   say(`${passed} passed, ${failures.length} failed, ${skips.length} skipped`);
   return failures.length === 0;
 }

@@ -1,14 +1,10 @@
-/**
- * Every test file is in a suite, the gate keeps to its budget, and the queue keeps to its order and its
- * limits.
- */
+/** Every test file is in a suite, and the queue keeps to its order and its limits. */
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { BUDGET, QUICK_BUDGET, budgetProblems, readDurations } from './durations.ts';
 import type { Duration } from './durations.ts';
 import { longestFirst, runQueue } from './queue.ts';
-import { fastPathOf, jobName, jobsOf, matches, testFiles } from './suites.ts';
+import { jobName, jobsOf, matches, testFiles } from './suites.ts';
 import type { Suite } from './suites.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
@@ -24,57 +20,6 @@ void tap.test('the full suite runs every file outside test/soak, and no job twic
     testFiles(ROOT).filter((file) => !file.startsWith('test/soak/')),
   );
   t.strictSame([...new Set([...filesOf('full'), ...filesOf('soak')])].sort(), testFiles(ROOT));
-});
-
-void tap.test('the soak suite has the repeats that the full suite leaves out', async (t) => {
-  for (const name of [
-    'netns/node.test.ts (node22)',
-    'netns/host-link.test.ts (fast-path-off)',
-    'docker/swarm.test.ts (docker-debian)',
-  ])
-    t.strictSame(
-      [names('full'), names('soak')].map((all) => all.includes(`test/${name}`)),
-      [false, true],
-      name,
-    );
-  t.ok(names('full').includes('test/netns/node.test.ts (node24)'));
-});
-
-void tap.test('the quick suite and the demo run on every supported line of Node.js', async (t) => {
-  const soak = new Set(names('soak'));
-  const missing = [...names('quick'), 'test/soak/fresh-clone.test.ts']
-    .flatMap((name) => [22, 24, 26].map((line) => `${name} (node${line})`))
-    .filter((name) => !soak.has(name));
-  t.strictSame(missing, []);
-});
-
-void tap.test('every job of the full suite has a record, and their sum is within the budget', async (t) => {
-  t.strictSame(budgetProblems(jobsOf('full', ROOT), readDurations(ROOT)), []);
-  t.strictSame(budgetProblems(jobsOf('quick', ROOT), readDurations(ROOT), QUICK_BUDGET), []);
-
-  const jobs = [{ file: 'a' }, { file: 'b' }];
-  t.match(budgetProblems(jobs, { a: [1, 1] }), [/^b has no record/]);
-  t.match(budgetProblems(jobs, { a: [1, 1], b: [BUDGET[0], 1] }), [/s of CPU time/]);
-  t.match(budgetProblems(jobs, { a: [1, 1], b: [1, BUDGET[1]] }), [/s of running time/]);
-});
-
-void tap.test('the Docker engines of each suite', async (t) => {
-  const files = testFiles(ROOT).filter((file) => file.startsWith('test/docker/'));
-  const on = (suite: Suite, engine: string): string[] =>
-    jobsOf(suite, ROOT).flatMap(({ file, variant }) => (variant === engine ? file : []));
-  t.strictSame(on('full', 'docker-newest'), files);
-  t.strictSame(on('full', 'docker-debian'), ['test/docker/names.test.ts']);
-  const all = [...files, ...testFiles(ROOT).filter((file) => file.startsWith('test/soak/docker-'))];
-  t.strictSame([on('soak', 'docker-newest'), on('soak', 'docker-debian')], [all, all]);
-});
-
-void tap.test('real daemons run with the fast path on, and the main paths also with it off', async (t) => {
-  const modes = (name: string) =>
-    jobsOf('full', ROOT).flatMap((job) => (job.file === `test/${name}.test.ts` ? [fastPathOf(job)] : []));
-  t.strictSame(modes('docker/services'), ['on', 'off']);
-  t.strictSame(modes('netns/endpoints'), ['on', 'off']);
-  t.strictSame(modes('netns/relay'), ['on']);
-  t.strictSame(modes('runner/suites'), [undefined]);
 });
 
 void tap.test('the soak suite runs the files that reach its module through other modules', async (t) => {

@@ -28,7 +28,7 @@ const QUICK = [
 ];
 /**
  * The unit tests that only the full suite runs. The test of completion needs zsh and fish. The others take
- * the most CPU time, and would put the quick suite over its budget.
+ * the most CPU time.
  */
 const NOT_QUICK = [
   /^test\/agent\/cluster\/peers\/session-limits\./,
