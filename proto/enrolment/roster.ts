@@ -6,6 +6,7 @@
  * effect even if the disk fails (`learn`), but then no gossip keys are exchanged until they are stored.
  */
 import { fromHex, toHex } from '../bytes.ts';
+import { nextStamp } from '../stamp.ts';
 import { TABLE } from '../state/interface.ts';
 import type { AdmittedIdentity, AdmittedList } from '../state/trust/identities.ts';
 import { canonicalHex } from '../state/trust/revocation.ts';
@@ -103,11 +104,11 @@ export class Roster {
    * every checkpoint.
    */
   stampFor(keyHex: string): number {
-    const before = this.#view.membership.admitted.get(keyHex)?.stamp ?? 0;
-    return Math.max(
-      Math.floor(this.#deps.wall()),
-      before + 1,
-      this.#deps.state.revocations.latestStamp() + 1,
+    const { wall, state } = this.#deps;
+    return nextStamp(
+      wall(),
+      this.#view.membership.admitted.get(keyHex)?.stamp,
+      state.revocations.latestStamp(),
     );
   }
 

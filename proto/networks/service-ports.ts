@@ -8,6 +8,7 @@
  */
 import { fromHex, toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
+import { nextStamp } from '../stamp.ts';
 import { TABLE } from '../state/interface.ts';
 import {
   decodeServicePort,
@@ -99,7 +100,7 @@ export class ServicePorts {
     const ports = new Map(this.#ports);
     for (const port of changed) {
       const key = keyOf(port);
-      const atMs = Math.max(Math.floor(wall()), (ports.get(key)?.atMs ?? 0) + 1);
+      const atMs = nextStamp(wall(), ports.get(key)?.atMs);
       ports.set(key, { ...port, atMs, by: self });
     }
     if (ports.size > SERVICE_PORTS_MAX)

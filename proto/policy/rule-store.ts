@@ -13,6 +13,7 @@ import { getOrInsert } from '../maps.ts';
 import { GONE_KEEP_MS } from '../networks/registry.ts';
 import { SharedRecords, unlessMalformed } from '../networks/shared-records.ts';
 import type { Announcement, SharedRecordsHost } from '../networks/shared-records.ts';
+import { nextStamp } from '../stamp.ts';
 import { TABLE } from '../state/interface.ts';
 import {
   decodePart,
@@ -100,7 +101,7 @@ export class RuleStore {
    */
   change(now: number, wanted: Omit<RuleSet, 'atMs' | 'by'>, afterMs = 0): void {
     const { wall, self, keep } = this.#options;
-    const atMs = Math.max(Math.floor(wall()), (this.get(wanted.network)?.atMs ?? 0) + 1, afterMs + 1);
+    const atMs = nextStamp(wall(), this.get(wanted.network)?.atMs, afterMs);
     if (!this.hasRoomFor(wanted)) throw new RangeError('the stored rules of all networks are too large');
     const sets = new Map(this.#sets).set(wanted.network, known({ ...wanted, atMs, by: self }));
     keep([...sets.values()]);

@@ -9,6 +9,7 @@
  */
 import { WireError } from '../bytes.ts';
 import type { ByteReader, ByteWriter } from '../bytes.ts';
+import { nextStamp } from '../stamp.ts';
 
 /** Names, so that a grant survives the recreation of a network. They are sorted. */
 export type GrantedNetworks = 'all' | readonly string[];
@@ -44,9 +45,8 @@ export function isLaterGrant(one: Grant, other: Grant): boolean {
   return order === 0 ? networksText(one.networks) < networksText(other.networks) : order > 0;
 }
 
-export function nextGrant(networks: GrantedNetworks, wallMs: number, before = NO_NETWORKS): Grant {
-  const stamp = Math.min(Math.max(Math.floor(wallMs), before.stamp + 1), Number.MAX_SAFE_INTEGER);
-  return { networks, stamp };
+export function nextGrant(networks: GrantedNetworks, wallMs: number, before: Grant | undefined): Grant {
+  return { networks, stamp: nextStamp(wallMs, before?.stamp) };
 }
 
 /** Throws WireError. */

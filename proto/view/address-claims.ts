@@ -2,6 +2,7 @@
  * Indexes the IP addresses that this host's endpoints claim, and compares those claims with the claims of
  * other hosts.
  */
+import { nextStamp } from '../stamp.ts';
 import { SINCE_MAX_MS } from '../state/values/endpoint.ts';
 import type { ClaimState, LocalAddress } from './address-checks.ts';
 import type { ForwardingView } from './forwarding.ts';
@@ -72,8 +73,8 @@ export class AddressClaims {
    */
   newClaim(vni: number, ip: string, isAssigned: boolean): ClaimedIp {
     const { view, wall } = this.#options;
-    const before = view.ipOwner(vni, ip)?.sinceMs ?? 0;
-    return { ip, sinceMs: Math.min(Math.max(Math.floor(wall()), before + 1), SINCE_MAX_MS), isAssigned };
+    const sinceMs = Math.min(nextStamp(wall(), view.ipOwner(vni, ip)?.sinceMs), SINCE_MAX_MS);
+    return { ip, sinceMs, isAssigned };
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Validates a change of the options of an existing network, and computes the network's next revision. */
 import { timeOf, withTime, withoutLabels } from '../../../proto/networks/change-times.ts';
 import { ENCRYPTED_LABEL, OPTION_LABELS, revised } from '../../../proto/networks/option-merge.ts';
+import { nextStamp } from '../../../proto/stamp.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -34,7 +35,7 @@ export function updatedRecord(
   if (record.encrypted && !network.encrypted) labels = { ...labels, [ENCRYPTED_LABEL]: 'true' };
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
     const value = update[key] === 'default' ? undefined : update[key];
-    labels = withTime(labels, key, Math.max(Math.floor(wallMs), timeOf(labels, key) + 1));
+    labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
     if (value === optionOf(network, key)) continue;
     if (value === true) checkHostsAreGateway(network, key);
     labels = { ...withoutLabels(labels, OPTION_LABELS[key]), ...optionLabels({ [key]: value }) };

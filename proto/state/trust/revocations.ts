@@ -11,6 +11,7 @@
  * revocation-carriers.ts keeps each revocation available when its signer is gone. The caller stores `saved`
  * on disk. Call `run` after records or visibility changed (`note`), and at the deadline.
  */
+import { nextStamp } from '../../stamp.ts';
 import type { Banned } from '../../swim/interface.ts';
 import { WireError, toHex } from '../../bytes.ts';
 import { getOrInsert } from '../../maps.ts';
@@ -192,12 +193,12 @@ export class Revocations {
     // real order.
     const before =
       identities.admitted === undefined
-        ? contents.map(({ keyHex }) => this.about(keyHex)?.stamp ?? 0)
+        ? contents.map(({ keyHex }) => this.about(keyHex)?.stamp)
         : [this.latestStamp()];
     // A repetition must also replace the original on the hosts that apply it.
     for (const refused of this.#refused.values())
       if (contents.some((content) => slotOf(content) === slotOf(refused))) before.push(refused.stamp);
-    const first = Math.max(Math.floor(wall()), ...before.map((stamp) => stamp + 1));
+    const first = nextStamp(wall(), ...before);
     return contents.map((content, i) => signRevocation({ ...content, stamp: first + i }, self, signer));
   }
 
