@@ -1,6 +1,6 @@
 /**
- * Replicates cluster-wide records that must outlive their author: network definitions, network removals and
- * service ports.
+ * Replicates cluster-wide records that must outlive their author: network definitions, network removals,
+ * stored rules and service ports.
  *
  * An ordinary record disappears with the host that announces it. So every host stores these records, and a
  * few hosts announce them (republish-planner.ts). The owner of a `SharedRecords` merges what `received`
@@ -89,6 +89,12 @@ export class SharedRecords<V> {
   /** Announces a record at once, even if this host is not responsible for it. */
   announce(now: number, key: string, value: V): void {
     this.#host.state.put(now, 0, this.#type.table, fromHex(key), this.#type.encode(value));
+  }
+
+  withdrawAll(now: number): void {
+    const { self, state } = this.#host;
+    for (const { owner, key } of this.received())
+      if (owner === self) state.delete(now, 0, this.#type.table, fromHex(key));
   }
 }
 

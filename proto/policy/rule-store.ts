@@ -1,19 +1,14 @@
 /**
- * Replicates the stored rules of all networks. They belong to the cluster and not to a host
- * (networks/shared-records.ts). A change replaces a network's whole set, and the later of two changes wins on
- * all hosts. A removal is an empty set, so that a host which was down does not bring the rules back.
- *
- * Sans I/O. Call `step` after records or members have changed, then sleep until `nextDeadline`. Changes are
- * stored by `keep` before they are announced. If it throws, nothing was announced, but the changes of other
- * hosts apply here.
+ * Replicates the stored rules of all networks, by the name of the network. A change replaces a network's
+ * whole set, and a removal is an empty set.
  */
-import { fromHex, toHex } from '../bytes.ts';
-import { DelayedClock } from '../delayed-clock.ts';
+import { toHex } from '../bytes.ts';
 import { getOrInsert } from '../maps.ts';
 import { GONE_KEEP_MS } from '../networks/registry.ts';
-import { SharedRecords, unlessMalformed } from '../networks/shared-records.ts';
-import type { Announcement, SharedRecordsHost } from '../networks/shared-records.ts';
-import { nextStamp } from '../stamp.ts';
+import { unlessMalformed } from '../networks/shared-records.ts';
+import type { Announcement } from '../networks/shared-records.ts';
+import { StampedStore } from '../networks/stamped-store.ts';
+import type { StampedStoreOptions, StampedType, Unstamped } from '../networks/stamped-store.ts';
 import { TABLE } from '../state/interface.ts';
 import {
   decodePart,
@@ -27,15 +22,9 @@ import {
 import type { Part, RuleSet } from './rule-set-record.ts';
 import { StoredRules } from './stored-rules.ts';
 
-export interface RuleStoreOptions extends SharedRecordsHost {
-  /** ms since 1970. */
-  readonly wall: () => number;
-  readonly saved: readonly RuleSet[];
+export interface RuleStoreOptions extends StampedStoreOptions<RuleSet> {
   /** When a network of each name was last removed, in ms since 1970. It is Infinity while one exists. */
   readonly lastUses: () => ReadonlyMap<string, number>;
-  readonly keep: (sets: readonly RuleSet[]) => void;
-  /** The result of `get` has changed for some network. */
-  readonly onChange?: () => void;
 }
 
 /** One version of a network's rules. */
@@ -53,32 +42,37 @@ const IDLE_PARTS_MAX = 1_024;
 /** A part with the author of its set. The author is empty until the whole set is known. */
 type AuthoredPart = Part & { readonly by: string };
 
-export class RuleStore {
+const RULE_SET: StampedType<RuleSet, KnownSet, AuthoredPart> = {
+  table: TABLE.storedRules,
+  decode: (key, value) => [toHex(key), { ...decodePart(key, value), by: '' }],
+  encode: encodePart,
+  authorOf: ({ by }) => by,
+  isOutdated: (announced, own) => announced.digest !== own.digest,
+  keyOf: ({ network }) => network,
+  parse: known,
+  partsOf: (sets) =>
+    new Map(
+      [...sets.values()].flatMap(({ by, parts }) =>
+        Array.from(parts, ([key, part]) => [key, { ...part, by }] as const),
+      ),
+    ),
+  isRemoval: ({ entries }) => entries.length === 0,
+  isLater: (a, b) => (a.atMs === b.atMs ? a.digest > b.digest : a.atMs > b.atMs),
+};
+
+export class RuleStore extends StampedStore<RuleSet, KnownSet, AuthoredPart> {
   readonly #options: RuleStoreOptions;
-  readonly #records: SharedRecords<AuthoredPart>;
-  readonly #expiry = new DelayedClock();
-  /** By the name of the network. */
-  #sets: ReadonlyMap<string, KnownSet>;
   /** The complete sets that hosts announce, by digest, so that each is parsed once. */
   #announced: ReadonlyMap<bigint, KnownSet> = new Map();
-  #isKept = true;
-  #nextMs = 0;
 
   constructor(now: number, options: RuleStoreOptions) {
+    super(now, options, RULE_SET);
     this.#options = options;
-    this.#records = new SharedRecords(now, options, {
-      table: TABLE.storedRules,
-      decode: (key, value) => [toHex(key), { ...decodePart(key, value), by: '' }],
-      encode: encodePart,
-      authorOf: ({ by }) => by,
-      isOutdated: (announced, own) => announced.digest !== own.digest,
-    });
-    this.#sets = new Map(options.saved.map((set) => [set.network, known(set)]));
   }
 
   /** Also returns the empty set of a removal. */
   get(network: string): KnownSet | undefined {
-    return this.#sets.get(network);
+    return this.values.get(network);
   }
 
   /** The networks whose rules, or their removal, no announcement contains, as of the last step. */
@@ -86,75 +80,31 @@ export class RuleStore {
     const withRules = new Set(
       [...this.#announced.values()].flatMap((set) => (set.entries.length > 0 ? set.network : [])),
     );
-    return [...this.#sets.values()]
+    return [...this.values.values()]
       .filter(({ network, entries }) => entries.length > 0 || withRules.has(network))
       .flatMap(({ network, digest }) => (this.#announced.has(digest) ? [] : network));
-  }
-
-  nextDeadline(): number {
-    return this.#nextMs;
   }
 
   /**
    * Replaces the rules of a network, including a version of the time `afterMs` that this host lacks. Throws
    * what `keep` throws, and RangeError if the cluster has no room.
    */
-  change(now: number, wanted: Omit<RuleSet, 'atMs' | 'by'>, afterMs = 0): void {
-    const { wall, self, keep } = this.#options;
-    const atMs = nextStamp(wall(), this.get(wanted.network)?.atMs, afterMs);
+  change(now: number, wanted: Unstamped<RuleSet>, afterMs?: number): void {
     if (!this.hasRoomFor(wanted)) throw new RangeError('the stored rules of all networks are too large');
-    const sets = new Map(this.#sets).set(wanted.network, known({ ...wanted, atMs, by: self }));
-    keep([...sets.values()]);
-    this.#isKept = true;
-    this.#sets = sets;
-    this.#options.onChange?.();
-    this.step(now);
+    this.write(now, [wanted], afterMs);
   }
 
   /** A set that does not grow always has room, also after concurrent changes have exceeded the limit. */
-  hasRoomFor(wanted: Omit<RuleSet, 'atMs' | 'by'>): boolean {
+  hasRoomFor(wanted: Unstamped<RuleSet>): boolean {
     const { wall, self, lastUses } = this.#options;
     const bytes = encodeRuleSet({ ...wanted, atMs: Math.floor(wall()), by: self });
     const growth = partsOf(wanted.network, bytes).size - (this.get(wanted.network)?.parts.size ?? 0);
     const uses = lastUses();
-    const inUse = [...this.#sets.values()].filter((set) => idleSince(set, uses) === Infinity);
+    const inUse = [...this.values.values()].filter((set) => idleSince(set, uses) === Infinity);
     return growth <= 0 || inUse.reduce((sum, { parts }) => sum + parts.size, growth) <= PARTS_IN_USE_MAX;
   }
 
-  /**
-   * Forgets the changes from before this host's admission to a cluster, except for the rules of networks that
-   * the cluster lacks. Those lose against any record of the cluster. Throws what `keep` throws.
-   */
-  yieldTo(now: number, isShared: (network: string) => boolean): void {
-    const { self, state, keep } = this.#options;
-    const own = [...this.#sets.values()]
-      .filter(({ network, entries }) => entries.length > 0 && !isShared(network))
-      .map((set) => known({ ...set, atMs: 0 }));
-    keep(own);
-    for (const { owner, key } of this.#records.received())
-      if (owner === self) state.delete(now, 0, TABLE.storedRules, fromHex(key));
-    this.#set(new Map(own.map((set) => [set.network, set])));
-    this.step(now);
-  }
-
-  step(now: number): void {
-    const received = this.#records.received();
-    const sets = new Map(this.#sets);
-    for (const set of this.#assemble(received)) {
-      const before = sets.get(set.network);
-      if (before === undefined || isLater(set, before)) sets.set(set.network, set);
-    }
-    this.#forgetIdle(sets, this.#expiry.read(now, this.#options.wall()));
-    this.#set(sets);
-    if (!this.#isKept) this.#options.keep([...sets.values()]);
-    this.#isKept = true;
-    const parts = [...sets.values()].flatMap(({ by, parts: all }) =>
-      Array.from(all, ([key, part]) => [key, { ...part, by }] as const),
-    );
-    this.#nextMs = this.#records.publish(now, new Map(parts), received);
-  }
-
-  #assemble(received: readonly Announcement<Part>[]): Iterable<KnownSet> {
+  protected valuesIn(received: readonly Announcement<Part>[]): [string, KnownSet][] {
     const byDigest = new Map<bigint, Part[]>();
     for (const { value } of received) getOrInsert(byDigest, value.digest, () => []).push(value);
     const announced = new Map<bigint, KnownSet>();
@@ -163,10 +113,10 @@ export class RuleStore {
       if (set !== undefined) announced.set(digest, set);
     }
     this.#announced = announced;
-    return announced.values();
+    return Array.from(announced.values(), (set) => [set.network, set]);
   }
 
-  #forgetIdle(sets: Map<string, KnownSet>, reachedMs: number): void {
+  protected prune(sets: Map<string, KnownSet>, reachedMs: number): void {
     if (sets.size === 0) return;
     const uses = this.#options.lastUses();
     const idle = Array.from(sets.values(), (set) => ({ set, sinceMs: idleSince(set, uses) }))
@@ -179,15 +129,6 @@ export class RuleStore {
       const hasExpired = set.entries.length > 0 && reachedMs - sinceMs > GONE_KEEP_MS;
       if (room < 0 || hasExpired) sets.delete(set.network);
     }
-  }
-
-  #set(sets: ReadonlyMap<string, KnownSet>): void {
-    const isSame = ([network, { digest }]: [string, KnownSet]): boolean =>
-      this.get(network)?.digest === digest;
-    if (sets.size === this.#sets.size && [...sets].every(isSame)) return;
-    this.#sets = sets;
-    this.#isKept = false;
-    this.#options.onChange?.();
   }
 }
 
@@ -204,8 +145,4 @@ function knownOfParts(parts: readonly Part[]): KnownSet | undefined {
 /** Infinity for the rules of an existing network. */
 function idleSince({ network, atMs, entries }: RuleSet, uses: ReadonlyMap<string, number>): number {
   return entries.length === 0 ? atMs : Math.max(atMs, uses.get(network) ?? 0);
-}
-
-function isLater(a: KnownSet, b: KnownSet): boolean {
-  return a.atMs === b.atMs ? a.digest > b.digest : a.atMs > b.atMs;
 }
