@@ -3,7 +3,8 @@
  * its share of them, and renumbers networks after conflicts.
  *
  * Sans I/O. Call `step` after records or members have changed, then sleep until `nextDeadline`. Changes are
- * stored by `keep` before they are announced. If it throws, nothing was announced.
+ * stored by `keep` before they are announced. If `keep` throws, nothing was announced, and a command has
+ * changed nothing.
  */
 import { fromHex, toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
@@ -156,31 +157,19 @@ export class NetworkKeeper {
    */
   make(now: number, network: MadeNetwork): void {
     encodeNetwork(network);
-    if (!this.#registry.merge(network))
-      throw new RangeError('the limit on the number of networks is reached');
-    try {
-      this.#keep();
-    } catch (error) {
-      this.#registry.forget(network.made.id);
-      throw error;
-    }
+    this.#commit((registry) => {
+      if (!registry.merge(network)) throw new RangeError('the limit on the number of networks is reached');
+    });
     this.#options.onNewSubnet?.(network.made.id);
     this.step(now);
   }
 
-  /** Stores and announces a new revision of a network. If `keep` throws, nothing has changed. */
+  /** Stores and announces a new revision of a network. */
   revise(now: number, next: MadeNetwork): void {
     const { aliases = [] } = this.#all().find(({ id }) => id === next.made.id) ?? {};
     const networks = [next, ...this.#trimAliases(aliases, next)];
-    const before = networks.flatMap(({ made }) => this.#registry.made.get(made.id) ?? []);
-    for (const network of networks) this.#registry.merge(network);
-    try {
-      this.#keep();
-    } catch (error) {
-      for (const network of before) this.#registry.undoChange(network);
-      throw error;
-    }
-    for (const { made } of before)
+    this.#commit((registry) => networks.forEach((network) => registry.merge(network)));
+    for (const { made } of networks)
       this.#definitions.announce(now, made.id, this.#registry.made.get(made.id)!);
     this.step(now);
   }
@@ -195,26 +184,16 @@ export class NetworkKeeper {
     return this.#registry.version !== version;
   }
 
-  /**
-   * Removes a network permanently on all hosts. `ids` has its ID first, and then its aliases. If `keep`
-   * throws, nothing has changed.
-   */
+  /** Removes a network permanently on all hosts. `ids` has its ID first, and then its aliases. */
   remove(now: number, ids: readonly string[], name: string): void {
     const atMs = this.#options.wall();
-    const before = new Map(ids.map((id) => [id, this.#registry.made.get(id)]));
-    const [first] = before.values();
-    const protection = first && protectionAtRemoval([...this.#registry.gone.values()], first);
-    const removed = ids.filter(
-      (id) =>
-        !this.#registry.gone.has(id) &&
-        this.#registry.remove(id, { atMs, name, by: this.#options.self, protection }, atMs),
-    );
-    try {
-      this.#keep();
-    } catch (error) {
-      for (const id of removed) this.#registry.undoRemoval(id, before.get(id));
-      throw error;
-    }
+    this.#commit((registry) => {
+      const first = registry.made.get(ids[0]!);
+      const protection = first && protectionAtRemoval([...registry.gone.values()], first);
+      for (const id of ids)
+        if (!registry.gone.has(id))
+          registry.remove(id, { atMs, name, by: this.#options.self, protection }, atMs);
+    });
     this.step(now);
   }
 
@@ -225,31 +204,20 @@ export class NetworkKeeper {
     );
   }
 
-  /**
-   * Records for all hosts that the network of this name may lack the fixed protections of the removed ones.
-   * If `keep` throws, nothing has changed.
-   */
+  /** Records for all hosts that the network of this name may lack the fixed protections of removed ones. */
   confirmLosses(now: number, name: string): void {
-    const registry = this.#registry;
-    const open = this.unconfirmedRemovals(name);
-    for (const [id, gone] of open) {
-      const protection = withFixedLabels(gone.protection!, confirmations(gone.protection!.labels));
-      registry.reviseRemoval(id, { ...gone, protection });
-    }
-    try {
-      this.#keep();
-    } catch (error) {
-      for (const [id, gone] of open) registry.reviseRemoval(id, gone);
-      throw error;
-    }
-    for (const [id] of open) this.#removals.announce(now, id, registry.gone.get(id)!);
+    const removals = this.unconfirmedRemovals(name);
+    this.#commit((registry) => {
+      for (const [id, gone] of removals) {
+        const protection = withFixedLabels(gone.protection!, confirmations(gone.protection!.labels));
+        registry.reviseRemoval(id, { ...gone, protection });
+      }
+    });
+    for (const [id] of removals) this.#removals.announce(now, id, this.#registry.gone.get(id)!);
     this.step(now);
   }
 
-  /**
-   * Makes this host's networks give way to those of the cluster that admits it. If `keep` throws, nothing has
-   * changed.
-   */
+  /** Makes this host's networks give way to those of the cluster that admits it. */
   yieldTo(now: number, survey: Survey): void {
     const { self, state } = this.#options;
     this.#replaceRegistry(admittedNetworks(this.#registry.saved(), survey, this.nextHlc()));
@@ -263,7 +231,7 @@ export class NetworkKeeper {
     this.step(now);
   }
 
-  /** Hides networks that no other host knows. If `keep` throws, nothing has changed. */
+  /** Hides networks that no other host knows. */
   setAside(now: number, ids: ReadonlySet<string>): void {
     const { made, gone, setAside = [] } = this.#registry.saved();
     this.#replaceRegistry({
@@ -452,6 +420,14 @@ export class NetworkKeeper {
     // A given gateway implies a given subnet, so a chosen subnet has none.
     const made = { ...network.made, revision: network.made.revision + 1 };
     return this.#registry.merge({ ...network, vni, subnet, made });
+  }
+
+  /** Changes the registry and stores it. If either throws, nothing has changed. */
+  #commit(change: (registry: NetworkRegistry) => void): void {
+    this.#registry.atomically(() => {
+      change(this.#registry);
+      this.#keep();
+    });
   }
 
   #keep(): void {

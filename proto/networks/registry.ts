@@ -6,6 +6,7 @@
  * are dropped.
  */
 import { ipToBytes } from '../address.ts';
+import { Counters } from '../counters.ts';
 import { parsePrefix } from '../prefix.ts';
 import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
@@ -33,9 +34,9 @@ export interface SavedNetworks {
 }
 
 export class NetworkRegistry {
-  readonly #made = new Map<string, MadeNetwork>();
-  readonly #gone = new Map<string, GoneNetwork>();
-  readonly #counters = new Map<string, number>();
+  #made = new Map<string, MadeNetwork>();
+  #gone = new Map<string, GoneNetwork>();
+  readonly #counters = new Counters();
   readonly #setAside: ReadonlyMap<string, MadeNetwork>;
   #version: number;
 
@@ -79,16 +80,16 @@ export class NetworkRegistry {
     return true;
   }
 
-  /** Drops a network that was neither stored nor announced. */
-  forget(id: string): void {
-    this.#made.delete(id);
-    this.#version++;
-  }
-
-  /** Restores the previous revision of a network whose change was neither stored nor announced. */
-  undoChange(previous: MadeNetwork): void {
-    this.#made.set(previous.made.id, previous);
-    this.#version++;
+  /** Runs `change`, and undoes it if it throws. */
+  atomically(change: () => void): void {
+    const before = [new Map(this.#made), new Map(this.#gone)] as const;
+    try {
+      change();
+    } catch (error) {
+      [this.#made, this.#gone] = before;
+      this.#version++;
+      throw error;
+    }
   }
 
   /**
@@ -102,8 +103,7 @@ export class NetworkRegistry {
     if (before !== undefined) {
       const protection = mergeProtections(before.protection, gone.protection);
       if (protection === before.protection) return false;
-      this.#gone.set(id, { ...before, protection });
-      this.#version++;
+      this.reviseRemoval(id, { ...before, protection });
       return true;
     }
     if (isOld && !isKnown) return false;
@@ -122,13 +122,6 @@ export class NetworkRegistry {
   /** Replaces a removal by another version of it. */
   reviseRemoval(id: string, gone: GoneNetwork): void {
     this.#gone.set(id, gone);
-    this.#version++;
-  }
-
-  /** Undoes a removal that was neither stored nor announced. `network` is the previous definition. */
-  undoRemoval(id: string, network: MadeNetwork | undefined): void {
-    this.#gone.delete(id);
-    if (network !== undefined) this.#made.set(id, network);
     this.#version++;
   }
 
@@ -179,11 +172,11 @@ export class NetworkRegistry {
 
   /** "bad-network", "networks-full". */
   counters(): ReadonlyMap<string, number> {
-    return this.#counters;
+    return this.#counters.all;
   }
 
   #refuse(reason: string): false {
-    this.#counters.set(reason, (this.#counters.get(reason) ?? 0) + 1);
+    this.#counters.add(reason);
     return false;
   }
 }
