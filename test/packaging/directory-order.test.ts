@@ -1,4 +1,4 @@
-/** The linter refuses an import from a directory above, and a comment beyond the print width. */
+/** The project's own rules of the linter, which are in .oxlint. */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,7 @@ import tap from 'tap';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
-void tap.test('the linter checks the order of directories and the width of comments', (t) => {
+void tap.test('the linter checks the order of directories, comments and requests to many hosts', (t) => {
   const file = (path: string): string => readFileSync(ROOT + path, 'utf8');
   // Not among this project's files, most of which the linter leaves out.
   const directory = mkdtempSync(join(tmpdir(), 'overlayd-lint-'));
@@ -17,6 +17,10 @@ void tap.test('the linter checks the order of directories and the width of comme
     '.oxlintrc.json': file('.oxlintrc.json'),
     '.oxlint/comment-width.js': file('.oxlint/comment-width.js'),
     '.oxlint/directory-order.js': file('.oxlint/directory-order.js'),
+    '.oxlint/many-hosts.js': file('.oxlint/many-hosts.js'),
+    'agent/run/ask.ts': ['this.otherHosts().map(ask)', 'names.map((host) => ask(host))', 'files.map(read)']
+      .map((list) => `await Promise.all(${list});\n`)
+      .join(''),
     'agent/platform/base/low.ts': "export { high } from '../../run/high.ts';\n",
     'agent/run/high.ts': "import { low } from '../platform/base/text.ts';\nexport const high = low;\n",
     'agent/run/comments.ts': `//${'.'.repeat(108)}\n/*\n${'.'.repeat(111)}\n*/\nexport const text = '// ${'.'.repeat(111)}';\n`,
@@ -40,5 +44,6 @@ void tap.test('the linter checks the order of directories and the width of comme
   t.equal(lint.stdout.match(/directories\(order\)/g)?.length, 4, 'and the way down is free');
   t.equal(lint.stdout.match(/comments\(width\)/g)?.length, 1, 'only a comment beyond the width is refused');
   t.match(lint.stdout, 'agent/run/comments.ts:3:111');
+  t.same(lint.stdout.match(/ask\.ts:\d(?=.*askHosts)/g), ['ask.ts:1', 'ask.ts:2']);
   t.end();
 });

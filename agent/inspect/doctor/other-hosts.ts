@@ -11,10 +11,10 @@ import { findingSchema, worstFirst } from '../../platform/base/finding.ts';
 import type { Finding } from '../../platform/base/finding.ts';
 import { Kept, busyMs } from '../../platform/base/kept.ts';
 import { printable } from '../../platform/cli/output.ts';
+import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';
+import type { HostState, Unanswered } from '../../cluster/gossip/ask-hosts.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
-import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../listings/ask-hosts.ts';
-import type { HostState, Unanswered } from '../listings/ask-hosts.ts';
 import { WorkBudget } from '../listings/exchange.ts';
 import type { SharedFinding } from './api.ts';
 

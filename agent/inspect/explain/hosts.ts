@@ -9,29 +9,31 @@ import { isPrivateIp } from '../../platform/config/address.ts';
 import { isUnderlayIp } from '../../platform/config/own-address.ts';
 import { rtnetlink } from '../../platform/io/rtnetlink.ts';
 import { lookUpRoute } from '../../platform/io/route-lookup.ts';
+import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { ExplainRpc } from './rpc.ts';
 
-/** The number of hosts that are queried in parallel in a search. */
-const PARALLEL_REQUESTS = 128;
-
 type Swim = Pick<SwimNode, 'self' | 'members'>;
 
 /** Asks all other live hosts, and returns the first result that is not undefined. */
-export async function searchHosts<T>(
+export function searchHosts<T>(
   swim: Swim,
   ask: (host: string) => Promise<T | undefined>,
 ): Promise<T | undefined> {
   const hosts = otherMembers(swim).filter(({ state, meta }) => state === 'alive' && isOverlaydMeta(meta));
-  for (let at = 0; at < hosts.length; at += PARALLEL_REQUESTS) {
-    const asked = hosts
-      .slice(at, at + PARALLEL_REQUESTS)
-      .map(async ({ name }) => (await ask(name)) ?? Promise.reject(new Error('not found')));
-    const found = await Promise.any(asked).catch(() => undefined);
-    if (found !== undefined) return found;
-  }
-  return undefined;
+  return new Promise((resolve) => {
+    let isFound = false;
+    const search = async (host: string): Promise<void> => {
+      const found = isFound ? undefined : await ask(host).catch(() => undefined);
+      if (found === undefined) return;
+      isFound = true;
+      resolve(found);
+    };
+    const names = hosts.map(({ name }) => name);
+    const query = { ask: search, atOnce: SMALL_REQUESTS_AT_ONCE, totalMs: Infinity };
+    void askHosts(names, query).then(() => resolve(undefined));
+  });
 }
 
 /**

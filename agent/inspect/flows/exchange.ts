@@ -6,9 +6,9 @@
 import type { z } from 'zod';
 import { FLOWS } from '../../../proto/state/wire/rpc.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
+import { askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
-import { askHosts } from '../listings/ask-hosts.ts';
 import { ROWS_MAX } from '../listings/collect.ts';
 import { WorkBudget } from '../listings/exchange.ts';
 import { pageSchema, requestSchema } from './schemas.ts';

@@ -6,9 +6,9 @@
  * are limited. Every omitted part is reported as a gap, with the reason.
  */
 import { monotonicMs } from '../../platform/base/clock.ts';
+import { REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../../cluster/gossip/ask-hosts.ts';
+import type { HostState } from '../../cluster/gossip/ask-hosts.ts';
 import type { NetworkUse } from '../../overlay/networks/schemas.ts';
-import { REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from './ask-hosts.ts';
-import type { HostState } from './ask-hosts.ts';
 import { NETWORKS_PER_REQUEST } from './schemas.ts';
 import type { Gap, Listing, ListingResponse } from './schemas.ts';
 

@@ -3,11 +3,11 @@ import type { Identities } from '../../../proto/state/trust/identities.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Log } from '../../platform/base/log.ts';
+import type { HostState } from '../../cluster/gossip/ask-hosts.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
 import { NOT_READY } from '../../cluster/gossip/readiness.ts';
 import type { NotReady } from '../../cluster/gossip/readiness.ts';
-import type { HostState } from './ask-hosts.ts';
 import type { Gap } from './schemas.ts';
 
 export interface ListingHosts {

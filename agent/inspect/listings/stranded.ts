@@ -8,13 +8,13 @@ import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts
 import { STOPPED } from '../../../proto/state/wire/rpc.ts';
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import { REQUEST_TIMEOUT_MS, SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';
+import type { HostAnswers } from '../../cluster/gossip/ask-hosts.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import { stoppedContainersSchema } from '../../overlay/networks/schemas.ts';
 import type { Stranded } from '../../overlay/networks/schemas.ts';
 import type { StoppedSource } from '../../runtimes/engine-api/stopped.ts';
-import { REQUEST_TIMEOUT_MS, SMALL_REQUESTS_AT_ONCE, askHosts } from './ask-hosts.ts';
-import type { HostAnswers } from './ask-hosts.ts';
 import { WorkBudget } from './exchange.ts';
 import { hostState, listingTransport } from './hosts.ts';
 import type { ListingHosts } from './hosts.ts';

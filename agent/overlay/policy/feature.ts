@@ -14,6 +14,7 @@ import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { LimitCounter } from '../../platform/base/limits.ts';
@@ -155,6 +156,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
       otherHosts: () => options.networks.storedUses?.hosts() ?? new Map(),
+      isUp: (host) => isUp(gossip.swim.member(host)),
       canEncrypt: (name) => joined.encryptionError(name) === undefined,
       view: options.reconciler.view,
       awaitsUpdate: (id) => options.networks.inheritance?.awaitsUpdate(id) ?? false,

@@ -20,6 +20,8 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { SMALL_REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../../cluster/gossip/ask-hosts.ts';
+import type { HostAnswers } from '../../cluster/gossip/ask-hosts.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import { definitionOf } from '../networks/definitions.ts';
@@ -42,6 +44,7 @@ export interface ModeChangeOptions {
   readonly sharedTap: (network: string) => string | undefined;
   /** The other hosts of the cluster, each with whether it is present. */
   readonly otherHosts: () => ReadonlyMap<string, boolean>;
+  readonly isUp: (host: string) => boolean;
   readonly canEncrypt: (name: string) => boolean;
   readonly view: Pick<ForwardingView, 'participants'>;
   /** Whether a finding about the network with this ID ends only with its next revision. */
@@ -68,8 +71,6 @@ const reportSchema = z
   .partial();
 type Report = z.infer<typeof reportSchema>;
 type ReportTest = (report: Report) => boolean;
-/** Returns the test for a host's report, or the result for a host that cannot report. */
-type TestOf = (host: string) => ReportTest | boolean;
 
 const CALL_MS = 1_000;
 const CHECK_ATTEMPTS = 3;
@@ -122,17 +123,14 @@ export class ModeChange implements ModeChanges {
     const stored = rules.get(network.name);
     if (stored !== undefined && stored.entries.length > 0) this.checkStoredRules(resolved, stored.rules);
     // The records do not show the TAPs of `--join-all`, and a host that is down cannot be asked.
-    const uses = definitions.usesOf(resolved);
-    const taps = await Promise.all(
-      hosts.map(async (host) => {
-        const { attached = false, away = false } = uses.find((use) => use.host === host) ?? {};
-        const report = away ? undefined : await this.#ask(host, network.id, CHECK_ATTEMPTS);
-        return (report === undefined ? attached : report.tap !== undefined) ? [host] : [];
-      }),
+    const { answers } = await this.#ask(hosts, network.id, CHECK_ATTEMPTS);
+    const recorded = new Set(definitions.usesOf(resolved).flatMap((use) => (use.attached ? use.host : [])));
+    const taps = hosts.filter((host) =>
+      answers.has(host) ? answers.get(host)!.tap !== undefined : recorded.has(host),
     );
-    if (taps.flat().length === 0) return;
+    if (taps.length === 0) return;
     throw refusal(
-      `it has a shared TAP on ${taps.flat().join(', ')}, and machines on such a TAP can use any address`,
+      `it has a shared TAP on ${taps.join(', ')}, and machines on such a TAP can use any address`,
       `Run "overlayd networks detach ${network.name}" there, or remove its VNI from that host's configuration. A host with the setting "join-all" must first be restarted without it.`,
     );
   }
@@ -166,7 +164,7 @@ export class ModeChange implements ModeChanges {
 
   /** A host that is not attached counts too, because a job may start and end there before any report. */
   hostsWithoutEntryForAll(network: string): string[] {
-    return [...this.#othersOn(network).keys()].filter(this.#options.lacking('entryForAll'));
+    return this.#othersOn(network).filter(this.#options.lacking('entryForAll'));
   }
 
   hostsWithout(network: ResolvedNetwork, capability: PolicyCapability): string[] {
@@ -177,32 +175,30 @@ export class ModeChange implements ModeChanges {
     const network = this.#options.definitions.known(id);
     const mode = optionOf(definitionOf(network), 'policy');
     const isOld = this.#options.lacking('policy');
-    return this.#unconfirmedUsers(network, (host) =>
-      isOld(host) ? mode === 'off' : (report) => report.mode === mode,
-    );
+    const hosts = this.#users(network).filter((host) => mode !== 'off' || !isOld(host));
+    return this.#unconfirmed(hosts, network.id, (report) => report.mode === mode, isOld);
   }
 
   /** Like `confirm`, for the stored rules that this host has now. An older host has nothing to confirm. */
   confirmRules(network: ResolvedNetwork): Promise<string[]> {
     const digest = this.#digestOf(network.value.name);
     const isOld = this.#options.lacking('storedRules');
-    return this.#unconfirmedUsers(network, (host) => isOld(host) || ((report) => report.rules === digest));
+    const hosts = this.#users(network).filter((host) => !isOld(host));
+    return this.#unconfirmed(hosts, network.id, (report) => report.rules === digest);
   }
 
   async checkEncryption(network: ResolvedNetwork): Promise<void> {
-    const { self, state, lacking } = this.#options;
-    const { name, vni, encrypted } = network.value;
+    const { name, encrypted } = network.value;
     // `NetworkDefinitions.update` refuses a configured network.
     if (encrypted || network.definers.length > 0) return;
-    // Hosts that only route to the network, or open its mesh ports, also send its frames.
-    const hosts = [...new Set([self, ...this.attachedHosts(network), ...state.interested(vni)])].sort();
-    const old = hosts.filter(lacking('encryptsInPlace'));
+    const hosts = this.#users(network);
+    const old = hosts.filter(this.#options.lacking('encryptsInPlace'));
     if (old.length > 0) {
       const obstacle = `the release of overlayd on ${old.join(', ')} cannot encrypt a network that is in use`;
       throw encryptionObstacle(name, obstacle, 'Upgrade overlayd there.');
     }
-    const reports = await this.#askPresent(hosts, network.id, CHECK_ATTEMPTS);
-    const unable = hosts.filter((_, index) => reports[index]?.canEncrypt === false);
+    const { answers } = await this.#ask(hosts, network.id, CHECK_ATTEMPTS);
+    const unable = hosts.filter((host) => answers.get(host)?.canEncrypt === false);
     if (unable.length === 0) return;
     throw encryptionObstacle(
       name,
@@ -214,21 +210,15 @@ export class ModeChange implements ModeChanges {
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
     const { self, definitions, lacking } = this.#options;
-    const others = this.#othersOn(definitions.known(id).value.name);
-    const isOld = lacking('encryptsInPlace');
-    const isEncrypted: ReportTest = (report) => report.encrypted === true;
-    return this.#unconfirmed(
-      [self, ...others.keys()],
-      id,
-      (host) => others.get(host) !== false && !isOld(host) && isEncrypted,
-    );
+    const hosts = [self, ...this.#othersOn(definitions.known(id).value.name)];
+    return this.#unconfirmed(hosts, id, (report) => report.encrypted === true, lacking('encryptsInPlace'));
   }
 
   async isAgreed(network: ResolvedNetwork): Promise<boolean> {
     const version = versionOf(network);
-    const hosts = [this.#options.self, ...this.#othersOn(network.value.name).keys()];
-    const reports = await this.#askPresent(hosts, network.id, 1);
-    return reports.every((report) => report?.version === version);
+    const hosts = [this.#options.self, ...this.#othersOn(network.value.name)];
+    const { answers } = await this.#ask(hosts, network.id, 1);
+    return hosts.every((host) => answers.get(host)?.version === version);
   }
 
   close(): void {
@@ -236,50 +226,55 @@ export class ModeChange implements ModeChanges {
     this.#rpc.close();
   }
 
-  #unconfirmedUsers(resolved: ResolvedNetwork, testOf: TestOf): Promise<string[]> {
-    const { self, definitions, state } = this.#options;
-    const network = definitionOf(resolved);
-    const uses = definitions.usesOf(resolved);
-    // Hosts that only route to the network, or open its mesh ports, also judge its traffic.
-    const hosts = [
-      ...new Set([self, ...uses.map(({ host }) => host), ...state.interested(network.vni)]),
+  /** Hosts that only route to the network, or open its mesh ports, also send and judge its frames. */
+  #users(network: ResolvedNetwork): string[] {
+    const { self, state } = this.#options;
+    return [
+      ...new Set([self, ...this.attachedHosts(network), ...state.interested(network.value.vni)]),
     ].sort();
-    const away = new Set(uses.flatMap((use) => (use.away ? use.host : [])));
-    return this.#unconfirmed(hosts, network.id, (host) => !away.has(host) && testOf(host));
   }
 
-  async #unconfirmed(hosts: readonly string[], network: string, testOf: TestOf): Promise<string[]> {
-    const results = await Promise.all(hosts.map((host) => this.#confirms(host, network, testOf(host))));
-    return hosts.filter((_, index) => !results[index]);
-  }
-
-  async #confirms(host: string, network: string, test: ReportTest | boolean): Promise<boolean> {
-    if (typeof test === 'boolean') return test;
-    for (const endMs = monotonicMs() + CONFIRM_MS; monotonicMs() < endMs && !this.#isClosed;) {
-      if (test((await this.#ask(host, network, 1)) ?? {})) return true;
-      await sleep(REPEAT_MS);
-    }
-    return false;
-  }
-
-  /** The other hosts that may use the network of this name, each with whether it is present. */
-  #othersOn(name: string): Map<string, boolean> {
+  /** The other hosts that may use the network of this name. */
+  #othersOn(name: string): string[] {
     const { definitions, otherHosts } = this.#options;
-    return new Map([...otherHosts()].filter(([host]) => definitions.role.mayUse(name, host)));
+    return [...otherHosts().keys()].filter((host) => definitions.role.mayUse(name, host));
   }
 
-  #askPresent(hosts: readonly string[], network: string, attempts: number): Promise<(Report | undefined)[]> {
-    const isPresent = this.#options.otherHosts();
-    return Promise.all(
-      hosts.map(async (host) =>
-        isPresent.get(host) === false ? undefined : this.#ask(host, network, attempts),
-      ),
-    );
+  /** Only a report that passes the test confirms. Hosts that are down or too old are not awaited. */
+  async #unconfirmed(
+    hosts: readonly string[],
+    network: string,
+    test: ReportTest,
+    isOld: (host: string) => boolean = () => false,
+  ): Promise<string[]> {
+    const missing = new Set(hosts);
+    const endMs = monotonicMs() + CONFIRM_MS;
+    let due = hosts.filter((host) => !isOld(host));
+    while (due.length > 0 && monotonicMs() < endMs && !this.#isClosed) {
+      const { answers, unanswered } = await this.#ask(due, network, 1, endMs - monotonicMs());
+      for (const [host, report] of answers) if (test(report)) missing.delete(host);
+      due = due.filter((host) => missing.has(host) && unanswered.get(host) !== 'host-down');
+      if (due.length > 0) await sleep(REPEAT_MS);
+    }
+    return [...missing];
   }
 
-  async #ask(host: string, network: string, attempts: number): Promise<Report | undefined> {
-    if (host === this.#options.self) return this.#report(network);
-    return reportSchema.safeParse(await this.#rpc.call(host, { network }, CALL_MS, attempts)).data;
+  #ask(
+    hosts: readonly string[],
+    network: string,
+    attempts: number,
+    totalMs: number = TOTAL_TIMEOUT_MS,
+  ): Promise<HostAnswers<Report>> {
+    const { self, isUp } = this.#options;
+    return askHosts(hosts, {
+      stateOf: (host) => (host === self || isUp(host) ? 'answers' : 'host-down'),
+      ask: async (host) =>
+        host === self
+          ? this.#report(network)
+          : reportSchema.safeParse(await this.#rpc.call(host, { network }, CALL_MS, attempts)).data,
+      atOnce: SMALL_REQUESTS_AT_ONCE,
+      totalMs,
+    });
   }
 
   async #report(id: string): Promise<Report> {

@@ -28,6 +28,7 @@ import { setting } from '../../platform/base/setting.ts';
 import type { GossipKeys } from '../../cluster/keyring/gossip-keys.ts';
 import { loadIdentity } from '../../cluster/identity/identity-file.ts';
 import type { HostIdentity } from '../../cluster/identity/identity-file.ts';
+import { askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { ASIDE_PREFIX } from '../../platform/store/copied-states.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
@@ -192,9 +193,8 @@ async function findElsewhere(
     if (names.includes(member.name) && isElsewhere(config, member.addr))
       found.set(`${member.name} ${member.addr.ip} ${member.addr.port}`, member);
   // The cluster may not have detected its failure yet.
-  const candidates = [...found.values()];
-  const running = await Promise.all(candidates.map((member) => isRunning(member, options)));
-  return candidates.find((_, index) => running[index]);
+  const { answers } = await askHosts(found.keys(), { ask: (key) => isRunning(found.get(key)!, options) });
+  return [...found].find(([key]) => answers.get(key) === true)?.[1];
 }
 
 const queryOf = ({ config, keys }: IdentityParts): QueryOptions => ({

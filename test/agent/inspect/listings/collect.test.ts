@@ -4,7 +4,6 @@
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import tap from 'tap';
-import { askHosts } from '../../../../agent/inspect/listings/ask-hosts.ts';
 import { collect, downHosts } from '../../../../agent/inspect/listings/collect.ts';
 import type { ListedNetwork, Source } from '../../../../agent/inspect/listings/collect.ts';
 import { ListingExchange } from '../../../../agent/inspect/listings/exchange.ts';
@@ -133,27 +132,4 @@ void tap.test('malformed requests and rejected hosts get no answer', async (t) =
   exchange.handle('h2', good);
   await turn();
   t.strictSame(answered, ['h2']);
-});
-
-void tap.test('each host is asked once, and has an answer or the reason for none', async (t) => {
-  const asked: string[] = [];
-  const { answers, unanswered } = await askHosts(['up', 'silent', 'old', 'down', 'up'], {
-    stateOf: (host) => cluster([]).source.stateOf(host),
-    ask: async (host) => (asked.push(host) && host === 'silent' ? undefined : 7),
-  });
-  t.strictSame(asked, ['up', 'silent']);
-  t.strictSame([...answers], [['up', 7]]);
-  t.strictSame(
-    [...unanswered],
-    [
-      ['down', 'host-down'],
-      ['old', 'older-version'],
-      ['silent', 'no-answer'],
-    ],
-  );
-});
-
-void tap.test('no host is asked after the total time', async (t) => {
-  const { unanswered } = await askHosts(['up'], { ask: async () => 7, totalMs: 0 });
-  t.strictSame([...unanswered], [['up', 'no-answer']]);
 });

@@ -216,6 +216,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     rules: { get: () => undefined },
     sharedTap: () => undefined,
     otherHosts: () => new Map(),
+    isUp: () => false,
     canEncrypt: () => true,
     view: { *participants() {} },
     awaitsUpdate: () => false,

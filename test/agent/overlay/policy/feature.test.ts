@@ -33,6 +33,7 @@ async function start(test: Test) {
   const b: { capabilities: number } = { capabilities: CAPABILITY.policy };
   const swim = {
     self: { name: 'a' },
+    member: () => undefined,
     members: () => {
       const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 2, epoch: 1n, ...b });
       return [{ name: 'b', addr: { ip: '192.0.2.2', port: 7946 }, state: 'alive', meta }];

@@ -1,0 +1,67 @@
+/** How many hosts a change asks at once, and which of them count as having confirmed it. */
+import { setImmediate as turn } from 'node:timers/promises';
+import t from 'tap';
+import type { Test } from 'tap';
+import { SMALL_REQUESTS_AT_ONCE } from '../../../../agent/cluster/gossip/ask-hosts.ts';
+import type { MessageListener } from '../../../../agent/cluster/gossip/gossip-node.ts';
+import { ModeChange } from '../../../../agent/overlay/policy/mode-change.ts';
+import type { ModeChangeOptions } from '../../../../agent/overlay/policy/mode-change.ts';
+import { POLICY_MODE, decodeRpc, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
+import { recordingLog } from '../../recording-log.ts';
+import { directoryOf, localHost } from '../networks/local-host.ts';
+
+/** Host "a" with a network that these hosts use. The host "down" is down, and "silent" never responds. */
+async function start(test: Test, hosts: readonly string[]) {
+  const { definitions } = await localHost(test, directoryOf(test));
+  definitions.create({ name: 'shop' });
+  const requests = { open: 0, most: 0 };
+  let listener: MessageListener;
+  const send = (host: string, bytes: Uint8Array): void => {
+    if (host === 'silent') return;
+    requests.most = Math.max(requests.most, ++requests.open);
+    const { id } = decodeRpc(POLICY_MODE, bytes);
+    setImmediate(() => {
+      requests.open--;
+      listener.handle(host, encodeRpc(POLICY_MODE, { type: 'response', id, text: '{"mode":"off"}' }));
+    });
+  };
+  const changes = new ModeChange({
+    self: 'a',
+    definitions,
+    state: { interested: () => hosts },
+    gossip: {
+      send,
+      onMessages: (each: MessageListener) => (listener = each),
+    },
+    lacking: () => () => false,
+    rules: { get: () => undefined },
+    sharedTap: () => undefined,
+    otherHosts: () => new Map(hosts.map((host) => [host, true])),
+    isUp: (host: string) => host !== 'down',
+    canEncrypt: () => true,
+    view: { participants: () => [] },
+    awaitsUpdate: () => false,
+    applied: async () => undefined,
+    log: recordingLog().log,
+  } as unknown as ModeChangeOptions);
+  return { changes, shop: definitions.known('shop'), requests };
+}
+
+void t.test('a large cluster is asked a few hosts at a time', async (test) => {
+  const hosts = Array.from({ length: 3 * SMALL_REQUESTS_AT_ONCE }, (_, index) => `h${index}`);
+  const { changes, shop, requests } = await start(test, hosts);
+  await changes.check(shop.id, 'deny');
+  await changes.checkEncryption(shop);
+  test.equal(await changes.isAgreed(shop), false);
+  test.strictSame(await changes.confirm(shop.id), []);
+  test.equal(requests.most, SMALL_REQUESTS_AT_ONCE);
+});
+
+void t.test('a host that is silent or down does not confirm that a network has no rules', async (test) => {
+  const { changes, shop } = await start(test, ['b', 'down', 'silent']);
+  const unconfirmed = changes.confirmRules(shop);
+  await turn();
+  // This ends the wait for the silent host.
+  changes.close();
+  test.strictSame(await unconfirmed, ['down', 'silent']);
+});
