@@ -22,7 +22,7 @@ export interface AdoptionOptions {
   readonly swim: Pick<SwimNode, 'self' | 'member' | 'members'>;
   readonly state: { readonly identities: Pick<Identities, 'usableKeyOf'> };
   readonly cluster: Pick<ClusterFeature, 'node' | 'adopt'>;
-  readonly downHosts: { list(): readonly { readonly name: string; readonly addr: string }[] };
+  readonly downHosts: { remembered(): readonly { readonly name: string; readonly ip: string }[] };
 }
 
 export class AdoptionFeature implements Feature {
@@ -75,7 +75,7 @@ export class AdoptionFeature implements Feature {
         hosts.set(name, { name, addr, fingerprint: identityFingerprint(keyHex), state });
       else hosts.set(name, { name, addr, state: state === 'ready' ? 'unverified' : state });
     };
-    for (const { name, addr } of downHosts.list()) add(name, addr, 'down');
+    for (const { name, ip } of downHosts.remembered()) add(name, ip, 'down');
     for (const member of swim.members())
       if (isUp(member)) add(member.name, shownAddress(member), readinessOf(member));
     return [...hosts.values()];

@@ -117,6 +117,12 @@ export class DownHosts implements Feature {
     }));
   }
 
+  /** All hosts that have not left, including those of the previous run that may still be found again. */
+  remembered(): RosterEntry[] {
+    this.#update();
+    return [...this.#hosts.values()].filter(({ state }) => state !== 'left');
+  }
+
   hasLeft(name: string): boolean {
     this.#update();
     return this.#hosts.get(name)?.state === 'left';

@@ -12,7 +12,6 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import { parseInterval } from '../../platform/config/interval.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import { otherMembers } from '../../cluster/gossip/members.ts';
 import type { OutboundLists } from '../../overlay/networks/outbound-list.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
 import type { PolicyEnforcer } from '../../overlay/policy/interface.ts';
@@ -249,14 +248,13 @@ export class FlowsFeature implements Feature {
     schema: z.ZodType<R>,
     isSuggestion = false,
   ): Promise<{ hosts: HostRows<R>[]; missing: Gap[] }> {
-    const { gossip } = this.#options;
+    const { gossip, otherHosts } = this.#options;
     const stateOf = (host: string): ReturnType<typeof hostState> =>
       hostState(gossip, host, CAPABILITY.policy);
     const attached = this.#attachedHosts(request);
     // A host keeps its log after its last container has left a network.
     const hasMode = this.#networks(request.network).some(({ mode }) => mode !== 'off');
-    const others =
-      request.subject === 'flows' && hasMode ? otherMembers(gossip.swim).map(({ name }) => name) : [];
+    const others = request.subject === 'flows' && hasMode ? otherHosts() : [];
     const asked = [...new Set([...attached.keys(), ...others])].filter((host) => stateOf(host) === 'answers');
     const { hosts, failed } = await this.#exchange.collect(asked, request, schema);
     const absent = new Map<keyof typeof WHY_MISSING, string[]>();

@@ -33,8 +33,6 @@ export interface ListingsOptions extends ListingHosts {
   readonly networks: Pick<NetworksFeature, 'open' | 'fdb' | 'nameOf'>;
   readonly services: Pick<ServicesFeature, 'list' | 'show'>;
   readonly ports: Pick<PortsFeature, 'closedAmong' | 'meshNetworkOf'>;
-  /** The names of all hosts, including those that are down. */
-  readonly hosts: () => readonly string[];
 }
 
 interface Subject<R extends Row> {
@@ -105,14 +103,14 @@ export class ListingsFeature implements Feature {
 
   /** Asks every host which of these mesh ports it does not open. */
   async #checkMeshPorts(ports: readonly string[]): Promise<MeshPortCheck> {
-    const { gossip, hosts, networks, ports: mesh } = this.#options;
+    const { gossip, otherHosts, networks, ports: mesh } = this.#options;
     const { name: self } = gossip.swim.self;
     const names = new Set(
       portsOfTexts(ports).map(({ protocol, hostPort: port }) => mesh.meshNetworkOf({ protocol, port })),
     );
     const mayOpen = (host: string): boolean =>
       [...names].some((name) => name === undefined || networks.open.definitions.role.mayUse(name, host));
-    const { answers, unanswered } = await askHosts([self, ...hosts()].filter(mayOpen), {
+    const { answers, unanswered } = await askHosts([self, ...otherHosts()].filter(mayOpen), {
       stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, CAPABILITY.meshPortCheck)),
       ask: async (host, timeoutMs) =>
         host === self ? this.#closedPorts(ports) : this.#exchange.askClosedPorts(host, ports, timeoutMs()),

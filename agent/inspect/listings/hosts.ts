@@ -13,6 +13,7 @@ import type { Gap } from './schemas.ts';
 export interface ListingHosts {
   readonly gossip: Pick<Gossip, 'swim' | 'touch' | 'onMessages'>;
   readonly identities: Pick<Identities, 'isVoidName'>;
+  readonly otherHosts: () => readonly string[];
   readonly notReady: () => NotReady | undefined;
   readonly log: Log;
 }

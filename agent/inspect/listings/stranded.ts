@@ -10,7 +10,6 @@ import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { REQUEST_TIMEOUT_MS, SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import type { HostAnswers } from '../../cluster/gossip/ask-hosts.ts';
-import { otherMembers } from '../../cluster/gossip/members.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import { stoppedContainersSchema } from '../../overlay/networks/schemas.ts';
 import type { Stranded } from '../../overlay/networks/schemas.ts';
@@ -20,8 +19,6 @@ import { hostState, listingTransport } from './hosts.ts';
 import type { ListingHosts } from './hosts.ts';
 
 export interface StrandedOptions extends Omit<ListingHosts, 'notReady'> {
-  /** The hosts of the cluster that the membership protocol may have forgotten. */
-  readonly knownHosts: () => readonly string[];
   /** Whether a host may use the network of this name. */
   readonly mayUse: (network: string, host: string) => boolean;
   readonly ports: () => readonly ServicePortRecord[];
@@ -83,20 +80,16 @@ export class StrandedSearch {
   }
 
   #collect(request: Request): Promise<HostAnswers<Response>> {
-    const { gossip, identities, knownHosts, mayUse } = this.#options;
+    const { gossip, otherHosts, mayUse } = this.#options;
     const self = gossip.swim.self.name;
-    const others = [...otherMembers(gossip.swim).map(({ name }) => name), ...knownHosts()];
-    return askHosts(
-      [self, ...others.filter((host) => !identities.isVoidName(host) && mayUse(request.name, host))],
-      {
-        stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, RESPONDS)),
-        ask: async (host, timeoutMs) =>
-          host === self
-            ? this.#local(request)
-            : responseSchema.safeParse(await this.#rpc.call(host, request, timeoutMs())).data,
-        atOnce: SMALL_REQUESTS_AT_ONCE,
-      },
-    );
+    return askHosts([self, ...otherHosts().filter((host) => mayUse(request.name, host))], {
+      stateOf: (host) => (host === self ? 'answers' : hostState(gossip, host, RESPONDS)),
+      ask: async (host, timeoutMs) =>
+        host === self
+          ? this.#local(request)
+          : responseSchema.safeParse(await this.#rpc.call(host, request, timeoutMs())).data,
+      atOnce: SMALL_REQUESTS_AT_ONCE,
+    });
   }
 
   async #local(request: Request): Promise<Response> {

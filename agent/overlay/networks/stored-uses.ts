@@ -96,14 +96,6 @@ export class StoredUses {
     return createdMs > this.#sinceMs ? [] : this.#others.members().filter(isUnknown);
   }
 
-  /** The other hosts of the cluster, each with whether its records are in force. */
-  hosts(): Map<string, boolean> {
-    const present = new Set(this.#others.present());
-    // A member that has left can start again, and then acts on its old records.
-    const others = [...present, ...this.#hosts.keys()].filter((name) => !this.#others.hasLeft(name));
-    return new Map([...others, ...this.#others.members()].map((name) => [name, present.has(name)]));
-  }
-
   /** The capabilities that the host had last. */
   capabilitiesOf(host: string): number | undefined {
     return this.#hosts.get(host)?.capabilities;

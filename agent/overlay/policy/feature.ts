@@ -65,6 +65,7 @@ export interface PolicyOptions {
   readonly state: StateNode;
   readonly gossip: Gossip;
   readonly known: KnownPeers;
+  readonly otherHosts: () => readonly string[];
   readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
   readonly dataplane: Pick<Dataplane, 'policy' | 'taps' | 'events'>;
   /** The addresses from which a host sends through its host link. */
@@ -155,7 +156,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       rules: options.rules,
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
-      otherHosts: () => options.networks.storedUses?.hosts() ?? new Map(),
+      otherHosts: options.otherHosts,
       isUp: (host) => isUp(gossip.swim.member(host)),
       canEncrypt: (name) => joined.encryptionError(name) === undefined,
       view: options.reconciler.view,

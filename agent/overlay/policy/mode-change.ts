@@ -42,8 +42,7 @@ export interface ModeChangeOptions {
   readonly rules: Pick<KeptRules, 'get'>;
   /** The name of this host's TAP for the whole network with this ID. */
   readonly sharedTap: (network: string) => string | undefined;
-  /** The other hosts of the cluster, each with whether it is present. */
-  readonly otherHosts: () => ReadonlyMap<string, boolean>;
+  readonly otherHosts: () => readonly string[];
   readonly isUp: (host: string) => boolean;
   readonly canEncrypt: (name: string) => boolean;
   readonly view: Pick<ForwardingView, 'participants'>;
@@ -237,7 +236,7 @@ export class ModeChange implements ModeChanges {
   /** The other hosts that may use the network of this name. */
   #othersOn(name: string): string[] {
     const { definitions, otherHosts } = this.#options;
-    return [...otherHosts().keys()].filter((host) => definitions.role.mayUse(name, host));
+    return otherHosts().filter((host) => definitions.role.mayUse(name, host));
   }
 
   /** Only a report that passes the test confirms. Hosts that are down or too old are not awaited. */

@@ -31,6 +31,7 @@ import { announceHost } from '../../overlay/networks/announce.ts';
 import { openDownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import { PeerLinks } from '../../cluster/peers/links.ts';
+import { otherHosts } from '../../cluster/peers/other-hosts.ts';
 import { AddressFile } from '../../platform/store/address-file.ts';
 import { nextEpoch } from '../../platform/store/epoch.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
@@ -68,6 +69,7 @@ export interface ClusterLayer extends DatapathLayer {
   readonly links: PeerLinks;
   readonly hostAddress: HostAddress;
   readonly downHosts: DownHosts;
+  readonly otherHosts: () => string[];
   /** Announces and stores the port after `gossip.setPort`. Throws OverlaydError. */
   readonly announceGossipPort: (port: number) => void;
   /** Why this host is not a working member of the cluster; undefined if it is one. */
@@ -210,6 +212,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     links,
     hostAddress,
     downHosts,
+    otherHosts: () => otherHosts({ swim, roster: downHosts, enrolment: cluster.node, state }),
     announceGossipPort: (gossipPort) => {
       announce(addressParts, { gossipPort });
       if (original === undefined) saveGossipPort(config.stateDir, gossipPort);

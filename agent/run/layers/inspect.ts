@@ -14,7 +14,6 @@ import { OtherHosts } from '../../inspect/doctor/other-hosts.ts';
 import { backendFindings } from '../../inspect/doctor/policy-checks.ts';
 import { checkDescriptorStore } from '../../inspect/doctor/unit-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
-import { knownHosts } from '../../inspect/explain/hosts.ts';
 import { explainNetworks } from '../../inspect/explain/networks.ts';
 import { FlowsFeature } from '../../inspect/flows/feature.ts';
 import { ListingsFeature } from '../../inspect/listings/feature.ts';
@@ -33,9 +32,15 @@ export function openInspect(below: RuntimesLayer): void {
   features.add(
     new CaptureFeature({ dataplane, fastPath: below.fastPath, networks: () => joined.list(), nameOf }),
   );
-  const listing = { gossip, identities: state.identities, networks, notReady, log };
-  const hosts = (): string[] => knownHosts(swim, downHosts).map(({ name }) => name);
-  const listings = features.add(new ListingsFeature({ ...listing, services, ports: below.ports, hosts }));
+  const listing = {
+    gossip,
+    identities: state.identities,
+    otherHosts: below.otherHosts,
+    networks,
+    notReady,
+    log,
+  };
+  const listings = features.add(new ListingsFeature({ ...listing, services, ports: below.ports }));
   features.add(
     new ExplainFeature({
       ...naming,
@@ -138,11 +143,7 @@ export function openInspect(below: RuntimesLayer): void {
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
   const otherHosts = new OtherHosts({
     ...listingTransport(listing),
-    // A daemon that stops without containers leaves the gossip, and its host stays a member.
-    hosts: () =>
-      [...hosts(), ...cluster.node.members().keys()].filter(
-        (name) => name !== swim.self.name && !state.identities.isVoidName(name),
-      ),
+    hosts: below.otherHosts,
     stateOf: (host) => hostState(gossip, host, CAPABILITY.doctor),
     isEphemeral: (name) => cluster.node.members().get(name)?.isEphemeral === true,
     isWorker: (name) => state.rights.isWorker(name),

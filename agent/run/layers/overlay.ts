@@ -217,6 +217,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       state,
       gossip,
       known: below.known,
+      otherHosts: below.otherHosts,
       reconciler,
       dataplane,
       linkAddresses: [LINK_ADDRESSES[4].host, LINK_ADDRESSES[6].host],

@@ -118,7 +118,7 @@ export async function openRuntimes(
     new StrandedSearch({
       gossip: below.gossip,
       identities: below.state.identities,
-      knownHosts: () => [...cluster.node.members().keys(), ...below.downHosts.list().map(({ name }) => name)],
+      otherHosts: below.otherHosts,
       mayUse: (network, host) => local.role.mayUse(network, host),
       ports: () => below.servicePorts.list(),
       runtimes: [docker.stopped, ({ name }) => podman.stopped(name)],

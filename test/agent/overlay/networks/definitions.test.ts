@@ -215,7 +215,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     lacking: () => () => false,
     rules: { get: () => undefined },
     sharedTap: () => undefined,
-    otherHosts: () => new Map(),
+    otherHosts: () => [],
     isUp: () => false,
     canEncrypt: () => true,
     view: { *participants() {} },

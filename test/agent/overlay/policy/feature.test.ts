@@ -52,6 +52,7 @@ async function start(test: Test) {
     networks: host,
     gossip: { swim, changed, send: () => undefined, onMessages: () => undefined },
     known: { hosts: [] },
+    otherHosts: () => [],
     dataplane: { policy, taps: dataplane.taps, events: dataplane.events },
     linkAddresses: [],
     log: recordingLog().log,

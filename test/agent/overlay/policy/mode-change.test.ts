@@ -36,7 +36,7 @@ async function start(test: Test, hosts: readonly string[]) {
     lacking: () => () => false,
     rules: { get: () => undefined },
     sharedTap: () => undefined,
-    otherHosts: () => new Map(hosts.map((host) => [host, true])),
+    otherHosts: () => hosts,
     isUp: (host: string) => host !== 'down',
     canEncrypt: () => true,
     view: { participants: () => [] },

@@ -1,0 +1,42 @@
+/** Which hosts a command asks, or names as unknown, when it concerns the whole cluster. */
+import t from 'tap';
+import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
+import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { Operator } from './operator.ts';
+import { start } from './steps.ts';
+
+await t.test('a host that has just restarted misses no host of its previous run', async (test) => {
+  const operator = new Operator(test, 'keyring');
+  const a = await operator.add('a');
+  const b = await operator.add('b', a);
+  await operator.ask(a, networksApi.create, { name: 'red' });
+  await operator.wait(3);
+  operator.cut(b);
+  a.kill();
+  await start(operator.world, a);
+  test.match(await operator.ask(a, adoptionApi.show), {
+    hosts: [{ name: 'a' }, { name: 'b', state: 'down' }],
+  });
+  test.match(await operator.ask(a, networksApi.update, { encrypted: true }, 'red'), { unconfirmed: ['b'] });
+  test.match(await operator.ask(a, networksApi.remove, undefined, 'red'), {
+    stranded: { unknownHosts: ['b'] },
+  });
+});
+
+for (const [access, expected] of [
+  ['closed', ['b', 'c']],
+  ['keyring', ['c']],
+] as const)
+  await t.test(
+    `a ${access} cluster lists ${expected.join(' and ')} after b has left and c has failed`,
+    async (test) => {
+      const operator = new Operator(test, access);
+      const a = await operator.add('a');
+      const [b, c] = [await operator.add('b', a), await operator.add('c', a)];
+      b.stop();
+      await operator.wait(5);
+      c.kill();
+      await operator.wait(120);
+      test.strictSame(await operator.on(a, ({ otherHosts }) => otherHosts()), expected);
+    },
+  );
