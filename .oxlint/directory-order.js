@@ -1,20 +1,21 @@
 /**
  * A rule for oxlint: a directory imports only from the directories below it. The option lists the
- * subdirectories of each parent, lowest first. "." means the files in the parent itself.
+ * subdirectories of each parent, lowest first. "." means the files in the parent itself, except those that
+ * are listed by name.
  */
 import { dirname, join, relative } from 'node:path';
 
-/** The directory of `path` directly below `parent`; undefined if the path is outside `parent`. */
-function directoryIn(parent, path) {
+/** The entry of `listed` that contains `path`; undefined if the path is outside `parent`. */
+function directoryIn(parent, listed, path) {
   if (!path.startsWith(`${parent}/`)) return undefined;
   const [first, ...rest] = path.slice(parent.length + 1).split('/');
-  return rest.length === 0 ? '.' : first;
+  return rest.length === 0 && !listed.includes(first) ? '.' : first;
 }
 
 /** What is wrong with an import between two files, if anything; paths from the project's root. */
 function problemOf(parents, from, to) {
   for (const [parent, directories] of Object.entries(parents)) {
-    const [here, there] = [directoryIn(parent, from), directoryIn(parent, to)];
+    const [here, there] = [from, to].map((path) => directoryIn(parent, directories, path));
     if (here === undefined || there === undefined || here === there) continue;
     for (const directory of [here, there])
       if (!directories.includes(directory))

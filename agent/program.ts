@@ -243,7 +243,7 @@ const namesOf = ({ commands }: Command): string[] => commands.map((command) => c
 async function withAdvice(error: OverlaydError, { environment }: CliContext): Promise<OverlaydError> {
   const isAbsent = error.code === 'OVL_DAEMON_UNREACHABLE' && 'socket' in error.details;
   if (!isAbsent && error.code !== 'OVL_SERVICE_FAILED') return error;
-  const { chooseConfigFile } = await import('./platform/config/default-file.ts');
+  const { chooseConfigFile } = await import('./platform/config/files/default-file.ts');
   const { explainAbsence, withHint } = await import('./inspect/doctor/absent-daemon.ts');
   const configFile = chooseConfigFile(undefined, environment).path;
   if (isAbsent) return withHint(error, (await explainAbsence(error, { environment, configFile })).hint);

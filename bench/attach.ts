@@ -13,7 +13,7 @@ import { parseArgs } from 'node:util';
 import Table from 'cli-table3';
 import type { Daemon } from '../agent/demo/hosts.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
-import { networksApi } from '../agent/overlay/networks/api.ts';
+import { networksApi } from '../agent/overlay/networks/commands/api.ts';
 import { ApiClient } from '../agent/platform/api/client.ts';
 import { attachmentsApi } from '../agent/runtimes/attachments/api.ts';
 import { cpuSecondsWithChildren } from './harness/daemon-usage.ts';

@@ -2,10 +2,10 @@
  * A core with the tables that the microbench needs: two routed networks, a port in the first, a peer that
  * owns a destination in each.
  */
-import { CommandRing } from '../agent/datapath/dataplane/commands.ts';
-import { constant, loadCore } from '../agent/datapath/dataplane/core.ts';
-import type { Core } from '../agent/datapath/dataplane/core.ts';
-import { PolicyTables } from '../agent/datapath/dataplane/policy-tables.ts';
+import { CommandRing } from '../agent/datapath/dataplane/supervisor/commands.ts';
+import { constant, loadCore } from '../agent/datapath/dataplane/shared/core.ts';
+import type { Core } from '../agent/datapath/dataplane/shared/core.ts';
+import { PolicyTables } from '../agent/datapath/dataplane/supervisor/policy-tables.ts';
 import type { PortPolicy } from '../proto/policy/rows.ts';
 
 const NETWORK = 1;

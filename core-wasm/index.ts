@@ -1,5 +1,6 @@
 /**
- * The exports of the WebAssembly module. agent/datapath/dataplane/core-exports.ts describes each of them.
+ * The exports of the WebAssembly module. agent/datapath/dataplane/shared/core-exports.ts describes each of
+ * them.
  *
  * Exported constants become immutable globals, from which the agent learns the memory layout and the names of
  * counters and drop reasons.
@@ -148,8 +149,8 @@ export {
   connectionIsAlive,
 } from './tables/connection';
 export { CONNECTION_ANSWERED, CONNECTION_BALANCED } from './tables/connection-state';
-export * from './tables/flow-cache-layout';
-export { CACHE_PORT_QUOTA } from './tables/flow-cache-quota';
+export * from './tables/flow-cache/layout';
+export { CACHE_PORT_QUOTA } from './tables/flow-cache/quota';
 export { NEIGHBOUR_LOCAL, NEIGHBOUR_STALE } from './tables/neighbour';
 export { NETWORK_ENCRYPTED, NETWORK_SUPPRESS } from './tables/network';
 export { DECRYPT_OK, DECRYPT_STATUS } from './rings/encrypted';

@@ -15,8 +15,8 @@ import { licencesOf } from './licences.js';
 /** "files" in package.json lists their outputs. */
 const ENTRY_POINTS = [
   'agent/main.ts',
-  'agent/datapath/dataplane/worker.ts',
-  'agent/overlay/ports/proxy-worker.ts',
+  'agent/datapath/dataplane/packet-thread/main.ts',
+  'agent/overlay/ports/proxy/main.ts',
   'agent/overlay/names/helper.ts',
   'agent/uninstall/main.ts',
 ];

@@ -8,7 +8,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { statusApi } from '../inspect/status/api.ts';
 import type { Peer, Status } from '../inspect/status/schemas.ts';
-import { networksApi } from '../overlay/networks/api.ts';
+import { networksApi } from '../overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../overlay/networks/schemas.ts';
 import { ApiClient } from '../platform/api/client.ts';
 import { OverlaydError } from '../platform/base/errors.ts';

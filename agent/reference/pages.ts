@@ -24,7 +24,7 @@ export async function renderPages(): Promise<ReadonlyMap<string, string>> {
     ['docs/guides/troubleshooting.md', page(troubleshootingPage())],
     ['docs/reference/findings.md', page(findingsPage())],
     ['docs/reference/drop-reasons.md', page(dropReasonsPage(reasons))],
-    ['agent/platform/base/drop-reasons.ts', dropReasonsModule(reasons)],
+    ['agent/platform/base/findings/drop-reasons.ts', dropReasonsModule(reasons)],
     ['agent/platform/api/openapi.json', `${JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2)}\n`],
     ['packaging/overlayd.yaml', renderReference()],
   ]);

@@ -2,7 +2,7 @@
  * Three pages of the manual: the symptoms, the doctor's checks, and the drop reasons with the comments of
  * their constants.
  */
-import { CHECKS } from '../platform/base/checks.ts';
+import { CHECKS } from '../platform/base/findings/checks.ts';
 import { code, table } from './markdown.ts';
 import { SYMPTOMS } from './symptoms.ts';
 import type { Symptom } from './symptoms.ts';
@@ -51,8 +51,8 @@ function symptomSection({ title, seen, commands, causes }: Symptom): string[] {
 const anchorOf = (title: string): string => title.toLowerCase().replaceAll(',', '').replaceAll(' ', '-');
 
 /**
- * Generates agent/platform/base/drop-reasons.ts, because the installed program cannot read the comments in
- * the sources.
+ * Generates agent/platform/base/findings/drop-reasons.ts, because the installed program cannot read the
+ * comments in the sources.
  */
 export function dropReasonsModule(source: string): string {
   const rows = dropReasons(source).map(

@@ -1,6 +1,6 @@
 /** `overlayd config`: shows the daemon's configuration, or checks a file before the daemon reads it. */
 import type { Command } from 'commander';
-import { sorted } from '../platform/base/finding.ts';
+import { sorted } from '../platform/base/findings/finding.ts';
 import { clientVerb, verb, withClient, withOutputOption } from '../platform/cli/client-command.ts';
 import type { ClientOptions } from '../platform/cli/client-command.ts';
 import { EXIT } from '../platform/cli/context.ts';

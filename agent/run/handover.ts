@@ -19,7 +19,7 @@ import { OverlaydError } from '../platform/base/errors.ts';
 import type { Log } from '../platform/base/log.ts';
 import { reasonOf } from '../platform/base/reason.ts';
 import { setting } from '../platform/base/setting.ts';
-import { claimSocket } from '../platform/io/unix-socket.ts';
+import { claimSocket } from '../platform/io/sockets/unix-socket.ts';
 import { lockDirectory } from '../platform/store/directory-lock.ts';
 import { makeDirectory } from '../platform/store/disk.ts';
 import { podDirectory } from '../platform/store/pod-files.ts';

@@ -15,7 +15,7 @@ import { DEFAULT_GOSSIP_PORT } from '../platform/config/defaults.ts';
 import type { Environment } from '../platform/config/environment.ts';
 import type { OptionValues } from '../platform/config/options.ts';
 import type { RunConfig } from '../platform/config/run-config.ts';
-import type { DescriptorStore } from '../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../platform/io/tap/descriptor-store.ts';
 import { Metrics } from '../platform/metrics/registry.ts';
 import { startMetrics } from '../platform/metrics/server.ts';
 import { writeStartFailure } from '../platform/store/pod-files.ts';

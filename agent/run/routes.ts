@@ -16,7 +16,7 @@ import { identityApi } from '../cluster/identity/api.ts';
 import { ipamApi } from '../overlay/ipam/api.ts';
 import { keyringApi } from '../cluster/keyring/api.ts';
 import { listingsApi } from '../inspect/listings/api.ts';
-import { networksApi } from '../overlay/networks/api.ts';
+import { networksApi } from '../overlay/networks/commands/api.ts';
 import { portsApi } from '../overlay/ports/api.ts';
 import { removalApi } from '../overlay/removal/api.ts';
 import { servicesApi } from '../overlay/services/api.ts';

@@ -5,9 +5,9 @@
  * it fails; a started daemon is always stopped here.
  */
 import { join } from 'node:path';
-import { claimSocket } from '../platform/io/unix-socket.ts';
+import { claimSocket } from '../platform/io/sockets/unix-socket.ts';
 import { useSettingSources } from '../platform/base/setting.ts';
-import { chooseConfigFile } from '../platform/config/default-file.ts';
+import { chooseConfigFile } from '../platform/config/files/default-file.ts';
 import type { Environment } from '../platform/config/environment.ts';
 import { loadConfig, validOptions } from '../platform/config/load.ts';
 import type { Sources } from '../platform/config/load.ts';
@@ -23,7 +23,7 @@ import { asInformation } from '../platform/base/journal-priority.ts';
 import { createLog } from '../platform/base/log.ts';
 import type { ChangeableLog, Log } from '../platform/base/log.ts';
 import { SerialQueue } from '../platform/base/serial-queue.ts';
-import type { ServiceManager } from '../platform/io/service-manager.ts';
+import type { ServiceManager } from '../platform/io/sockets/service-manager.ts';
 import { replaceFile } from '../platform/store/disk.ts';
 import type { Pod, PodOptions } from './pod.ts';
 import type { Daemon, StartupReport } from './report-schema.ts';
@@ -95,8 +95,8 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     if (pod !== undefined && !(await pod.takeTurn(signals.stop))) return EXIT.good;
     await claimSocket(config.socket);
     standby.prepare(config.dockerPlugin?.path);
-    const { ServiceManager } = await import('../platform/io/service-manager.ts');
-    const { openDescriptorStore } = await import('../platform/io/descriptor-store.ts');
+    const { ServiceManager } = await import('../platform/io/sockets/service-manager.ts');
+    const { openDescriptorStore } = await import('../platform/io/tap/descriptor-store.ts');
     const { startDaemon } = await import('./daemon.ts');
     const manager = new ServiceManager(context.environment);
     const descriptors = openDescriptorStore(context.environment, manager);
@@ -237,8 +237,8 @@ function writeReloadResult(environment: Environment, result: string, log: Log): 
 }
 
 // Feeds the service manager's watchdog from the packet loop's heartbeat. If the loop hangs and replacing its
-// worker (agent/datapath/dataplane/supervisor.ts, after ten seconds) does not help, the notifications stop
-// and the manager restarts the daemon.
+// worker (agent/datapath/dataplane/supervisor/supervisor.ts, after ten seconds) does not help, the
+// notifications stop and the manager restarts the daemon.
 
 interface Watched {
   readonly watchdogMs: number | undefined;

@@ -7,7 +7,7 @@ import type { Dataplane, OpenedTap } from '../datapath/dataplane/dataplane.ts';
 import type { DockerSide } from '../runtimes/docker/docker.ts';
 import { openClusterWarnings } from '../cluster/keyring/open-cluster.ts';
 import type { GossipEncryption } from '../cluster/keyring/schemas.ts';
-import { overlapWarnings } from '../overlay/networks/route-overlaps.ts';
+import { overlapWarnings } from '../overlay/networks/subnets/route-overlaps.ts';
 import type { StartupReport } from './report-schema.ts';
 
 export interface ReportParts {

@@ -3,7 +3,7 @@
  * call about such a network, and takes minutes to start.
  */
 import { join } from 'node:path';
-import { listed } from '../platform/base/limits.ts';
+import { listed } from '../platform/base/findings/limits.ts';
 import type { DockerApi } from '../runtimes/engine-api/api.ts';
 import { DOCKER_FILE } from '../overlay/endpoints/endpoint-journal.ts';
 import { MANAGED_LABEL } from '../runtimes/docker/driver/resolver.ts';

@@ -13,14 +13,14 @@ import { IpForwarding } from '../overlay/gateway/isolation/forwarding.ts';
 import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
 import { MeshTable } from '../overlay/gateway/mesh-table.ts';
 import { variantsWithOwnChains } from '../overlay/gateway/variants.ts';
-import { isHostEnd } from '../platform/io/endpoint-veth.ts';
+import { isHostEnd } from '../platform/io/tap/endpoint-veth.ts';
 import { describeHolders, tapHolders } from '../platform/io/holders.ts';
-import { deleteLink, listLinks } from '../platform/io/links.ts';
-import type { Link } from '../platform/io/links.ts';
-import { nftGeneration } from '../platform/io/nft-ruleset.ts';
-import { removeLeftoverTap } from '../platform/io/tap.ts';
-import { childMacs } from '../platform/io/tap-macs.ts';
-import { isOwnTap } from '../platform/io/tap-ownership.ts';
+import { deleteLink, listLinks } from '../platform/io/netlink/links.ts';
+import type { Link } from '../platform/io/netlink/links.ts';
+import { nftGeneration } from '../platform/io/netfilter/nft-ruleset.ts';
+import { removeLeftoverTap } from '../platform/io/tap/tap.ts';
+import { childMacs } from '../platform/io/tap/tap-macs.ts';
+import { isOwnTap } from '../platform/io/tap/tap-ownership.ts';
 
 /** The TAPs that overlayd created on this host. Throws OverlaydError. */
 export function ownTaps(): Link[] {

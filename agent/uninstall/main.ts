@@ -14,7 +14,7 @@ import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { ApiClient } from '../platform/api/client.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
-import { listed } from '../platform/base/limits.ts';
+import { listed } from '../platform/base/findings/limits.ts';
 import { reasonOf } from '../platform/base/reason.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import { printable } from '../platform/cli/output.ts';

@@ -11,7 +11,7 @@ import { systemRng } from '../../agent/platform/base/entropy.ts';
 import { newSeed, ready, signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
 import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { GossipNode } from '../../agent/cluster/gossip/gossip-node.ts';
-import { numericSocket, sendDatagram } from '../../agent/platform/io/numeric-socket.ts';
+import { numericSocket, sendDatagram } from '../../agent/platform/io/sockets/numeric-socket.ts';
 import type { Address } from '../../proto/env.ts';
 import { isProbe } from '../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../proto/pmtu/options.ts';

@@ -362,7 +362,7 @@ export const CACHE_OWNED_BASE: u32 = CACHE_PORT_BASE + PORT_MAX * 16;
 export const CACHE_PAIR_BASE: u32 = CACHE_OWNED_BASE + PORT_MAX * 4;
 export const CACHE_PAIRS: u32 = 4096;
 export const CACHE_SLOTS: u32 = 32768;
-/** Two copies of four bitmaps, each with CACHE_MARKS bits (tables/flow-cache-marks.ts). */
+/** Two copies of four bitmaps, each with CACHE_MARKS bits (tables/flow-cache/marks.ts). */
 export const CACHE_MARK_BASE: u32 = CACHE_PAIR_BASE + CACHE_PAIRS * 8;
 export const CACHE_MARKS: u32 = 1 << 20;
 export const CACHE_MARK_SIZE: u32 = (4 * CACHE_MARKS) / 8;

@@ -30,7 +30,7 @@ import {
   fdbSlots,
   fdbUnshadow,
 } from '../tables/fdb';
-import { isCacheOn } from '../tables/flow-cache';
+import { isCacheOn } from '../tables/flow-cache/flow-cache';
 import {
   neighbourAt,
   neighbourCount,

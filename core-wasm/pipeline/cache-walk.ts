@@ -49,7 +49,7 @@ import {
   cacheRemove,
   recordHas,
   recordOf,
-} from '../tables/flow-cache';
+} from '../tables/flow-cache/flow-cache';
 import {
   ENTRY_OPENINGS,
   HEADER_LEASE,
@@ -59,8 +59,8 @@ import {
   KEY_SCOPE,
   LEASE_SECONDS,
   SCOPE_EXACT,
-} from '../tables/flow-cache-layout';
-import { CACHE_PORT_QUOTA, quotaIsTight, quotaUsed } from '../tables/flow-cache-quota';
+} from '../tables/flow-cache/layout';
+import { CACHE_PORT_QUOTA, quotaIsTight, quotaUsed } from '../tables/flow-cache/quota';
 import {
   CONNECTION_ANSWERED,
   CONNECTION_BALANCED,

@@ -5,7 +5,7 @@
  * This stage changes no byte of the frame and sends nothing. It does update tables: learnt addresses,
  * connection tracking and rate limits. Every frame that enters the core passes `decide`, but the kernel
  * repeats its decisions from the flow cache. A step must therefore read ports and TCP flags through
- * `parseTuple`, which tells the cache, and a table that it reads needs a tag (tables/flow-cache-tags.ts).
+ * `parseTuple`, which tells the cache, and a table that it reads needs a tag (tables/flow-cache/tags.ts).
  *
  * The functions that `decide` calls return the reason to drop the frame, or REASON_NONE after they have set
  * the action's output.

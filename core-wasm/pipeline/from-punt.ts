@@ -43,7 +43,7 @@ import { guardMacs } from '../stages/guard/guard';
 import { flushGroup } from '../stages/output/coalesce';
 import { parseOffload } from '../stages/parse/offload';
 import { NO_PORT, PACKET, Packet, parse } from '../stages/parse/packet';
-import { isCacheOn } from '../tables/flow-cache';
+import { isCacheOn } from '../tables/flow-cache/flow-cache';
 import { NO_NETWORK, findVni, networkIsEncrypted } from '../tables/network';
 import {
   NO_PEER,

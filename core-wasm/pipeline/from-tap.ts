@@ -35,7 +35,7 @@ import { guardContainer } from '../stages/guard/guard';
 import { peersHaveRoom } from '../stages/output/to-peer';
 import { parseOffload } from '../stages/parse/offload';
 import { PACKET, Packet, parse } from '../stages/parse/packet';
-import { isCacheOn } from '../tables/flow-cache';
+import { isCacheOn } from '../tables/flow-cache/flow-cache';
 import { networkExists } from '../tables/network';
 import { NO_PEER } from '../tables/peer';
 import { portExists, portNetwork } from '../tables/port';

@@ -21,7 +21,7 @@ import { puntProbe } from '../rings/punt';
 import { cacheProbe } from '../stages/cache/probe';
 import { ipLengthMatches } from '../stages/parse/offload';
 import { Packet, ipHeader, isTagged, ownPseudoSum } from '../stages/parse/packet';
-import { isCacheOn } from '../tables/flow-cache';
+import { isCacheOn } from '../tables/flow-cache/flow-cache';
 import { PEER_IP, nameLength, peerAt, peerMaxPayload } from '../tables/peer';
 import { sendProbeResponse } from './execute';
 

@@ -50,9 +50,9 @@ import {
   fdbRemoveKind,
 } from '../tables/fdb';
 import { floodClear, floodDelete, floodPut } from '../tables/flood';
-import { cacheStart } from '../tables/flow-cache';
-import { TO_TAP, TO_VETH } from '../tables/flow-cache-layout';
-import { portSetInterface } from '../tables/flow-cache-ports';
+import { cacheStart } from '../tables/flow-cache/flow-cache';
+import { TO_TAP, TO_VETH } from '../tables/flow-cache/layout';
+import { portSetInterface } from '../tables/flow-cache/ports';
 import {
   fromPeerTag,
   invalidate,
@@ -60,7 +60,7 @@ import {
   invalidatePeer,
   portTag,
   toPeerTag,
-} from '../tables/flow-cache-tags';
+} from '../tables/flow-cache/tags';
 import { gatewayForget, gatewayPut } from '../tables/gateway';
 import { Held, heldTake } from '../tables/held';
 import { scanMarks } from '../tables/mark-scan';
@@ -122,8 +122,8 @@ import {
 import { subnetDelete, subnetPut } from '../tables/subnet';
 
 /**
- * The field offsets of a command record. agent/datapath/dataplane/core-exports.ts describes the fields of
- * each command.
+ * The field offsets of a command record. agent/datapath/dataplane/shared/core-exports.ts describes the fields
+ * of each command.
  */
 const FLAGS: usize = 2;
 const A: usize = 4;

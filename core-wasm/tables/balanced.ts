@@ -40,7 +40,7 @@ import {
   connectionPairOfEnds,
   connectionPairOfPort,
 } from './connection';
-import { markTracked } from './flow-cache-marks';
+import { markTracked } from './flow-cache/marks';
 import { connectionClaim, connectionHasRoom } from './connection-eviction';
 import {
   CONNECTION_ANSWERED,

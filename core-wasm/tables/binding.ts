@@ -11,7 +11,7 @@
 import { BINDING_BASE, BINDING_IPS, BINDING_SIZE, PORT_MAX } from '../memory/layout';
 import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';
 import { equal } from '../memory/bytes';
-import { invalidate, portTag } from './flow-cache-tags';
+import { invalidate, portTag } from './flow-cache/tags';
 
 const LINK_LOCAL: usize = 8;
 const FLAGS: usize = 16;

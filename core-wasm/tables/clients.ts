@@ -5,7 +5,7 @@
  */
 import { CONNECTION_HAIRPINS, CONNECTION_PORTS, HOST_PORT } from '../memory/layout';
 import { balancedConnectionsExist } from './connection';
-import { invalidate, portTag } from './flow-cache-tags';
+import { invalidate, portTag } from './flow-cache/tags';
 
 /** Connections to services, whose replies need reverse NAT. */
 export const CLIENT_BALANCED: u32 = 1;

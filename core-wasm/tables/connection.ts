@@ -35,9 +35,9 @@ import {
   STATE_SEED_A,
   STATE_SEED_B,
 } from '../memory/layout';
-import { cacheCount } from './flow-cache';
-import { markTracked } from './flow-cache-marks';
-import { connectionTag, endpointHash, invalidate } from './flow-cache-tags';
+import { cacheCount } from './flow-cache/flow-cache';
+import { markTracked } from './flow-cache/marks';
+import { connectionTag, endpointHash, invalidate } from './flow-cache/tags';
 import {
   CONNECTION_ANSWERED,
   CONNECTION_BALANCED,

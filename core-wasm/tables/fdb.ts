@@ -29,7 +29,7 @@ import { nowSeconds } from '../memory/config';
 import { NETWORK_FDB_ROWS, networkCount } from './network';
 import { PORT_MACS, portCount } from './port';
 import { PEER_FDB_ROWS, PEER_LEARNT_ROWS, peerRows } from './peer';
-import { invalidate, macTag } from './flow-cache-tags';
+import { invalidate, macTag } from './flow-cache/tags';
 
 /** The destination is a local port. Without this flag it is a peer. */
 export const FDB_LOCAL: u32 = 1;

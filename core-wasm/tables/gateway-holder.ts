@@ -12,7 +12,7 @@
 import { nowMs } from '../memory/config';
 import { GATEWAY_RESERVED, gatewayHas, gatewayHigh, gatewayLow, gatewayNetwork } from './gateway';
 import { neighbourFind, neighbourMac } from './neighbour';
-import { addressTag, invalidate } from './flow-cache-tags';
+import { addressTag, invalidate } from './flow-cache/tags';
 
 const REQUEST_MS: usize = 4;
 const HOLDER: usize = 40;

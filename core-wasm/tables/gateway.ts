@@ -14,7 +14,7 @@ import { GATEWAY_BASE, GATEWAY_SIZE, HOST_PORT, NETWORK_MAX, STATE_GATEWAYS } fr
 import { isMapped } from './neighbour';
 import { NETWORK_GATEWAYS, NO_NETWORK, networkAt } from './network';
 import { portExists } from './port';
-import { gatewaysTag, invalidate } from './flow-cache-tags';
+import { gatewaysTag, invalidate } from './flow-cache/tags';
 
 /** The first 16 bits of both ROUTER_MAC and HOST_MAC. */
 export const ROUTER_MAC_HIGH: u32 = 0x024f;

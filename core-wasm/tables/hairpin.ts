@@ -29,7 +29,7 @@ import {
   isSameContainer,
   pairOfSet,
 } from './connection';
-import { ANY_PORT, MARK_DIRECT, MARK_HAIRPIN, setMark } from './flow-cache-marks';
+import { ANY_PORT, MARK_DIRECT, MARK_HAIRPIN, setMark } from './flow-cache/marks';
 import { connectionAdd, connectionClaim } from './connection-eviction';
 import {
   CONNECTION_ANSWERED,

@@ -1,5 +1,5 @@
 /**
- * Derives the marks (flow-cache-marks.ts) from the two connection tracking tables. The first scan finds the
+ * Derives the marks (flow-cache/marks.ts) from the two connection tracking tables. The first scan finds the
  * connections of an earlier run of the daemon. Later scans clear the marks of connections that have ended,
  * and run only while a mark keeps an entry out of the cache. A scan has steps, so that packets wait little.
  */
@@ -22,7 +22,7 @@ import {
   connectionMarkServer,
   connectionsExist,
 } from './connection';
-import { beginRemarking, finishRemarking } from './flow-cache-marks';
+import { beginRemarking, finishRemarking } from './flow-cache/marks';
 import { CONNECTION_BALANCED, connectionHas } from './connection-state';
 import { hairpinMark, isHairpinRow } from './hairpin';
 

@@ -14,7 +14,7 @@ import { hash, hashMore } from '../memory/bytes';
 import { nowMs } from '../memory/config';
 import { NETWORK_NEIGHBOUR_ROWS, networkCount } from './network';
 import { PORT_IPS, portCount } from './port';
-import { addressTag, invalidate } from './flow-cache-tags';
+import { addressTag, invalidate } from './flow-cache/tags';
 
 const NEIGHBOUR_USED: u32 = 1;
 export const NEIGHBOUR_LOCAL: u32 = 2;

@@ -8,7 +8,7 @@
  */
 import { NETWORK_BASE, NETWORK_MAX, NETWORK_SIZE, VNI_HASH_BASE, VNI_HASH_SLOTS } from '../memory/layout';
 import { hash } from '../memory/bytes';
-import { gatewaysTag, invalidate, networkTag } from './flow-cache-tags';
+import { gatewaysTag, invalidate, networkTag } from './flow-cache/tags';
 
 /** ARP/ND suppression: the core answers ARP requests and neighbour solicitations from the neighbour table. */
 export const NETWORK_SUPPRESS: u32 = 1;

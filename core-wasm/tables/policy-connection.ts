@@ -41,7 +41,7 @@ import {
   connectionWrite,
   pairOfSet,
 } from './connection';
-import { ANY_PORT, MARK_DIRECT, setMark } from './flow-cache-marks';
+import { ANY_PORT, MARK_DIRECT, setMark } from './flow-cache/marks';
 import { evictionClass, evictionRank, connectionHasRoom, isLoss } from './connection-eviction';
 import {
   CONNECTION_ANSWERED,

@@ -30,7 +30,7 @@ import {
   STATE_RULE_FREE,
   STATE_RULE_STAGED,
 } from '../memory/layout';
-import { invalidate, portTag } from './flow-cache-tags';
+import { invalidate, portTag } from './flow-cache/tags';
 
 /** Only the rules admit incoming connections. Without this flag, the direction is open. */
 export const POLICY_INGRESS: u32 = 1;

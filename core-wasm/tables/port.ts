@@ -17,8 +17,8 @@ import {
   nowSeconds,
 } from '../memory/config';
 import { fillBucket } from '../memory/bucket';
-import { portSetInterface } from './flow-cache-ports';
-import { invalidate, portTag } from './flow-cache-tags';
+import { portSetInterface } from './flow-cache/ports';
+import { invalidate, portTag } from './flow-cache/tags';
 
 /**
  * Frames whose destination is behind the ingress port are sent back out of that port (macvlan in vepa or

@@ -20,7 +20,7 @@ import { balancedConnectionsExist } from './connection';
 import { gatewayCovers, gatewayOf } from './gateway';
 import { isMapped } from './neighbour';
 import { NETWORK_SERVICES, networkAt, networkCount, networkExists } from './network';
-import { addressTag, invalidate } from './flow-cache-tags';
+import { addressTag, invalidate } from './flow-cache/tags';
 
 const NETWORK: usize = 16;
 const PORT: usize = 20;

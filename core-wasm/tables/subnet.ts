@@ -9,7 +9,7 @@ import { equal } from '../memory/bytes';
 import { STATE_SUBNETS, SUBNET_BASE, SUBNET_MAX, SUBNET_SIZE } from '../memory/layout';
 import { MAPPED_BITS, maskOf } from './gateway';
 import { isMapped } from './neighbour';
-import { invalidate, subnetsTag } from './flow-cache-tags';
+import { invalidate, subnetsTag } from './flow-cache/tags';
 
 const ADDRESS: usize = 16;
 const USED: usize = 32;

@@ -1,6 +1,11 @@
 /** The ABI: what the binary imports and exports, and that the layout's regions do not touch each other. */
 import t from 'tap';
-import { compileCore, createCoreMemory, loadCore, readDrops } from '../../agent/datapath/dataplane/core.ts';
+import {
+  compileCore,
+  createCoreMemory,
+  loadCore,
+  readDrops,
+} from '../../agent/datapath/dataplane/shared/core.ts';
 import { Harness } from '../model/harness.ts';
 
 const REQUIRED = [

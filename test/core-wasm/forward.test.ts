@@ -1,6 +1,6 @@
 /** Forwarding: who gets a frame, and the named reason when nobody does. */
 import t from 'tap';
-import { readPeer } from '../../agent/datapath/dataplane/core-reader.ts';
+import { readPeer } from '../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import { concat, ip, mac, u16 } from '../model/bytes.ts';
 import { BROADCAST, MAC_A, MAC_B, arp, ethernet, ndp, pattern, udp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';

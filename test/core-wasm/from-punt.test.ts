@@ -2,7 +2,7 @@
 import t from 'tap';
 import { PROBE_CHECKSUM, PROBE_DESTINATION_AT, probeRequest } from '../../proto/fast-path/frames.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
-import { PuntRing, eventOf } from '../../agent/datapath/dataplane/punts.ts';
+import { PuntRing, eventOf } from '../../agent/datapath/dataplane/supervisor/punts.ts';
 import { concat, ip, mac } from '../model/bytes.ts';
 import { GSO, MAC_B, pattern, readVnet, tcp, udp, vnet } from '../model/frame.ts';
 import type { Vnet } from '../model/frame.ts';

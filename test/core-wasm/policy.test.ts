@@ -4,9 +4,9 @@
  */
 import t from 'tap';
 import type { Test } from 'tap';
-import { readRemoteAddresses } from '../../agent/datapath/dataplane/core-reader.ts';
-import { DryRunCore } from '../../agent/datapath/dataplane/dry-run.ts';
-import { endpointNumber, isOpaque } from '../../agent/datapath/dataplane/policy-tables.ts';
+import { readRemoteAddresses } from '../../agent/datapath/dataplane/supervisor/core-reader.ts';
+import { DryRunCore } from '../../agent/datapath/dataplane/supervisor/dry-run.ts';
+import { endpointNumber, isOpaque } from '../../agent/datapath/dataplane/supervisor/policy-tables.ts';
 import {
   HOST_LINK_FORBIDDEN,
   HOST_MEMBERS_MAX,

@@ -3,7 +3,7 @@
  * this file has floods, changes of the MTU, and the core's queues.
  */
 import t from 'tap';
-import { redirectChecksMtu } from '../../agent/platform/io/veth-filters.ts';
+import { redirectChecksMtu } from '../../agent/platform/io/bpf/veth-filters.ts';
 import { mac, read16 } from '../model/bytes.ts';
 import { CachedCore, toNeighbour } from '../model/flow-cache.ts';
 import { reassemble } from '../model/fragment.ts';

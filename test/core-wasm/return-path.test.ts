@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import t from 'tap';
 import type { Test } from 'tap';
-import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/connection-file.ts';
+import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/shared/connection-file.ts';
 import { addressOf } from '../../agent/platform/io/libc.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { concat, ip, mac, onesSum, read16, u16, u32, write16, write32 } from '../model/bytes.ts';

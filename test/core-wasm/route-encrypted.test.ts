@@ -1,6 +1,6 @@
 /** Packets from an encrypted network to an overlay network for which the core has nothing but the subnet. */
 import t from 'tap';
-import { SUBNETS_MAX } from '../../agent/overlay/networks/cluster-subnets.ts';
+import { SUBNETS_MAX } from '../../agent/overlay/networks/definitions/cluster-subnets.ts';
 import { ip } from '../model/bytes.ts';
 import { pattern, udp, vnet } from '../model/frame.ts';
 import type { Harness } from '../model/harness.ts';

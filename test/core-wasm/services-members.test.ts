@@ -1,8 +1,8 @@
 /** Which member gets a connection, and what becomes of connections when members come, go or refuse. */
 import { join } from 'node:path';
 import t from 'tap';
-import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/connection-file.ts';
-import { ServiceConnectionsReader } from '../../agent/datapath/dataplane/readings.ts';
+import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/shared/connection-file.ts';
+import { ServiceConnectionsReader } from '../../agent/datapath/dataplane/supervisor/readings.ts';
 import { addressOf } from '../../agent/platform/io/libc.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { ip, mac, read32 } from '../model/bytes.ts';

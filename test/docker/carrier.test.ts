@@ -13,7 +13,7 @@ import { run, runNow, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { SOCKETS_PER_CONTAINER } from '../../agent/overlay/names/kept-sockets.ts';
-import { SocketSource } from '../../agent/platform/io/socket-source.ts';
+import { SocketSource } from '../../agent/platform/io/sockets/socket-source.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { run, until } from '../../agent/demo/process.ts';
 import type { HostRange } from '../../agent/overlay/ipam/interface.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { dockerTerminal, reaches, reconnecting } from '../drills/docker-terminal.ts';
 import { Fix, runDrill } from '../drills/drill.ts';
 import { startCluster } from '../netns/cluster.ts';

@@ -27,7 +27,7 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, PATIENCE, run, runNow, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { missing } from '../netns/guard.ts';
-import { ISOLATED_GROUP } from '../../agent/platform/io/tap-isolation.ts';
+import { ISOLATED_GROUP } from '../../agent/platform/io/tap/tap-isolation.ts';
 import { findProgram } from '../programs.ts';
 
 export const IMAGE = 'overlayd-test:1';

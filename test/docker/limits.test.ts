@@ -2,7 +2,7 @@
  * The log and the doctor name what is cut, and the doctor names containers that have the same name on two
  * hosts.
  */
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
 import { missing, rootTest } from '../netns/guard.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { metricsOf } from '../netns/cluster.ts';
 import { missing } from '../netns/guard.ts';
 import { listen, targets, wrongVerdicts } from '../netns/policy-bed.ts';

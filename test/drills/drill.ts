@@ -4,8 +4,8 @@
  */
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
-import type { Check } from '../../agent/platform/base/checks.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Check } from '../../agent/platform/base/findings/checks.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { lifted, restrictionsAt } from './restrictions.ts';
 import type { Terminal } from './terminal.ts';

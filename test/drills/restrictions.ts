@@ -1,6 +1,6 @@
 /** Lists what a host's view of the cluster forbids, so that a drill notices a fix that allows more. */
 import { statusApi } from '../../agent/inspect/status/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import type { Terminal } from './terminal.ts';
 

@@ -5,7 +5,7 @@ import { MAIN } from '../../agent/demo/daemon-command.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { run } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 
 const COMMAND_MS = 90_000;
 

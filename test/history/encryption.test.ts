@@ -1,7 +1,7 @@
 /** `networks update --encrypted` and the field `changed`, with an operator's commands on simulated hosts. */
 import t from 'tap';
 import type { Test } from 'tap';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { NetworkUpdate } from '../../agent/overlay/networks/options.ts';
 import type { NetworkCreate } from '../../agent/platform/config/schema.ts';
 import { runHistory } from './history.ts';

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { GROUP, Operator, membersOn } from './operator.ts';
 import { join } from './steps.ts';

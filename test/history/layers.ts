@@ -6,7 +6,7 @@ export { OverlaydError } from '../../agent/platform/base/errors.ts';
 export { loadConfig } from '../../agent/platform/config/load.ts';
 export { ready } from '../../agent/platform/crypto/ed25519.ts';
 export { FeatureStack } from '../../agent/platform/feature/stack.ts';
-export { NO_DESCRIPTORS } from '../../agent/platform/io/descriptor-store.ts';
+export { NO_DESCRIPTORS } from '../../agent/platform/io/tap/descriptor-store.ts';
 export { openCluster, readCredentials } from '../../agent/run/layers/cluster.ts';
 export { openOverlay } from '../../agent/run/layers/overlay.ts';
 export { openPlatform } from '../../agent/run/layers/platform.ts';

@@ -5,7 +5,7 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { withSoak } from '../soak.ts';
 import type { Host } from './host.ts';

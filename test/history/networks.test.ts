@@ -1,7 +1,7 @@
 /** Histories whose outcome the promises leave open: what is reported, inherited or refused. */
 import t from 'tap';
 import type { Test } from 'tap';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { rulesMarkOf } from '../../proto/networks/change-times.ts';
 import { runHistory } from './history.ts';
 import { Operator } from './operator.ts';

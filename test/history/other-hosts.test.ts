@@ -1,7 +1,7 @@
 /** Which hosts a command asks, or names as unknown, when it concerns the whole cluster. */
 import t from 'tap';
 import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { Operator } from './operator.ts';
 import { start } from './steps.ts';
 

@@ -2,7 +2,7 @@
  * Bundles the daemon's source with the substitutes in place of what they replace. No global of the test's
  * own process changes, and the source of a release can run beside the current one.
  */
-import { readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -48,18 +48,28 @@ export async function loadProgram(root = ROOT): Promise<Program> {
   return module.exports;
 }
 
+/** The path of a module below `agent`. A release may have the file one directory further up. */
+function pathIn(agent: string, name: string): string {
+  const above = name.replace(/[^/]+\/([^/]+)$/, '$1');
+  return existsSync(join(agent, `${name}.ts`)) || above in MODULES ? name : above;
+}
+
 function substituting(agent: string): Plugin {
+  const substitutes = new Map(Object.keys(MODULES).map((name) => [pathIn(agent, name), name]));
   return {
     name: 'substitutes',
     setup(bundler) {
-      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir }) => {
+      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir, importer }) => {
         const name = relative(agent, resolve(resolveDir, path)).replace(/\.ts$/, '');
-        return name in MODULES ? { path: name, namespace: 'substitute' } : undefined;
+        if (importer === '<stdin>' && !(name in MODULES))
+          return { path: join(agent, `${pathIn(agent, name)}.ts`) };
+        const substitute = name in MODULES ? name : substitutes.get(name);
+        return substitute === undefined ? undefined : { path: substitute, namespace: 'substitute' };
       });
       bundler.onLoad({ filter: /./, namespace: 'substitute' }, ({ path }) => ({
         resolveDir: agent,
         contents: `
-          export * from ${JSON.stringify(join(agent, `${path}.ts`))};
+          export * from ${JSON.stringify(join(agent, `${pathIn(agent, path)}.ts`))};
           export const { ${Object.keys(MODULES[path]!).join()} } = MODULES['${path}'];`,
       }));
     },

@@ -1,6 +1,6 @@
 /** Checks the promises of docs/reference/promises.md, with the same deadlines and exceptions. */
 import { isDeepStrictEqual } from 'node:util';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';

@@ -5,7 +5,7 @@
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { InviteRequest, RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { encodeText, fromHex } from '../../proto/bytes.ts';
 import { reserveSubnets } from '../../proto/networks/reserved-subnets.ts';

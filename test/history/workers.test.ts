@@ -7,7 +7,7 @@ import { checkStoppedHost } from '../../agent/cluster/enrolment/last-administrat
 import { clusterText } from '../../agent/cluster/enrolment/summary.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { ignoreOwnRole } from '../lax-worker.ts';

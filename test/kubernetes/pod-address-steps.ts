@@ -3,7 +3,7 @@ import type { Test } from 'tap';
 import { cidrWithin } from '../../proto/prefix.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
 import type { KubernetesCluster, KubernetesNode } from './cluster.ts';
 import { STEP_MS } from './node.ts';

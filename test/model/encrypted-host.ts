@@ -1,9 +1,13 @@
 /** Two packet cores with real ciphers between them: what one seals, the other is to open. */
 import { addressOf } from '../../agent/platform/io/libc.ts';
-import { openCipher, decryptReceived, encryptQueued } from '../../agent/datapath/dataplane/cipher.ts';
-import type { Cipher } from '../../agent/datapath/dataplane/cipher.ts';
-import { SessionKeys } from '../../agent/datapath/dataplane/session-keys.ts';
-import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
+import {
+  openCipher,
+  decryptReceived,
+  encryptQueued,
+} from '../../agent/datapath/dataplane/packet-thread/cipher.ts';
+import type { Cipher } from '../../agent/datapath/dataplane/packet-thread/cipher.ts';
+import { SessionKeys } from '../../agent/datapath/dataplane/shared/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
 import { mac } from './bytes.ts';
 import { MAC_A, MAC_B } from './frame.ts';
 import { Harness } from './harness.ts';

@@ -3,8 +3,8 @@
  * wrote as values. Base address 0, so pointers are offsets. `check` holds the core to its accounting
  * identity.
  */
-import { constant, loadCore, readCounters, readDrops } from '../../agent/datapath/dataplane/core.ts';
-import type { Core } from '../../agent/datapath/dataplane/core.ts';
+import { constant, loadCore, readCounters, readDrops } from '../../agent/datapath/dataplane/shared/core.ts';
+import type { Core } from '../../agent/datapath/dataplane/shared/core.ts';
 import { concat, ip, read16, read32, u16, u32 } from './bytes.ts';
 
 export interface Datagram {

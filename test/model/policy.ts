@@ -3,11 +3,11 @@
  * path sets them.
  */
 import type { Command } from '../../agent/datapath/dataplane/command.ts';
-import { CommandRing } from '../../agent/datapath/dataplane/commands.ts';
-import { readDrops } from '../../agent/datapath/dataplane/core.ts';
-import { PolicyTables } from '../../agent/datapath/dataplane/policy-tables.ts';
+import { CommandRing } from '../../agent/datapath/dataplane/supervisor/commands.ts';
+import { readDrops } from '../../agent/datapath/dataplane/shared/core.ts';
+import { PolicyTables } from '../../agent/datapath/dataplane/supervisor/policy-tables.ts';
 import type { VerdictBatch } from '../../agent/datapath/dataplane/policy.ts';
-import { drainVerdicts } from '../../agent/datapath/dataplane/verdicts.ts';
+import { drainVerdicts } from '../../agent/datapath/dataplane/supervisor/verdicts.ts';
 import { ACTION_OUTPUT, ACTION_TARGET, TO_PEER } from '../../agent/datapath/fast-path/layout.ts';
 import type { PortPolicy, SetMember } from '../../proto/policy/rows.ts';
 import {

@@ -4,7 +4,7 @@
  */
 import { interfaceIndex } from '../../agent/platform/io/ifreq.ts';
 import { AF_INET6, SOCK_RAW, sendTo, setsockopt, socket } from '../../agent/platform/io/libc.ts';
-import { u32Bytes } from '../../agent/platform/io/netlink.ts';
+import { u32Bytes } from '../../agent/platform/io/netlink/netlink.ts';
 
 const [IPPROTO_IPV6, IPPROTO_ICMPV6, IPV6_MULTICAST_HOPS] = [41, 58, 18];
 /** Hop limit 64, router lifetime 1,800 s. */

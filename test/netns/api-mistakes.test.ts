@@ -5,7 +5,7 @@ import { Client } from 'undici';
 import { z } from 'zod';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import { ROUTE_SPECS } from '../../agent/run/routes.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { AttachClient, PORT, addNamespace, ipOf, startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';

@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { RemoteInterfaces } from '../../agent/platform/io/remote-interfaces.ts';
+import { RemoteInterfaces } from '../../agent/platform/io/netlink/remote-interfaces.ts';
 import { EndpointJournal } from '../../agent/overlay/endpoints/endpoint-journal.ts';
 import { Endpoints } from '../../agent/overlay/endpoints/endpoints.ts';
 import { AddressPools } from '../../agent/overlay/ipam/address-pools.ts';

@@ -8,7 +8,7 @@ import type { Test } from 'tap';
 import tap from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { IS_SOAK, soakOk } from '../soak.ts';
 import { CRASHING_PROGRAM, CRASH_STEPS, checkCrashes } from './attach-crashes.ts';

@@ -10,7 +10,7 @@ import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { bootId } from '../../agent/platform/base/boot-id.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import type { AttachmentPort } from '../../agent/runtimes/attachments/schemas.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';

@@ -7,7 +7,7 @@ import { until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
-import { openTap } from '../../agent/platform/io/tap.ts';
+import { openTap } from '../../agent/platform/io/tap/tap.ts';
 import { netnsTest } from './guard.ts';
 
 const TUNGETFEATURES = 0x800454cf;

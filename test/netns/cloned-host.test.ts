@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import type { Identity } from '../../agent/cluster/identity/schemas.ts';
 import type { NetworkRanges } from '../../agent/overlay/ipam/schemas.ts';
 import { allKnown, allLearnt, startCluster } from './cluster.ts';

@@ -3,10 +3,10 @@
  * channel, it opens what it is asked to and answers calls. Nothing here is a test.
  */
 import { readdirSync, readlinkSync } from 'node:fs';
-import { constant } from '../../agent/datapath/dataplane/core.ts';
-import { openDataplane } from '../../agent/datapath/dataplane/supervisor.ts';
-import { WorkerThread } from '../../agent/datapath/dataplane/worker-thread.ts';
-import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
+import { constant } from '../../agent/datapath/dataplane/shared/core.ts';
+import { openDataplane } from '../../agent/datapath/dataplane/supervisor/supervisor.ts';
+import { WorkerThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
 import type {
   Dataplane,
   DataplaneEvent,
@@ -17,8 +17,8 @@ import type {
 } from '../../agent/datapath/dataplane/dataplane.ts';
 import type { VerdictRecord } from '../../agent/datapath/dataplane/policy.ts';
 import { OverlaydError } from '../../agent/platform/base/errors.ts';
-import { openDescriptorStore } from '../../agent/platform/io/descriptor-store.ts';
-import { ServiceManager } from '../../agent/platform/io/service-manager.ts';
+import { openDescriptorStore } from '../../agent/platform/io/tap/descriptor-store.ts';
+import { ServiceManager } from '../../agent/platform/io/sockets/service-manager.ts';
 import type { PortPolicy, SetMember } from '../../proto/policy/rows.ts';
 import { refuseUring } from './refuse-uring.ts';
 

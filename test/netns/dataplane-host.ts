@@ -12,7 +12,7 @@ import type {
   TapSpec,
 } from '../../agent/datapath/dataplane/dataplane.ts';
 import { spawnGuarded, until } from '../../agent/demo/process.ts';
-import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
 import type { FakeManager } from '../agent/fake-manager.ts';
 import type { Reply, Request } from './dataplane-child.ts';
 

@@ -5,7 +5,7 @@ import type { DataplaneOptions } from '../../agent/datapath/dataplane/dataplane.
 import { Testbed } from '../../agent/demo/testbed.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import type { CipherName } from '../../agent/datapath/dataplane/session-keys.ts';
+import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';

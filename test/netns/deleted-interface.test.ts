@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { EndpointJournal } from '../../agent/overlay/endpoints/endpoint-journal.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { AttachClient, PORT, endpointInterfacesOf, interfacesOf, resolve, startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';

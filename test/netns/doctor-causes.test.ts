@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { readIfAny } from '../../agent/platform/store/disk.ts';
 import { ROSTER_FILE } from '../../agent/platform/store/roster-file.ts';
 import { withSoak } from '../soak.ts';

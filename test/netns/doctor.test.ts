@@ -7,7 +7,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { startCluster, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -7,7 +7,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';

@@ -2,7 +2,7 @@
 import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
 import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { soakOk } from '../soak.ts';

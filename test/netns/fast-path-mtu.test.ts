@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { isIPv4 } from 'node:net';
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { addNamespace, startHost } from './attached.ts';
 import { signalDaemon, testbedFor } from './cluster.ts';
 import {

@@ -10,13 +10,13 @@ import { loadCacheProgram } from '../../agent/datapath/fast-path/programs/load.t
 import { closeMaps, createMaps, setTunnel } from '../../agent/datapath/fast-path/programs/maps.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { Assembler } from '../../agent/platform/io/bpf-assembler.ts';
-import { loadProgram } from '../../agent/platform/io/bpf.ts';
+import { Assembler } from '../../agent/platform/io/bpf/bpf-assembler.ts';
+import { loadProgram } from '../../agent/platform/io/bpf/bpf.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
-import { closeQueues, openTap } from '../../agent/platform/io/tap.ts';
-import type { Tap } from '../../agent/platform/io/tap.ts';
-import { attachFilter } from '../../agent/platform/io/tc.ts';
+import { closeQueues, openTap } from '../../agent/platform/io/tap/tap.ts';
+import type { Tap } from '../../agent/platform/io/tap/tap.ts';
+import { attachFilter } from '../../agent/platform/io/bpf/tc.ts';
 import { dropMember } from '../model/balanced.ts';
 import type { Version } from '../model/balanced.ts';
 import { concat, onesSum, write16 } from '../model/bytes.ts';

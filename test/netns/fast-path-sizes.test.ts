@@ -5,8 +5,13 @@
 import tap from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { newLinkRequest, readLink } from '../../agent/platform/io/links.ts';
-import { IFLA_GSO_MAX_SEGS, askNetlink, attributeOf, u32Bytes } from '../../agent/platform/io/netlink.ts';
+import { newLinkRequest, readLink } from '../../agent/platform/io/netlink/links.ts';
+import {
+  IFLA_GSO_MAX_SEGS,
+  askNetlink,
+  attributeOf,
+  u32Bytes,
+} from '../../agent/platform/io/netlink/netlink.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { endpointInterfacesOf, startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';

@@ -2,7 +2,7 @@
 import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { soakOk } from '../soak.ts';
 import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';

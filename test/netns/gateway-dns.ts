@@ -4,7 +4,7 @@ import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { ANSWER_MS, ANSWER_SECONDS } from './answers.ts';
 
 export const TRANSPORTS = ['+notcp', '+tcp'] as const;

@@ -1,6 +1,6 @@
 /** A host that is the gateway of a network, without Docker, and its firewall. */
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { inNamespace, run, until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';

@@ -8,7 +8,7 @@ import tap from 'tap';
 import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { Background, until } from '../../agent/demo/process.ts';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { ROUTE_SPECS } from '../../agent/run/routes.ts';
 import { PING_WAIT } from './answers.ts';
 import { allKnown, pairs, testbedFor } from './cluster.ts';

@@ -8,7 +8,7 @@ import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, run, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { FakeDocker } from '../agent/runtimes/docker/fake-docker.ts';
 import { AttachClient, PORT, addNamespace } from './attached.ts';
 import { testbedFor } from './cluster.ts';

@@ -5,7 +5,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { conditionsOf, startsFullList } from '../agent/runtimes/kubernetes/fake-api-server.ts';
 import { podObject } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import { withSoak } from '../soak.ts';

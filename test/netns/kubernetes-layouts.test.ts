@@ -6,7 +6,7 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { putSecret } from '../agent/runtimes/kubernetes/objects.ts';
 import { serviceObject } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import { withSoak } from '../soak.ts';

@@ -11,7 +11,7 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { readToken } from '../../agent/platform/config/token.ts';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { cidrsOverlap } from '../../proto/prefix.ts';

@@ -4,8 +4,8 @@
  */
 import { answerQuery } from '../../proto/names/answer.ts';
 import { ContainerResolver } from '../../agent/overlay/names/container-resolver.ts';
-import { setSourceRoute } from '../../agent/platform/io/source-route.ts';
-import { SocketSource } from '../../agent/platform/io/socket-source.ts';
+import { setSourceRoute } from '../../agent/platform/io/netlink/source-route.ts';
+import { SocketSource } from '../../agent/platform/io/sockets/socket-source.ts';
 
 const [, , namespace = '', ip = '', gateway = ''] = process.argv;
 const BACKENDS = Array.from({ length: 256 }, (_, i) => [`10.0.1.${i}`, `fd00::1:${i}`]).flat();

@@ -4,7 +4,7 @@ import { until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import type { Endpoint, EndpointChange } from '../../agent/overlay/endpoints/endpoint.ts';
 import { NamesFeature } from '../../agent/overlay/names/feature.ts';
-import { NO_DESCRIPTORS } from '../../agent/platform/io/descriptor-store.ts';
+import { NO_DESCRIPTORS } from '../../agent/platform/io/tap/descriptor-store.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 import { ANSWER_MS } from './answers.ts';
 import { netnsPath } from './endpoints.ts';

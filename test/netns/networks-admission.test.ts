@@ -9,7 +9,7 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
 import type { NetworkCreate } from '../../agent/platform/config/schema.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { run, until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';

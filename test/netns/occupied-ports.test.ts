@@ -6,7 +6,7 @@ import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import type { Service } from '../../agent/overlay/services/schemas.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { WAIT_MS, serverAt, startBackend, startServer, tracesOf } from './mesh-owners.ts';

@@ -2,8 +2,8 @@
 import { until } from '../../agent/demo/process.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
-import { closeTap, openTap, removeLeftoverTap } from '../../agent/platform/io/tap.ts';
-import type { Tap, TapRequest } from '../../agent/platform/io/tap.ts';
+import { closeTap, openTap, removeLeftoverTap } from '../../agent/platform/io/tap/tap.ts';
+import type { Tap, TapRequest } from '../../agent/platform/io/tap/tap.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 

@@ -7,7 +7,7 @@ import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
-import { SocketSource } from '../../agent/platform/io/socket-source.ts';
+import { SocketSource } from '../../agent/platform/io/sockets/socket-source.ts';
 import { FakeDocker } from '../agent/runtimes/docker/fake-docker.ts';
 import { testbedFor } from './cluster.ts';
 import { missing, rootTest } from './guard.ts';

@@ -1,7 +1,7 @@
 /** The plugin script and both adapters against a real daemon, with the recorded calls of real runtimes. */
 import { runNow, until } from '../../agent/demo/process.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { startCluster } from './cluster.ts';

@@ -1,6 +1,6 @@
 /** Podman's calls never lose encryption or `--internal` unnoticed. */
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { callPlugin } from './plugin-script.ts';

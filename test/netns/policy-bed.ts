@@ -6,7 +6,7 @@ import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { NetworkCreate } from '../../agent/platform/config/schema.ts';
 import { ANSWER_MS } from './answers.ts';
 import { startHost } from './attached.ts';

@@ -1,7 +1,7 @@
 /** Finds out which of overlayd's ports the packets from a namespace reach. */
 import { until } from '../../agent/demo/process.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
-import { u32Bytes } from '../../agent/platform/io/netlink.ts';
+import { u32Bytes } from '../../agent/platform/io/netlink/netlink.ts';
 import { addressFamily, sockaddr } from '../../agent/platform/io/sockaddr.ts';
 import { nft } from './gateway-host.ts';
 

@@ -3,14 +3,14 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Test } from 'tap';
-import { ProxySlots } from '../../agent/overlay/ports/proxy-slots.ts';
-import { ProxyThread } from '../../agent/overlay/ports/proxy-thread.ts';
-import type { Listen, Listener } from '../../agent/overlay/ports/proxy.ts';
+import { ProxySlots } from '../../agent/overlay/ports/proxy/proxy-slots.ts';
+import { ProxyThread } from '../../agent/overlay/ports/proxy/proxy-thread.ts';
+import type { Listen, Listener } from '../../agent/overlay/ports/proxy/proxy.ts';
 import { Reservations } from '../../agent/overlay/ports/reservations.ts';
-import { listenTcp } from '../../agent/overlay/ports/tcp-proxy.ts';
-import { listenUdp } from '../../agent/overlay/ports/udp-proxy.ts';
+import { listenTcp } from '../../agent/overlay/ports/proxy/tcp-proxy.ts';
+import { listenUdp } from '../../agent/overlay/ports/proxy/udp-proxy.ts';
 import { until } from '../../agent/demo/process.ts';
-import { numericSocket } from '../../agent/platform/io/numeric-socket.ts';
+import { numericSocket } from '../../agent/platform/io/sockets/numeric-socket.ts';
 import { testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';
 import { netnsTest } from './guard.ts';
@@ -280,7 +280,7 @@ netnsTest(
 
 /** Says why port 80 is refused. */
 const PRIVILEGED = `(async () => {
-  const { ProxyThread } = await import('${new URL('../../agent/overlay/ports/proxy-thread.js', import.meta.url).href}');
+  const { ProxyThread } = await import('${new URL('../../agent/overlay/ports/proxy/proxy-thread.js', import.meta.url).href}');
   const { Reservations } = await import('${new URL('../../agent/overlay/ports/reservations.js', import.meta.url).href}');
   const proxy = new ProxyThread();
   const mapping = { protocol: 'tcp', port: 80, hostPort: 80, hostPortEnd: 80 };

@@ -9,7 +9,7 @@ import { identityApi } from '../../agent/cluster/identity/api.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { parseBlock, total } from '../../proto/ipam/block.ts';
 import { WAIT_MS, apiOf, isUp, stateOf } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';

@@ -5,7 +5,7 @@
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { isAnswered } from './answers.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { DriverCalls } from './driver-containers.ts';

@@ -2,7 +2,7 @@
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { constant, loadCore } from '../../agent/datapath/dataplane/core.ts';
+import { constant, loadCore } from '../../agent/datapath/dataplane/shared/core.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, ip, ipBatch, run, until } from '../../agent/demo/process.ts';

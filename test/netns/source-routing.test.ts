@@ -3,7 +3,7 @@
  */
 import { until } from '../../agent/demo/process.ts';
 import { SourceRouting } from '../../agent/overlay/gateway/source-routing.ts';
-import { EgressTable } from '../../agent/overlay/networks/egress.ts';
+import { EgressTable } from '../../agent/overlay/networks/local/egress.ts';
 import type { NetworkDefinition } from '../../agent/overlay/networks/interface.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';
 import { MemoryEndpoints, containerEndpoint } from '../agent/endpoint-source.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { run, until } from '../../agent/demo/process.ts';
 import { flowsApi, rulesApi } from '../../agent/inspect/flows/api.ts';
 import type { RulesChange } from '../../agent/inspect/flows/schemas.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { MAIN } from '../agent/platform/cli/overlayd.ts';
 import { IS_SOAK } from '../soak.ts';
 import { attach } from './fast-path-hosts.ts';

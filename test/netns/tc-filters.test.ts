@@ -1,11 +1,11 @@
 /** The assembler, the loader and tc filters, against the real kernel. */
 import t from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { Assembler, Label } from '../../agent/platform/io/bpf-assembler.ts';
-import { SKB, loadProgram, testRun } from '../../agent/platform/io/bpf.ts';
+import { Assembler, Label } from '../../agent/platform/io/bpf/bpf-assembler.ts';
+import { SKB, loadProgram, testRun } from '../../agent/platform/io/bpf/bpf.ts';
 import { close } from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
-import { TC_ACT, attachFilter, listFilters, removeFilter } from '../../agent/platform/io/tc.ts';
+import { TC_ACT, attachFilter, listFilters, removeFilter } from '../../agent/platform/io/bpf/tc.ts';
 import { testbedFor } from './cluster.ts';
 
 const skip = testbedProblem()?.message ?? false;

@@ -8,7 +8,7 @@ import { runNow, until } from '../../agent/demo/process.ts';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { ClusterChange } from '../../agent/cluster/enrolment/schemas.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { encodeToken, parseToken } from '../../proto/enrolment/token.ts';
 import { Secret } from '../../proto/tunnel/secret.ts';
 import { IS_SOAK } from '../soak.ts';

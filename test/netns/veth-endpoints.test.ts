@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Background } from '../../agent/demo/process.ts';
-import { ISOLATED_GROUP } from '../../agent/platform/io/tap-isolation.ts';
+import { ISOLATED_GROUP } from '../../agent/platform/io/tap/tap-isolation.ts';
 import { ANSWER_MS } from './answers.ts';
 import { testbedFor } from './cluster.ts';
 import { DriverCalls } from './driver-containers.ts';

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { ApiClient } from '../../agent/platform/api/client.ts';
 import { VERSION } from '../../agent/platform/base/version.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { run, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';

@@ -27,6 +27,9 @@ void tap.test('the linter checks the order of directories, comments and requests
     'agent/unheard/new.ts': "export { low } from '../platform/base/text.ts';\n",
     'agent/overlay/ports/up.ts': "export { docker } from '../../runtimes/docker/docker.ts';\n",
     'agent/overlay/endpoints/up.ts': "export { ports } from '../ports/feature.ts';\n",
+    'agent/overlay/networks/local/up.ts': "export { networks } from '../feature.ts';\n",
+    'agent/datapath/dataplane/packet-thread/out.ts': "export { ports } from '../supervisor/ports.ts';\n",
+    'agent/datapath/dataplane/supervisor/in.ts': "export { loop } from '../packet-thread/loop.ts';\n",
   };
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, path)), { recursive: true });
@@ -41,7 +44,10 @@ void tap.test('the linter checks the order of directories, comments and requests
   t.match(lint.stdout, 'agent/overlay is below agent/runtimes and may not import from it');
   t.match(lint.stdout, 'agent/overlay/endpoints is below agent/overlay/ports and may not import from it');
   t.match(lint.stdout, 'agent/unheard has no place in the order of directories');
-  t.equal(lint.stdout.match(/directories\(order\)/g)?.length, 4, 'and the way down is free');
+  t.match(lint.stdout, 'agent/overlay/networks/local is below agent/overlay/networks/feature.ts');
+  t.match(lint.stdout, 'dataplane/packet-thread is below agent/datapath/dataplane/supervisor');
+  t.match(lint.stdout, /supervisor\/in\.ts.*no-restricted-imports/, 'the main thread loads no packet loop');
+  t.equal(lint.stdout.match(/directories\(order\)/g)?.length, 6, 'and the way down is free');
   t.equal(lint.stdout.match(/comments\(width\)/g)?.length, 1, 'only a comment beyond the width is refused');
   t.match(lint.stdout, 'agent/run/comments.ts:3:111');
   t.same(lint.stdout.match(/ask\.ts:\d(?=.*askHosts)/g), ['ask.ts:1', 'ask.ts:2']);

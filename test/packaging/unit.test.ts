@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { constant, loadCore } from '../../agent/datapath/dataplane/core.ts';
+import { constant, loadCore } from '../../agent/datapath/dataplane/shared/core.ts';
 import { KEPT_CONTAINERS_MAX, SOCKETS_PER_CONTAINER } from '../../agent/overlay/names/kept-sockets.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 

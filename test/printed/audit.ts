@@ -3,7 +3,7 @@ import { parse as parseYaml } from 'yaml';
 import { updateOf } from '../../agent/overlay/networks/cli/networks-update.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { unknownVariables } from '../../agent/platform/config/environment.ts';
-import { parseConfigFile } from '../../agent/platform/config/file.ts';
+import { parseConfigFile } from '../../agent/platform/config/files/file.ts';
 import { OPTIONS } from '../../agent/platform/config/options.ts';
 import { DOCKER_FLAGS, FOREIGN_TEXTS, OTHER_VARIABLES, PAGES_OF_FLAGS, readersOf } from './readers.ts';
 import { FLAGS, driverOptionProblem, pathOf, refusal, settingProblem, usageProblem } from './parser.ts';

@@ -5,14 +5,14 @@
  */
 import * as fc from 'fast-check';
 import t from 'tap';
-import { CommandEncoder, CommandRing } from '../../agent/datapath/dataplane/commands.ts';
-import { readFdb } from '../../agent/datapath/dataplane/core-reader.ts';
+import { CommandEncoder, CommandRing } from '../../agent/datapath/dataplane/supervisor/commands.ts';
+import { readFdb } from '../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import type { Dataplane, DataplaneEvent, TableChange } from '../../agent/datapath/dataplane/dataplane.ts';
-import { EventRing } from '../../agent/datapath/dataplane/events.ts';
-import { Learning } from '../../agent/datapath/dataplane/learning.ts';
-import type { Ports } from '../../agent/datapath/dataplane/ports.ts';
-import type { WorkerThread } from '../../agent/datapath/dataplane/worker-thread.ts';
-import { Workers } from '../../agent/datapath/dataplane/workers.ts';
+import { EventRing } from '../../agent/datapath/dataplane/supervisor/events.ts';
+import { Learning } from '../../agent/datapath/dataplane/supervisor/learning.ts';
+import type { Ports } from '../../agent/datapath/dataplane/supervisor/ports.ts';
+import type { WorkerThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
+import { Workers } from '../../agent/datapath/dataplane/supervisor/packet-threads.ts';
 import { Reconciler } from '../../agent/datapath/forwarding/reconciler.ts';
 import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';

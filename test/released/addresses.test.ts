@@ -5,7 +5,7 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { AttachClient, addNamespace, interfacesOf, ipOf, resolve, startHost } from '../netns/attached.ts';
 import { finding, partition } from '../netns/closed-hosts.ts';
 import { testbedFor } from '../netns/cluster.ts';

@@ -12,7 +12,7 @@ import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Peer, Status } from '../../agent/inspect/status/schemas.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { isAnswered } from '../netns/answers.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { attach } from '../netns/fast-path-pair.ts';

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
 import t from 'tap';
-import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/connection-file.ts';
+import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/shared/connection-file.ts';
 import { addressOf } from '../../agent/platform/io/libc.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
 import {

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import tap from 'tap';
 import { openApiDocument } from '../../agent/platform/api/openapi.ts';
 import { EXIT } from '../../agent/platform/cli/context.ts';
-import { parseConfigFile } from '../../agent/platform/config/file.ts';
+import { parseConfigFile } from '../../agent/platform/config/files/file.ts';
 import { BUILD_INFO } from '../../agent/platform/metrics/registry.ts';
 import { buildProgram } from '../../agent/program.ts';
 import { METRICS } from '../../agent/reference/metrics.ts';

@@ -1,7 +1,7 @@
 /** Real daemons merge the updates of a partition, and a host of 0.4.0 enforces the result. */
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { optionOf } from '../../agent/overlay/networks/options.ts';
 import { WAIT_MS, apiOf, partition } from '../netns/closed-hosts.ts';
 import { attach } from '../netns/fast-path-hosts.ts';

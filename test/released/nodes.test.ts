@@ -1,5 +1,5 @@
 /** Two current daemons open the state directories and the Secret of two Kubernetes Nodes of a release. */
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { nodeObject, putSecret } from '../agent/runtimes/kubernetes/objects.ts';
 import { apiOf } from '../netns/closed-hosts.ts';
 import { netnsTest } from '../netns/guard.ts';

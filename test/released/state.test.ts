@@ -10,7 +10,7 @@ import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { netnsTest } from '../netns/guard.ts';

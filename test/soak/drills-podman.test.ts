@@ -1,5 +1,5 @@
 /** A drill for the network that a misspelt name in a call of Podman has created without encryption. */
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
 import { testbedFor } from '../netns/cluster.ts';

@@ -13,12 +13,12 @@ import { MAP_SPECS, tunnelValueOf } from '../../agent/datapath/fast-path/program
 import type { FastPathMaps } from '../../agent/datapath/fast-path/programs/maps.ts';
 import { probeProgram } from '../../agent/datapath/fast-path/programs/probe-program.ts';
 import { tunnelKeyTrialProgram } from '../../agent/datapath/fast-path/programs/tunnel-key.ts';
-import { SKB_SIZE } from '../../agent/platform/io/bpf.ts';
-import type { ArrayMapSpec } from '../../agent/platform/io/bpf.ts';
+import { SKB_SIZE } from '../../agent/platform/io/bpf/bpf.ts';
+import type { ArrayMapSpec } from '../../agent/platform/io/bpf/bpf.ts';
 import { EINVAL } from '../../agent/platform/io/libc.ts';
-import { NETLINK_ROUTE } from '../../agent/platform/io/netlink.ts';
-import { clsactRequest, filterRequest } from '../../agent/platform/io/tc.ts';
-import { vethFilters } from '../../agent/platform/io/veth-filters.ts';
+import { NETLINK_ROUTE } from '../../agent/platform/io/netlink/netlink.ts';
+import { clsactRequest, filterRequest } from '../../agent/platform/io/bpf/tc.ts';
+import { vethFilters } from '../../agent/platform/io/bpf/veth-filters.ts';
 import { concat, must } from '../model/bytes.ts';
 import { Comparison } from '../model/fast-path/comparison.ts';
 import { HOOKS } from '../model/fast-path/kernel-path.ts';

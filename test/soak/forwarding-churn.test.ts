@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import { constants, setPriority } from 'node:os';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { networksApi } from '../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { AttachClient, addNamespace, ipOf } from '../netns/attached.ts';
 import { startCluster } from '../netns/cluster.ts';
 import { netnsTest } from '../netns/guard.ts';

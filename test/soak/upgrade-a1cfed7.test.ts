@@ -9,7 +9,7 @@ import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, run, until } from '../../agent/demo/process.ts';
 import type { Peer, Status } from '../../agent/inspect/status/schemas.ts';
-import type { Finding } from '../../agent/platform/base/finding.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { VERSION } from '../../agent/platform/base/version.ts';
 import { bareHostStarter, bareHostsProblem, buildPackage, outputOf, shell } from '../docker/bare-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';

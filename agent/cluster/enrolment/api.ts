@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
-import { findingSchema } from '../../platform/base/finding.ts';
+import { findingSchema } from '../../platform/base/findings/finding.ts';
 import { gossipApi } from '../gossip/api.ts';
 import {
   cancelledInvitationSchema,

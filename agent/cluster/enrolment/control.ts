@@ -10,7 +10,7 @@ import { withAddresses } from '../../../proto/enrolment/token.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { readToken } from '../../platform/config/token.ts';

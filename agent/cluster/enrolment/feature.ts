@@ -19,7 +19,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';

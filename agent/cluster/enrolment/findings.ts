@@ -1,8 +1,8 @@
 /** Findings of the doctor about the membership in a closed cluster. */
 import type { Dispute, EnrolmentNode } from '../../../proto/enrolment/interface.ts';
-import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
-import { findingOf, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE, CUT_OFF } from '../../platform/base/findings/causes.ts';
+import { findingOf, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { readToken } from '../../platform/config/token.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';

@@ -1,7 +1,7 @@
 /** Findings of the doctor about the limits of membership, and about the members that delay a checkpoint. */
 import type { AwaitedMember, EnrolmentNode, LimitUsage } from '../../../proto/enrolment/interface.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { WARN_SHARE, limitFinding, listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { WARN_SHARE, limitFinding, listed } from '../../platform/base/findings/limits.ts';
 
 type Node = Pick<EnrolmentNode, 'cluster' | 'limits' | 'awaitedMembers'>;
 

@@ -10,8 +10,8 @@ import {
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { checkAdministrator } from '../identity/worker-refusal.ts';
 import type { RoleParts } from '../identity/worker-refusal.ts';

@@ -6,8 +6,8 @@ import type { EnrolmentEvent, EnrolmentNode, InvitationInfo } from '../../../pro
 import { NEVER_MS } from '../../../proto/enrolment/invitation.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { movedAddress } from '../../platform/config/node-defaults.ts';
 import { SOME_NETWORKS, inviteWith, newGroupToken } from '../../platform/base/invite-advice.ts';

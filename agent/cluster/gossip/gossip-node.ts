@@ -14,7 +14,7 @@ import type { Unwatch } from '../../platform/base/signal.ts';
 import { isNameConflictOver } from './conflicts.ts';
 import type { AddressMap } from './address-map.ts';
 import type { JoinProblems } from './join-problems.ts';
-import type { Notices } from '../../platform/base/notices.ts';
+import type { Notices } from '../../platform/base/findings/notices.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { shownIp } from '../../platform/base/routers.ts';
 import { setting } from '../../platform/base/setting.ts';

@@ -10,7 +10,7 @@ import type { StateChange } from '../../../proto/state/interface.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
-import type { Notices } from '../../platform/base/notices.ts';
+import type { Notices } from '../../platform/base/findings/notices.ts';
 import { AwaitedSignal, Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { formatHostPort, ipFamily, parseHostPort } from '../../platform/config/address.ts';

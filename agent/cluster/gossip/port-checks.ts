@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { formatHostPort, ipFamily } from '../../platform/config/address.ts';
 import type { Seed } from '../../platform/config/run-config.ts';
 import { describeHolders, tcpPortHolders, udpPortHolders } from '../../platform/io/holders.ts';
-import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { setting } from '../../platform/base/setting.ts';
 

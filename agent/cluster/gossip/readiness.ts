@@ -1,6 +1,6 @@
 /** Reasons why a running daemon is not ready, for status, `/readyz` and the doctor. */
-import { CAUSE, CUT_OFF } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE, CUT_OFF } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { NEW_TOKEN } from '../../platform/base/invite-advice.ts';
 
 export const NOT_READY = {

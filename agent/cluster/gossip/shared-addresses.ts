@@ -5,7 +5,7 @@ import type { Member } from '../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { formatHostPort, isPrivateIp } from '../../platform/config/address.ts';
 import type { Log } from '../../platform/base/log.ts';
-import type { Notices } from '../../platform/base/notices.ts';
+import type { Notices } from '../../platform/base/findings/notices.ts';
 import { ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
 import { isAddressConflictOver } from './conflicts.ts';
 import type { MemberTable } from './conflicts.ts';

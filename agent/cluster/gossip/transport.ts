@@ -7,7 +7,7 @@ import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
 import { UPLINKS_ACCEPTED_MAX } from '../../../proto/enrolment/interface.ts';
 import type { SwimEvent, SwimNode } from '../../../proto/swim/interface.ts';
 import { describeHolders, tcpPortHolders, udpPortHolders } from '../../platform/io/holders.ts';
-import { numericSocket, sendDatagram } from '../../platform/io/numeric-socket.ts';
+import { numericSocket, sendDatagram } from '../../platform/io/sockets/numeric-socket.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';

@@ -1,8 +1,8 @@
 /** Checks the identities of hosts. */
 import { existsSync } from 'node:fs';
-import { findingOf, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { readIdentitiesFile } from '../../platform/config/identities-file.ts';
+import { findingOf, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { readIdentitiesFile } from '../../platform/config/files/identities-file.ts';
 import type { Identity } from './schemas.ts';
 
 /** Checks the operator's list of hosts that may join. */

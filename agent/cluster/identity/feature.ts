@@ -1,10 +1,10 @@
 /** Host identities: pinned keys, revocations, `overlayd identities` and `overlayd revoke`. */
 import type { Identities } from '../../../proto/state/trust/identities.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
-import { readIdentitiesFile } from '../../platform/config/identities-file.ts';
+import { readIdentitiesFile } from '../../platform/config/files/identities-file.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import { identityRoutes } from './api.ts';

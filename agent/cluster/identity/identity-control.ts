@@ -14,7 +14,7 @@ import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Identity, RevokeRequest, RevokeResult } from './schemas.ts';
 import { checkOwnKey, otherHolderOf } from './former-names.ts';

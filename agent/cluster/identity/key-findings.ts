@@ -3,9 +3,9 @@ import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import type { Identities } from '../../../proto/state/trust/identities.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { keyText } from './identity-names.ts';
 import { ANY_INVITE, inviteWith } from '../../platform/base/invite-advice.ts';
 

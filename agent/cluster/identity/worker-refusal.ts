@@ -5,7 +5,7 @@ import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 
 export interface RoleParts {
   readonly self: string;

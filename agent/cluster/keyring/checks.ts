@@ -1,8 +1,8 @@
 /** Checks the gossip keys. */
-import { CUT_OFF } from '../../platform/base/causes.ts';
-import { findingOf, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { readKeyringFile } from '../../platform/config/keyring-file.ts';
+import { CUT_OFF } from '../../platform/base/findings/causes.ts';
+import { findingOf, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
 import type { KeyringEntry } from './schemas.ts';
 
 /** Reports errors of the keyring file without quoting it. */

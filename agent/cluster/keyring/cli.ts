@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
-import { readKeyringFile } from '../../platform/config/keyring-file.ts';
+import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import type { KeyringEntry } from './schemas.ts';

@@ -16,7 +16,7 @@ import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal } from '../../platform/base/signal.ts';
-import { readKeyringFile } from '../../platform/config/keyring-file.ts';
+import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { aesGcm, hkdf, sha256 } from '../../platform/crypto/aes-gcm.ts';
 import { StateFile } from '../../platform/store/state-file.ts';

@@ -3,10 +3,10 @@
  * the keys.
  */
 import type { Banned } from '../../../proto/swim/interface.ts';
-import { CUT_OFF } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { aged } from '../../platform/base/notices.ts';
+import { CUT_OFF } from '../../platform/base/findings/causes.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { aged } from '../../platform/base/findings/notices.ts';
 import { ANY_INVITE } from '../../platform/base/invite-advice.ts';
 import { setting } from '../../platform/base/setting.ts';
 

@@ -5,7 +5,7 @@ import type { SecretKey } from '../../../proto/secret-key.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { parseKey } from '../../platform/config/keyring-file.ts';
+import { parseKey } from '../../platform/config/files/keyring-file.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { KeyringEntry } from './schemas.ts';

@@ -1,7 +1,7 @@
 /**
  * The warning that a cluster is open: without a required gossip key, nothing decides which machines may join.
  */
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 

@@ -12,7 +12,7 @@ import type { Unwatch } from '../../platform/base/signal.ts';
 import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
-import { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
+import { UnderlaySocket } from '../../platform/io/sockets/underlay-socket.ts';
 import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { otherMembers } from '../gossip/members.ts';
 import { supportsUplinks } from '../gossip/open-swim.ts';

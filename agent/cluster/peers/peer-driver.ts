@@ -25,7 +25,7 @@ import { tunnelCrypto } from '../../platform/crypto/tunnel-crypto.ts';
 import type { Dataplane, DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../gossip/gossip.ts';
-import type { UnderlaySocket } from '../../platform/io/underlay-socket.ts';
+import type { UnderlaySocket } from '../../platform/io/sockets/underlay-socket.ts';
 
 export interface DriverParts {
   readonly running: RunningConfig;

@@ -10,8 +10,8 @@ import {
 } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { LocalAddress, Machine } from '../../platform/config/underlay.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';

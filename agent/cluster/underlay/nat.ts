@@ -4,10 +4,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TABLE } from '../../../proto/state/interface.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';

@@ -41,10 +41,10 @@ import {
   portBytes,
   registerAfterAddress,
   verdict,
-} from '../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../platform/io/nft-rules.ts';
-import { NFT_HOOK, NFT_NAME_BYTES, NFT_VERDICT, nftName } from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
+import { NFT_HOOK, NFT_NAME_BYTES, NFT_VERDICT, nftName } from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { ipBytes } from '../../platform/io/sockaddr.ts';
 import type { PeerPath } from '../../platform/store/underlay-file.ts';
 import { SOURCE_PORTS } from '../../datapath/fast-path/tunnel/device.ts';

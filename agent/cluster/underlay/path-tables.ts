@@ -5,8 +5,8 @@
 import { randomBytes } from 'node:crypto';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { SOCK_CLOEXEC, SOCK_RAW, close, socket } from '../../platform/io/libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER } from '../../platform/io/netlink.ts';
-import { newOwnedTable, tableRemoval } from '../../platform/io/nft-rules.ts';
+import { AF_NETLINK, NETLINK_NETFILTER } from '../../platform/io/netlink/netlink.ts';
+import { newOwnedTable, tableRemoval } from '../../platform/io/netfilter/nft-rules.ts';
 import {
   nftChains,
   nftChange,
@@ -14,8 +14,8 @@ import {
   nftCommitOn,
   nftRules,
   nftSetKeys,
-} from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { dataPortRules, fastPathRules } from './path-rules.ts';
 import type { DataPortFacts, FastPathFacts } from './path-rules.ts';
 

@@ -8,8 +8,8 @@
  *
  * A static peer answers no probes. Its path follows every route except a default route.
  */
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { PeerPath } from '../../platform/store/underlay-file.ts';
 

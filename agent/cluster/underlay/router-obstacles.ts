@@ -7,7 +7,7 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { isAnnouncedFixed } from '../../platform/config/advertise.ts';

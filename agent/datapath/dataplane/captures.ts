@@ -2,8 +2,8 @@
  * Starts and stops packet capture in the workers, and reads their capture rings (layout:
  * core-wasm/rings/capture.ts).
  */
-import { constant } from './core.ts';
-import type { Core } from './core.ts';
+import { constant } from './shared/core.ts';
+import type { Core } from './shared/core.ts';
 import { clearLease } from './flow-cache-memory.ts';
 
 export interface CapturedFrame {

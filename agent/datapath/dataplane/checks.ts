@@ -5,11 +5,11 @@
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { holdsCapability } from '../../platform/io/system-error.ts';
 import type { Capability } from '../../platform/io/system-error.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { aged } from '../../platform/base/notices.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { aged } from '../../platform/base/findings/notices.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { Dataplane } from './dataplane.ts';
-import { uringFix } from './uring-choice.ts';
+import { uringFix } from './supervisor/uring-choice.ts';
 
 const TUN_DEVICE = '/dev/net/tun';
 const PRIVILEGED_PORTS = 1024;

@@ -10,7 +10,7 @@ import type { Watchable } from '../../platform/base/signal.ts';
 import type { PortPolicy } from '../../../proto/policy/rows.ts';
 import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import type { Captures } from './captures.ts';
 import type { FlowCache } from './flow-cache.ts';
 import type { Policy, VerdictRecord } from './policy.ts';

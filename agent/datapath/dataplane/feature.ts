@@ -1,15 +1,15 @@
 /** Opens the data path as a feature of the daemon, with its metrics and doctor checks. */
 import { release } from 'node:os';
-import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding } from '../../platform/base/limits.ts';
-import type { LimitCounter } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { limitFinding } from '../../platform/base/findings/limits.ts';
+import type { LimitCounter } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import { checkLimits, checkLoop, checkOffloads, checkRights, checkTun, checkUring } from './checks.ts';
 import type { Dataplane, DataplaneOptions } from './dataplane.ts';
 import { dataplaneMetrics } from './metrics.ts';
-import { openDataplane } from './supervisor.ts';
+import { openDataplane } from './supervisor/supervisor.ts';
 
 export interface DataplaneFeature extends Feature {
   readonly dataplane: Dataplane;

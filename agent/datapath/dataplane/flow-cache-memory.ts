@@ -4,8 +4,8 @@
  */
 import { mmapShared } from '../../platform/io/libc.ts';
 import { systemError } from '../../platform/io/system-error.ts';
-import { constant } from './core.ts';
-import type { Core } from './core.ts';
+import { constant } from './shared/core.ts';
+import type { Core } from './shared/core.ts';
 import type { FlowCacheMaps } from './flow-cache.ts';
 
 /**

@@ -1,7 +1,7 @@
 /** The main thread's control of the core's flow cache, whose entries the kernel's eBPF programs replay. */
 
 /**
- * The descriptors of the two BPF arrays (core-wasm/tables/flow-cache-layout.ts). Both must have
+ * The descriptors of the two BPF arrays (core-wasm/tables/flow-cache/layout.ts). Both must have
  * BPF_F_MMAPABLE.
  */
 export interface FlowCacheMaps {

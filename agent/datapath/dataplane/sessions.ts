@@ -6,9 +6,9 @@
  * removed session are kept until the worker has certainly processed the removal.
  */
 import type { Command } from './command.ts';
-import { constant } from './core.ts';
-import type { CoreConstants } from './core-exports.ts';
-import type { Handles, SessionKeyPair, SessionKeys } from './session-keys.ts';
+import { constant } from './shared/core.ts';
+import type { CoreConstants } from './shared/core-exports.ts';
+import type { Handles, SessionKeyPair, SessionKeys } from './shared/session-keys.ts';
 
 /** The only VNIs that a session carries, in both directions. Undefined stands for all. */
 export type SessionLimit = readonly number[] | undefined;

@@ -10,8 +10,8 @@
  * deliver to the successor of a removed container.
  */
 import type { Log } from '../../platform/base/log.ts';
-import { attachFilter, listFilters, removeFilter } from '../../platform/io/tc.ts';
-import type { Direction, FilterPosition } from '../../platform/io/tc.ts';
+import { attachFilter, listFilters, removeFilter } from '../../platform/io/bpf/tc.ts';
+import type { Direction, FilterPosition } from '../../platform/io/bpf/tc.ts';
 import type { InterfaceWatch } from '../repair/interface-watch.ts';
 import type { CacheFilters } from './interface.ts';
 

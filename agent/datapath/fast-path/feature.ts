@@ -4,7 +4,7 @@
  * A normal stop leaves the filters and the lease as they are, so that established connections outlive the
  * daemon.
  */
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal } from '../../platform/base/signal.ts';
 import type { FastPathMode, RunConfig } from '../../platform/config/run-config.ts';

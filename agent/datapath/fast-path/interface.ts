@@ -7,7 +7,7 @@
  */
 import type { Watchable } from '../../platform/base/signal.ts';
 import type { FastPathMode } from '../../platform/config/run-config.ts';
-import type { Direction } from '../../platform/io/tc.ts';
+import type { Direction } from '../../platform/io/bpf/tc.ts';
 import type { FastPathMaps } from './programs/maps.ts';
 
 export interface FastPath {

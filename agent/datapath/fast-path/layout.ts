@@ -1,6 +1,6 @@
 /**
  * The memory layout of the flow cache, for the eBPF programs. It mirrors
- * core-wasm/tables/flow-cache-layout.ts, which describes the hash and the use of the stamp. A test compares
+ * core-wasm/tables/flow-cache/layout.ts, which describes the hash and the use of the stamp. A test compares
  * both files.
  */
 

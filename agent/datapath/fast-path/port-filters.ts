@@ -1,7 +1,7 @@
 /** Keeps a cache filter on the interface of each port, and tells the core which interface that is. */
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import type { Direction } from '../../platform/io/tc.ts';
+import type { Direction } from '../../platform/io/bpf/tc.ts';
 import type { Dataplane, PortInterface } from '../dataplane/dataplane.ts';
 import type { InterfaceFilters } from './cache-filters.ts';
 

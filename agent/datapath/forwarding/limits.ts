@@ -5,9 +5,9 @@
 import { ENDPOINT_IPS_MAX } from '../../../proto/state/values/endpoint.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
 import type { CutEndpoint, EndpointCut } from '../../../proto/view/endpoints.ts';
-import { limitFinding } from '../../platform/base/limits.ts';
-import type { LimitCounter } from '../../platform/base/limits.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limitFinding } from '../../platform/base/findings/limits.ts';
+import type { LimitCounter } from '../../platform/base/findings/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 
 type Kind = EndpointCut | 'rows';
 

@@ -10,11 +10,11 @@ import type { VniResolver, OwnNetwork, StaticPeer } from '../../../proto/view/ro
 import { macText } from '../../../proto/state/values/mac.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import type { Dataplane, DataplaneEvent } from '../dataplane/dataplane.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
-import type { Notices } from '../../platform/base/notices.ts';
+import type { Notices } from '../../platform/base/findings/notices.ts';
 import { Signal } from '../../platform/base/signal.ts';
 import type { Watchable } from '../../platform/base/signal.ts';
 import { fdbDifferences } from './audit.ts';

@@ -12,7 +12,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { SOCK_CLOEXEC, SOCK_RAW, close, socket } from '../../platform/io/libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../../platform/io/netlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../../platform/io/netlink/netlink.ts';
 import {
   REGISTER,
   constant,
@@ -20,9 +20,15 @@ import {
   newChain,
   newOwnedTable,
   verdict,
-} from '../../platform/io/nft-rules.ts';
-import { NFT_VERDICT, nftChange, nftCommitOn, nftText, nftU32 } from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import {
+  NFT_VERDICT,
+  nftChange,
+  nftCommitOn,
+  nftText,
+  nftU32,
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { netlinkError, systemError } from '../../platform/io/system-error.ts';
 
 /** The index of the interface through which the frames are sent, or `drop`. */

@@ -5,7 +5,7 @@
  */
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Log } from '../../platform/base/log.ts';
-import type { Notices } from '../../platform/base/notices.ts';
+import type { Notices } from '../../platform/base/findings/notices.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Dataplane } from '../dataplane/dataplane.ts';
 import { repairMessage } from './messages.ts';

@@ -3,11 +3,11 @@
  * set them up.
  */
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { HOST_END_MTU } from '../../platform/io/endpoint-veth.ts';
+import { HOST_END_MTU } from '../../platform/io/tap/endpoint-veth.ts';
 import { interfaceIndex, interfaceMac } from '../../platform/io/ifreq.ts';
-import { ISOLATED_GROUP } from '../../platform/io/tap-isolation.ts';
-import { endpointAlias } from '../../platform/io/tap-ownership.ts';
-import { HOST_END_MAC, vethFilters } from '../../platform/io/veth-filters.ts';
+import { ISOLATED_GROUP } from '../../platform/io/tap/tap-isolation.ts';
+import { endpointAlias } from '../../platform/io/tap/tap-ownership.ts';
+import { HOST_END_MAC, vethFilters } from '../../platform/io/bpf/veth-filters.ts';
 import type { Dataplane, PortInterface } from '../dataplane/dataplane.ts';
 import type { InterfaceWatch } from './interface-watch.ts';
 import type { OwnInterface } from './restore.ts';

@@ -1,11 +1,11 @@
 /** Compares one of overlayd's interfaces with the kernel, and writes the settings and filters that differ. */
-import { tcxPrograms } from '../../platform/io/bpf.ts';
+import { tcxPrograms } from '../../platform/io/bpf/bpf.ts';
 import { setInterfaceMac, setInterfaceMtu, setInterfaceUp } from '../../platform/io/ifreq.ts';
-import { renameLink, setLinkAlias, setLinkGroup } from '../../platform/io/links.ts';
-import type { Link } from '../../platform/io/links.ts';
-import { IPV6_MIN_MTU, ISOLATED_GROUP, removeLinkLocal } from '../../platform/io/tap-isolation.ts';
-import { isSameFilter, listFilters } from '../../platform/io/tc.ts';
-import type { Direction, OwnFilter } from '../../platform/io/tc.ts';
+import { renameLink, setLinkAlias, setLinkGroup } from '../../platform/io/netlink/links.ts';
+import type { Link } from '../../platform/io/netlink/links.ts';
+import { IPV6_MIN_MTU, ISOLATED_GROUP, removeLinkLocal } from '../../platform/io/tap/tap-isolation.ts';
+import { isSameFilter, listFilters } from '../../platform/io/bpf/tc.ts';
+import type { Direction, OwnFilter } from '../../platform/io/bpf/tc.ts';
 import type { Fallback } from './fallbacks.ts';
 
 /**

@@ -2,11 +2,11 @@
 import { hostname } from 'node:os';
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { ApiClient } from '../../platform/api/client.ts';
-import { foldWorstFirst } from '../../platform/base/causes.ts';
-import type { Folded } from '../../platform/base/causes.ts';
+import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
+import type { Folded } from '../../platform/base/findings/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { worstFirst } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { worstFirst } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { statusApi } from '../status/api.ts';
 import { doctorApi } from './api.ts';
 

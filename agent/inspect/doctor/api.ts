@@ -2,9 +2,9 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
-import { withCauses } from '../../platform/base/causes.ts';
-import { findingSchema } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { withCauses } from '../../platform/base/findings/causes.ts';
+import { findingSchema } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 
 named('Finding', findingSchema);
 const sharedFindingSchema = findingSchema.extend({

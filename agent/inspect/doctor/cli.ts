@@ -1,9 +1,9 @@
 /** `overlayd doctor`: lists problems and how to fix them. Exit code 1 if there are any. */
 import type { Command } from 'commander';
 import { Option } from 'commander';
-import { foldWorstFirst } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
@@ -43,7 +43,7 @@ export function doctorCommand(context: CliContext): Command {
     )
     .action(async (options: DoctorOptions) => {
       const { examine } = await import('./examine.ts');
-      const { degraded } = await import('../../platform/base/finding.ts');
+      const { degraded } = await import('../../platform/base/findings/finding.ts');
       const own = await withClient(options.socket, (client) =>
         examine({
           client,

@@ -1,10 +1,10 @@
 /** Checks a configuration file that no daemon runs with, and the files that it names. */
 import { addressOf } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { findingOf } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
-import { readConfigFile } from '../../platform/config/file.ts';
+import { readConfigFile } from '../../platform/config/files/file.ts';
 import { loadConfig } from '../../platform/config/load.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { Machine } from '../../platform/config/underlay.ts';

@@ -6,7 +6,7 @@ import { canonicalCidr, cidrContains, cidrWithin, cidrsOverlap } from '../../../
 import { canonicalIp } from '../../platform/config/address.ts';
 import type { DockerNetwork, DockerSubnet } from './docker-facts.ts';
 import type { OwnNetwork, OwnRange, OwnSubnet } from './own-networks.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 
 /** A problem with a subnet of a Docker network. Without `cure`, the fix is to recreate the network. */
 type Flaw = Pick<Finding, 'check' | 'severity' | 'what' | 'cure'>;

@@ -11,7 +11,7 @@ import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
 import { recreateMacvlan, recreateWithDriver } from './docker-recreate.ts';
 import type { KnownNetwork } from './docker-recreate.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { OwnNetwork } from './own-networks.ts';
 
 export interface OwnFacts {

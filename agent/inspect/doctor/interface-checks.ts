@@ -2,8 +2,8 @@
  * Reports the filters of other programs on overlayd's interfaces, and the changes that overlayd cannot undo.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { findingOf, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { InterfaceWatch, Trouble } from '../../datapath/repair/interface-watch.ts';
 import { nameOf } from '../../overlay/endpoints/endpoint.ts';
 import type { Links } from '../../overlay/endpoints/links.ts';

@@ -6,9 +6,9 @@
  */
 import { z } from 'zod';
 import { DOCTOR } from '../../../proto/state/wire/rpc.ts';
-import { withCauses } from '../../platform/base/causes.ts';
-import { findingSchema, worstFirst } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { withCauses } from '../../platform/base/findings/causes.ts';
+import { findingSchema, worstFirst } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { Kept, busyMs } from '../../platform/base/kept.ts';
 import { printable } from '../../platform/cli/output.ts';
 import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';

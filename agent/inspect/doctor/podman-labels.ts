@@ -1,8 +1,8 @@
 /** Asks the program `podman` for the labels of its containers, if the daemon cannot use Podman's API. */
 import { z } from 'zod';
 import type { ApiClient } from '../../platform/api/client.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { attachmentsApi } from '../../runtimes/attachments/api.ts';
 import { labelledSchema } from '../../runtimes/engine-api/schemas.ts';
 import { podmanLabelFindings } from '../../runtimes/podman/labels.ts';

@@ -5,8 +5,8 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { formatRule, parseRules } from '../../../proto/policy/rules.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import type { ContainerPolicy } from '../flows/schemas.ts';
 

@@ -1,7 +1,7 @@
 /** Finds containers that Docker failed to start because overlayd was not running. */
 import { DockerApi } from '../../runtimes/engine-api/api.ts';
 import { failedStarts } from '../../runtimes/docker/failed-starts.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 
 const ANSWER_MS = 5_000;
 

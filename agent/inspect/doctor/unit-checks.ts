@@ -3,9 +3,9 @@
  * while overlayd is down, and systemd must hold the daemon's descriptors.
  */
 import { existsSync } from 'node:fs';
-import { CAUSE } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { output } from './command.ts';
 
 const SYSTEMD = '/run/systemd/system';

@@ -5,7 +5,7 @@
 import type { MemberRights } from '../../../proto/state/interface.ts';
 import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
-import { DROP_REASONS } from '../../platform/base/drop-reasons.ts';
+import { DROP_REASONS } from '../../platform/base/findings/drop-reasons.ts';
 import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';

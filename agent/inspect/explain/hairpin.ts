@@ -5,7 +5,7 @@
  */
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { formatHostPort, ipFamily } from '../../platform/config/address.ts';
-import { findHostEntry } from '../../platform/io/conntrack.ts';
+import { findHostEntry } from '../../platform/io/netfilter/conntrack.ts';
 import type { Connection, HopResult } from './schemas.ts';
 
 export const NOT_TRANSLATED_YET =

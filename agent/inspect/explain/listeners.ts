@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { listenersIn, procNetBytes } from '../../platform/io/proc-net.ts';
+import { listenersIn, procNetBytes } from '../../platform/io/sockets/proc-net.ts';
 import type { Leg } from './schemas.ts';
 
 export interface Destination {

@@ -3,8 +3,8 @@ import { cidrContains } from '../../../proto/prefix.ts';
 import { servicePrefix } from '../../../proto/services/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { GatewayNetwork } from '../../overlay/gateway/plan.ts';
-import type { NetworkDefinitions } from '../../overlay/networks/definitions.ts';
-import type { JoinedNetworks } from '../../overlay/networks/joined.ts';
+import type { NetworkDefinitions } from '../../overlay/networks/definitions/definitions.ts';
+import type { JoinedNetworks } from '../../overlay/networks/local/joined.ts';
 
 export interface ExplainNetwork {
   readonly id: string;

@@ -3,7 +3,7 @@
  * allow the packet.
  */
 import { filteringPolicy, judgeName, matchesName, scopeOf } from '../../../proto/policy/dns-rules.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../../overlay/policy/interface.ts';

@@ -6,7 +6,7 @@ import { findName } from '../../../proto/names/lookup.ts';
 import { cidrContains } from '../../../proto/prefix.ts';
 import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { isDefault, localRoutes } from '../../overlay/networks/local-routes.ts';
+import { isDefault, localRoutes } from '../../overlay/networks/subnets/local-routes.ts';
 import * as causes from './causes.ts';
 import { labelOf } from './directory.ts';
 import type { Directory, Endpoint } from './directory.ts';

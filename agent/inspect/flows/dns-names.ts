@@ -4,7 +4,7 @@
  */
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
-import { isRunning } from '../../datapath/dataplane/policy-tables.ts';
+import { isRunning } from '../../datapath/dataplane/supervisor/policy-tables.ts';
 import type { Flow, FlowEnd } from './schemas.ts';
 
 /** The most names of one container: in a suggestion, in its reached lines, and in its denied queries. */

@@ -12,7 +12,7 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import { parseInterval } from '../../platform/config/interval.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import type { OutboundLists } from '../../overlay/networks/outbound-list.ts';
+import type { OutboundLists } from '../../overlay/networks/commands/outbound-list.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
 import type { PolicyEnforcer } from '../../overlay/policy/interface.ts';
 import { hostState, listingTransport, notReadyGaps } from '../listings/hosts.ts';

@@ -5,7 +5,7 @@ import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { itemsOf, parseGroups, policyName } from '../../../proto/policy/rules.ts';
 import { ownNames } from '../../../proto/policy/stored-rules.ts';
-import { isOpaque, protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import { isOpaque, protocolName } from '../../datapath/dataplane/supervisor/policy-tables.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import { hostAddressOf } from '../../overlay/networks/host-gateway.ts';
 import type {

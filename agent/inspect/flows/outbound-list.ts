@@ -8,7 +8,7 @@ import {
   quote,
 } from '../../../proto/policy/rules.ts';
 import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { entryJson } from './entries.ts';
 import { FlowJudge } from './judge.ts';

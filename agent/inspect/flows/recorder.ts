@@ -9,7 +9,7 @@ import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Sample } from '../../platform/metrics/metric.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
-import { isRunning } from '../../datapath/dataplane/policy-tables.ts';
+import { isRunning } from '../../datapath/dataplane/supervisor/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { DeniedQuery } from '../../overlay/names/feature.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from '../../overlay/policy/interface.ts';

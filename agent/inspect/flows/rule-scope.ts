@@ -19,7 +19,7 @@ import {
 } from '../../../proto/policy/rules.ts';
 import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { entryJson, projectOf, summedEntries } from './entries.ts';
 import { FlowJudge } from './judge.ts';

@@ -8,7 +8,7 @@ import {
 } from '../../../proto/policy/rules.ts';
 import type { ParsedPolicy } from '../../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
 import { DIRECTIONS } from './drafts.ts';
 import type { Matches } from './openings.ts';

@@ -1,13 +1,13 @@
 /** Reads the data of the status page from the admin API and the metrics, on request. */
 import type { Route } from '../../platform/api/route.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { foldWorstFirst } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { splitDrops } from '../../platform/base/harmless-drops.ts';
+import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { splitDrops } from '../../platform/base/findings/harmless-drops.ts';
 import { doctorApi } from '../doctor/api.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import { networksApi } from '../../overlay/networks/api.ts';
+import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { servicesApi } from '../../overlay/services/api.ts';
 import { statusApi } from '../status/api.ts';
 import type { Status } from '../status/schemas.ts';

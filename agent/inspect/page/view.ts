@@ -1,5 +1,5 @@
 /** The JSON data of the status page. */
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { FastPathStatus } from '../../datapath/fast-path/schemas.ts';
 import type { Service, ServicePorts } from '../../overlay/services/schemas.ts';
 import type { Flow, FlowEnd, FlowListing } from '../flows/schemas.ts';

@@ -1,9 +1,9 @@
 /** Findings about peers whose fast path is blocked or limited. Only speed is lost, so they are notes. */
 import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { DEVICE } from '../../datapath/fast-path/tunnel/device.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Peer } from './schemas.ts';
 
 const NAMES_SHOWN = 8;

@@ -7,8 +7,14 @@ import { checkFastPaths } from './fast-path-checks.ts';
 import { checkMissingRelay, separationFix, silentRouterFix } from './router-checks.ts';
 import { isAcrossRouter, relayOf } from './schemas.ts';
 import type { Peer } from './schemas.ts';
-import { CAUSE, CUT_OFF, dataPortBlocked, hostDown, uplinkUnsteady } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import {
+  CAUSE,
+  CUT_OFF,
+  dataPortBlocked,
+  hostDown,
+  uplinkUnsteady,
+} from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { NO_SERVER_FIX, ROUTER_OBSTACLE_FIX } from '../../platform/base/routers.ts';
 
 /** The hybrid clock ignores clocks that are further ahead (proto/state/records/hlc.ts). */

@@ -1,9 +1,9 @@
 /** Findings about the hosts on the other side of a port-translating router. */
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
-import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { NO_RELAY_FIX, NO_SERVER_FIX, routerPortFix } from '../../platform/base/routers.ts';
 import { isAcrossRouter } from './schemas.ts';
 import type { Peer } from './schemas.ts';

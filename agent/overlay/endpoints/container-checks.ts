@@ -4,10 +4,10 @@
  * daemons do.
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { SocketSource, isHelperAbsent } from '../../platform/io/socket-source.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { SocketSource, isHelperAbsent } from '../../platform/io/sockets/socket-source.ts';
 import { findInterface } from './container-end.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';

@@ -1,10 +1,10 @@
 /** Finds the interface of an endpoint in its container's network namespace, and moves a new one there. */
 import { parseMac } from '../../../proto/state/values/mac.ts';
-import { findHostEnd } from '../../platform/io/endpoint-veth.ts';
-import { readLink } from '../../platform/io/links.ts';
-import type { Link } from '../../platform/io/links.ts';
-import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { endpointAlias } from '../../platform/io/tap-ownership.ts';
+import { findHostEnd } from '../../platform/io/tap/endpoint-veth.ts';
+import { readLink } from '../../platform/io/netlink/links.ts';
+import type { Link } from '../../platform/io/netlink/links.ts';
+import type { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { endpointAlias } from '../../platform/io/tap/tap-ownership.ts';
 import { containerInterfaceOf, tapOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 

@@ -5,17 +5,17 @@
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { namespaceExists } from '../../platform/io/netns.ts';
-import { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { SocketSource } from '../../platform/io/socket-source.ts';
-import type { NetworkDefinitions } from '../networks/definitions.ts';
+import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
+import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Endpoints } from './endpoints.ts';

@@ -8,9 +8,9 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
-import { duplicateIp } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { duplicateIp } from '../../platform/base/findings/causes.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Links, OpenLink } from './links.ts';

@@ -9,7 +9,7 @@ import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
 import type { ServiceRole } from '../../../proto/state/values/endpoint.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { containerEndName } from '../../platform/io/endpoint-veth.ts';
+import { containerEndName } from '../../platform/io/tap/endpoint-veth.ts';
 
 export interface Endpoint {
   readonly id: string;

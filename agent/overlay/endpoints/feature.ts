@@ -1,5 +1,5 @@
 /** Opens the endpoint store with its links and its guard, and restores the endpoints of the earlier run. */
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { checkContainers } from './container-checks.ts';

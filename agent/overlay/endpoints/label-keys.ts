@@ -1,7 +1,7 @@
 /** Recognises and reports the keys of labels and options that are meant for overlayd, even if misspelt. */
 import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { nearest } from '../../platform/config/nearest.ts';
 import { ENDPOINT_LABEL, SERVICE_LABEL } from './service-role.ts';
 

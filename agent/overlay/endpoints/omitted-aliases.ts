@@ -1,7 +1,7 @@
 /** Describes the aliases of a container that exceed a limit, for the log and for the doctor. */
 import { ALIASES_MAX, ALIAS_MAX_BYTES, limitAliases } from '../../../proto/state/values/aliases.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding, listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { limitFinding, listed } from '../../platform/base/findings/limits.ts';
 import type { Workload } from './endpoint.ts';
 
 export function omittedAliases(network: string, { name, aliases = [] }: Workload): Finding[] {

@@ -12,7 +12,7 @@
 import { cidrContains, isReservedIn } from '../../../proto/prefix.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';

@@ -1,16 +1,16 @@
 /**
  * Raises the number of ARP requests and neighbour solicitations in Docker's containers
- * (io/neighbour-probes.ts). Docker moves an interface into its container itself, so this is possible only
- * after the container has started. Attachments get the setting together with their addresses. The same visit
- * records the name that Docker has given the interface.
+ * (io/netlink/neighbour-probes.ts). Docker moves an interface into its container itself, so this is possible
+ * only after the container has started. Attachments get the setting together with their addresses. The same
+ * visit records the name that Docker has given the interface.
  */
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { SocketSource } from '../../platform/io/socket-source.ts';
+import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
 import { findInterface } from './container-end.ts';
 import { tapOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';

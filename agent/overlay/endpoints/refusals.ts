@@ -3,9 +3,9 @@
  */
 import { cidrContains } from '../../../proto/prefix.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { aged } from '../../platform/base/notices.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { aged } from '../../platform/base/findings/notices.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { OpenLink } from './links.ts';

@@ -5,10 +5,10 @@
  * of a veth endpoint is on this host, and needs neither.
  */
 import type { Log } from '../../platform/base/log.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { isInterfaceName } from '../../platform/io/ifreq.ts';
 import { inNamespace, namespaceExists } from '../../platform/io/netns.ts';
-import { SocketSource, isHelperAbsent, needsHelper } from '../../platform/io/socket-source.ts';
+import { SocketSource, isHelperAbsent, needsHelper } from '../../platform/io/sockets/socket-source.ts';
 import { tapOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 

@@ -7,8 +7,8 @@
  * Rules that divert all traffic, such as a VPN's, are left to the doctor.
  */
 import { addressOf, firstAddress, hostRoute } from '../../../proto/prefix.ts';
-import { lookUpRoute } from '../../platform/io/route-lookup.ts';
-import { addMainRule, precedingRules, removeMainRule } from '../../platform/io/routing-rules.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
+import { addMainRule, precedingRules, removeMainRule } from '../../platform/io/netlink/routing-rules.ts';
 
 /**
  * Adds and removes the bypass rules for these subnets. `link` is the host link's interface index. Returns the

@@ -4,8 +4,8 @@
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkConfig } from '../../platform/config/run-config.ts';
-import type { LocalRoute } from '../networks/local-routes.ts';
-import { describeRoute, otherSubnetFix } from '../networks/route-overlaps.ts';
+import type { LocalRoute } from '../networks/subnets/local-routes.ts';
+import { describeRoute, otherSubnetFix } from '../networks/subnets/route-overlaps.ts';
 import { OWN_METRIC } from './plan.ts';
 import type { GatewayNetwork, Obstacle, Refusal } from './plan.ts';
 

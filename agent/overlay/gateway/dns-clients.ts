@@ -1,7 +1,7 @@
 /** Decides which endpoints get DNS at their gateway address, and reports those that ask for it in vain. */
 import { cidrContains } from '../../../proto/prefix.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import type { Cause } from './causes.ts';
 import type { Link } from './plan.ts';

@@ -18,9 +18,9 @@ import { DNS_PORT } from '../../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { SOCK_CLOEXEC, SOCK_RAW, close, socket } from '../../platform/io/libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, discardMessages } from '../../platform/io/netlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, discardMessages } from '../../platform/io/netlink/netlink.ts';
 import {
   META,
   NETWORK_HEADER,
@@ -37,8 +37,8 @@ import {
   rateLimit,
   tableRemoval,
   verdict,
-} from '../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../platform/io/nft-rules.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
 import {
   NFT_HOOK,
   NFT_VERDICT,
@@ -49,8 +49,8 @@ import {
   nftText,
   nftU32,
   nftValue,
-} from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { netlinkError, systemError } from '../../platform/io/system-error.ts';
 import { QUERIES_PER_SECOND } from '../names/redirection.ts';
 import type { Ports } from '../names/redirection.ts';

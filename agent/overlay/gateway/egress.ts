@@ -5,7 +5,7 @@
  * A failed update removes nothing: a subnet whose route exists keeps working with the rules that it has.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setAndRestart, setting } from '../../platform/base/setting.ts';
@@ -13,7 +13,7 @@ import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
-import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/local-routes.ts';
+import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/subnets/local-routes.ts';
 import type { Chain } from './chains.ts';
 import { Firewall } from './firewall.ts';
 import type { Leftover } from './firewall.ts';

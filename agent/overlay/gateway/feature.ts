@@ -8,7 +8,7 @@
  * iptables.
  */
 import { hostRoute } from '../../../proto/prefix.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
@@ -17,7 +17,7 @@ import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import { defaultTapMtu } from '../../platform/config/underlay.ts';
 import { HostConntrack } from '../../platform/conntrack/host.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Endpoint, EndpointChange, EndpointSource } from '../endpoints/endpoint.ts';
 import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
@@ -25,7 +25,7 @@ import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { listSubnets } from '../networks/host-gateway.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
-import { remoteAddresses } from '../networks/remote-addresses.ts';
+import { remoteAddresses } from '../networks/subnets/remote-addresses.ts';
 import { NO_HOST_LINK, failureCause, noGatewayCause, userGatewayCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import type { Chain } from './chains.ts';

@@ -6,7 +6,7 @@
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
-import { nftDeleteRules, nftRules } from '../../platform/io/nft-ruleset.ts';
+import { nftDeleteRules, nftRules } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { repairsFor, withDerivedRules } from './chains.ts';
 import type { Chain } from './chains.ts';
 import { IPTABLES_MISSING, Iptables, nftTableOf } from './iptables.ts';

@@ -4,13 +4,13 @@
  * endpoint needs it, so a host with Docker alone has neither its sockets nor its rules.
  */
 import { DNS_PORT } from '../../../proto/names/message.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
 import type { RedirectRule } from '../../platform/conntrack/nat-rule.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import type { GatewayResolver } from '../names/gateway-resolver.ts';
 import type { Ports } from '../names/redirection.ts';

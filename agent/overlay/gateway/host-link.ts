@@ -23,10 +23,10 @@ import {
   setAddress,
   setForwarding,
   setNeighbour,
-} from '../../platform/io/ip-netlink.ts';
-import { lookUpRoute } from '../../platform/io/route-lookup.ts';
-import { removeLeftoverTap } from '../../platform/io/tap.ts';
-import { ownTapIndex } from '../../platform/io/tap-ownership.ts';
+} from '../../platform/io/netlink/ip-netlink.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
+import { removeLeftoverTap } from '../../platform/io/tap/tap.ts';
+import { ownTapIndex } from '../../platform/io/tap/tap-ownership.ts';
 import { addressIn, syncBypassRules } from './bypass-rules.ts';
 import { isDeviceForwarding, isIpv6Off } from './kernel-settings.ts';
 import type { RouteCache } from './route-cache.ts';

@@ -8,15 +8,15 @@
 import { execFile } from 'node:child_process';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { setting } from '../../platform/base/setting.ts';
-import { textOf } from '../../platform/io/netlink.ts';
+import { textOf } from '../../platform/io/netlink/netlink.ts';
 import {
   nftChains,
   nftDeleteRules,
   nftRules,
   nftVerdict,
   NFT_VERDICT,
-} from '../../platform/io/nft-ruleset.ts';
-import type { NftRule, NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftRule, NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { isOwnChain } from './chains.ts';
 import { PLACEHOLDER } from './saved-rules.ts';
 

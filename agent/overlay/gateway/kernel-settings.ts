@@ -1,6 +1,6 @@
 /** Reads and writes the sysctl settings that outbound access depends on. */
 import { accessSync, constants, readFileSync, writeFileSync } from 'node:fs';
-import { ipv6DefaultDevices } from '../networks/local-routes.ts';
+import { ipv6DefaultDevices } from '../networks/subnets/local-routes.ts';
 
 type Read = (path: string) => string;
 

@@ -5,8 +5,8 @@
  */
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal } from '../../platform/base/signal.ts';
-import { concernsHost } from '../../platform/io/host-changes.ts';
-import { monitorNetlink } from '../../platform/io/netlink-monitor.ts';
+import { concernsHost } from '../../platform/io/netlink/host-changes.ts';
+import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
 import { nftVersion, settledNftVersion } from './variants.ts';
 
 export class KernelWatch {

@@ -32,10 +32,16 @@ import {
   tableRemoval,
   writeAddress,
   writePort,
-} from '../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../platform/io/nft-rules.ts';
-import { NFT_HOOK, nftChange, nftCommit, nftSetKeys, nftStructure } from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
+import {
+  NFT_HOOK,
+  nftChange,
+  nftCommit,
+  nftSetKeys,
+  nftStructure,
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { nftTableOf } from './iptables.ts';
 import { nftVersion, noteOwnCommits } from './variants.ts';
 

@@ -2,16 +2,16 @@
  * Works out what follows from refused and overridden routes, for containers, published ports and the doctor.
  */
 import { cidrContains } from '../../../proto/prefix.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { NetworkConfig } from '../../platform/config/run-config.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
 import type { EndpointSource } from '../endpoints/endpoint.ts';
-import type { Unrouted } from '../networks/egress.ts';
-import type { JoinedNetworks } from '../networks/joined.ts';
-import type { LocalRoute } from '../networks/local-routes.ts';
-import { upperDevices } from '../networks/route-overlaps.ts';
+import type { Unrouted } from '../networks/local/egress.ts';
+import type { JoinedNetworks } from '../networks/local/joined.ts';
+import type { LocalRoute } from '../networks/subnets/local-routes.ts';
+import { upperDevices } from '../networks/subnets/route-overlaps.ts';
 import { defaultNetworkFix, isPassing, narrowerRouteCause, refusalCause } from './causes.ts';
 import type { Cause } from './causes.ts';
 import { hasContainers } from './networks.ts';

@@ -7,14 +7,14 @@
  */
 import { totalmem } from 'node:os';
 import { everySeconds } from '../../platform/base/beat.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { WARN_SHARE, limitFinding } from '../../platform/base/limits.ts';
-import type { LimitCounter } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { WARN_SHARE, limitFinding } from '../../platform/base/findings/limits.ts';
+import type { LimitCounter } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import { readNeighbourTables, setNeighbourLimits } from '../../platform/io/neighbour-tables.ts';
-import type { NeighbourTable } from '../../platform/io/neighbour-tables.ts';
+import { readNeighbourTables, setNeighbourLimits } from '../../platform/io/netlink/neighbour-tables.ts';
+import type { NeighbourTable } from '../../platform/io/netlink/neighbour-tables.ts';
 
 /** This is enough for a Node's 110 pods with 2,000 peers each. */
 const ENTRIES_MAX = 262_144;

@@ -6,7 +6,7 @@
  * (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
  */
 import type { EndpointSource } from '../endpoints/endpoint.ts';
-import type { NetworkDefinitions } from '../networks/definitions.ts';
+import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import {
   gatewayOf,
   hostAddressOf,
@@ -16,7 +16,7 @@ import {
   userGatewayOf,
 } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
-import type { JoinedNetwork, JoinedNetworks } from '../networks/joined.ts';
+import type { JoinedNetwork, JoinedNetworks } from '../networks/local/joined.ts';
 import { optionOf } from '../networks/options.ts';
 import { outbound } from './plan.ts';
 import type { GatewayNetwork } from './plan.ts';

@@ -2,7 +2,7 @@
  * Tells the operator of denials that overlayd overrules together with the firewall's default
  * (accept-position.ts). Nothing here changes a rule.
  */
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import { acceptPosition, belongsToDefault, mayDeny, stopsEverything } from './accept-position.ts';
 import { ACCEPT_JUMP, DOCKER_USER, parseRule } from './saved-rules.ts';

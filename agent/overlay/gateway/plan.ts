@@ -10,7 +10,7 @@ import { cidrContains, cidrWithin, cidrsOverlap, lengthOf } from '../../../proto
 import { ipFamily } from '../../platform/config/address.ts';
 import type { LocalAddress } from '../../platform/config/underlay.ts';
 import type { GatewayChange } from '../../datapath/dataplane/dataplane.ts';
-import type { LocalRoute } from '../networks/local-routes.ts';
+import type { LocalRoute } from '../networks/subnets/local-routes.ts';
 
 interface InternalFacts {
   /** The host reaches the containers from the gateway address, and nothing else passes the host link. */

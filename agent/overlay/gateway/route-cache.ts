@@ -5,8 +5,8 @@
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { LocalAddress } from '../../platform/config/underlay.ts';
-import { hostLinkRoutes, localRoutes } from '../networks/local-routes.ts';
-import type { LocalRoute } from '../networks/local-routes.ts';
+import { hostLinkRoutes, localRoutes } from '../networks/subnets/local-routes.ts';
+import type { LocalRoute } from '../networks/subnets/local-routes.ts';
 
 export class RouteCache {
   /** Set this while `forget` is called after every change in the kernel. Otherwise nothing is kept. */

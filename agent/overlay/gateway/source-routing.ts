@@ -8,8 +8,8 @@
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { limited } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -18,11 +18,11 @@ import type { Endpoint, EndpointChange, EndpointSource } from '../endpoints/endp
 import { gatewayFor } from '../networks/host-gateway.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { close } from '../../platform/io/libc.ts';
-import { removeSourceRules, setSourceRoute } from '../../platform/io/source-route.ts';
-import type { SourceRoute } from '../../platform/io/source-route.ts';
-import { SocketSource } from '../../platform/io/socket-source.ts';
-import type { NetworkDefinitions } from '../networks/definitions.ts';
-import type { EgressTable } from '../networks/egress.ts';
+import { removeSourceRules, setSourceRoute } from '../../platform/io/netlink/source-route.ts';
+import type { SourceRoute } from '../../platform/io/netlink/source-route.ts';
+import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
+import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
+import type { EgressTable } from '../networks/local/egress.ts';
 
 export interface SourceRoutingOptions {
   readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;

@@ -1,7 +1,7 @@
 /** Inspects the kernel's two iptables rule sets, nf_tables and legacy, without running a program. */
 import { createHash } from 'node:crypto';
-import { nftChains, nftGeneration } from '../../platform/io/nft-ruleset.ts';
-import { legacyTables } from '../../platform/io/xtables.ts';
+import { nftChains, nftGeneration } from '../../platform/io/netfilter/nft-ruleset.ts';
+import { legacyTables } from '../../platform/io/netfilter/xtables.ts';
 import { isOwnChain } from './chains.ts';
 import { nftTableOf } from './iptables.ts';
 import type { Variant } from './iptables.ts';

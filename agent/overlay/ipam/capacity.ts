@@ -1,9 +1,9 @@
 /** Measures how close a pool is to its limits, and finds the members that pause its clean-up. */
 import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
-import { hostDown } from '../../platform/base/causes.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { WARN_SHARE, listed } from '../../platform/base/limits.ts';
-import { recreation } from '../networks/route-overlaps.ts';
+import { hostDown } from '../../platform/base/findings/causes.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { WARN_SHARE, listed } from '../../platform/base/findings/limits.ts';
+import { recreation } from '../networks/subnets/route-overlaps.ts';
 import type { NetworkPool } from './network-pool.ts';
 
 export interface Capacity {

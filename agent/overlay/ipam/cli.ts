@@ -8,7 +8,7 @@ import type { CliContext } from '../../platform/cli/context.ts';
 import { ifEmpty } from '../../platform/cli/no-match.ts';
 import { printJson, printNotes, printRows, printable } from '../../platform/cli/output.ts';
 import type { Column } from '../../platform/cli/output.ts';
-import { networksApi } from '../networks/api.ts';
+import { networksApi } from '../networks/commands/api.ts';
 import { ipamApi } from './api.ts';
 
 interface Row {

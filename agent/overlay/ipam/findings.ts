@@ -2,10 +2,10 @@
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import type { Owned } from '../../../proto/ipam/allocation.ts';
 import type { Obstacle } from '../../../proto/ipam/leases/resumption.ts';
-import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/causes.ts';
+import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/findings/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
 import { hostWord, startOrRemove } from './capacity.ts';
 

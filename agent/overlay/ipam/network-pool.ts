@@ -17,7 +17,7 @@ import type { Family } from '../../../proto/prefix.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import type { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { RangeFile } from './range-file.ts';
 

@@ -2,7 +2,7 @@
 import { anyHolds } from '../../../proto/ipam/block.ts';
 import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { hostWord, pausedHint, shortageFix } from './capacity.ts';
 import { awaitingMembers, otherOwners, unconfirmed } from './findings.ts';
 import type { NetworkPool } from './network-pool.ts';

@@ -4,9 +4,9 @@ import { findName } from '../../../proto/names/lookup.ts';
 import type { FoundName, NamedNetwork } from '../../../proto/names/lookup.ts';
 import { namesOf } from '../../../proto/view/network-table.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { NameSources } from './search-order.ts';
 
 /** A container of this host, with its networks in search order. */

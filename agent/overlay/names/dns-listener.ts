@@ -9,8 +9,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 import { F_DUPFD_CLOEXEC, SOL_SOCKET, close, fcntl, setsockopt } from '../../platform/io/libc.ts';
-import { u32Bytes } from '../../platform/io/netlink.ts';
-import { closeAll } from '../../platform/io/passed-descriptors.ts';
+import { u32Bytes } from '../../platform/io/netlink/netlink.ts';
+import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
 import type { Ports } from './redirection.ts';
 
 const SO_REUSEADDR = 2;

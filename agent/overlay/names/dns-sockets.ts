@@ -4,9 +4,9 @@
  */
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import { SOL_SOCKET, bind, connect, errno, errnoName, setsockopt } from '../../platform/io/libc.ts';
-import { u32Bytes } from '../../platform/io/netlink.ts';
+import { u32Bytes } from '../../platform/io/netlink/netlink.ts';
 import { sockaddr } from '../../platform/io/sockaddr.ts';
-import { socketOption } from '../../platform/io/socket-kind.ts';
+import { socketOption } from '../../platform/io/sockets/socket-kind.ts';
 import { systemError } from '../../platform/io/system-error.ts';
 import { BYPASS_MARK } from './redirection.ts';
 

@@ -4,10 +4,10 @@
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { ipKind } from '../../platform/config/address.ts';
-import { decodeText } from '../../platform/config/text.ts';
+import { decodeText } from '../../platform/config/files/text.ts';
 
 /** Only the namespaces of Docker's snap package are in /run/snap.docker. */
 export function daemonConfigOf(netns: string): string {

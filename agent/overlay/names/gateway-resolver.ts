@@ -13,14 +13,14 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import type { Transport } from '../../../proto/names/message.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK, SOCK_STREAM, socket } from '../../platform/io/libc.ts';
-import { closeAll } from '../../platform/io/passed-descriptors.ts';
+import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
 import { addressFamily } from '../../platform/io/sockaddr.ts';
-import { socketKind } from '../../platform/io/socket-kind.ts';
+import { socketKind } from '../../platform/io/sockets/socket-kind.ts';
 import { systemError } from '../../platform/io/system-error.ts';
 import { ContainerQueries } from './container-queries.ts';
 import type { QueryOptions, QueryRouter } from './container-queries.ts';

@@ -18,9 +18,13 @@
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
 import { POLLIN, close, poll } from '../../platform/io/libc.ts';
-import { closeAll, receiveDescriptors, sendDescriptors } from '../../platform/io/passed-descriptors.ts';
-import { openSockets } from '../../platform/io/socket-source.ts';
-import { attachEndpointTap } from '../../platform/io/tap.ts';
+import {
+  closeAll,
+  receiveDescriptors,
+  sendDescriptors,
+} from '../../platform/io/sockets/passed-descriptors.ts';
+import { openSockets } from '../../platform/io/sockets/socket-source.ts';
+import { attachEndpointTap } from '../../platform/io/tap/tap.ts';
 import {
   dockerNamespace,
   openContainerNamespace,

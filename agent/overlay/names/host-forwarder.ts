@@ -17,7 +17,7 @@ import { isResponseTo, isServerFailure, isStandardQuery } from '../../../proto/n
 import { DNS_PORT, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { hasFreeSlot } from '../../platform/base/limits.ts';
+import { hasFreeSlot } from '../../platform/base/findings/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
 import type { Upstream } from './container-queries.ts';

@@ -8,10 +8,10 @@
  * never uses twice.
  */
 import { createHash } from 'node:crypto';
-import type { DescriptorStore } from '../../platform/io/descriptor-store.ts';
-import { discardMessages } from '../../platform/io/netlink.ts';
-import { closeAll } from '../../platform/io/passed-descriptors.ts';
-import { socketKind } from '../../platform/io/socket-kind.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
+import { discardMessages } from '../../platform/io/netlink/netlink.ts';
+import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
+import { socketKind } from '../../platform/io/sockets/socket-kind.ts';
 import type { ResolverSockets } from './container-resolver.ts';
 import { bypassesRedirect } from './dns-sockets.ts';
 import { removeRedirect } from './redirection.ts';

@@ -32,8 +32,8 @@ import {
   rateLimit,
   tableRemoval,
   verdict,
-} from '../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../platform/io/nft-rules.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
 import {
   NFT_HOOK,
   NFT_VERDICT,
@@ -42,9 +42,9 @@ import {
   nftText,
   nftU32,
   nftValue,
-} from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
-import { u32Bytes } from '../../platform/io/netlink.ts';
+} from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
+import { u32Bytes } from '../../platform/io/netlink/netlink.ts';
 
 /** The packet mark (SO_MARK) that exempts overlayd's forwarded queries from the redirect. */
 export const BYPASS_MARK = 0x6f76_6c64;

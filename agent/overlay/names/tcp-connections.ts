@@ -11,7 +11,7 @@ import type { Socket } from 'node:net';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import { QUERY_MAX_BYTES, writeFailure } from '../../../proto/names/message.ts';
 import { FrameReader, frame } from '../../../proto/names/tcp-framing.ts';
-import { hasFreeSlot } from '../../platform/base/limits.ts';
+import { hasFreeSlot } from '../../platform/base/findings/limits.ts';
 import { turnAt } from './query-gate.ts';
 import type { QueryGate } from './query-gate.ts';
 

@@ -21,11 +21,11 @@ import type { GrantableNetwork } from '../../cluster/enrolment/roles.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
-import { lostProtection, protectionOf } from './conflicts.ts';
-import type { NetworkDefinitions } from './definitions.ts';
-import type { JoinedNetworks } from './joined.ts';
+import { lostProtection, protectionOf } from './definitions/conflicts.ts';
+import type { NetworkDefinitions } from './definitions/definitions.ts';
+import type { JoinedNetworks } from './local/joined.ts';
 import { optionOf } from './options.ts';
-import { describeUse } from './uses.ts';
+import { describeUse } from './definitions/uses.ts';
 
 /** An address pool of this host. */
 interface Pool {

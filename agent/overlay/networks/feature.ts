@@ -5,34 +5,40 @@ import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding } from '../../platform/base/limits.ts';
-import type { LimitCounter } from '../../platform/base/limits.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { limitFinding } from '../../platform/base/findings/limits.ts';
+import type { LimitCounter } from '../../platform/base/findings/limits.ts';
 import { polled, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { CloseOptions, Feature, ReloadStep } from '../../platform/feature/feature.ts';
-import { fdbRoutes, knownNetwork, networkRoutes } from './api.ts';
-import type { NetworkCommands } from './api.ts';
-import { checkDefinitions, checkDuplicates, checkRoutes, checkRouting, checkUnread } from './checks.ts';
-import { FdbView } from './fdb-view.ts';
+import { fdbRoutes, knownNetwork, networkRoutes } from './commands/api.ts';
+import type { NetworkCommands } from './commands/api.ts';
+import {
+  checkDefinitions,
+  checkDuplicates,
+  checkRoutes,
+  checkRouting,
+  checkUnread,
+} from './checks/checks.ts';
+import { FdbView } from './commands/fdb-view.ts';
 import type { DockerState, NetworkDefinition } from './interface.ts';
-import { LostProtections } from './lost-protections.ts';
+import { LostProtections } from './checks/lost-protections.ts';
 import { networkMetrics } from './metrics.ts';
-import { checkMtu } from './mtu-checks.ts';
-import { NetworkView } from './network-view.ts';
+import { checkMtu } from './checks/mtu-checks.ts';
+import { NetworkView } from './commands/network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
-import { createWithList } from './outbound-list.ts';
-import type { OutboundLists } from './outbound-list.ts';
-import type { PassiveNetwork } from './passive.ts';
+import { createWithList } from './commands/outbound-list.ts';
+import type { OutboundLists } from './commands/outbound-list.ts';
+import type { PassiveNetwork } from './local/passive.ts';
 import type { NetworkDetail, Stranded } from './schemas.ts';
-import { strandedWarnings, withStranded } from './stranded.ts';
-import { runUpdate } from './update-command.ts';
-import type { ModeChanges } from './update-command.ts';
+import { strandedWarnings, withStranded } from './commands/stranded.ts';
+import { runUpdate } from './commands/update-command.ts';
+import type { ModeChanges } from './commands/update-command.ts';
 
 const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,

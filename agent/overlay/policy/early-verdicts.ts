@@ -12,7 +12,12 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { isOpaque, isRunning, otherEnd, protocolName } from '../../datapath/dataplane/policy-tables.ts';
+import {
+  isOpaque,
+  isRunning,
+  otherEnd,
+  protocolName,
+} from '../../datapath/dataplane/supervisor/policy-tables.ts';
 import type { Policy, VerdictBatch, VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
 

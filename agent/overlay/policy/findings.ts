@@ -1,7 +1,7 @@
 /**
  * Reports where network policy does less or more than its users expect: to the doctor, and once to the log.
- * Findings about published ports are in ports/policy-findings.ts, and those about labels that never reach an
- * endpoint are with each runtime.
+ * Findings about published ports are in ports/checks/policy-findings.ts, and those about labels that never
+ * reach an endpoint are with each runtime.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
@@ -11,9 +11,9 @@ import { HOST_MEMBERS_MAX, HOST_RULES_MAX, PORT_RULES_MAX } from '../../../proto
 import { POLICY_LABELS, dnsRuleFor, policyName, quote } from '../../../proto/policy/rules.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { FindingLog, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { limitFinding, listed } from '../../platform/base/limits.ts';
+import { FindingLog, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { limitFinding, listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';

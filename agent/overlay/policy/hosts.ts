@@ -6,7 +6,7 @@ import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
-import type { StoredUses } from '../networks/stored-uses.ts';
+import type { StoredUses } from '../networks/definitions/stored-uses.ts';
 
 export interface HostsOptions {
   readonly swim: Pick<SwimNode, 'self' | 'members'>;

@@ -11,8 +11,8 @@ import { ipFamily } from '../../platform/config/address.ts';
 import { FAR_AWAY } from '../../platform/config/underlay.ts';
 import type { Endpoint, PortMapping } from '../endpoints/endpoint.ts';
 import { close } from '../../platform/io/libc.ts';
-import { lookUpRoute } from '../../platform/io/route-lookup.ts';
-import { SocketSource } from '../../platform/io/socket-source.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
+import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
 import { ALL_ADDRESSES } from './reserve.ts';
 
 export interface GatewayFacts {

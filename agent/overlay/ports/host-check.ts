@@ -1,7 +1,7 @@
 /** For the `services` commands: asks which hosts do not open some mesh ports, and formats the result. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { parsePortRange } from '../../platform/config/port-ranges.ts';

@@ -7,7 +7,7 @@
  * table, which still sees the virtual IP, therefore gets a copy of them.
  */
 import { cidrContains, hostRoute } from '../../../proto/prefix.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Chain } from '../gateway/chains.ts';
 import type { ShownPort, ShownPorts } from '../gateway/mesh-table.ts';
 import { DOCKER_USER, listsPort, parseRule } from '../gateway/saved-rules.ts';

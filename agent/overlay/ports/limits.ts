@@ -1,9 +1,9 @@
 /** Findings about published ports that exceed a limit. */
 import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
 import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { PROTOCOL_NAMES, PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
-import { limitFinding, listed } from '../../platform/base/limits.ts';
+import { limitFinding, listed } from '../../platform/base/findings/limits.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
 import { BACKENDS_MAX } from '../services/service-rows.ts';

@@ -9,8 +9,8 @@ import type { Winner } from '../../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
-import { definitionOf } from '../networks/definitions.ts';
-import type { JoinedNetworks } from '../networks/joined.ts';
+import { definitionOf } from '../networks/definitions/definitions.ts';
+import type { JoinedNetworks } from '../networks/local/joined.ts';
 import type { MeshEndpoint, MeshNetwork } from './mesh-ports.ts';
 
 export interface MeshSources {

@@ -10,12 +10,12 @@ import { addressOf } from '../../../proto/prefix.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { ShownPorts } from '../gateway/mesh-table.ts';
 import type { PublishedPort } from '../endpoints/endpoint.ts';
-import { hostLinkRoutes } from '../networks/local-routes.ts';
+import { hostLinkRoutes } from '../networks/subnets/local-routes.ts';
 import { listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import { MESH_PORTS_MAX, familiesOf, portKey } from './mesh-ports.ts';
 import type { MeshPort } from './mesh-ports.ts';
-import type { Address } from './proxy.ts';
+import type { Address } from './proxy/proxy.ts';
 
 /** The virtual IPs of all mesh ports. They belong to no network and never leave this host. */
 export const MESH_IPS = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;

@@ -4,7 +4,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { rangeContains } from '../../platform/config/port-ranges.ts';
 import type { HostPort, PortRange } from '../../platform/config/port-ranges.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';

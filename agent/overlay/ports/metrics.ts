@@ -1,7 +1,7 @@
 /** The metrics of published ports. */
 import { counter, gauge } from '../../platform/metrics/metric.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import type { ProxySlots } from './proxy-slots.ts';
+import type { ProxySlots } from './proxy/proxy-slots.ts';
 
 interface Source {
   readonly published: () => number;

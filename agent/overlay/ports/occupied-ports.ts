@@ -11,10 +11,10 @@
  */
 import { z } from 'zod';
 import type { Log } from '../../platform/base/log.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
-import type { ForeignListener } from '../../platform/io/foreign-listeners.ts';
+import type { ForeignListener } from '../../platform/io/sockets/foreign-listeners.ts';
 import { intactEntries } from '../../platform/store/state-file.ts';
 import type { StateFile, StateFormat } from '../../platform/store/state-file.ts';
 import { keyOfPort } from './mesh-ports.ts';

@@ -11,7 +11,7 @@ import type { OpenNetworks } from '../networks/open-networks.ts';
 import type { NamesCache } from '../services/names-cache.ts';
 import { ServiceRows } from '../services/service-rows.ts';
 import type { CoreService } from '../services/service-rows.ts';
-import { ForeignListeners } from '../../platform/io/foreign-listeners.ts';
+import { ForeignListeners } from '../../platform/io/sockets/foreign-listeners.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { PortsFeature } from './feature.ts';
 import type { PortsOptions } from './feature.ts';

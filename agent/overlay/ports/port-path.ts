@@ -7,12 +7,12 @@ import { cidrContains } from '../../../proto/prefix.ts';
 import { ipFamily, ipKind } from '../../platform/config/address.ts';
 import { underlayAddresses } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
-import { lookUpRoute } from '../../platform/io/route-lookup.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
-import type { ClientFilter } from './client-rules.ts';
+import type { ClientFilter } from './proxy/client-rules.ts';
 import { MESH_IPS } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
-import { targetIp } from './proxy.ts';
+import { targetIp } from './proxy/proxy.ts';
 import { ALL_ADDRESSES } from './reserve.ts';
 
 export interface PortConnection {

@@ -9,10 +9,10 @@
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask, SerialQueue } from '../../platform/base/serial-queue.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
-import type { ForeignListener, ForeignListeners } from '../../platform/io/foreign-listeners.ts';
+import type { ForeignListener, ForeignListeners } from '../../platform/io/sockets/foreign-listeners.ts';
 import { namespaceExists } from '../../platform/io/netns.ts';
 import type {
   Endpoint,
@@ -23,9 +23,9 @@ import type {
   PublishedPort,
 } from '../endpoints/endpoint.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
-import type { EgressTable } from '../networks/egress.ts';
+import type { EgressTable } from '../networks/local/egress.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
-import type { ClientRules } from './client-rules.ts';
+import type { ClientRules } from './proxy/client-rules.ts';
 import type { Closure } from './closed-ports.ts';
 import { hasFamily, inFamily, ipv4SourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
@@ -35,8 +35,8 @@ import { keyOfPort } from './mesh-ports.ts';
 import { MESH_IPS, withHeldPorts } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
 import type { ContainerPort, OccupiedPorts } from './occupied-ports.ts';
-import type { ProxySlots } from './proxy-slots.ts';
-import { ProxyThread } from './proxy-thread.ts';
+import type { ProxySlots } from './proxy/proxy-slots.ts';
+import { ProxyThread } from './proxy/proxy-thread.ts';
 import { refusalChains } from './refusals.ts';
 import { Reservations } from './reservations.ts';
 import { PORT_TAKEN, portTaken } from './reserve.ts';

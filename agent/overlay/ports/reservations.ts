@@ -2,7 +2,7 @@
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
-import type { ProxyThread } from './proxy-thread.ts';
+import type { ProxyThread } from './proxy/proxy-thread.ts';
 import type { DnatTarget, Redirect } from './mesh-targets.ts';
 import { ALL_ADDRESSES, PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
 import type { Reservation, ReserveOptions } from './reserve.ts';

@@ -11,11 +11,11 @@
  */
 import { randomInt } from 'node:crypto';
 import { formatHostPort, ipFamily, ipKind } from '../../platform/config/address.ts';
-import { rtnetlink } from '../../platform/io/rtnetlink.ts';
+import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
-import type { Address, Listener } from './proxy.ts';
-import type { ProxyThread } from './proxy-thread.ts';
+import type { Address, Listener } from './proxy/proxy.ts';
+import type { ProxyThread } from './proxy/proxy-thread.ts';
 
 export const PORT_TAKEN = 'OVL_PORT_TAKEN';
 export const ALL_ADDRESSES = { 4: '0.0.0.0', 6: '::' } as const;

@@ -4,10 +4,10 @@ import { isServing } from '../../../proto/services/backends.ts';
 import type { BackendState } from '../../../proto/services/backends.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
-import { CUT_OFF, hostDown } from '../../platform/base/causes.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 

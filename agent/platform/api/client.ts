@@ -9,7 +9,7 @@ import { request } from 'node:http';
 import { z } from 'zod';
 import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
-import { checkSocketPath } from '../io/unix-socket.ts';
+import { checkSocketPath } from '../io/sockets/unix-socket.ts';
 import { errorOf, problemSchema } from './problem.ts';
 import type { RouteSpec } from './route.ts';
 

@@ -10,8 +10,8 @@ import { BODY_MAX_BYTES, issuesText, sizeProblem } from './input.ts';
 import { openApiDocument } from './openapi.ts';
 import { PROBLEM_TYPE, problemOf } from './problem.ts';
 import type { Route, RouteSpec } from './route.ts';
-import type { Served } from '../io/unix-socket.ts';
-import { serveOn } from '../io/unix-socket.ts';
+import type { Served } from '../io/sockets/unix-socket.ts';
+import { serveOn } from '../io/sockets/unix-socket.ts';
 
 /** Longer than any name. */
 const PARAMETER_MAX_CHARS = 256;

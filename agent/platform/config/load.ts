@@ -9,7 +9,7 @@ import {
   unknownVariables,
 } from './environment.ts';
 import type { Environment, FlagValues } from './environment.ts';
-import { readConfigFile } from './file.ts';
+import { readConfigFile } from './files/file.ts';
 import type { Locate } from './layer.ts';
 import { withNodeDefaults } from './node-defaults.ts';
 import { OPTIONS, optionValues } from './options.ts';

@@ -18,7 +18,7 @@ import { ClusterFile } from '../store/cluster-file.ts';
 import { membersBefore } from '../store/known-peers.ts';
 import { UnderlayFile } from '../store/underlay-file.ts';
 import type { StoredUnderlay } from '../store/underlay-file.ts';
-import { numericSocket } from '../io/numeric-socket.ts';
+import { numericSocket } from '../io/sockets/numeric-socket.ts';
 import { canonicalIp } from './address.ts';
 
 const UDP_HEADER_BYTES = 8;

@@ -4,14 +4,14 @@
  * redirect.ts does the same inside containers.
  */
 import { OverlaydError } from '../base/errors.ts';
-import type { Finding } from '../base/finding.ts';
+import type { Finding } from '../base/findings/finding.ts';
 import type { Log } from '../base/log.ts';
 import { Signal, unwatchAll, watchBatched } from '../base/signal.ts';
 import type { Unwatch } from '../base/signal.ts';
 import { ipFamily } from '../config/address.ts';
-import { deleteHostEntries } from '../io/conntrack.ts';
-import { monitorNetlink } from '../io/netlink-monitor.ts';
-import { rtnetlink } from '../io/rtnetlink.ts';
+import { deleteHostEntries } from '../io/netfilter/conntrack.ts';
+import { monitorNetlink } from '../io/netlink/netlink-monitor.ts';
+import { rtnetlink } from '../io/netlink/rtnetlink.ts';
 import { parseNatRule } from './nat-rule.ts';
 import type { NatRule } from './nat-rule.ts';
 import { isInAny, staleAfterAddresses, staleAfterContainers, staleAfterRules } from './stale-entries.ts';

@@ -2,8 +2,8 @@
  * Deletes the conntrack entries in a container that became stale when a UDP redirect was added or removed.
  */
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
-import { deleteEntries } from '../io/conntrack.ts';
-import type { ConntrackEntry, Tuple } from '../io/conntrack.ts';
+import { deleteEntries } from '../io/netfilter/conntrack.ts';
+import type { ConntrackEntry, Tuple } from '../io/netfilter/conntrack.ts';
 
 /** A rule that redirects UDP datagrams for an IPv4 address and port to a port of 127.0.0.1. */
 export interface Redirect {

@@ -10,7 +10,7 @@
  */
 import { cidrContains } from '../../../proto/prefix.ts';
 import { PROTOCOL_NUMBERS } from '../base/ip-protocols.ts';
-import type { ConntrackEntry, Tuple } from '../io/conntrack.ts';
+import type { ConntrackEntry, Tuple } from '../io/netfilter/conntrack.ts';
 import type { DnatRule, NatRule, RedirectRule, SnatRule } from './nat-rule.ts';
 
 export type IsStale = (entry: ConntrackEntry) => boolean;

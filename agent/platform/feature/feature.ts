@@ -3,8 +3,8 @@
  * feature learns of changes by watching the signals of the features below it (base/signal.ts).
  */
 import type { Route } from '../api/route.ts';
-import type { Finding } from '../base/finding.ts';
-import type { LimitCounter } from '../base/limits.ts';
+import type { Finding } from '../base/findings/finding.ts';
+import type { LimitCounter } from '../base/findings/limits.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Metric } from '../metrics/metric.ts';
 

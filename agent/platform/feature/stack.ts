@@ -5,13 +5,13 @@
 import type { Route } from '../api/route.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
-import { findingOf, limited, sorted } from '../base/finding.ts';
-import type { Finding } from '../base/finding.ts';
-import type { LimitCounter } from '../base/limits.ts';
+import { findingOf, limited, sorted } from '../base/findings/finding.ts';
+import type { Finding } from '../base/findings/finding.ts';
+import type { LimitCounter } from '../base/findings/limits.ts';
 import type { Log } from '../base/log.ts';
 import type { RunConfig } from '../config/run-config.ts';
 import type { Metric } from '../metrics/metric.ts';
-import { aged } from '../base/notices.ts';
+import { aged } from '../base/findings/notices.ts';
 import type { CloseOptions, Feature, ReloadStep } from './feature.ts';
 
 const LIMIT_CHECK_SECONDS = 2;

@@ -2,7 +2,7 @@
 import { accessSync, constants, statSync, statfsSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
-import type { Finding } from '../base/finding.ts';
+import type { Finding } from '../base/findings/finding.ts';
 import { quoted } from '../base/shell.ts';
 import { setting } from '../base/setting.ts';
 

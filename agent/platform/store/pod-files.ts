@@ -1,8 +1,8 @@
 /** The files that the overlayd pods of one Kubernetes Node share. They are beside the admin socket. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { findingSchema } from '../base/finding.ts';
-import type { Finding } from '../base/finding.ts';
+import { findingSchema } from '../base/findings/finding.ts';
+import type { Finding } from '../base/findings/finding.ts';
 import type { Log } from '../base/log.ts';
 import { replaceFile } from './disk.ts';
 

@@ -1,6 +1,6 @@
 /** Stops a host that uses another machine's state when the original returns. */
 import type { Feature } from '../../platform/feature/feature.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { copiedStates } from '../../platform/store/copied-states.ts';
 import { watchOriginal } from './copied-state.ts';
 import type { IdentityParts, OpenedIdentity } from './copied-state.ts';

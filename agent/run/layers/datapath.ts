@@ -12,7 +12,7 @@ import { reportRecreatedTaps } from '../../datapath/repair/network-taps.ts';
 import { watchPorts } from '../../datapath/repair/ports.ts';
 import { noteOwnCommits } from '../../overlay/gateway/variants.ts';
 import { MAC_QUOTA } from '../../overlay/networks/open-networks.ts';
-import { TapFilter } from '../../overlay/networks/tap-filter.ts';
+import { TapFilter } from '../../overlay/networks/local/tap-filter.ts';
 import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import { bindAddress } from '../../platform/config/own-address.ts';

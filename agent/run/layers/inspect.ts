@@ -1,7 +1,7 @@
 /** Opens the inspect layer: the features that show users what the other layers do. */
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { clusterApi } from '../../cluster/enrolment/api.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import { ownPortFindings } from '../../overlay/gateway/foreign/own-ports.ts';

@@ -7,7 +7,7 @@ import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson, printable } from '../../platform/cli/output.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
-import { networksApi } from '../../overlay/networks/api.ts';
+import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { attachmentsApi } from './api.ts';
 import { namespacePath } from './request.ts';
 import type { Attachment, AttachmentPort } from './schemas.ts';

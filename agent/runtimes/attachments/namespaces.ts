@@ -6,8 +6,8 @@ import { lstatSync, statSync } from 'node:fs';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { SerialQueue } from '../../platform/base/serial-queue.ts';
 import { close } from '../../platform/io/libc.ts';
-import { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { SocketSource, isHelperAbsent, openSockets } from '../../platform/io/socket-source.ts';
+import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { SocketSource, isHelperAbsent, openSockets } from '../../platform/io/sockets/socket-source.ts';
 import { holdsCapability } from '../../platform/io/system-error.ts';
 
 const UNUSABLE = 'OVL_NETNS_UNUSABLE';

@@ -5,12 +5,12 @@
 import { isEnforcing } from '../../../proto/policy/compile.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { wallMs } from '../../platform/base/clock.ts';
-import { FindingLog, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { FindingLog, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
-import { endpointAlias } from '../../platform/io/tap-ownership.ts';
+import type { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
+import { endpointAlias } from '../../platform/io/tap/tap-ownership.ts';
 import { nameOf } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../../overlay/policy/interface.ts';

@@ -9,11 +9,11 @@
  * path no longer leads to the interface.
  */
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { findingOf, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { KeyedQueue } from '../../platform/base/serial-queue.ts';
-import type { RemoteInterfaces } from '../../platform/io/remote-interfaces.ts';
+import type { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
 import { findInterface } from '../../overlay/endpoints/container-end.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';

@@ -1,7 +1,7 @@
 /** `overlayd cni-config NETWORK`: prints the network configuration list that a CNI runtime needs. */
 import type { Command } from 'commander';
 import { Option } from 'commander';
-import { networksApi } from '../../overlay/networks/api.ts';
+import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { socketOption, verb, withClient } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson } from '../../platform/cli/output.ts';

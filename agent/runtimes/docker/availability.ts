@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { DEFAULT_DOCKER_SOCKET } from '../../platform/config/defaults.ts';

@@ -6,7 +6,7 @@ import { hasEgress, withoutDefaultGateways } from './driver/idle-gateway.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkDetail } from '../../overlay/networks/schemas.ts';
 import { ipamApi } from '../../overlay/ipam/api.ts';
-import { networksApi } from '../../overlay/networks/api.ts';
+import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';

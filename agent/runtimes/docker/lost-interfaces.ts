@@ -8,12 +8,12 @@
  */
 import { existsSync } from 'node:fs';
 import { Backoff } from '../../../proto/backoff.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import { describeLoss } from '../../overlay/endpoints/losses.ts';
 import type { Loss } from '../../overlay/endpoints/losses.ts';
-import { isHelperAbsent } from '../../platform/io/socket-source.ts';
+import { isHelperAbsent } from '../../platform/io/sockets/socket-source.ts';
 import type { DriverStore } from './driver/driver-store.ts';
 import type { LostInterface } from './schemas.ts';
 import type { RunningContainer } from './watcher/container-details.ts';

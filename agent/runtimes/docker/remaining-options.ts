@@ -2,7 +2,7 @@
 import { timeOf } from '../../../proto/networks/change-times.ts';
 import { hlcMs } from '../../../proto/state/records/hlc.ts';
 import type { NetworkOrigin } from '../../../proto/state/values/network.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { quoted } from '../../platform/base/shell.ts';
 import { optionOf, optionText } from '../../overlay/networks/options.ts';
 import type { NetworkRecord } from './driver/driver-store.ts';

@@ -8,7 +8,7 @@ import { existsSync, rmSync, symlinkSync } from 'node:fs';
 import { readlink, rename, symlink } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { basename, dirname, join } from 'node:path';
-import type { Served } from '../../platform/io/unix-socket.ts';
+import type { Served } from '../../platform/io/sockets/unix-socket.ts';
 import { replaceFile } from '../../platform/store/disk.ts';
 import { OverlaydError, sentence } from '../../platform/base/errors.ts';
 import { DEFAULT_DOCKER_PLUGIN } from '../../platform/config/defaults.ts';

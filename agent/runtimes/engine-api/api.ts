@@ -11,7 +11,7 @@ import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { setting } from '../../platform/base/setting.ts';
-import { checkSocketPath } from '../../platform/io/unix-socket.ts';
+import { checkSocketPath } from '../../platform/io/sockets/unix-socket.ts';
 import { Requests } from './requests.ts';
 import {
   containerSchema,

@@ -2,8 +2,8 @@
  * Reports the ignored labels of all containers and networks of Docker or Podman, also of those that overlayd
  * does not serve. The doctor gets a new list, and the log gets each container when it has started.
  */
-import { FindingLog, limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { FindingLog, limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { ignoredKeysFinding, ourKeys } from '../../overlay/endpoints/label-keys.ts';

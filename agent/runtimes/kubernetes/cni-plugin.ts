@@ -4,8 +4,8 @@
  * The daemon's pod cannot read the runtime's settings. It sees the files in its own CNI directories, the
  * kubelet's report that the runtime has no network, and new pods that run without an endpoint.
  */
-import type { Finding } from '../../platform/base/finding.ts';
-import { findingOf } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
+import { findingOf } from '../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';

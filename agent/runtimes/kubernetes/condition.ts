@@ -10,10 +10,10 @@
  */
 import { Backoff } from '../../../proto/backoff.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
 import { wallMs } from '../../platform/base/clock.ts';
-import { findingOf } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Collection, KubernetesApi } from './api/interface.ts';

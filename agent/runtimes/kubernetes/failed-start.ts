@@ -1,10 +1,10 @@
 /** Reports a daemon that cannot start: to the doctor at once, and in the Node's condition if it lasts. */
 import { everySeconds } from '../../platform/base/beat.ts';
-import { CAUSE } from '../../platform/base/causes.ts';
+import { CAUSE } from '../../platform/base/findings/causes.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
-import { findingOf } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { findingOf } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';

@@ -8,13 +8,13 @@
 import { nftTableOf } from '../../overlay/gateway/iptables.ts';
 import { evaluateRule } from '../../overlay/gateway/foreign/nft-rule.ts';
 import type { NetworkPool } from '../../overlay/ipam/network-pool.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
-import { nftChains, nftGeneration, nftRules } from '../../platform/io/nft-ruleset.ts';
-import { RECREATE_POD_NETWORK } from '../../overlay/networks/route-overlaps.ts';
+import { nftChains, nftGeneration, nftRules } from '../../platform/io/netfilter/nft-ruleset.ts';
+import { RECREATE_POD_NETWORK } from '../../overlay/networks/subnets/route-overlaps.ts';
 
 const MODES = [
   { table: 'nat', service: /^KUBE-SV[CL]-/, mark: 'KUBE-MARK-MASQ' },

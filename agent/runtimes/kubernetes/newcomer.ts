@@ -5,7 +5,7 @@
  * would split the pod network, so a Node founds only while nothing indicates that members exist.
  */
 import { describeJoin } from '../../cluster/enrolment/refusals.ts';
-import { listed } from '../../platform/base/limits.ts';
+import { listed } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { ClusterHost } from './cluster-host.ts';
 import { nodeEntry } from './secret.ts';

@@ -16,11 +16,11 @@ import {
   widthOf,
 } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
-import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
-import { RECREATE_POD_NETWORK, otherSubnetFix } from '../../overlay/networks/route-overlaps.ts';
+import type { LocalNetworks } from '../../overlay/networks/local/local-networks.ts';
+import { RECREATE_POD_NETWORK, otherSubnetFix } from '../../overlay/networks/subnets/route-overlaps.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { setting } from '../../platform/base/setting.ts';

@@ -3,7 +3,7 @@
  * subnets to Podman.
  */
 import type { Rng } from '../../../proto/env.ts';
-import { lostProtection } from '../../overlay/networks/conflicts.ts';
+import { lostProtection } from '../../overlay/networks/definitions/conflicts.ts';
 import { readOptions } from '../../overlay/networks/given-options.ts';
 import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
 import { specOf } from '../../overlay/networks/network-spec.ts';
@@ -13,7 +13,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { networkCreateSchema } from '../../platform/config/schema.ts';
 import type { Attachments } from '../attachments/interface.ts';
 import { checkInput } from '../attachments/plugin-call.ts';
-import { freeSubnet } from '../../overlay/networks/subnets.ts';
+import { freeSubnet } from '../../overlay/networks/subnets/choice.ts';
 import type { PodmanNetwork } from './messages.ts';
 import type { UnencryptedNetworks } from './unencrypted.ts';
 

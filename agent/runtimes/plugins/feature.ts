@@ -4,11 +4,11 @@
  */
 import type { Route } from '../../platform/api/route.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import type { LocalNetworks } from '../../overlay/networks/local-networks.ts';
+import type { LocalNetworks } from '../../overlay/networks/local/local-networks.ts';
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
 import { CniAdapter } from '../cni/adapter.ts';
 import type { CniDeps } from '../cni/adapter.ts';

@@ -12,8 +12,8 @@
 import type { RuntimeNames } from '../../overlay/names/feature.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { limited } from '../../platform/base/finding.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { Feature } from '../../platform/feature/feature.ts';

@@ -10,7 +10,7 @@ import { ipToBytes } from '../../../proto/address.ts';
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { attributeOf } from '../../platform/io/netlink.ts';
+import { attributeOf } from '../../platform/io/netlink/netlink.ts';
 import {
   DESTINATION_PORT,
   REGISTER,
@@ -21,10 +21,10 @@ import {
   loadAddress,
   newChain,
   tableRemoval,
-} from '../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../platform/io/nft-rules.ts';
-import { NFT_HOOK, nftChange, nftCommitOn, nftU32 } from '../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/nft-ruleset.ts';
+} from '../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
+import { NFT_HOOK, nftChange, nftCommitOn, nftU32 } from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { netlinkError } from '../../platform/io/system-error.ts';
 
 // Netlink attributes and their values: NFTA_NAT_* and NFTA_REJECT_* in nf_tables.h.

@@ -1,6 +1,6 @@
 /** Reports the labels of Podman's containers. They never apply, because Podman's API is optional. */
 import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
-import type { Finding } from '../../platform/base/finding.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
 import { SERVICE_LABEL } from '../../overlay/endpoints/service-role.ts';
 import type { Attachment } from '../attachments/schemas.ts';

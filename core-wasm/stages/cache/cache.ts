@@ -27,7 +27,7 @@ import {
   cacheRemove,
   cacheSlot,
   recordOf,
-} from '../../tables/flow-cache';
+} from '../../tables/flow-cache/flow-cache';
 import {
   ACTION_ADDRESSES,
   ACTION_EDITS,
@@ -40,9 +40,9 @@ import {
   EDIT_TTL,
   SCOPE_EXACT,
   SCOPE_REPLY,
-} from '../../tables/flow-cache-layout';
-import { portIfindex } from '../../tables/flow-cache-ports';
-import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache-quota';
+} from '../../tables/flow-cache/layout';
+import { portIfindex } from '../../tables/flow-cache/ports';
+import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache/quota';
 import { CONNECTION_BALANCED, CONNECTION_RESET, connectionHas } from '../../tables/connection-state';
 import { GATEWAY_RESERVED, ROUTER_MAC, gatewayCovers, gatewayHas, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted, networkVni } from '../../tables/network';

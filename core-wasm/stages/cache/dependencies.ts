@@ -1,5 +1,5 @@
 /**
- * Lists the parts of the tables on which a cached decision depends (tables/flow-cache-tags.ts). The list is
+ * Lists the parts of the tables on which a cached decision depends (tables/flow-cache/tags.ts). The list is
  * derived from the Packet and Action records, so the other stages pay nothing for it. An entry has at most
  * CACHE_LINKS dependencies.
  *
@@ -11,8 +11,8 @@ import { loadMac } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
 import { fdbKey } from '../../tables/fdb';
 import { connectionRowTag } from '../../tables/connection';
-import { indexAdd } from '../../tables/flow-cache-index';
-import { SCOPE_EXACT } from '../../tables/flow-cache-layout';
+import { indexAdd } from '../../tables/flow-cache/tag-index';
+import { SCOPE_EXACT } from '../../tables/flow-cache/layout';
 import {
   addressTag,
   connectionTag,
@@ -24,7 +24,7 @@ import {
   portTag,
   subnetsTag,
   toPeerTag,
-} from '../../tables/flow-cache-tags';
+} from '../../tables/flow-cache/tags';
 import { connectionIsPort } from '../../tables/connection-state';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted } from '../../tables/network';

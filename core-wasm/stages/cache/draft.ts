@@ -22,8 +22,8 @@ import {
   cacheRemove,
   recordHas,
   recordOf,
-} from '../../tables/flow-cache';
-import { indexAdd } from '../../tables/flow-cache-index';
+} from '../../tables/flow-cache/flow-cache';
+import { indexAdd } from '../../tables/flow-cache/tag-index';
 import {
   ACTION_MAX_FRAME,
   ACTION_MAX_VETH_FRAME,
@@ -47,10 +47,10 @@ import {
   SCOPE_REPLY,
   TO_PEER,
   TO_VETH,
-} from '../../tables/flow-cache-layout';
-import { portIfindex, portInterfaceKind, portTapIfindex } from '../../tables/flow-cache-ports';
-import { quotaUsed } from '../../tables/flow-cache-quota';
-import { markTag } from '../../tables/flow-cache-tags';
+} from '../../tables/flow-cache/layout';
+import { portIfindex, portInterfaceKind, portTapIfindex } from '../../tables/flow-cache/ports';
+import { quotaUsed } from '../../tables/flow-cache/quota';
+import { markTag } from '../../tables/flow-cache/tags';
 import { PEER_IP, peerAt } from '../../tables/peer';
 import { portMtu } from '../../tables/port';
 import { Packet, ipHeader, isFromPeer } from '../parse/packet';

@@ -1,9 +1,9 @@
 /** Writes the cache entry with which the kernel answers a peer's probes, also while the daemon is down. */
 import { storeMac } from '../../memory/bytes';
-import { RECORD_PROBE, cacheSlot } from '../../tables/flow-cache';
-import { indexAdd } from '../../tables/flow-cache-index';
-import { ACTION_EDITS, ACTION_MACS, EDIT_MACS, SCOPE_EXACT } from '../../tables/flow-cache-layout';
-import { fromPeerTag, invalidate, probeTag } from '../../tables/flow-cache-tags';
+import { RECORD_PROBE, cacheSlot } from '../../tables/flow-cache/flow-cache';
+import { indexAdd } from '../../tables/flow-cache/tag-index';
+import { ACTION_EDITS, ACTION_MACS, EDIT_MACS, SCOPE_EXACT } from '../../tables/flow-cache/layout';
+import { fromPeerTag, invalidate, probeTag } from '../../tables/flow-cache/tags';
 import { Packet } from '../parse/packet';
 import {
   DRAFT,

@@ -7,7 +7,7 @@
  *
  * The core does not see the connections of the first two kinds. Those kinds therefore require that none of
  * their packets can have an exact row in the connection table, which the marks show
- * (tables/flow-cache-marks.ts).
+ * (tables/flow-cache/marks.ts).
  */
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import {
@@ -16,7 +16,7 @@ import {
   CONNECTION_ROUTED,
   policyConnectionWiden,
 } from '../../tables/policy-connection';
-import { SCOPE_EXACT, SCOPE_PAIR, SCOPE_REPLY, SCOPE_REQUEST } from '../../tables/flow-cache-layout';
+import { SCOPE_EXACT, SCOPE_PAIR, SCOPE_REPLY, SCOPE_REQUEST } from '../../tables/flow-cache/layout';
 import {
   ANY_PORT,
   MARK_DIRECT,
@@ -25,7 +25,7 @@ import {
   MARK_TRACKED,
   isMarked,
   markOf,
-} from '../../tables/flow-cache-marks';
+} from '../../tables/flow-cache/marks';
 import { CONNECTION_ANSWERED, connectionHas } from '../../tables/connection-state';
 import { hairpinWiden } from '../../tables/hairpin';
 import { marksAreComplete, requestScan } from '../../tables/mark-scan';

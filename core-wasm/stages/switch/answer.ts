@@ -173,8 +173,8 @@ function reply(action: Action, kind: u32): bool {
 //
 // Linux gives up after three ARP requests or neighbour solicitations, and fails the waiting connections with
 // "no route to host". The daemon raises that number in containers, so that connections outlast its restart
-// (agent/platform/io/neighbour-probes.ts). A connection to an unused address would then hang for just as
-// long.
+// (agent/platform/io/netlink/neighbour-probes.ts). A connection to an unused address would then hang for just
+// as long.
 //
 // The core therefore answers the fourth request with the router's MAC. The container sends its waiting
 // packets to the router, which returns "host unreachable", or delivers them if the address has appeared

@@ -21,7 +21,7 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.reservedSubnets, 8],
   // The parts of all rule sets that a host keeps (policy/rule-store.ts).
   [TABLE.storedRules, 16_384],
-  // A worker writes one (agent/overlay/networks/unshared-reports.ts).
+  // A worker writes one (agent/overlay/networks/checks/unshared-reports.ts).
   [TABLE.unshared, 8],
 ]);
 

@@ -1,6 +1,6 @@
 /** The commands, options and findings that the troubleshooting page names exist. */
 import tap from 'tap';
-import { CHECKS } from '../../../agent/platform/base/checks.ts';
+import { CHECKS } from '../../../agent/platform/base/findings/checks.ts';
 import { SYMPTOMS } from '../../../agent/reference/symptoms.ts';
 import { inProcess } from '../platform/cli/overlayd.ts';
 

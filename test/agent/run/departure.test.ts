@@ -1,6 +1,6 @@
 /** A daemon that stops leaves the cluster only if nothing depends on its return. */
 import t from 'tap';
-import type { JoinedNetwork } from '../../../agent/overlay/networks/joined.ts';
+import type { JoinedNetwork } from '../../../agent/overlay/networks/local/joined.ts';
 import { announceDeparture } from '../../../agent/run/layers/overlay.ts';
 
 const TAP_MAC = 1;

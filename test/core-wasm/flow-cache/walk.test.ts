@@ -1,7 +1,7 @@
 /** What `tick` does for the frames that the kernel has forwarded, and the lease. */
 import t from 'tap';
-import { readCounters } from '../../../agent/datapath/dataplane/core.ts';
-import { readPeer } from '../../../agent/datapath/dataplane/core-reader.ts';
+import { readCounters } from '../../../agent/datapath/dataplane/shared/core.ts';
+import { readPeer } from '../../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import { setLeaseEnded } from '../../../agent/datapath/dataplane/flow-cache-memory.ts';
 import { TO_TAP } from '../../../agent/datapath/fast-path/layout.ts';
 import { mac } from '../../model/bytes.ts';

@@ -5,10 +5,10 @@ import type { Hook } from '../../../agent/datapath/fast-path/programs/cache-prog
 import { closeMaps, createMaps, setTunnel } from '../../../agent/datapath/fast-path/programs/maps.ts';
 import type { TunnelSettings } from '../../../agent/datapath/fast-path/programs/maps.ts';
 import type { TunnelKeySize } from '../../../agent/datapath/fast-path/programs/program.ts';
-import { SKB, SKB_SIZE, createArrayMap, loadProgram, testRun } from '../../../agent/platform/io/bpf.ts';
+import { SKB, SKB_SIZE, createArrayMap, loadProgram, testRun } from '../../../agent/platform/io/bpf/bpf.ts';
 import { addressOf, close, mmapShared } from '../../../agent/platform/io/libc.ts';
 import { ipText } from '../../../agent/platform/io/sockaddr.ts';
-import { TC_ACT } from '../../../agent/platform/io/tc.ts';
+import { TC_ACT } from '../../../agent/platform/io/bpf/tc.ts';
 import type { Version } from '../balanced.ts';
 import { concat, ip, must, read16 } from '../bytes.ts';
 import { readVnet } from '../frame.ts';

@@ -3,10 +3,10 @@
  * where the frame would go. An assembler therefore adds instructions around the program's own, which exchange
  * these facts with the test through one more map.
  */
-import { Assembler } from '../../../agent/platform/io/bpf-assembler.ts';
-import type { Address, Register, Width } from '../../../agent/platform/io/bpf-assembler.ts';
-import { SKB } from '../../../agent/platform/io/bpf.ts';
-import type { ArrayMapSpec } from '../../../agent/platform/io/bpf.ts';
+import { Assembler } from '../../../agent/platform/io/bpf/bpf-assembler.ts';
+import type { Address, Register, Width } from '../../../agent/platform/io/bpf/bpf-assembler.ts';
+import { SKB } from '../../../agent/platform/io/bpf/bpf.ts';
+import type { ArrayMapSpec } from '../../../agent/platform/io/bpf/bpf.ts';
 import { cacheProgram } from '../../../agent/datapath/fast-path/programs/cache-program.ts';
 import type { Hook } from '../../../agent/datapath/fast-path/programs/cache-program.ts';
 import type { ProgramOptions } from '../../../agent/datapath/fast-path/programs/program.ts';

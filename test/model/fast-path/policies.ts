@@ -1,5 +1,5 @@
 /** Random changes of network policy for the host of topology.ts. */
-import { PolicyTables } from '../../../agent/datapath/dataplane/policy-tables.ts';
+import { PolicyTables } from '../../../agent/datapath/dataplane/supervisor/policy-tables.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { PolicyRule, PortPolicy, SetMember } from '../../../proto/policy/rows.ts';
 import type { Dice } from '../dice.ts';

@@ -4,7 +4,7 @@
 import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { CAUSE } from '../../../platform/base/causes.ts';
+import { CAUSE } from '../../../platform/base/findings/causes.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';

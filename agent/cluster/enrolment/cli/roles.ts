@@ -1,7 +1,7 @@
 /** `overlayd peers promote` and `demote`, and the options for a worker's networks. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';

@@ -8,9 +8,9 @@
  * nothing.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { Assembler } from '../../../platform/io/bpf-assembler.ts';
-import type { Address } from '../../../platform/io/bpf-assembler.ts';
-import { loadProgram } from '../../../platform/io/bpf.ts';
+import { Assembler } from '../../../platform/io/bpf/bpf-assembler.ts';
+import type { Address } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { loadProgram } from '../../../platform/io/bpf/bpf.ts';
 import { close } from '../../../platform/io/libc.ts';
 import type { Program } from './program.ts';
 import { BARRIER } from './variables.ts';

@@ -10,10 +10,10 @@
  *   rewrite   changes MACs, TTL, addresses and ports. From here on, a frame can no longer be a miss
  *   output    counts the frame and redirects it
  */
-import { Assembler } from '../../../platform/io/bpf-assembler.ts';
-import { SKB, SOCKET } from '../../../platform/io/bpf.ts';
+import { Assembler } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { SKB, SOCKET } from '../../../platform/io/bpf/bpf.ts';
 import { AF_INET, AF_INET6 } from '../../../platform/io/libc.ts';
-import { TC_ACT } from '../../../platform/io/tc.ts';
+import { TC_ACT } from '../../../platform/io/bpf/tc.ts';
 import { KEY_FROM_PEER, KEY_ORIGIN, KEY_SIZE, KEY_VNI } from '../layout.ts';
 import { check } from './check.ts';
 import { confirmNeighbour } from './confirm-neighbour.ts';

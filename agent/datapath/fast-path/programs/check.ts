@@ -2,8 +2,8 @@
  * The check step: tests whether the entry applies to this frame at this time. A frame that fails goes to the
  * core, which splits it, clamps its MSS, or answers with an ICMP error.
  */
-import { Label } from '../../../platform/io/bpf-assembler.ts';
-import { SKB } from '../../../platform/io/bpf.ts';
+import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { SKB } from '../../../platform/io/bpf/bpf.ts';
 import {
   ACTION_EDITS,
   ACTION_MAX_FRAME,

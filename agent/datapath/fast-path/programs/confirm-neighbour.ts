@@ -6,8 +6,8 @@
  * has the flow (RFC 4861 §7.3.3). This step turns such a probe into its reply. The reply goes only to the
  * prober and confirms the MAC that the prober already has, so it needs no table.
  */
-import { Label } from '../../../platform/io/bpf-assembler.ts';
-import { SKB } from '../../../platform/io/bpf.ts';
+import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { SKB } from '../../../platform/io/bpf/bpf.ts';
 import { HEADER_LEASE, LEASE_SECONDS } from '../layout.ts';
 import { ARP, ETHERNET, IPV4, IPV6, MAC_SIZE, MAPPED_ADDRESS, SOLICITATION } from './packet-format.ts';
 import { callOrDrop, loadBigEndian16, loadFromMap, missIf, readFrame, writeFrame } from './program.ts';

@@ -2,8 +2,8 @@
  * Assembles the programs for this machine and loads them. Each function returns a descriptor, or throws
  * OverlaydError.
  */
-import { Assembler } from '../../../platform/io/bpf-assembler.ts';
-import { loadProgram } from '../../../platform/io/bpf.ts';
+import { Assembler } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { loadProgram } from '../../../platform/io/bpf/bpf.ts';
 import { checkBarriers, needsBarriers } from './barrier.ts';
 import { cacheProgram } from './cache-program.ts';
 import type { Hook } from './cache-program.ts';

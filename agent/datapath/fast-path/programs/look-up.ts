@@ -1,10 +1,10 @@
 /**
  * The lookup step: finds the frame's cache entry, and copies its action.
- * core-wasm/tables/flow-cache-layout.ts defines the hash and the stamp.
+ * core-wasm/tables/flow-cache/layout.ts defines the hash and the stamp.
  *
  * The core may rewrite an entry while a program reads it, so the stamp works as a sequence lock:
  *
- *   core (core-wasm/tables/flow-cache.ts)     program
+ *   core (core-wasm/tables/flow-cache/flow-cache.ts)     program
  *   1. stores the stamp 0                     a. loads the stamp, and skips the slot if it is 0
  *   2. barrier                                b. barrier
  *   3. stores the key and the action          c. loads the key and the action
@@ -15,7 +15,7 @@
  * previous entry. If (c) sees any byte of a later entry, then (2) and (d) make (e) see 0 or a later stamp. No
  * stamp is used twice, so equal stamps prove that the copy is one whole entry.
  */
-import { Label } from '../../../platform/io/bpf-assembler.ts';
+import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
 import {
   ACTION_SIZE,
   CACHE_ENTRIES,

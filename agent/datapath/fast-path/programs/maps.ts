@@ -1,7 +1,7 @@
 /** The maps that the programs of one run of the daemon share. */
 import { viewOf } from '../../../../proto/bytes.ts';
-import { createArrayMap, updateArrayMap } from '../../../platform/io/bpf.ts';
-import type { ArrayMapSpec } from '../../../platform/io/bpf.ts';
+import { createArrayMap, updateArrayMap } from '../../../platform/io/bpf/bpf.ts';
+import type { ArrayMapSpec } from '../../../platform/io/bpf/bpf.ts';
 import { close } from '../../../platform/io/libc.ts';
 import { ipBytes } from '../../../platform/io/sockaddr.ts';
 import { CACHE_ENTRIES, CACHE_ENTRY_SIZE, CACHE_HEADER_SIZE } from '../layout.ts';

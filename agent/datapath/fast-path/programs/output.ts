@@ -1,8 +1,8 @@
 /**
  * The output step: counts the frame, and ends the program by redirecting it to a container, a TAP or a peer.
  */
-import { Label } from '../../../platform/io/bpf-assembler.ts';
-import { SKB } from '../../../platform/io/bpf.ts';
+import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { SKB } from '../../../platform/io/bpf/bpf.ts';
 import {
   ACTION_MAX_VETH_FRAME,
   ACTION_OUTPUT,
@@ -22,7 +22,7 @@ import { TCP, TCP_SYN } from './packet-format.ts';
 import type { Program } from './program.ts';
 import { sendToPeer } from './tunnel-key.ts';
 import { ENTRY, FRAME, TCP_FLAGS, action, key } from './variables.ts';
-import type { Direction } from '../../../platform/io/tc.ts';
+import type { Direction } from '../../../platform/io/bpf/tc.ts';
 
 const BPF_F_INGRESS = 1;
 const PACKET_HOST = 0;

@@ -8,7 +8,7 @@
  * With BIG TCP, a super-frame may exceed 64 KiB, and its IP length is then 0. The core would get it in
  * segments, so it has their key. If it were a miss, the smaller frames of its flow would overtake it.
  */
-import { SKB } from '../../../platform/io/bpf.ts';
+import { SKB } from '../../../platform/io/bpf/bpf.ts';
 import { KEY_ADDRESSES, KEY_ETHERNET, KEY_PORTS, KEY_PROTOCOL } from '../layout.ts';
 import {
   ETHERNET,

@@ -3,8 +3,8 @@
  * 0, to the address that is their inner IPv6 destination. It uses no cache entry, so neither a full cache nor
  * a packet capture makes a probe fail.
  */
-import { Assembler } from '../../../platform/io/bpf-assembler.ts';
-import { TC_ACT } from '../../../platform/io/tc.ts';
+import { Assembler } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { TC_ACT } from '../../../platform/io/bpf/tc.ts';
 import { ETHERNET, IPV6, MAPPED_ADDRESS } from './packet-format.ts';
 import { readFrame, writeProgram } from './program.ts';
 import type { Program, ProgramOptions } from './program.ts';

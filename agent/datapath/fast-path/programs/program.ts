@@ -1,5 +1,5 @@
 /** A program while it is being assembled, and the instruction sequences that several steps use. */
-import { Label } from '../../../platform/io/bpf-assembler.ts';
+import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
 import type {
   Address,
   Assembler,
@@ -7,8 +7,8 @@ import type {
   Operand,
   Register,
   Width,
-} from '../../../platform/io/bpf-assembler.ts';
-import { TC_ACT } from '../../../platform/io/tc.ts';
+} from '../../../platform/io/bpf/bpf-assembler.ts';
+import { TC_ACT } from '../../../platform/io/bpf/tc.ts';
 import type { FastPathMaps } from './maps.ts';
 import { FRAME, SCRATCH } from './variables.ts';
 

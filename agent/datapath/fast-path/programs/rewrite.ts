@@ -3,7 +3,7 @@
  * Checksums are updated incrementally (RFC 1624), so a wrong one stays wrong. The kernel's helpers also
  * handle a checksum that the sender has left unfinished.
  */
-import type { Operand } from '../../../platform/io/bpf-assembler.ts';
+import type { Operand } from '../../../platform/io/bpf/bpf-assembler.ts';
 import {
   ACTION_ADDRESSES,
   ACTION_EDITS,

@@ -3,9 +3,9 @@
  * outer header. Both address families are handled when the program runs. include/uapi/linux/bpf.h, struct
  * bpf_tunnel_key.
  */
-import { Assembler, Label } from '../../../platform/io/bpf-assembler.ts';
-import type { Address } from '../../../platform/io/bpf-assembler.ts';
-import { loadProgram, testRun } from '../../../platform/io/bpf.ts';
+import { Assembler, Label } from '../../../platform/io/bpf/bpf-assembler.ts';
+import type { Address } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { loadProgram, testRun } from '../../../platform/io/bpf/bpf.ts';
 import { close } from '../../../platform/io/libc.ts';
 import { TUNNEL } from './maps.ts';
 import { ETHERNET, MAPPED_ADDRESS } from './packet-format.ts';

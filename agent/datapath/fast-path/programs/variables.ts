@@ -7,7 +7,7 @@
  * register. A program is never interrupted by another run on its CPU, except on PREEMPT_RT kernels. The
  * variables still contain the values of the last run when a program starts.
  */
-import type { Address } from '../../../platform/io/bpf-assembler.ts';
+import type { Address } from '../../../platform/io/bpf/bpf-assembler.ts';
 import { ACTION_SIZE, ENTRY_ACTION, KEY_SIZE } from '../layout.ts';
 import { ETHERNET, IPV6, JUMBO_HEADER, MSS_OPTION, SOLICITATION, TCP } from './packet-format.ts';
 

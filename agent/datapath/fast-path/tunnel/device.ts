@@ -7,9 +7,9 @@
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { setInterfaceUp } from '../../../platform/io/ifreq.ts';
-import { deleteLinkSync, disableAddressGeneration, readLink } from '../../../platform/io/links.ts';
-import type { Link } from '../../../platform/io/links.ts';
-import { createVxlanDevice } from '../../../platform/io/vxlan-device.ts';
+import { deleteLinkSync, disableAddressGeneration, readLink } from '../../../platform/io/netlink/links.ts';
+import type { Link } from '../../../platform/io/netlink/links.ts';
+import { createVxlanDevice } from '../../../platform/io/netlink/vxlan-device.ts';
 
 export const DEVICE = 'overlayd-vx';
 /** The core enforces the path MTU of each peer, so the device must not limit frames. */

@@ -1,5 +1,5 @@
 /** The texts that `overlayd flows` and `overlayd policy` share. */
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { isDeniedQuery } from '../dns-names.ts';
 import type { FlowEnd, FlowListing } from '../schemas.ts';
 

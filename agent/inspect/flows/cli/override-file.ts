@@ -5,7 +5,7 @@
 import { Document } from 'yaml';
 import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS, POLICY_LISTS } from '../../../../proto/policy/rules.ts';
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { portText, settingOf } from '../advice.ts';
 import { entryJson, summedEntries } from '../entries.ts';

@@ -1,5 +1,5 @@
 /** Decides what the argument of `overlayd flows` means, and fetches the flows that it selects. */
-import { networksApi } from '../../../overlay/networks/api.ts';
+import { networksApi } from '../../../overlay/networks/commands/api.ts';
 import type { ApiClient } from '../../../platform/api/client.ts';
 import { noSuch } from '../../../platform/cli/no-match.ts';
 import { isAmong, isListVerb, queryOf } from '../../listings/cli/listing.ts';

@@ -9,7 +9,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { ifEmpty, noResults } from '../../../platform/cli/no-match.ts';
 import { printJson, printNotes, printable } from '../../../platform/cli/output.ts';
-import { decodeText } from '../../../platform/config/text.ts';
+import { decodeText } from '../../../platform/config/files/text.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
 import { rulesApi } from '../api.ts';
 import { printChange } from './change.ts';

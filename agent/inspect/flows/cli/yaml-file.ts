@@ -4,7 +4,7 @@ import type { Document } from 'yaml';
 import { quote } from '../../../../proto/policy/rules.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
-import { parseYaml } from '../../../platform/config/yaml.ts';
+import { parseYaml } from '../../../platform/config/files/yaml.ts';
 
 /** A key of a mapping, or a setting, with the node from which its line is known. */
 export interface Field {

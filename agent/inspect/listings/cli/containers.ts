@@ -9,7 +9,7 @@ import { ifEmpty, noResults, noSuch } from '../../../platform/cli/no-match.ts';
 import { printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { canonicalMac } from '../../../platform/config/address.ts';
-import { networksApi } from '../../../overlay/networks/api.ts';
+import { networksApi } from '../../../overlay/networks/commands/api.ts';
 import { listingsApi } from '../api.ts';
 import { matchingContainers } from '../container-filter.ts';
 import type { Listing } from '../schemas.ts';

@@ -1,7 +1,7 @@
 /** `overlayd services [ls|inspect]`: names on all hosts, with addresses and published ports. */
 import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';

@@ -13,7 +13,7 @@ const PATIENCE_MS = 1_000;
 /** Name providers by placeholder in the help. Each loads its modules on demand. */
 const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Candidate[]>>> = {
   async NETWORK(client) {
-    const { networksApi } = await import('../../../overlay/networks/api.ts');
+    const { networksApi } = await import('../../../overlay/networks/commands/api.ts');
     const networks = await client.ask(networksApi.list);
     return networks.map(({ name, subnet }) => ({ word: name, description: subnet }));
   },
@@ -38,7 +38,7 @@ const NAMES: Readonly<Record<string, (client: ApiClient) => Promise<readonly Can
     return services.map(({ name, network }) => ({ word: name, description: network }));
   },
   async CONTAINER(client) {
-    const { networksApi } = await import('../../../overlay/networks/api.ts');
+    const { networksApi } = await import('../../../overlay/networks/commands/api.ts');
     const entries = await client.ask(networksApi.fdb);
     return entries.flatMap(({ name, owner }) =>
       name === undefined ? [] : [{ word: name, description: owner }],

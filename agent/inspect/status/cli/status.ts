@@ -1,7 +1,7 @@
 /** `overlayd status`: a summary on one screen. Exit code 0 when ready, 1 when degraded. */
 import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { splitDrops } from '../../../platform/base/harmless-drops.ts';
+import { splitDrops } from '../../../platform/base/findings/harmless-drops.ts';
 import { formatHostPort } from '../../../platform/config/address.ts';
 import { fastPathText } from '../../../datapath/fast-path/summary.ts';
 import { copiedStateFix } from '../../../cluster/enrolment/refusals.ts';

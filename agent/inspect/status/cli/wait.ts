@@ -11,7 +11,7 @@ import { clientVerb, withClient } from '../../../platform/cli/client-command.ts'
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
-import { networksApi } from '../../../overlay/networks/api.ts';
+import { networksApi } from '../../../overlay/networks/commands/api.ts';
 import { statusApi } from '../api.ts';
 
 const POLL_INTERVAL_MS = 100;

@@ -3,10 +3,10 @@
  * nftables and of legacy iptables, so overlayd's own ACCEPT rules cannot overrule such a chain.
  */
 import { getOrInsert } from '../../../../proto/maps.ts';
-import { NFT_HOOK, nftChains, nftGeneration, nftRules } from '../../../platform/io/nft-ruleset.ts';
-import type { NftChain, NftRule } from '../../../platform/io/nft-ruleset.ts';
-import { legacyChainName, legacyRule, legacyTables } from '../../../platform/io/xtables.ts';
-import type { LegacyRule, LegacyTable } from '../../../platform/io/xtables.ts';
+import { NFT_HOOK, nftChains, nftGeneration, nftRules } from '../../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftChain, NftRule } from '../../../platform/io/netfilter/nft-ruleset.ts';
+import { legacyChainName, legacyRule, legacyTables } from '../../../platform/io/netfilter/xtables.ts';
+import type { LegacyRule, LegacyTable } from '../../../platform/io/netfilter/xtables.ts';
 import { nftTableOf } from '../iptables.ts';
 import { evaluateRule } from './nft-rule.ts';
 import { isCertainlyDropped, matchExtension } from './probe.ts';

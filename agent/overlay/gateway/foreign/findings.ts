@@ -4,19 +4,19 @@
  */
 import { getOrInsert } from '../../../../proto/maps.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
-import { limited } from '../../../platform/base/finding.ts';
-import type { Finding } from '../../../platform/base/finding.ts';
+import { limited } from '../../../platform/base/findings/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { PROTOCOL_NUMBERS } from '../../../platform/base/ip-protocols.ts';
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { ipFamily, ipKind } from '../../../platform/config/address.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { FAR_AWAY, thisMachine } from '../../../platform/config/underlay.ts';
 import { interfaceIndex } from '../../../platform/io/ifreq.ts';
-import { listLinks } from '../../../platform/io/links.ts';
-import { lookUpRoute } from '../../../platform/io/route-lookup.ts';
-import type { FoundRoute } from '../../../platform/io/route-lookup.ts';
-import { precedingRules } from '../../../platform/io/routing-rules.ts';
-import type { PrecedingRule } from '../../../platform/io/routing-rules.ts';
+import { listLinks } from '../../../platform/io/netlink/links.ts';
+import { lookUpRoute } from '../../../platform/io/netlink/route-lookup.ts';
+import type { FoundRoute } from '../../../platform/io/netlink/route-lookup.ts';
+import { precedingRules } from '../../../platform/io/netlink/routing-rules.ts';
+import type { PrecedingRule } from '../../../platform/io/netlink/routing-rules.ts';
 import { addressIn } from '../bypass-rules.ts';
 import { isForwarding } from '../kernel-settings.ts';
 import type { Link } from '../plan.ts';

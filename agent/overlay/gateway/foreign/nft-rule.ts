@@ -4,16 +4,16 @@
  */
 import { ipToBytes } from '../../../../proto/address.ts';
 import { interfaceIndex } from '../../../platform/io/ifreq.ts';
-import { attributeMap, networkU32, textOf, u32Bytes } from '../../../platform/io/netlink.ts';
-import type { Attributes } from '../../../platform/io/netlink.ts';
+import { attributeMap, networkU32, textOf, u32Bytes } from '../../../platform/io/netlink/netlink.ts';
+import type { Attributes } from '../../../platform/io/netlink/netlink.ts';
 import {
   NFT_NAME_BYTES,
   NFT_VERDICT,
   nftLookup,
   nftName,
   nftVerdict,
-} from '../../../platform/io/nft-ruleset.ts';
-import type { NftRule, NftTable, NftVerdict } from '../../../platform/io/nft-ruleset.ts';
+} from '../../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftRule, NftTable, NftVerdict } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import { matchExtension } from './probe.ts';
 import type { Action, Match, Probe, Step } from './probe.ts';
 

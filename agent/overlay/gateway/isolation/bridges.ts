@@ -5,7 +5,7 @@
  * So a bridge with nothing but veth ports counts as a container bridge until Docker has listed its networks
  * without it.
  */
-import type { Link } from '../../../platform/io/links.ts';
+import type { Link } from '../../../platform/io/netlink/links.ts';
 
 type LinkFacts = Pick<Link, 'index' | 'name' | 'kind' | 'master'>;
 

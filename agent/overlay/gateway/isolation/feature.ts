@@ -11,7 +11,7 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { monotonicMs } from '../../../platform/base/clock.ts';
-import type { Finding } from '../../../platform/base/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../../platform/base/last-failure.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
@@ -25,10 +25,10 @@ import type { CloseOptions, Feature } from '../../../platform/feature/feature.ts
 import { repairMessage } from '../../../datapath/repair/messages.ts';
 import type { Gossip } from '../../../cluster/gossip/gossip.ts';
 import { otherMembers } from '../../../cluster/gossip/members.ts';
-import { listLinks } from '../../../platform/io/links.ts';
-import type { Link } from '../../../platform/io/links.ts';
-import { lookUpRoute } from '../../../platform/io/route-lookup.ts';
-import type { JoinedNetworks } from '../../networks/joined.ts';
+import { listLinks } from '../../../platform/io/netlink/links.ts';
+import type { Link } from '../../../platform/io/netlink/links.ts';
+import { lookUpRoute } from '../../../platform/io/netlink/route-lookup.ts';
+import type { JoinedNetworks } from '../../networks/local/joined.ts';
 import type { DownHosts } from '../../../cluster/peers/down-hosts.ts';
 import type { KnownPeers } from '../../../platform/store/known-peers.ts';
 import { isForwarding } from '../kernel-settings.ts';

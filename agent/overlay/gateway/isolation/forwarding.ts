@@ -14,12 +14,12 @@ import { bootId } from '../../../platform/base/boot-id.ts';
 import { wallMs } from '../../../platform/base/clock.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
-import { isHostEnd } from '../../../platform/io/endpoint-veth.ts';
-import type { Link } from '../../../platform/io/links.ts';
-import { ISOLATED_GROUP } from '../../../platform/io/tap-isolation.ts';
+import { isHostEnd } from '../../../platform/io/tap/endpoint-veth.ts';
+import type { Link } from '../../../platform/io/netlink/links.ts';
+import { ISOLATED_GROUP } from '../../../platform/io/tap/tap-isolation.ts';
 import { StateFile, intactEntries } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
-import { ipv6DefaultDevices, localRoutes } from '../../networks/local-routes.ts';
+import { ipv6DefaultDevices, localRoutes } from '../../networks/subnets/local-routes.ts';
 import {
   checkForwardingIsWritable,
   isDeviceForwarding,

@@ -39,10 +39,16 @@ import {
   payload,
   registerAfterAddress,
   verdict,
-} from '../../../platform/io/nft-rules.ts';
-import type { NewChain } from '../../../platform/io/nft-rules.ts';
-import { NFT_HOOK, NFT_VERDICT, nftName, nftU32, nftValue } from '../../../platform/io/nft-ruleset.ts';
-import { u32Bytes } from '../../../platform/io/netlink.ts';
+} from '../../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain } from '../../../platform/io/netfilter/nft-rules.ts';
+import {
+  NFT_HOOK,
+  NFT_VERDICT,
+  nftName,
+  nftU32,
+  nftValue,
+} from '../../../platform/io/netfilter/nft-ruleset.ts';
+import { u32Bytes } from '../../../platform/io/netlink/netlink.ts';
 import type { GuardedFamily } from './forwarding.ts';
 
 export interface RuleFacts {

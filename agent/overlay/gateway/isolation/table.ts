@@ -7,9 +7,15 @@
  */
 import { viewOf } from '../../../../proto/bytes.ts';
 import { bytesToIp, ipToBytes } from '../../../../proto/address.ts';
-import { textOf } from '../../../platform/io/netlink.ts';
-import { KEY_TYPES, keyChanges, newChain, newSet, tableRemoval } from '../../../platform/io/nft-rules.ts';
-import type { NewChain, SetKey } from '../../../platform/io/nft-rules.ts';
+import { textOf } from '../../../platform/io/netlink/netlink.ts';
+import {
+  KEY_TYPES,
+  keyChanges,
+  newChain,
+  newSet,
+  tableRemoval,
+} from '../../../platform/io/netfilter/nft-rules.ts';
+import type { NewChain, SetKey } from '../../../platform/io/netfilter/nft-rules.ts';
 import {
   NFT_NAME_BYTES,
   nftChange,
@@ -18,8 +24,8 @@ import {
   nftName,
   nftSetKeys,
   nftStructure,
-} from '../../../platform/io/nft-ruleset.ts';
-import type { NftTable } from '../../../platform/io/nft-ruleset.ts';
+} from '../../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftTable } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import { portKey } from './cluster-ports.ts';
 import type { PortKey } from './cluster-ports.ts';
 import { isolationChains } from './rules.ts';

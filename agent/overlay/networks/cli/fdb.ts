@@ -7,7 +7,7 @@ import type { CliContext } from '../../../platform/cli/context.ts';
 import { ifEmpty } from '../../../platform/cli/no-match.ts';
 import { printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
-import { networksApi } from '../api.ts';
+import { networksApi } from '../commands/api.ts';
 
 const COLUMNS: readonly Column<FdbEntry>[] = [
   { title: 'NETWORK', value: ({ network }) => printable(network) },

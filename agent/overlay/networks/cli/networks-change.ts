@@ -1,13 +1,13 @@
 /** `overlayd networks create` and `rm`, for all hosts; `attach` and `detach`, for this one. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { networksApi } from '../api.ts';
+import { networksApi } from '../commands/api.ts';
 import { networkCreateSchema } from '../../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../../platform/config/schema.ts';
 import { numberIfDigits } from '../../../platform/config/spec.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { NetworkDetail } from '../schemas.ts';
-import { describeUse } from '../uses.ts';
+import { describeUse } from '../definitions/uses.ts';
 import { clientVerb, collect, withClient } from '../../../platform/cli/client-command.ts';
 import { forEachName } from '../../../platform/cli/several.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';

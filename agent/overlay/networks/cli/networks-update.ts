@@ -6,7 +6,7 @@ import { clientVerb, collect, withClient } from '../../../platform/cli/client-co
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
-import { networksApi } from '../api.ts';
+import { networksApi } from '../commands/api.ts';
 import {
   NETWORK_OPTIONS,
   UPDATABLE_KEYS,

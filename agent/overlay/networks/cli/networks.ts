@@ -8,10 +8,10 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { attachCommand, createCommand, detachCommand, removeCommand } from './networks-change.ts';
 import { updateCommand } from './networks-update.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
-import { describeUse } from '../uses.ts';
+import { describeUse } from '../definitions/uses.ts';
 import { printFields, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
-import { networksApi } from '../api.ts';
+import { networksApi } from '../commands/api.ts';
 
 export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
   { title: 'NETWORK', value: ({ name }) => printable(name) },

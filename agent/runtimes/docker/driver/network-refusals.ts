@@ -10,7 +10,7 @@ import {
   needsHostGateway,
   subnetOf,
 } from '../../../overlay/networks/host-gateway.ts';
-import { lostProtection } from '../../../overlay/networks/conflicts.ts';
+import { lostProtection } from '../../../overlay/networks/definitions/conflicts.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, optionOf, optionText } from '../../../overlay/networks/options.ts';
 import type { DriverDeps } from './deps.ts';

@@ -5,8 +5,8 @@
 import { lengthOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
-import type { RemoteInterfaces } from '../../../platform/io/remote-interfaces.ts';
-import { DEFAULT_ROUTES } from '../../../platform/io/rtnetlink.ts';
+import type { RemoteInterfaces } from '../../../platform/io/netlink/remote-interfaces.ts';
+import { DEFAULT_ROUTES } from '../../../platform/io/netlink/rtnetlink.ts';
 import { placeInterface } from '../../../overlay/endpoints/container-end.ts';
 import type { Endpoint } from '../../../overlay/endpoints/endpoint.ts';
 import type { InterfaceConfig } from '../../../overlay/endpoints/interface-config.ts';

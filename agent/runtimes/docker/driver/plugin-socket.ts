@@ -5,7 +5,7 @@
  * If another daemon on this machine answers on the socket, it is never taken over: Docker would get a driver
  * without its networks as soon as that daemon restarts.
  */
-import type { Served } from '../../../platform/io/unix-socket.ts';
+import type { Served } from '../../../platform/io/sockets/unix-socket.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';

@@ -10,7 +10,7 @@ import { subnetOf } from '../../../overlay/networks/host-gateway.ts';
 import type { PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { refused } from './refused.ts';
-import { freeSubnet } from '../../../overlay/networks/subnets.ts';
+import { freeSubnet } from '../../../overlay/networks/subnets/choice.ts';
 
 const KEPT_MAX = 64;
 /** Docker requests the gateway at once. Older pools without one were left by an interrupted request. */

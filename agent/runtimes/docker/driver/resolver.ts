@@ -37,7 +37,7 @@ import { hasOwnGateway, refuseDifferences } from './network-refusals.ts';
 import { readName, readOptions } from '../../../overlay/networks/given-options.ts';
 import { canonical } from './pool-users.ts';
 import { refused } from './refused.ts';
-import { freeSubnet } from '../../../overlay/networks/subnets.ts';
+import { freeSubnet } from '../../../overlay/networks/subnets/choice.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;

@@ -5,8 +5,8 @@
  * Only Docker networks with MANAGED_LABEL are ever removed. Networks that Docker or Compose created on
  * another host are not mirrored, because Compose refuses a network that lacks its own labels.
  */
-import { limited } from '../../../platform/base/finding.ts';
-import type { Finding } from '../../../platform/base/finding.ts';
+import { limited } from '../../../platform/base/findings/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
 import type { DockerState, NetworkDefinition, Networks } from '../../../overlay/networks/interface.ts';

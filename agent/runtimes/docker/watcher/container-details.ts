@@ -9,8 +9,8 @@
 import { getOrInsert } from '../../../../proto/maps.ts';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
-import { logFinding } from '../../../platform/base/finding.ts';
-import type { Finding } from '../../../platform/base/finding.ts';
+import { logFinding } from '../../../platform/base/findings/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import type { Container, SearchedNetwork, Workload } from '../../../overlay/endpoints/endpoint.ts';

@@ -11,7 +11,7 @@
  */
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { POLICY_LABELS, TEXT_MAX, quote } from '../../../../proto/policy/rules.ts';
-import type { Finding } from '../../../platform/base/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { nearest } from '../../../platform/config/nearest.ts';
 import type { LabelledContainer } from '../../engine-api/schemas.ts';
 import type { Details } from './container-file.ts';

@@ -1,6 +1,6 @@
 /** Finds the labels of Docker's containers that are unknown, or that reach no endpoint. */
-import type { Finding } from '../../../platform/base/finding.ts';
-import { listed } from '../../../platform/base/limits.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { CONTAINER_LABELS, ignoredKeysFinding, ourKeys } from '../../../overlay/endpoints/label-keys.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import { nameOf } from '../../engine-api/label-report.ts';

@@ -10,7 +10,7 @@ import { THIS_HOST } from '../../../../proto/policy/declared.ts';
 import type { CompiledRules } from '../../../../proto/policy/declared.ts';
 import { PORT_RULES_MAX } from '../../../../proto/policy/rows.ts';
 import type { Direction, PolicyRule } from '../../../../proto/policy/rows.ts';
-import { listed } from '../../../platform/base/limits.ts';
+import { listed } from '../../../platform/base/findings/limits.ts';
 import { ClusterIndex, grouped } from './cluster-index.ts';
 import type { ClusterState } from './cluster-index.ts';
 import { nameOf } from './network-policy.ts';

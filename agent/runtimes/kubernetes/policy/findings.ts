@@ -1,5 +1,5 @@
 /** The doctor's findings about NetworkPolicy. */
-import type { Finding } from '../../../platform/base/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { ClusterIndex } from './cluster-index.ts';
 import type { Backend, ClusterState } from './cluster-index.ts';
 import { nameOf } from './network-policy.ts';

@@ -1,5 +1,5 @@
 import tap from 'tap';
-import { Notices } from '../../../../agent/platform/base/notices.ts';
+import { Notices } from '../../../../agent/platform/base/findings/notices.ts';
 import { SharedAddresses } from '../../../../agent/cluster/gossip/shared-addresses.ts';
 import type { Sighting } from '../../../../agent/cluster/gossip/shared-addresses.ts';
 import { encodeMeta } from '../../../../proto/swim/meta.ts';

@@ -1,6 +1,6 @@
 /** What /healthz and the watchdog go by. */
 import t from 'tap';
-import { Liveness } from '../../../../agent/datapath/dataplane/workers.ts';
+import { Liveness } from '../../../../agent/datapath/dataplane/supervisor/packet-threads.ts';
 
 void t.test(
   'a worker that died is as silent as one that hangs, until another is in its place',

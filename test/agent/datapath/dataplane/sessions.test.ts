@@ -1,8 +1,8 @@
 /** Places of sessions: as many as there are, whatever was refused (agent/datapath/dataplane/sessions.ts). */
 import tap from 'tap';
-import type { CoreConstants } from '../../../../agent/datapath/dataplane/core-exports.ts';
-import { SessionKeys, openSslDescription } from '../../../../agent/datapath/dataplane/session-keys.ts';
-import type { SessionKeyPair } from '../../../../agent/datapath/dataplane/session-keys.ts';
+import type { CoreConstants } from '../../../../agent/datapath/dataplane/shared/core-exports.ts';
+import { SessionKeys, openSslDescription } from '../../../../agent/datapath/dataplane/shared/session-keys.ts';
+import type { SessionKeyPair } from '../../../../agent/datapath/dataplane/shared/session-keys.ts';
 import { Sessions } from '../../../../agent/datapath/dataplane/sessions.ts';
 
 const PLACES = 2;

@@ -1,10 +1,10 @@
 /** What the main thread remembers: commanded rows, local MACs, the control block, messages read back. */
 import tap from 'tap';
-import { ControlBlock } from '../../../../agent/datapath/dataplane/control-block.ts';
+import { ControlBlock } from '../../../../agent/datapath/dataplane/shared/control-block.ts';
 import type { FdbRow, TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
-import { LocalMacs } from '../../../../agent/datapath/dataplane/local-macs.ts';
-import { MessageReader } from '../../../../agent/datapath/dataplane/message-reader.ts';
-import { TableMirror } from '../../../../agent/datapath/dataplane/rows.ts';
+import { LocalMacs } from '../../../../agent/datapath/dataplane/supervisor/local-macs.ts';
+import { MessageReader } from '../../../../agent/datapath/dataplane/shared/message-reader.ts';
+import { TableMirror } from '../../../../agent/datapath/dataplane/supervisor/rows.ts';
 import { sockaddr } from '../../../../agent/platform/io/sockaddr.ts';
 
 const network: TableChange = { op: 'network-put', network: 1, vni: 9, suppress: true, encrypted: false };

@@ -1,10 +1,10 @@
 /** Commands and events against the real core: what control writes is what the core's tables hold. */
 import tap from 'tap';
-import { CommandEncoder, CommandRing } from '../../../../agent/datapath/dataplane/commands.ts';
-import { readFdb, readPeer } from '../../../../agent/datapath/dataplane/core-reader.ts';
-import { loadCore, constant } from '../../../../agent/datapath/dataplane/core.ts';
+import { CommandEncoder, CommandRing } from '../../../../agent/datapath/dataplane/supervisor/commands.ts';
+import { readFdb, readPeer } from '../../../../agent/datapath/dataplane/supervisor/core-reader.ts';
+import { loadCore, constant } from '../../../../agent/datapath/dataplane/shared/core.ts';
 import type { TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
-import { EventRing } from '../../../../agent/datapath/dataplane/events.ts';
+import { EventRing } from '../../../../agent/datapath/dataplane/supervisor/events.ts';
 
 const MAC = 0x02_42_0a_2a_00_05;
 

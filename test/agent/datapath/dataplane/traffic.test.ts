@@ -1,8 +1,8 @@
 /** Looks at counters only while frames go out. */
 import { mock } from 'node:test';
 import t from 'tap';
-import type { Core } from '../../../../agent/datapath/dataplane/core.ts';
-import { Traffic } from '../../../../agent/datapath/dataplane/readings.ts';
+import type { Core } from '../../../../agent/datapath/dataplane/shared/core.ts';
+import { Traffic } from '../../../../agent/datapath/dataplane/supervisor/readings.ts';
 
 void t.test('begins with the first frame, and ends after a pause', (test) => {
   mock.timers.enable({ apis: ['setTimeout'] });

@@ -8,7 +8,7 @@ import { needsBarriers } from '../../../../agent/datapath/fast-path/programs/bar
 import { cacheProgram } from '../../../../agent/datapath/fast-path/programs/cache-program.ts';
 import type { Hook } from '../../../../agent/datapath/fast-path/programs/cache-program.ts';
 import { ENTRY } from '../../../../agent/datapath/fast-path/programs/variables.ts';
-import { INSTRUCTION_SIZE } from '../../../../agent/platform/io/bpf-assembler.ts';
+import { INSTRUCTION_SIZE } from '../../../../agent/platform/io/bpf/bpf-assembler.ts';
 
 const MAPS = { header: 3, entries: 4, scratch: 5, tunnel: 6 };
 /** RFC 9669. */

@@ -11,10 +11,10 @@ import { checkPeers } from '../../../../agent/inspect/status/peer-checks.ts';
 import type { PeerFacts } from '../../../../agent/inspect/status/peer-checks.ts';
 import type { Peer } from '../../../../agent/inspect/status/schemas.ts';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
-import { CAUSE, fold, foldWorstFirst, withCauses } from '../../../../agent/platform/base/causes.ts';
+import { CAUSE, fold, foldWorstFirst, withCauses } from '../../../../agent/platform/base/findings/causes.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
-import { limited } from '../../../../agent/platform/base/finding.ts';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import { limited } from '../../../../agent/platform/base/findings/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { startFakeDaemon } from '../../platform/api/fake-view.ts';
 import { inProcess } from '../../platform/cli/overlayd.ts';
 

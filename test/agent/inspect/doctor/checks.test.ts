@@ -9,12 +9,12 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { checkKeyringFile, checkKeys } from '../../../../agent/cluster/keyring/checks.ts';
 import { checkStateDir } from '../../../../agent/platform/store/checks.ts';
-import { degraded, sorted } from '../../../../agent/platform/base/finding.ts';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import { degraded, sorted } from '../../../../agent/platform/base/findings/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { checkCopiedState } from '../../../../agent/run/clones/feature.ts';
 import { checkSharedIdentities } from '../../../../agent/cluster/identity/checks.ts';
-import { checkMtu } from '../../../../agent/overlay/networks/mtu-checks.ts';
-import { checkDefinitions, checkDuplicates } from '../../../../agent/overlay/networks/checks.ts';
+import { checkMtu } from '../../../../agent/overlay/networks/checks/mtu-checks.ts';
+import { checkDefinitions, checkDuplicates } from '../../../../agent/overlay/networks/checks/checks.ts';
 import { checkPathMtus, checkPeers } from '../../../../agent/inspect/status/peer-checks.ts';
 import type { PeerFacts } from '../../../../agent/inspect/status/peer-checks.ts';
 import { checkPortsFree, checkSeeds } from '../../../../agent/cluster/gossip/port-checks.ts';
@@ -25,7 +25,7 @@ import {
   checkTun,
   checkUring,
 } from '../../../../agent/datapath/dataplane/checks.ts';
-import { withCauses } from '../../../../agent/platform/base/causes.ts';
+import { withCauses } from '../../../../agent/platform/base/findings/causes.ts';
 import type { Peer } from '../../../../agent/inspect/status/schemas.ts';
 import type { EchoStatus } from '../../../../proto/tunnel/echo.ts';
 

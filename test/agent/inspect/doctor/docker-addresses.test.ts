@@ -4,7 +4,7 @@
 import tap from 'tap';
 import { checkDocker } from '../../../../agent/inspect/doctor/docker-checks.ts';
 import type { DockerNetwork, DockerSubnet } from '../../../../agent/inspect/doctor/docker-facts.ts';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import type { OwnNetwork, OwnRange, OwnSubnet } from '../../../../agent/inspect/doctor/own-networks.ts';
 import { ownSubnets } from '../../../../agent/inspect/doctor/own-networks.ts';
 

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { CHECKS } from '../../../../agent/platform/base/checks.ts';
-import type { Check } from '../../../../agent/platform/base/checks.ts';
+import { CHECKS } from '../../../../agent/platform/base/findings/checks.ts';
+import type { Check } from '../../../../agent/platform/base/findings/checks.ts';
 import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
 import { testFiles } from '../../../runner/suites.ts';
 

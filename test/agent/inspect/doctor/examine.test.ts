@@ -9,7 +9,7 @@ import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import { examine } from '../../../../agent/inspect/doctor/examine.ts';
 import type { ExamineOptions } from '../../../../agent/inspect/doctor/examine.ts';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { startFakeDaemon } from '../../platform/api/fake-view.ts';
 import { inProcess } from '../../platform/cli/overlayd.ts';
 import { FakeDocker } from '../../runtimes/docker/fake-docker.ts';

@@ -6,7 +6,7 @@ import { grouped } from '../../../../agent/inspect/doctor/all-hosts.ts';
 import { OtherHosts } from '../../../../agent/inspect/doctor/other-hosts.ts';
 import type { OtherHostsOptions } from '../../../../agent/inspect/doctor/other-hosts.ts';
 import { SMALL_REQUESTS_AT_ONCE } from '../../../../agent/cluster/gossip/ask-hosts.ts';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { DOCTOR, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
 import { recordingLog } from '../../recording-log.ts';
 

@@ -2,7 +2,7 @@
 import tap from 'tap';
 import { storedFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
 import { parseRuleFile } from '../../../../agent/inspect/flows/cli/rule-file.ts';
-import { decodeText } from '../../../../agent/platform/config/text.ts';
+import { decodeText } from '../../../../agent/platform/config/files/text.ts';
 
 const DB = [{ name: 'db', allow: ['api:5432', 'web:80'], allowOut: [] }];
 const PLAIN =

@@ -1,7 +1,7 @@
 /** Which drops `status` and the page show as problems. */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { HARMLESS_DROPS, splitDrops } from '../../../../agent/platform/base/harmless-drops.ts';
+import { HARMLESS_DROPS, splitDrops } from '../../../../agent/platform/base/findings/harmless-drops.ts';
 import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
 import { TransientDrops } from '../../../../agent/inspect/status/feature.ts';
 

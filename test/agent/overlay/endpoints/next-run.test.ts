@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { EndpointJournal } from '../../../../agent/overlay/endpoints/endpoint-journal.ts';
-import { NO_DESCRIPTORS } from '../../../../agent/platform/io/descriptor-store.ts';
+import { NO_DESCRIPTORS } from '../../../../agent/platform/io/tap/descriptor-store.ts';
 import { WEB, directoryOf, localHost } from '../networks/local-host.ts';
 
 void t.test(

@@ -1,7 +1,7 @@
 /** The store recreates a deleted interface, unless the runtime takes the endpoint away first. */
 import tap from 'tap';
 import type { Endpoints } from '../../../../agent/overlay/endpoints/endpoints.ts';
-import type { RemoteInterfaces } from '../../../../agent/platform/io/remote-interfaces.ts';
+import type { RemoteInterfaces } from '../../../../agent/platform/io/netlink/remote-interfaces.ts';
 import { FakeLinks, memoryStore } from './fake-links.ts';
 
 const EMPTY = { list: () => [] } as unknown as RemoteInterfaces;

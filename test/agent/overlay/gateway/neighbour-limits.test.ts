@@ -2,7 +2,7 @@
 import tap, { type Test } from 'tap';
 import { NeighbourLimitsFeature } from '../../../../agent/overlay/gateway/neighbour-limits.ts';
 import { FeatureStack } from '../../../../agent/platform/feature/stack.ts';
-import { readNeighbourTables } from '../../../../agent/platform/io/neighbour-tables.ts';
+import { readNeighbourTables } from '../../../../agent/platform/io/netlink/neighbour-tables.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 const DEFAULTS = { soft: 512, hard: 1_024, entries: 10, forcedCollections: 3, overflows: 0 };

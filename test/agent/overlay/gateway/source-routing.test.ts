@@ -5,9 +5,9 @@ import t from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { SourceRouting } from '../../../../agent/overlay/gateway/source-routing.ts';
-import { SocketSource } from '../../../../agent/platform/io/socket-source.ts';
+import { SocketSource } from '../../../../agent/platform/io/sockets/socket-source.ts';
 import type { NetworkDefinition } from '../../../../agent/overlay/networks/interface.ts';
-import { EgressTable } from '../../../../agent/overlay/networks/egress.ts';
+import { EgressTable } from '../../../../agent/overlay/networks/local/egress.ts';
 import { MemoryEndpoints, containerEndpoint } from '../../endpoint-source.ts';
 
 const NETWORK: NetworkDefinition = {

@@ -4,8 +4,8 @@ import { firstAddress } from '../../../../proto/prefix.ts';
 import { refusalCause } from '../../../../agent/overlay/gateway/causes.ts';
 import { planGateways } from '../../../../agent/overlay/gateway/plan.ts';
 import type { GatewayNetwork, GatewayPlan, HostFacts } from '../../../../agent/overlay/gateway/plan.ts';
-import type { LocalRoute } from '../../../../agent/overlay/networks/local-routes.ts';
-import { remoteAddresses } from '../../../../agent/overlay/networks/remote-addresses.ts';
+import type { LocalRoute } from '../../../../agent/overlay/networks/subnets/local-routes.ts';
+import { remoteAddresses } from '../../../../agent/overlay/networks/subnets/remote-addresses.ts';
 
 function network(index: number, subnet: string, gateway?: string): GatewayNetwork {
   const name = `n${index}`;

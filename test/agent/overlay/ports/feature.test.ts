@@ -5,7 +5,7 @@ import { PortsFeature } from '../../../../agent/overlay/ports/feature.ts';
 import type { PortsOptions } from '../../../../agent/overlay/ports/feature.ts';
 import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
-import { portsFindings } from '../../../../agent/overlay/ports/findings.ts';
+import { portsFindings } from '../../../../agent/overlay/ports/checks/findings.ts';
 import { wantedText } from '../../../../agent/overlay/ports/wanted-text.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { MemoryEndpoints, containerEndpoint } from '../../endpoint-source.ts';

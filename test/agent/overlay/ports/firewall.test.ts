@@ -1,7 +1,7 @@
 /** Which rules of the user keep clients from a published port. */
 import t from 'tap';
 import { readRules } from '../../../../agent/overlay/gateway/saved-rules.ts';
-import { findBlockingRule } from '../../../../agent/overlay/ports/blocking-rules.ts';
+import { findBlockingRule } from '../../../../agent/overlay/ports/checks/blocking-rules.ts';
 
 function found(rules: readonly string[], port = 8080): string | undefined {
   const lines = ['*filter', ':FORWARD DROP [0:0]', ':DOCKER-USER - [0:0]', ':office - [0:0]'];

@@ -2,10 +2,10 @@
 import t from 'tap';
 import { KnownServices } from '../../../../agent/overlay/services/known-services.ts';
 import { ServiceRows } from '../../../../agent/overlay/services/service-rows.ts';
-import { CommandEncoder, CommandRing } from '../../../../agent/datapath/dataplane/commands.ts';
-import { loadCore } from '../../../../agent/datapath/dataplane/core.ts';
+import { CommandEncoder, CommandRing } from '../../../../agent/datapath/dataplane/supervisor/commands.ts';
+import { loadCore } from '../../../../agent/datapath/dataplane/shared/core.ts';
 import type { TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
-import { EventRing } from '../../../../agent/datapath/dataplane/events.ts';
+import { EventRing } from '../../../../agent/datapath/dataplane/supervisor/events.ts';
 import { serviceAddress } from '../../../../proto/services/address.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';

@@ -5,7 +5,7 @@ import tap from 'tap';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import { scratchDirectory, startFakeDaemon } from './fake-view.ts';
 import { statusApi } from '../../../../agent/inspect/status/api.ts';
-import { networksApi } from '../../../../agent/overlay/networks/api.ts';
+import { networksApi } from '../../../../agent/overlay/networks/commands/api.ts';
 import { gossipApi } from '../../../../agent/cluster/gossip/api.ts';
 
 void tap.test('asks and orders', async (t) => {

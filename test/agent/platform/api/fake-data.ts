@@ -1,5 +1,5 @@
 /** What the daemon that is not there has to tell. */
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import type { Identity } from '../../../../agent/cluster/identity/schemas.ts';
 import type { KeyringEntry } from '../../../../agent/cluster/keyring/schemas.ts';
 import type { FdbEntry, NetworkDetail, NetworkUse } from '../../../../agent/overlay/networks/schemas.ts';

@@ -14,7 +14,7 @@ import tap from 'tap';
 import { Client } from 'undici';
 import { PROBLEM_TYPE, problemSchema } from '../../../../agent/platform/api/problem.ts';
 import { buildApi, startApi } from '../../../../agent/platform/api/server.ts';
-import { listenOn } from '../../../../agent/platform/io/unix-socket.ts';
+import { listenOn } from '../../../../agent/platform/io/sockets/unix-socket.ts';
 import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import { ROUTE_SPECS, listedRoutes } from '../../../../agent/run/routes.ts';

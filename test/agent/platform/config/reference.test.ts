@@ -1,6 +1,6 @@
 /** The annotated configuration file has every key, and each example in it is one that the daemon takes. */
 import tap from 'tap';
-import { parseConfigFile } from '../../../../agent/platform/config/file.ts';
+import { parseConfigFile } from '../../../../agent/platform/config/files/file.ts';
 import { OPTIONS } from '../../../../agent/platform/config/options.ts';
 import { renderReference } from '../../../../agent/platform/config/reference.ts';
 import { networkSchema, staticPeerSchema } from '../../../../agent/platform/config/schema.ts';

@@ -10,7 +10,7 @@ import type { IsStale } from '../../../../agent/platform/conntrack/stale-entries
 import type { Chain } from '../../../../agent/overlay/gateway/chains.ts';
 import { natRulesOf } from '../../../../agent/overlay/gateway/nat-changes.ts';
 import { chainsFor } from '../../../../agent/overlay/gateway/rules.ts';
-import type { ConntrackEntry, Tuple } from '../../../../agent/platform/io/conntrack.ts';
+import type { ConntrackEntry, Tuple } from '../../../../agent/platform/io/netfilter/conntrack.ts';
 import { portChains } from '../../../../agent/overlay/ports/rules.ts';
 
 const SUBNET = '10.55.0.0/16';

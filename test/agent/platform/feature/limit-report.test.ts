@@ -1,8 +1,8 @@
 /** What exceeds a limit is logged once and shown by the doctor. */
 import tap from 'tap';
-import type { Finding } from '../../../../agent/platform/base/finding.ts';
-import { limitFinding, listed } from '../../../../agent/platform/base/limits.ts';
-import { loadCore, readCounters, readDrops } from '../../../../agent/datapath/dataplane/core.ts';
+import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
+import { limitFinding, listed } from '../../../../agent/platform/base/findings/limits.ts';
+import { loadCore, readCounters, readDrops } from '../../../../agent/datapath/dataplane/shared/core.ts';
 import { CORE_LIMITS, coreLimits } from '../../../../agent/datapath/dataplane/feature.ts';
 import { LimitReport } from '../../../../agent/platform/feature/stack.ts';
 import { ForwardingLimits } from '../../../../agent/datapath/forwarding/limits.ts';

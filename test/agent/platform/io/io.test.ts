@@ -17,16 +17,16 @@ import {
 } from '../../../../agent/platform/io/ifreq.ts';
 import * as libc from '../../../../agent/platform/io/libc.ts';
 import { linkLocalOf } from '../../../../agent/platform/io/mac.ts';
-import { newLinkRequest } from '../../../../agent/platform/io/links.ts';
-import { acknowledgement, attributeOf, u32Bytes } from '../../../../agent/platform/io/netlink.ts';
+import { newLinkRequest } from '../../../../agent/platform/io/netlink/links.ts';
+import { acknowledgement, attributeOf, u32Bytes } from '../../../../agent/platform/io/netlink/netlink.ts';
 import { addressFamily, ipBytes, ipText, sockaddr } from '../../../../agent/platform/io/sockaddr.ts';
 import {
   holdsCapability,
   missingCapability,
   systemError,
 } from '../../../../agent/platform/io/system-error.ts';
-import { gsoMaxSegments, openTap } from '../../../../agent/platform/io/tap.ts';
-import { closeUdp, openUdp } from '../../../../agent/platform/io/udp.ts';
+import { gsoMaxSegments, openTap } from '../../../../agent/platform/io/tap/tap.ts';
+import { closeUdp, openUdp } from '../../../../agent/platform/io/sockets/udp.ts';
 
 const PORT = 20_000 + (process.pid % 20_000);
 

@@ -1,0 +1,224 @@
+/**
+ * Encrypts and decrypts, in place, the datagrams in the core's job tables (core-wasm/rings/encrypted.ts).
+ * This is the hot path: the OpenSSL implementation allocates nothing. The node:crypto fallback does allocate.
+ */
+import { gcmDecrypt, gcmEncrypt } from '../../../platform/crypto/gcm.ts';
+import { loadOpenSsl } from '../../../platform/io/openssl.ts';
+import type { OpenSsl } from '../../../platform/io/openssl.ts';
+import { constant } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { CoreExports } from '../shared/core-exports.ts';
+import { KEY_PAIR_BYTES } from '../shared/session-keys.ts';
+import type { CipherName } from '../shared/session-keys.ts';
+
+export interface Cipher {
+  /** Runs all encryption jobs. Throws if one fails, because unencrypted data must never be sent. */
+  encrypt(jobs: number): void;
+  /** Runs all decryption jobs, and writes DECRYPT_OK into each job whose authentication tag is valid. */
+  decrypt(jobs: number): void;
+}
+
+/** Encrypts the datagrams that the core has queued. Call this before sending the transmit tables. */
+export function encryptQueued(core: CoreExports, cipher: Cipher): void {
+  const jobs = core.encryptJobs();
+  if (jobs === 0) return;
+  cipher.encrypt(jobs);
+  core.encryptReset();
+}
+
+/**
+ * Decrypts the encrypted datagrams in the received messages. Call this before `fromTunnel`, with the same
+ * messages.
+ */
+export function decryptReceived(core: CoreExports, cipher: Cipher, messages: number): void {
+  const jobs = core.queueEncrypted(messages);
+  if (jobs > 0) cipher.decrypt(jobs);
+}
+
+/** The byte offsets of the fields in an encryption job and in a decryption job. */
+const ENCRYPT = { at: 8, stride: 12, count: 16, bytes: 20, lastBytes: 24, aad: 32, lastAad: 48 } as const;
+const DECRYPT = { at: 8, bytes: 12, aad: 24 } as const;
+
+const KEY_BYTES = KEY_PAIR_BYTES / 2;
+const COUNTER_BYTES = 8;
+const TAG_BYTES = 16;
+const AAD_BYTES = 13;
+const LENGTH_AT = 11;
+const NONCE_BYTES = 12;
+
+/**
+ * Creates a worker's cipher. `base` is the process address of the core's memory. `keys` is the buffer that
+ * SessionKeys shares with the node:crypto implementation.
+ */
+export function openCipher(name: CipherName, core: Core, base: number, keys: SharedArrayBuffer): Cipher {
+  const openSsl = name === 'openssl' ? loadOpenSsl() : undefined;
+  return openSsl === undefined ? new NodeCipher(core, keys) : new OpenSslCipher(core, base, openSsl);
+}
+
+class OpenSslCipher implements Cipher {
+  readonly #openSsl: OpenSsl;
+  readonly #base: number;
+  readonly #handles: Float64Array;
+  readonly #words: Int32Array;
+  readonly #encryptTable: number;
+  readonly #decryptTable: number;
+  readonly #jobSize: number;
+  readonly #status: number;
+  readonly #ok: number;
+
+  constructor(core: Core, base: number, openSsl: OpenSsl) {
+    this.#openSsl = openSsl;
+    this.#base = base;
+    this.#handles = new Float64Array(core.memory.buffer);
+    this.#words = new Int32Array(core.memory.buffer);
+    this.#encryptTable = constant(core.constants, 'ENCRYPT_TABLE');
+    this.#decryptTable = constant(core.constants, 'DECRYPT_TABLE');
+    this.#jobSize = constant(core.constants, 'JOB_SIZE');
+    this.#status = constant(core.constants, 'DECRYPT_STATUS');
+    this.#ok = constant(core.constants, 'DECRYPT_OK');
+  }
+
+  encrypt(jobs: number): void {
+    for (let i = 0; i < jobs; i++) this.#encryptRun(this.#encryptTable + i * this.#jobSize);
+  }
+
+  #encryptRun(job: number): void {
+    const words = this.#words;
+    const context = this.#handles[job >>> 3] as number;
+    const stride = words[(job + ENCRYPT.stride) >>> 2] as number;
+    const bytes = words[(job + ENCRYPT.bytes) >>> 2] as number;
+    const last = (words[(job + ENCRYPT.count) >>> 2] as number) - 1;
+    this.#setAad(job + ENCRYPT.aad);
+    let at = this.#base + (words[(job + ENCRYPT.at) >>> 2] as number);
+    for (let i = 0; i < last; i++) {
+      if (!this.#openSsl.run(context, at, bytes)) throw new Error('OpenSSL failed to encrypt a datagram');
+      at += stride;
+    }
+    const lastBytes = words[(job + ENCRYPT.lastBytes) >>> 2] as number;
+    if (lastBytes !== bytes) this.#setAad(job + ENCRYPT.lastAad);
+    if (!this.#openSsl.run(context, at, lastBytes)) throw new Error('OpenSSL failed to encrypt a datagram');
+  }
+
+  /**
+   * Copies the 13 bytes of additional authenticated data from the core's memory to OpenSSL's buffer, as four
+   * words.
+   */
+  #setAad(at: number): void {
+    const { aad } = this.#openSsl;
+    const word = at >>> 2;
+    aad[0] = this.#words[word] as number;
+    aad[1] = this.#words[word + 1] as number;
+    aad[2] = this.#words[word + 2] as number;
+    aad[3] = this.#words[word + 3] as number;
+  }
+
+  decrypt(jobs: number): void {
+    const words = this.#words;
+    for (let i = 0; i < jobs; i++) {
+      const job = this.#decryptTable + i * this.#jobSize;
+      const context = this.#handles[job >>> 3] as number;
+      if (context === 0) continue;
+      const at = this.#base + (words[(job + DECRYPT.at) >>> 2] as number);
+      const bytes = words[(job + DECRYPT.bytes) >>> 2] as number;
+      this.#setAad(job + DECRYPT.aad);
+      if (this.#openSsl.run(context, at, bytes)) {
+        words[(job + this.#status) >>> 2] = this.#ok;
+      }
+    }
+  }
+}
+
+/**
+ * The fallback for Node.js builds that do not export OpenSSL. It uses node:crypto and is equally safe, but
+ * seven times slower.
+ */
+class NodeCipher implements Cipher {
+  readonly #core: Core;
+  readonly #keys: Uint8Array;
+  readonly #constant: (name: string) => number;
+
+  constructor(core: Core, keys: SharedArrayBuffer) {
+    this.#core = core;
+    this.#keys = new Uint8Array(keys);
+    this.#constant = (name) => constant(core.constants, name);
+  }
+
+  encrypt(jobs: number): void {
+    const { view } = this.#core;
+    for (let i = 0; i < jobs; i++) {
+      const job = this.#constant('ENCRYPT_TABLE') + i * this.#constant('JOB_SIZE');
+      const key = this.#key(view.getFloat64(job, true), 0);
+      const count = view.getUint32(job + ENCRYPT.count, true);
+      let at = view.getUint32(job + ENCRYPT.at, true);
+      for (let left = count; left > 0; left--) {
+        const bytes = view.getUint32(job + (left > 1 ? ENCRYPT.bytes : ENCRYPT.lastBytes), true);
+        this.#encryptOne(key, at, bytes, job + (left > 1 ? ENCRYPT.aad : ENCRYPT.lastAad));
+        at += view.getUint32(job + ENCRYPT.stride, true);
+      }
+      key.fill(0);
+    }
+  }
+
+  #encryptOne(key: Uint8Array, at: number, bytes: number, aad: number): void {
+    const text = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES - TAG_BYTES);
+    const ciphertext = gcmEncrypt('aes-256-gcm', key, this.#nonce(at), this.#aad(aad, text.length), text);
+    this.#core.bytes.set(ciphertext, at + COUNTER_BYTES);
+  }
+
+  decrypt(jobs: number): void {
+    const { view } = this.#core;
+    for (let i = 0; i < jobs; i++) {
+      const job = this.#constant('DECRYPT_TABLE') + i * this.#constant('JOB_SIZE');
+      const handle = view.getFloat64(job, true);
+      if (handle === 0) continue;
+      const key = this.#key(handle, 1);
+      const at = view.getUint32(job + DECRYPT.at, true);
+      if (this.#decryptOne(key, at, view.getUint32(job + DECRYPT.bytes, true), job + DECRYPT.aad)) {
+        view.setUint32(job + this.#constant('DECRYPT_STATUS'), this.#constant('DECRYPT_OK'), true);
+      }
+      key.fill(0);
+    }
+  }
+
+  #decryptOne(key: Uint8Array, at: number, bytes: number, aad: number): boolean {
+    const ciphertext = this.#bytes(at + COUNTER_BYTES, bytes - COUNTER_BYTES);
+    const text = gcmDecrypt(
+      'aes-256-gcm',
+      key,
+      this.#nonce(at),
+      this.#aad(aad, ciphertext.length - TAG_BYTES),
+      ciphertext,
+    );
+    if (text === undefined) return false;
+    this.#core.bytes.set(text, at + COUNTER_BYTES);
+    return true;
+  }
+
+  /** Returns a copy of the bytes, because node:crypto does not accept shared memory. */
+  #bytes(at: number, length: number): Uint8Array {
+    return this.#core.bytes.slice(at, at + length);
+  }
+
+  #nonce(at: number): Uint8Array {
+    const nonce = new Uint8Array(NONCE_BYTES);
+    nonce.set(this.#bytes(at, COUNTER_BYTES), NONCE_BYTES - COUNTER_BYTES);
+    return nonce;
+  }
+
+  /**
+   * Returns the additional data with the plaintext length. The core writes a larger length, as OpenSSL's TLS
+   * mode expects.
+   */
+  #aad(at: number, length: number): Uint8Array {
+    const aad = this.#bytes(at, AAD_BYTES);
+    aad[LENGTH_AT] = length >>> 8;
+    aad[LENGTH_AT + 1] = length & 0xff;
+    return aad;
+  }
+
+  /** Returns a copy of a session's key: the encryption key if `which` is 0, the decryption key if it is 1. */
+  #key(handle: number, which: number): Uint8Array {
+    const at = (handle - 1) * KEY_PAIR_BYTES + which * KEY_BYTES;
+    return this.#keys.slice(at, at + KEY_BYTES);
+  }
+}

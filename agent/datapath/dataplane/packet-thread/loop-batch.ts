@@ -1,0 +1,605 @@
+/**
+ * The batched packet loop of a worker. The kernel reads and writes the core's memory directly, and JavaScript
+ * only makes the system calls. One iteration has these steps:
+ *
+ *   1 tick      update the core's clock and the heartbeat
+ *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its turn ends →
+ *               core.fromTap, also for the queued frames whose turn it is
+ *   3 push      encrypt, sendmmsg every transmit table, and write every out record to its TAP (tap-writes.ts)
+ *   4 receive   recvmmsg → run pending commands → decrypt → core.fromTunnel → write out records, send relayed
+ *               datagrams; then the same for the queued datagrams whose turn it is
+ *   5 control   run commands, adopt and release TAPs (port-board.ts), and notify the main thread of pending
+ *               events
+ *   6 sleep     poll if steps 2 and 4 found little work. During a flood of small frames, sleep for a fixed
+ *               time instead (moderation.ts).
+ *
+ * Measurements: under load, reading until empty and polling last is 8–14 % faster than reading only what poll
+ * reports. Separate threads for sending and receiving are slower. Light traffic of small packets is the
+ * exception: there, polling at once and reading only the ready descriptors saves empty system calls on every
+ * hop of a round trip.
+ *
+ * Fairness: a TAP's turn ends after one batch of frames or TURN_BYTES, or when its frames have caused many
+ * writes (one broadcast to 2,000 ports is 2,000 writes). The tunnel socket is read after each batch, and the
+ * next iteration continues with the next TAP. Where containers share a descriptor, the core queues the input
+ * of the busy ones (core-wasm/pipeline/fair-queue/).
+ *
+ * This is the hot path: no allocation, closure, BigInt, promise, exception or log line per packet. The
+ * thread's event loop never runs, so the main thread wakes and stops it through the control block and an
+ * eventfd.
+ */
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import {
+  EAGAIN,
+  EINTR,
+  MSG_DONTWAIT,
+  POLLOUT,
+  errno,
+  poll,
+  read,
+  recvmmsgAt,
+  sendmmsgAt,
+} from '../../../platform/io/libc.ts';
+import { localPort } from '../../../platform/io/sockets/udp.ts';
+import { Ring } from '../../../platform/io/tap/uring.ts';
+import { decryptReceived, encryptQueued } from './cipher.ts';
+import type { Cipher } from './cipher.ts';
+import type { ControlBlock } from '../shared/control-block.ts';
+import { constant } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { CoreExports } from '../shared/core-exports.ts';
+import type { PortBoard } from '../shared/port-board.ts';
+import { PortFollower } from '../shared/port-board.ts';
+import { SingleSends } from './single-sends.ts';
+import { GONE, RingReads, TapReads } from './tap-reads.ts';
+import { TapSet } from './tap-set.ts';
+import { RingWrites, TapWrites } from './tap-writes.ts';
+import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+
+const MMSGHDR_SIZE = 64;
+const RECEIVE_MESSAGES = 8;
+const COMMANDS_PER_ITERATION = 256;
+const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
+const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
+const DOORBELL_PAUSE_MS = 4;
+const SEND_WAIT_MS = 1;
+/**
+ * The fixed sleep during a flood of small frames. At a million frames per second, it fills a quarter of the
+ * shortest TAP queue.
+ */
+const MODERATION_MS = 0.5;
+const SENDS_PER_CALL = 1024; // UIO_MAXIOV, the kernel's own limit
+/** The limit of TAP frames per iteration, so that the clock, commands and the heartbeat are not starved. */
+const FRAMES_PER_ITERATION = 1024;
+const WRITES_PER_VISIT = 1024;
+/**
+ * A TAP's turn ends after this many bytes, which four super-frames exceed. Shorter turns cost a tenth of the
+ * throughput, and gain no latency.
+ */
+const TURN_BYTES = 224 * 1024;
+/** The turns that the core's queues get in a row. Together they do about as much work as a TAP's turn. */
+const QUEUE_TURNS = 2;
+/**
+ * Output is flushed after this many bytes were read, so that the data is still in the CPU cache and few
+ * buffers are touched.
+ */
+const PUSH_BYTES = 256 * 1024;
+/**
+ * Traffic counts as light after more than LIGHT_STREAK consecutive iterations of at most LIGHT_BYTES each. A
+ * streak is required because a single light iteration is often just a TCP acknowledgement within a bulk
+ * transfer.
+ */
+const LIGHT_BYTES = 8192;
+const LIGHT_STREAK = 16;
+/**
+ * Frames above this size are read one at a time and processed while they are in the CPU cache, because
+ * copying them costs more than the system call.
+ */
+const LARGE_BYTES = 4096;
+const MSG_LENGTH_WORD = 14; // msg_len in struct mmsghdr
+const MMSGHDR_WORDS = MMSGHDR_SIZE / 4;
+
+export class BatchLoop {
+  readonly #core: CoreExports;
+  readonly #cipher: Cipher;
+  readonly #control: ControlBlock;
+  readonly #post: (message: WorkerMessage) => void;
+  readonly #base: number;
+  readonly #words: Int32Array;
+  readonly #taps: TapSet;
+  readonly #tapReads: TapReads;
+  readonly #tapWrites: TapWrites;
+  /**
+   * The number of frames to request in one read, by port: slightly more than the TAP had last time, or 1 if
+   * it had only one.
+   */
+  readonly #wanted: Uint8Array;
+  readonly #ports: PortFollower;
+  readonly #fdOfPort: Int32Array;
+  readonly #transmitFds: Int32Array;
+  readonly #receiveFd: number;
+  readonly #routerFd: number;
+  #hasAlternatePort = false;
+  #rebinds = -1;
+  readonly #eventFd: number;
+  readonly #eventCount = new Uint8Array(8);
+  readonly #writable: Int32Array = Int32Array.of(0, POLLOUT);
+  readonly #slotBase: number;
+  readonly #slotSize: number;
+  readonly #slots: number;
+  readonly #receiveTable: number;
+  readonly #firstLength: number; // word index of message 0's msg_len
+  readonly #tapBatch: number;
+  readonly #spin: number;
+  readonly #commandHead: number;
+  readonly #commandTail: number;
+  readonly #eventHead: number;
+  readonly #eventTail: number;
+  readonly #reason: { sendFailed: number; sendBusy: number; writeFailed: number; writeBusy: number };
+  #slot = 0;
+  /** The index of the active TAP that is read next. */
+  #turn = 0;
+  /** True if this iteration has emptied every descriptor that it read. */
+  #isDrained = false;
+  /** The same for the descriptors whose input the core queues by sender. */
+  #areSharedTapsDrained = true;
+  #areSocketsDrained = true;
+  /** True if this iteration follows a poll during light traffic. */
+  #isLight = false;
+  /** True if the previous iteration read no frame from any TAP. */
+  #wasQuiet = false;
+  /** Bytes read since the last push. */
+  #held = 0;
+  /** The numbers of frames read from and written to TAPs in this iteration. */
+  #read = 0;
+  #written = 0;
+  readonly #moderation = new InterruptModeration();
+  #isModerating = false;
+  readonly #never = new Int32Array(new SharedArrayBuffer(4));
+  readonly #singles: SingleSends;
+  #wasGsoRefused = false;
+  #sendWaited = false;
+  #lastTick = 0;
+  #lastDoorbell = 0;
+  /** The event ring's head at the last notification. The main thread will read at least up to there. */
+  #rungFor = 0;
+  #awakeSince = 0;
+
+  /** `base` is the process address of the core's memory. */
+  constructor(
+    options: WorkerOptions,
+    core: Core,
+    cipher: Cipher,
+    control: ControlBlock,
+    board: PortBoard,
+    base: number,
+    post: (message: WorkerMessage) => void,
+  ) {
+    const number = (name: string): number => constant(core.constants, name);
+    this.#core = core.exports;
+    this.#cipher = cipher;
+    this.#control = control;
+    this.#post = post;
+    this.#base = base;
+    this.#words = new Int32Array(options.memory.buffer);
+    const taps = new TapSet(number('PORT_MAX'), options);
+    this.#taps = taps;
+    this.#ports = new PortFollower(board, number('PORT_MAX'), {
+      exists: (port) => core.exports.portExists(port) !== 0,
+      take: (port, fd) => taps.add(port, fd),
+      release: (port) => taps.remove(port),
+    });
+    this.#fdOfPort = this.#ports.fdOfPort;
+    // The last is for DATA_PORT_TABLE.
+    this.#transmitFds = Int32Array.of(...options.transmitFds, options.routerFd);
+    this.#routerFd = options.routerFd;
+    this.#receiveFd = options.receiveFd;
+    this.#eventFd = options.eventFd;
+    this.#slotBase = number('TAP_SLOT_BASE');
+    this.#slotSize = number('TAP_SLOT_SIZE');
+    this.#slots = number('TAP_SLOTS');
+    const slots = { address: base + this.#slotBase, size: this.#slotSize };
+    const records = {
+      words: this.#words,
+      at: number('OUT_TABLE') >>> 2,
+      size: number('OUT_RECORD_SIZE') >>> 2,
+      address: base,
+      fdOfPort: this.#fdOfPort,
+    };
+    const ring = options.ring === undefined ? undefined : new Ring(options.ring);
+    this.#tapReads = ring === undefined ? new TapReads(slots) : new RingReads(slots, ring);
+    this.#tapWrites = ring === undefined ? new TapWrites(records) : new RingWrites(records, ring);
+    this.#wanted = new Uint8Array(number('PORT_MAX')).fill(1);
+    this.#receiveTable = base + number('RX_TABLE');
+    this.#firstLength = (number('RX_TABLE') >>> 2) + MSG_LENGTH_WORD;
+    this.#tapBatch = options.tuning.tapBatch;
+    this.#spin = options.tuning.spin;
+    this.#commandHead = number('COMMAND_HEAD') >>> 2;
+    this.#commandTail = number('COMMAND_TAIL') >>> 2;
+    this.#eventHead = number('EVENT_HEAD') >>> 2;
+    this.#eventTail = number('EVENT_TAIL') >>> 2;
+    this.#singles = new SingleSends({
+      core,
+      base,
+      send: (fd, at, count) => sendmmsgAt(fd, at, count, MSG_DONTWAIT),
+      errno,
+      waitWritable: (fd) => this.#waitWritable(fd),
+      onRefused: (refusal) => this.#reportGsoRefused(refusal),
+    });
+    this.#reason = {
+      sendFailed: number('REASON_SEND_FAILED'),
+      sendBusy: number('REASON_SEND_BUSY'),
+      writeFailed: number('REASON_WRITE_FAILED'),
+      writeBusy: number('REASON_WRITE_BUSY'),
+    };
+  }
+
+  /** Runs the loop until a stop is requested. A WebAssembly trap in the core propagates as an exception. */
+  run(): void {
+    let idle = 0;
+    let light = 0;
+    let all = true;
+    this.#awakeSince = monotonicMs();
+    while (!this.#control.stopRequested) {
+      const bytes = this.#iterate(all);
+      all = true;
+      if (bytes > LIGHT_BYTES) light = 0;
+      else if (bytes > 0) light++;
+      idle = bytes > 0 ? 0 : idle + 1;
+      if (this.#isModerating && this.#isDrained) {
+        idle = 0;
+        this.#waitForFrames();
+      } else if (idle > this.#spin || (bytes > 0 && this.#isDrained && light > LIGHT_STREAK)) {
+        idle = 0;
+        this.#sleep();
+        all = light <= LIGHT_STREAK;
+      }
+    }
+  }
+
+  /**
+   * Runs one iteration over all descriptors, or only over those that poll reported. Returns roughly the bytes
+   * received.
+   */
+  #iterate(all: boolean): number {
+    const now = monotonicMs();
+    this.#control.noteGap((now - this.#awakeSince) * 1000);
+    this.#awakeSince = now;
+    const tick = Math.floor(now);
+    if (tick !== this.#lastTick) {
+      this.#lastTick = tick;
+      if (this.#core.tick(tick) !== 0) this.#push();
+      this.#control.beat(tick);
+    }
+    this.#isDrained = true;
+    this.#isLight = !all;
+    this.#wasQuiet = this.#read === 0;
+    let bytes = this.#pull(all);
+    this.#isModerating = this.#moderation.note(this.#read, bytes, this.#isDrained);
+    if (all || this.#taps.isReceiveReady) bytes += this.#receive();
+    this.#handleControl(now);
+    return bytes;
+  }
+
+  #pull(all: boolean): number {
+    const taps = this.#taps;
+    if (taps.resting > 0 && (all || taps.isAnyRestingReady)) taps.wake();
+    const whole = all || taps.isCrowded;
+    this.#read = 0;
+    this.#written = 0;
+    this.#areSharedTapsDrained = true;
+    let bytes = 0;
+    let batchEnd = this.#tapBatch;
+    let bytesEnd = TURN_BYTES;
+    for (
+      let visits = taps.count;
+      visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION;
+      visits--
+    ) {
+      if (this.#turn >= taps.count) this.#turn = 0;
+      if (!whole && !taps.isReady(this.#turn)) {
+        this.#turn++;
+        continue;
+      }
+      if (this.#read >= batchEnd || bytes >= bytesEnd || this.#written >= WRITES_PER_VISIT) {
+        this.#push();
+        bytes += this.#receive();
+        batchEnd = this.#read + this.#tapBatch;
+        bytesEnd = bytes + TURN_BYTES;
+        this.#written = 0;
+        if (this.#turn >= taps.count) continue; // A command may have removed TAPs.
+      }
+      bytes += this.#visit(this.#turn);
+    }
+    if (this.#slot > 0) this.#push();
+    for (let turn = 0; turn < QUEUE_TURNS; turn++) {
+      const waited = this.#core.takeFrameTurn(this.#areSharedTapsDrained);
+      if (waited === 0) break;
+      this.#isDrained = false;
+      bytes += waited;
+      this.#push();
+    }
+    return bytes;
+  }
+
+  /** Reads the active TAP at `index`, and selects the TAP to read next. */
+  #visit(index: number): number {
+    const port = this.#taps.portAt(index);
+    const before = this.#read;
+    const bytes = this.#pullTap(port);
+    // If the TAP leaves the active list, another one takes its index and is read next.
+    if (bytes < 0) this.#tapFailed(port);
+    else if (this.#read === before && this.#taps.isCrowded) this.#taps.rest(index);
+    else this.#turn = index + 1;
+    return Math.max(0, bytes);
+  }
+
+  /** Reads one batch of frames from a TAP. Returns the number of bytes, or GONE if the TAP was deleted. */
+  #pullTap(port: number): number {
+    const fd = this.#fdOfPort[port] as number;
+    const wanted = this.#wanted[port] as number;
+    let bytes = 0;
+    let frames = 0;
+    let isEmpty = false;
+    while (!isEmpty && bytes < TURN_BYTES && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
+      const asked = Math.min(wanted, this.#tapBatch - frames, this.#slots - this.#slot);
+      const count = this.#tapReads.read(fd, this.#slot, asked);
+      if (count === GONE) return GONE;
+      for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
+      frames += count;
+      isEmpty = count < asked;
+      // A lone frame is probably latency-sensitive, so send it before the next read, which will likely find
+      // nothing.
+      if (this.#isLight && this.#read === 1 && count === 1) {
+        this.#push();
+        // The next poll reports any further frames. That iteration then reads them in batches.
+        if (this.#wasQuiet) isEmpty = true;
+      }
+    }
+    if (!isEmpty) this.#isDrained = false;
+    if (!isEmpty && this.#core.portIsShared(port) !== 0) this.#areSharedTapsDrained = false;
+    const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
+    this.#wanted[port] =
+      isSlow || frames <= 1 ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
+    return bytes;
+  }
+
+  /** Passes a frame that was read to the core, and returns its length. */
+  #take(port: number, index: number, isLast: boolean): number {
+    const slot = this.#tapReads.slots[index] as number;
+    const length = this.#tapReads.lengths[index] as number;
+    this.#read++;
+    this.#slot = slot + 1;
+    this.#held += length;
+    const isFull = this.#core.fromTapOrDefer(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
+    // Queued output may point into a slot, so slots can be reused only after a push.
+    if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
+    else if (isFull) this.#flush();
+    return length;
+  }
+
+  #push(): void {
+    this.#flush();
+    this.#slot = 0;
+    this.#held = 0;
+  }
+
+  #flush(): void {
+    this.#transmit();
+    this.#deliver();
+  }
+
+  #transmit(): void {
+    const core = this.#core;
+    encryptQueued(core, this.#cipher);
+    let pending = core.txPending();
+    if (pending === 0) return;
+    this.#sendWaited = false;
+    while (pending !== 0) {
+      const socket = 31 - Math.clz32(pending);
+      pending &= ~(1 << socket);
+      this.#send(socket);
+    }
+    core.txReset();
+  }
+
+  #send(socket: number): void {
+    const core = this.#core;
+    const fd = this.#transmitFds[socket] as number;
+    const table = this.#base + core.txTable(socket);
+    const count = core.txCount(socket);
+    let done = 0;
+    while (done < count) {
+      const sendsSingly = this.#singles.isNeeded(this.#lastTick);
+      if (sendsSingly && this.#singles.sendKnown(this.#lastTick, fd, socket, done)) {
+        done++;
+        continue;
+      }
+      const most = sendsSingly ? 1 : SENDS_PER_CALL;
+      const batch = count - done < most ? count - done : most;
+      const sent = sendmmsgAt(fd, table + done * MMSGHDR_SIZE, batch, MSG_DONTWAIT);
+      if (sent > 0) {
+        done += sent;
+        continue;
+      }
+      const number = errno();
+      if (number === EINTR || (number === EAGAIN && this.#waitWritable(fd))) continue;
+      if (this.#singles.sendRefused(this.#lastTick, fd, socket, done, number)) {
+        done++;
+        continue;
+      }
+      // Errors such as EMSGSIZE, ENETUNREACH and EPERM concern only this message. The next may have another
+      // destination.
+      core.txFailed(socket, done, number === EAGAIN ? this.#reason.sendBusy : this.#reason.sendFailed);
+      done++;
+    }
+  }
+
+  #reportGsoRefused(number: number): void {
+    if (this.#wasGsoRefused) return;
+    this.#wasGsoRefused = true;
+    this.#post({ type: 'gso-refused', errno: number });
+  }
+
+  /**
+   * Waits briefly for room in the socket's buffer, at most once per push. Beyond its 8 MB, dropping is better
+   * than queueing.
+   */
+  #waitWritable(fd: number): boolean {
+    if (this.#sendWaited) return false;
+    this.#sendWaited = true;
+    this.#writable[0] = fd;
+    return poll(this.#writable, 1, SEND_WAIT_MS) > 0;
+  }
+
+  #deliver(): void {
+    const core = this.#core;
+    const count = core.outCount();
+    if (count === 0) return;
+    this.#written += count;
+    const writes = this.#tapWrites;
+    for (let done = 0; done < count;) {
+      const tried = writes.write(done, count - done);
+      for (let i = 0; i < tried; i++) {
+        const error = writes.errors[i];
+        if (error === 0) continue;
+        core.outFailed(done + i, error === EAGAIN ? this.#reason.writeBusy : this.#reason.writeFailed);
+      }
+      done += tried;
+    }
+    core.outReset();
+  }
+
+  #receive(): number {
+    this.#areSocketsDrained = true;
+    let bytes = this.#receiveFrom(this.#receiveFd);
+    if (this.#hasAlternatePort) {
+      this.#core.setAlternatePort(1);
+      bytes += this.#receiveFrom(this.#routerFd);
+      this.#core.setAlternatePort(0);
+    }
+    if (!this.#areSocketsDrained) this.#isDrained = false;
+    for (let turn = 0; turn < QUEUE_TURNS; turn++) {
+      const count = this.#core.takeDatagramTurn(this.#areSocketsDrained);
+      if (count === 0) break;
+      this.#isDrained = false;
+      bytes += this.#bytesOf(count);
+      this.#handleMessages(count);
+    }
+    return bytes;
+  }
+
+  #receiveFrom(fd: number): number {
+    const count = recvmmsgAt(fd, this.#receiveTable, RECEIVE_MESSAGES, MSG_DONTWAIT);
+    if (count <= 0) return 0;
+    if (count === RECEIVE_MESSAGES) this.#areSocketsDrained = false;
+    const bytes = this.#bytesOf(count);
+    // The datagrams may depend on a command that was queued just before they were sent, such as a new
+    // session.
+    this.#runCommands();
+    this.#core.deferDatagrams(count, count < RECEIVE_MESSAGES);
+    this.#handleMessages(count);
+    return bytes;
+  }
+
+  #bytesOf(messages: number): number {
+    let bytes = 1; // Start at 1, so that an empty datagram also counts as traffic.
+    for (let i = 0; i < messages; i++) bytes += this.#words[this.#firstLength + i * MMSGHDR_WORDS] as number;
+    return bytes;
+  }
+
+  #handleMessages(count: number): void {
+    decryptReceived(this.#core, this.#cipher, count);
+    let left = this.#core.fromTunnel(count);
+    for (; left === 1; left = this.#core.fromTunnel(count)) this.#deliver();
+    if (left !== 0) this.#transmit();
+    this.#deliver();
+  }
+
+  #runCommands(): void {
+    const words = this.#words;
+    const hasCommands = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
+    if (hasCommands) {
+      this.#core.runCommands(COMMANDS_PER_ITERATION);
+      this.#push();
+    }
+    this.#ports.follow(hasCommands);
+  }
+
+  #followRebind(): void {
+    this.#rebinds = this.#control.rebinds;
+    this.#hasAlternatePort = localPort(this.#routerFd) !== localPort(this.#receiveFd);
+    this.#taps.setAlternate(this.#hasAlternatePort ? this.#routerFd : -1);
+  }
+
+  #handleControl(now: number): void {
+    if (this.#control.rebinds !== this.#rebinds) this.#followRebind();
+    this.#runCommands();
+    if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
+    this.#rungFor = this.#words[this.#eventHead] as number;
+    if (!this.#control.ringDoorbell()) return;
+    this.#lastDoorbell = now;
+    this.#post({ type: 'events' });
+  }
+
+  #eventsWait(): boolean {
+    return this.#words[this.#eventHead] !== Atomics.load(this.#words, this.#eventTail);
+  }
+
+  #waitForFrames(): void {
+    const before = monotonicMs();
+    Atomics.wait(this.#never, 0, 0, MODERATION_MS);
+    this.#awakeSince = before + MODERATION_MS; // Sleeping longer than requested counts as a stall.
+  }
+
+  #sleep(): void {
+    const words = this.#words;
+    if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
+    const before = monotonicMs();
+    this.#control.noteGap((before - this.#awakeSince) * 1000);
+    const needsNotification = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
+    const timeout = needsNotification ? EVENT_SLEEP_MS : SLEEP_MS;
+    this.#taps.restAllIfDue(before);
+    const ready = this.#taps.poll(timeout);
+    if (ready > 0 && this.#taps.isEventReady) read(this.#eventFd, this.#eventCount, 8);
+    this.#awakeSince = monotonicMs();
+    // Waking late means that the thread got no CPU.
+    if (ready === 0) this.#control.noteGap((this.#awakeSince - before - timeout) * 1000);
+  }
+
+  /**
+   * Stops reading a TAP that was deleted, and notifies the main thread, which then withdraws the descriptor.
+   */
+  #tapFailed(port: number): void {
+    this.#taps.silence(port);
+    this.#post({ type: 'tap-gone', port });
+  }
+}
+
+// Decides when a worker sleeps for a fixed time to let small frames accumulate on its TAPs, like interrupt
+// moderation in a network card.
+//
+// Otherwise the worker would be woken for every few frames. The wake-ups cost more than the frames, so the
+// worker falls behind, and senders block or lose frames when a TAP's queue is full. Moderation starts after a
+// backlog of small frames, and stops when an interval brings only few. Large frames never start it, and
+// neither does request-response traffic with a few hundred frames in flight.
+
+const BACKLOG = 256;
+const FEW = 128;
+const SMALL_BYTES = 512;
+
+export class InterruptModeration {
+  #frames = 0;
+  #isOn = false;
+
+  /**
+   * Call after each pass over the TAPs, with the amount read and whether they are empty. Returns true if the
+   * worker should let the next frames accumulate.
+   */
+  note(frames: number, bytes: number, isEmpty: boolean): boolean {
+    if (bytes < frames * SMALL_BYTES) this.#frames += frames;
+    if (!isEmpty) return false;
+    this.#isOn = this.#frames >= (this.#isOn ? FEW : BACKLOG);
+    this.#frames = 0;
+    return this.#isOn;
+  }
+}

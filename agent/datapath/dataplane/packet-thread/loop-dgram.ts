@@ -1,0 +1,293 @@
+/**
+ * The portable packet loop (`--io dgram`). It drives the same core through node:dgram, with one packet per
+ * call and no super-frames. Each received datagram is copied into receive buffer 0. Outgoing datagrams are
+ * read from the core's message headers and split at the UDP_SEGMENT size.
+ *
+ * TAPs still need ioctl and non-blocking reads through libc, but no offloads. Everything runs on the worker's
+ * event loop. This loop is at least ten times slower than the batched one, and the start-up log warns about
+ * that.
+ */
+import type { RemoteInfo, Socket } from 'node:dgram';
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import {
+  EAGAIN,
+  EBADFD,
+  dup,
+  errno,
+  read,
+  readAt,
+  watchReadable,
+  writevAt,
+} from '../../../platform/io/libc.ts';
+import { numericSocket, sendDatagram } from '../../../platform/io/sockets/numeric-socket.ts';
+import { ipText } from '../../../platform/io/sockaddr.ts';
+import { localPort } from '../../../platform/io/sockets/udp.ts';
+import { decryptReceived, encryptQueued } from './cipher.ts';
+import type { Cipher } from './cipher.ts';
+import type { ControlBlock } from '../shared/control-block.ts';
+import { constant } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { CoreExports } from '../shared/core-exports.ts';
+import { injectDatagram } from '../shared/inject-datagram.ts';
+import { MessageReader } from '../shared/message-reader.ts';
+import type { PortBoard } from '../shared/port-board.ts';
+import { PortFollower } from '../shared/port-board.ts';
+import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+
+const BEAT_MS = 250;
+const COMMANDS_PER_TURN = 256;
+const OUT_IOVECS = 2;
+const SEND_QUEUE_MAX_BYTES = 4 << 20;
+
+export class DgramLoop {
+  readonly #options: WorkerOptions;
+  readonly #loaded: Core;
+  readonly #core: CoreExports;
+  readonly #cipher: Cipher;
+  readonly #control: ControlBlock;
+  readonly #base: number;
+  readonly #post: (message: WorkerMessage) => void;
+  readonly #failed: (error: unknown) => void;
+  readonly #constant: (name: string) => number;
+  readonly #view: DataView;
+  readonly #words: Int32Array;
+  readonly #messages: MessageReader;
+  #socket: Socket;
+  #alternate: Socket | undefined;
+  #rebinds = 0;
+  readonly #ports: PortFollower;
+  /** Functions that stop watching a TAP, by port. */
+  readonly #watches = new Map<number, () => void>();
+  readonly #closers: (() => void)[] = [];
+  #lastBeat = monotonicMs();
+  #closed = false;
+
+  /** `failed` is called once if the core traps, after everything was closed. */
+  constructor(
+    options: WorkerOptions,
+    core: Core,
+    cipher: Cipher,
+    control: ControlBlock,
+    board: PortBoard,
+    base: number,
+    post: (message: WorkerMessage) => void,
+    failed: (error: unknown) => void,
+  ) {
+    this.#options = options;
+    this.#loaded = core;
+    this.#core = core.exports;
+    this.#cipher = cipher;
+    this.#control = control;
+    this.#base = base;
+    this.#post = post;
+    this.#failed = failed;
+    this.#constant = (name) => constant(core.constants, name);
+    this.#view = core.view;
+    this.#words = new Int32Array(options.memory.buffer);
+    this.#messages = new MessageReader(options.memory.buffer, base);
+    this.#ports = new PortFollower(board, this.#constant('PORT_MAX'), {
+      exists: (port) => this.#core.portExists(port) !== 0,
+      take: (port, fd) => this.#watchTap(port, fd),
+      release: (port) => this.#unwatchTap(port),
+    });
+    [this.#socket, this.#alternate] = this.#openSockets();
+  }
+
+  /**
+   * Registers the handlers with the event loop and returns. It posts `ready` immediately, because a socket
+   * that is opened from a descriptor can receive at once.
+   */
+  start(): void {
+    const { eventFd } = this.#options;
+    const count = new Uint8Array(8);
+    const unwatch = watchReadable(eventFd, () => {
+      read(eventFd, count, count.length);
+      this.#guarded(() => this.#handleControl());
+    });
+    const timer = setInterval(() => this.#guarded(() => this.#beat()), BEAT_MS);
+    this.#closers.push(unwatch, () => clearInterval(timer));
+    this.#post({ type: 'ready' });
+    this.#beat();
+  }
+
+  #openSockets(): [data: Socket, alternate: Socket | undefined] {
+    const { receiveFd, routerFd } = this.#options;
+    const hasAlternate = localPort(routerFd) !== localPort(receiveFd);
+    return [this.#openSocket(receiveFd), hasAlternate ? this.#openSocket(routerFd) : undefined];
+  }
+
+  #openSocket(fd: number): Socket {
+    const { addressFamily } = this.#options;
+    const socket = numericSocket(addressFamily === 'udp4' ? 4 : 6);
+    socket.on('error', (error) => this.#end(error));
+    socket.on('message', (datagram, from) => this.#guarded(() => this.#receive(fd, datagram, from)));
+    socket.bind({ fd: dup(fd) }); // A duplicate, because closing the socket closes its descriptor.
+    return socket;
+  }
+
+  #watchTap(port: number, fd: number): void {
+    const unwatch = watchReadable(fd, () =>
+      this.#guarded(() => {
+        if (this.#pull(port, fd)) return;
+        this.#unwatchTap(port);
+        this.#post({ type: 'tap-gone', port });
+      }),
+    );
+    this.#watches.set(port, unwatch);
+  }
+
+  #unwatchTap(port: number): void {
+    this.#watches.get(port)?.();
+    this.#watches.delete(port);
+  }
+
+  /** Reads until the TAP is empty or all slots are used. Returns false if the TAP was deleted. */
+  #pull(port: number, fd: number): boolean {
+    const size = this.#constant('TAP_SLOT_SIZE');
+    const slots = this.#constant('TAP_SLOTS');
+    for (let i = 0; i < slots; i++) {
+      const slot = this.#constant('TAP_SLOT_BASE') + i * size;
+      const length = readAt(fd, this.#base + slot, size);
+      if (length < 0) {
+        const gone = errno() === EBADFD;
+        this.#push();
+        return !gone;
+      }
+      if (this.#core.fromTap(port, slot, length) !== 0) this.#push();
+    }
+    this.#push();
+    return true;
+  }
+
+  #receive(fd: number, datagram: Buffer, from: RemoteInfo): void {
+    // The datagram may depend on a command that was queued just before it was sent, such as a new session.
+    this.#runCommands();
+    this.#core.setAlternatePort(fd === this.#options.routerFd ? 1 : 0);
+    injectDatagram(this.#loaded, datagram, from);
+    decryptReceived(this.#core, this.#cipher, 1);
+    while (this.#core.fromTunnel(1) === 1) this.#push();
+    this.#push();
+  }
+
+  #push(): void {
+    this.#deliver();
+    const core = this.#core;
+    encryptQueued(core, this.#cipher);
+    const pending = core.txPending();
+    for (let socket = 0; pending >>> socket !== 0; socket++) {
+      const count = core.txCount(socket);
+      for (let i = 0; i < count; i++) this.#send(socket, i);
+    }
+    if (pending !== 0) core.txReset();
+  }
+
+  #send(socket: number, index: number): void {
+    const isAcrossRouter = socket === this.#constant('DATA_PORT_TABLE');
+    const sender = (isAcrossRouter ? this.#alternate : undefined) ?? this.#socket;
+    if (sender.getSendQueueSize() > SEND_QUEUE_MAX_BYTES) {
+      this.#core.txFailed(socket, index, this.#constant('REASON_SEND_BUSY'));
+      return;
+    }
+    const message = this.#messages.read(this.#core.txTable(socket), index);
+    const to = { ip: ipText(message.ip), port: message.port };
+    let verdicts = this.#core.txVerdicts(socket, index);
+    for (const datagram of message.datagrams) {
+      sendDatagram(sender, datagram, to, (error) => {
+        if (error !== null) this.#sendFailed(verdicts-- > 0);
+      });
+    }
+  }
+
+  /**
+   * Corrects the counters after an asynchronous send has failed, when the core has already discarded the
+   * message. `isVerdict` is true if a frame was counted as sent because of this datagram.
+   */
+  #sendFailed(isVerdict: boolean): void {
+    this.#add('COUNTER_BASE', 'COUNTER_TO_TUNNEL', -1n);
+    if (!isVerdict) return;
+    this.#add('COUNTER_BASE', 'COUNTER_SENT', -1n);
+    this.#add('DROP_BASE', 'REASON_SEND_FAILED', 1n);
+  }
+
+  #add(block: string, index: string, amount: bigint): void {
+    const at = this.#constant(block) + this.#constant(index) * 8;
+    this.#view.setBigUint64(at, this.#view.getBigUint64(at, true) + amount, true);
+  }
+
+  #deliver(): void {
+    const core = this.#core;
+    const count = core.outCount();
+    for (let i = 0; i < count; i++) {
+      const record = this.#constant('OUT_TABLE') + i * this.#constant('OUT_RECORD_SIZE');
+      const fd = this.#ports.fdOfPort[this.#view.getUint32(record, true)] ?? -1;
+      if (writevAt(fd, this.#base + this.#view.getUint32(record + 12, true), OUT_IOVECS) < 0) {
+        const busy = errno() === EAGAIN;
+        core.outFailed(i, this.#constant(busy ? 'REASON_WRITE_BUSY' : 'REASON_WRITE_FAILED'));
+      }
+    }
+    if (count > 0) core.outReset();
+  }
+
+  #beat(): void {
+    const now = monotonicMs();
+    this.#control.noteGap((now - this.#lastBeat - BEAT_MS) * 1000);
+    this.#lastBeat = now;
+    this.#core.tick(Math.floor(now));
+    this.#control.beat(now);
+    this.#handleControl();
+  }
+
+  #runCommands(): void {
+    let hasCommands = false;
+    while (this.#core.runCommands(COMMANDS_PER_TURN) > 0) {
+      hasCommands = true;
+      this.#push();
+    }
+    this.#ports.follow(hasCommands);
+  }
+
+  #handleControl(): void {
+    if (this.#control.stopRequested) {
+      this.#close();
+      return;
+    }
+    if (this.#control.rebinds !== this.#rebinds) {
+      this.#rebinds = this.#control.rebinds;
+      this.#socket.close();
+      this.#alternate?.close();
+      [this.#socket, this.#alternate] = this.#openSockets();
+    }
+    this.#runCommands();
+    this.#ring();
+  }
+
+  #ring(): void {
+    const head = this.#words[this.#constant('EVENT_HEAD') >>> 2];
+    const tail = Atomics.load(this.#words, this.#constant('EVENT_TAIL') >>> 2);
+    if (head !== tail && this.#control.ringDoorbell()) this.#post({ type: 'events' });
+  }
+
+  #guarded(turn: () => void): void {
+    if (this.#closed) return;
+    try {
+      turn();
+      if (!this.#closed) this.#ring();
+    } catch (error) {
+      this.#end(error);
+    }
+  }
+
+  #end(error: unknown): void {
+    if (this.#closed) return;
+    this.#close();
+    this.#failed(error);
+  }
+
+  #close(): void {
+    this.#closed = true;
+    for (const unwatch of this.#watches.values()) unwatch();
+    for (const close of this.#closers) close();
+    this.#alternate?.close();
+    this.#socket.close();
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * Reads frames from TAPs into the core's buffers: many per system call with io_uring, or else one per call.
+ */
+import { EBADFD, errno, readAt } from '../../../platform/io/libc.ts';
+import { RING_ENTRIES } from '../../../platform/io/tap/uring.ts';
+import type { Ring } from '../../../platform/io/tap/uring.ts';
+
+/** The core's TAP read buffers: the process address of the first slot, and the size of each. */
+export interface Slots {
+  readonly address: number;
+  readonly size: number;
+}
+
+/** The result of a read from a TAP that has been deleted. */
+export const GONE = -1;
+
+export class TapReads {
+  /** The maximum number of frames that one call of `read` can return. */
+  readonly most: number = 1;
+  /** The slot and length of each frame from the last `read`, in order of arrival. */
+  readonly slots = new Int32Array(RING_ENTRIES);
+  readonly lengths = new Int32Array(RING_ENTRIES);
+  protected readonly address: number;
+  protected readonly size: number;
+
+  constructor({ address, size }: Slots) {
+    this.address = address;
+    this.size = size;
+  }
+
+  /**
+   * Reads up to `count` frames into the slots starting at `first`, and returns their number. Fewer than
+   * `count` means that the TAP is empty.
+   */
+  read(fd: number, first: number, _count: number): number {
+    const length = readAt(fd, this.address + first * this.size, this.size);
+    if (length < 0) return errno() === EBADFD ? GONE : 0;
+    this.slots[0] = first;
+    this.lengths[0] = length;
+    return 1;
+  }
+}
+
+export class RingReads extends TapReads {
+  override readonly most = RING_ENTRIES;
+  readonly #ring: Ring;
+
+  constructor(slots: Slots, ring: Ring) {
+    super(slots);
+    this.#ring = ring;
+  }
+
+  override read(fd: number, first: number, count: number): number {
+    if (count === 1) return super.read(fd, first, count); // A plain read is cheaper for one frame.
+    const ring = this.#ring;
+    for (let slot = first; slot < first + count; slot++)
+      ring.queueRead(fd, this.address + slot * this.size, this.size);
+    const done = ring.submit();
+    if (done === 0) return super.read(fd, first, count);
+    let frames = 0;
+    let result = 0;
+    for (let i = 0; i < done; i++) {
+      result = ring.results[i] as number;
+      if (result < 0) continue; // A later read may still have received a frame.
+      this.slots[frames] = first + i;
+      this.lengths[frames] = result;
+      frames++;
+    }
+    return frames === 0 && result === -EBADFD ? GONE : frames;
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Writes the core's out records (core-wasm/rings/out.ts) to TAPs: many per system call with io_uring, or else
+ * one per call.
+ */
+import { errno, writevAt } from '../../../platform/io/libc.ts';
+import { RING_ENTRIES } from '../../../platform/io/tap/uring.ts';
+import type { Ring } from '../../../platform/io/tap/uring.ts';
+
+export interface OutRecords {
+  readonly words: Int32Array;
+  /** The offset of the first record and the size of each record, both in 32-bit words. */
+  readonly at: number;
+  readonly size: number;
+  /** The process address of the core's memory. */
+  readonly address: number;
+  /** Descriptor of each port, or -1. */
+  readonly fdOfPort: Int32Array;
+}
+
+const PORT = 0;
+const IOVECS = 3;
+const IOVEC_COUNT = 2;
+
+export class TapWrites {
+  /** The errno of each record from the last `write`, or 0 if the record was written. */
+  readonly errors = new Int32Array(RING_ENTRIES);
+  readonly #records: OutRecords;
+
+  constructor(records: OutRecords) {
+    this.#records = records;
+  }
+
+  /** Writes up to `count` records starting at `first`. Returns the number of records attempted. */
+  write(first: number, _count: number): number {
+    this.errors[0] = writevAt(this.fdOf(first), this.iovecsOf(first), IOVEC_COUNT) < 0 ? errno() : 0;
+    return 1;
+  }
+
+  protected fdOf(record: number): number {
+    const { words, at, size, fdOfPort } = this.#records;
+    return fdOfPort[words[at + record * size + PORT] as number] as number;
+  }
+
+  protected iovecsOf(record: number): number {
+    const { words, at, size, address } = this.#records;
+    return address + ((words[at + record * size + IOVECS] as number) >>> 0);
+  }
+}
+
+export class RingWrites extends TapWrites {
+  readonly #ring: Ring;
+
+  constructor(records: OutRecords, ring: Ring) {
+    super(records);
+    this.#ring = ring;
+  }
+
+  override write(first: number, count: number): number {
+    if (count === 1) return super.write(first, count); // A plain writev is cheaper for one frame.
+    const ring = this.#ring;
+    const batch = Math.min(count, RING_ENTRIES);
+    for (let record = first; record < first + batch; record++)
+      ring.queueWritev(this.fdOf(record), this.iovecsOf(record), IOVEC_COUNT);
+    const done = ring.submit();
+    for (let i = 0; i < done; i++) this.errors[i] = Math.max(0, -(ring.results[i] as number));
+    return done === 0 ? super.write(first, count) : done;
+  }
+}

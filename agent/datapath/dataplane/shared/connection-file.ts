@@ -1,0 +1,204 @@
+/**
+ * The file that backs the core's connection tracking table (core-wasm/tables/connection.ts). All workers map
+ * it into their memory, and so does the next run of the daemon, so that tracked connections survive even a
+ * `kill -9`.
+ *
+ *   "overlayd flows\0\0" @0 · u32 version @16 · u32 size @20 · u8[16] boot id @24 · rest of the header:
+ *   connection.ts
+ *
+ * A file with a different header is replaced and never modified, because another process may have it mapped.
+ */
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  ftruncateSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  readSync,
+  renameSync,
+  rmSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs';
+import { randomFillSync } from 'node:crypto';
+import { dirname } from 'node:path';
+import { fallocate, memfdCreate, mmapShared } from '../../../platform/io/libc.ts';
+import { systemError } from '../../../platform/io/system-error.ts';
+import { constant } from './core.ts';
+import type { Core } from './core.ts';
+import type { CoreConstants } from './core-exports.ts';
+import type { Log } from './log.ts';
+
+const MAGIC = 'overlayd flows\0\0';
+const VERSION_AT = 16;
+const SIZE_AT = 20;
+const BOOT_AT = 24;
+const COMPARED_BYTES = 40;
+const SECRETS_BYTES = 16;
+const BOOT_ID = '/proc/sys/kernel/random/boot_id';
+const OTHERS_BITS = 0o077;
+
+/**
+ * One of the core's two tables of connections: the names of its constants, and what is lost without its file.
+ */
+interface ConnectionTable {
+  readonly base: string;
+  readonly end: string;
+  readonly version: string;
+  readonly users: string;
+}
+
+const SERVICE_CONNECTIONS: ConnectionTable = {
+  base: 'CONNECTION_BASE',
+  end: 'LAYOUT_END',
+  version: 'CONNECTION_VERSION',
+  users: 'to services and mesh ports',
+};
+/** The table of core-wasm/tables/policy-connection.ts. */
+export const POLICY_CONNECTIONS: ConnectionTable = {
+  base: 'POLICY_CONNECTION_BASE',
+  end: 'POLICY_CONNECTION_END',
+  version: 'POLICY_CONNECTION_VERSION',
+  users: 'of containers with a network policy',
+};
+
+export class ConnectionFile {
+  /**
+   * The descriptor for `mapConnections`. It is -1 if no file could be created, and each worker then has a
+   * private table.
+   */
+  readonly fd: number;
+  readonly #size: number;
+  readonly #lastSeenAt: number;
+  #isReserved = false;
+
+  private constructor(fd: number, table: Table) {
+    this.fd = fd;
+    this.#size = table.size;
+    this.#lastSeenAt = table.lastSeenAt;
+  }
+
+  /**
+   * Opens or creates the file. Never throws: if that fails, it falls back to a memfd, which is lost on
+   * restart.
+   */
+  static open(
+    path: string | undefined,
+    core: CoreConstants,
+    log: Log,
+    kind = SERVICE_CONNECTIONS,
+  ): ConnectionFile {
+    const table = tableOf(core, kind);
+    if (path !== undefined) {
+      try {
+        return new ConnectionFile(openExisting(path, table) ?? createFile(path, table), table);
+      } catch (err) {
+        log.warn(
+          { err, path },
+          `cannot create the connection tracking file; connections ${kind.users} may break when overlayd restarts`,
+        );
+      }
+    }
+    const fd = memfdCreate('overlayd-flows');
+    if (fd >= 0) write(fd, table);
+    return new ConnectionFile(fd, table);
+  }
+
+  /**
+   * Allocates the whole file once the first connection exists. The file is sparse until then, and the process
+   * would die of SIGBUS if the core wrote to a page that the file system cannot provide.
+   */
+  reserve({ view }: Core): void {
+    if (this.#isReserved || this.fd < 0 || view.getUint32(this.#lastSeenAt) === 0) return;
+    this.#isReserved = fallocate(this.fd, this.#size) === 0;
+  }
+
+  close(): void {
+    if (this.fd >= 0) closeSync(this.fd);
+  }
+}
+
+interface Table {
+  readonly header: Uint8Array;
+  readonly size: number;
+  readonly secretsAt: number;
+  /** The offset of the header's last-seen time in the memory of a core that has mapped the file. */
+  readonly lastSeenAt: number;
+}
+
+function tableOf(core: CoreConstants, { base, end, version }: ConnectionTable): Table {
+  const size = constant(core, end) - constant(core, base);
+  const header = Buffer.alloc(COMPARED_BYTES);
+  header.write(MAGIC, 'latin1');
+  header.writeUInt32LE(constant(core, version), VERSION_AT);
+  header.writeUInt32LE(size, SIZE_AT);
+  header.write(readFileSync(BOOT_ID, 'latin1').replaceAll('-', ''), BOOT_AT, 'hex');
+  const secretsAt = constant(core, 'CONNECTION_SECRETS');
+  const lastSeenAt = constant(core, base) + constant(core, 'CONNECTION_LAST_SEEN');
+  return { header, size, secretsAt, lastSeenAt };
+}
+
+/**
+ * Opens the file of an earlier run. Returns undefined if it is missing, not private to this user, or has
+ * another size or header.
+ */
+function openExisting(path: string, { header, size }: Table): number | undefined {
+  let fd: number;
+  try {
+    fd = openSync(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  } catch {
+    return undefined;
+  }
+  const stat = fstatSync(fd);
+  const isOwn = stat.isFile() && stat.uid === process.geteuid?.() && (stat.mode & OTHERS_BITS) === 0;
+  const there = new Uint8Array(header.length);
+  if (isOwn && stat.size === size && readSync(fd, there, 0, there.length, 0) === there.length) {
+    if (Buffer.compare(there, header) === 0) return fd;
+  }
+  closeSync(fd);
+  return undefined;
+}
+
+function createFile(path: string, table: Table): number {
+  const directory = dirname(path);
+  mkdirSync(directory, { recursive: true, mode: 0o755 });
+  const { bavail, bsize } = statfsSync(directory);
+  if (bavail * bsize < 2 * table.size) throw new Error(`${directory} has too little free space`);
+  const draft = `${path}.new`;
+  rmSync(draft, { force: true });
+  const fd = openSync(draft, constants.O_RDWR | constants.O_CREAT | constants.O_EXCL, 0o600);
+  try {
+    write(fd, table);
+    renameSync(draft, path);
+    return fd;
+  } catch (error) {
+    closeSync(fd);
+    throw error;
+  }
+}
+
+function write(fd: number, { header, size, secretsAt }: Table): void {
+  ftruncateSync(fd, size);
+  writeSync(fd, header, 0, header.length, 0);
+  const secrets = randomFillSync(new Uint8Array(SECRETS_BYTES));
+  secrets[SECRETS_BYTES / 2] = (secrets[SECRETS_BYTES / 2] ?? 0) | 1; // the second secret must be odd
+  writeSync(fd, secrets, 0, secrets.length, secretsAt);
+}
+
+/**
+ * Called in a worker: maps the file over the core's connection table. `base` is the process address of the
+ * core's memory.
+ */
+export function mapConnections(core: Core, base: number, fd: number, kind = SERVICE_CONNECTIONS): void {
+  const [seconds, nanoseconds] = process.hrtime();
+  const nowMs = performance.now();
+  const sinceBoot = seconds - Math.floor(nowMs / 1000);
+  core.view.setInt32(constant(core.constants, 'STATE_BOOT_MS'), nanoseconds / 1e6 - (nowMs % 1000), true);
+  core.view.setUint32(constant(core.constants, 'STATE_BOOT_SECONDS'), sinceBoot, true);
+  if (fd < 0) return;
+  const at = constant(core.constants, kind.base);
+  const size = constant(core.constants, kind.end) - at;
+  if (mmapShared(base + at, size, fd) !== 0) throw systemError('OVL_FLOWS', 'cannot map the flow table');
+}

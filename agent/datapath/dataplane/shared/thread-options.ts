@@ -1,0 +1,60 @@
+/**
+ * The start options of a worker and the messages that it sends. Both are plain data, because they cross
+ * threads.
+ */
+
+import type { RingShare } from '../../../platform/io/tap/uring.ts';
+import type { CipherName } from './session-keys.ts';
+
+/** Tuning values for latency, throughput and CPU, found by measuring; see loop-batch.ts. */
+export interface LoopTuning {
+  /** The number of frames that are read from one TAP before other work gets a turn. */
+  readonly tapBatch: number;
+  /** Idle iterations before the worker blocks in poll. */
+  readonly spin: number;
+}
+
+export const DEFAULT_TUNING: LoopTuning = { tapBatch: 64, spin: 0 };
+
+export interface WorkerOptions {
+  readonly io: 'batch' | 'dgram';
+  readonly memory: WebAssembly.Memory;
+  readonly control: SharedArrayBuffer;
+  /** Signalled by the main thread after it wrote commands or requested a stop. */
+  readonly eventFd: number;
+  /** The epoll set for idle TAPs. Only the batch loop uses it. */
+  readonly epollFd: number;
+  /** The io_uring instance for the batch loop's TAP I/O. Without it, each frame needs its own system call. */
+  readonly ring?: RingShare | undefined;
+  /** The memory of the PortBoard, through which the worker gets its TAP descriptors. */
+  readonly board: SharedArrayBuffer;
+  readonly receiveFd: number;
+  /** Sends across routers. The worker also reads it while its port differs from that of `receiveFd`. */
+  readonly routerFd: number;
+  readonly transmitFds: readonly number[];
+  readonly addressFamily: 'udp4' | 'udp6';
+  /** Seeds the core's hashes. */
+  readonly seed: number;
+  readonly tuning: LoopTuning;
+  readonly cipher: CipherName;
+  /** The descriptor of the connection tracking file (ConnectionFile), or -1. */
+  readonly connectionFd: number;
+  /** The same for the connections of network policy. */
+  readonly policyConnectionFd: number;
+  /** The buffer in which SessionKeys shares keys with the node:crypto cipher. */
+  readonly sessionKeys: SharedArrayBuffer;
+}
+
+export type WorkerMessage =
+  | { readonly type: 'ready' }
+  /** Events wait in the core's ring. */
+  | { readonly type: 'events' }
+  /**
+   * The kernel refuses UDP_SEGMENT for some peer, so its datagrams are sent one by one. A worker reports this
+   * only once.
+   */
+  | { readonly type: 'gso-refused'; readonly errno: number }
+  /** The port's TAP was deleted. */
+  | { readonly type: 'tap-gone'; readonly port: number }
+  /** The core trapped or the loop threw; the worker has ended. */
+  | { readonly type: 'trap'; readonly message: string; readonly stack: string };

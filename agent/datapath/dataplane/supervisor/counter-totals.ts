@@ -1,0 +1,73 @@
+/** Sums counters over all workers, including dead ones, so that totals never decrease. */
+import { readCounters, readDrops } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import { readPeer } from './core-reader.ts';
+import type { PeerCounters } from '../dataplane.ts';
+
+const NO_TRAFFIC: PeerCounters = { rxFrames: 0, rxBytes: 0, txFrames: 0, txBytes: 0, unicastMark: 0 };
+
+export class CounterTotals {
+  readonly #counters: Record<string, number> = {};
+  readonly #drops: Record<string, number> = {};
+  readonly #peers = new Map<number, PeerCounters>();
+
+  /** Adds a dead worker's counters to the totals, including its counters for each of `peers`. */
+  retire(core: Core, peers: Iterable<number>): void {
+    const counters = readCounters(core);
+    const drops = readDrops(core);
+    // The frame that caused the crash was counted as received but has no verdict.
+    drops['trapped'] = (drops['trapped'] ?? 0) + withoutVerdict(counters, drops);
+    addAll(this.#counters, counters);
+    addAll(this.#drops, drops);
+    for (const peer of peers) {
+      const sum = { ...(this.#peers.get(peer) ?? NO_TRAFFIC) };
+      addPeer(sum, readPeer(core, peer));
+      this.#peers.set(peer, sum);
+    }
+  }
+
+  /** Clears a peer's totals, so that the next peer with this index starts at zero. */
+  forgetPeer(peer: number): void {
+    this.#peers.delete(peer);
+  }
+
+  counters(living: readonly Core[]): { counters: Record<string, number>; drops: Record<string, number> } {
+    const counters = { ...this.#counters };
+    const drops = { ...this.#drops };
+    for (const core of living) {
+      addAll(counters, readCounters(core));
+      addAll(drops, readDrops(core));
+    }
+    return { counters, drops };
+  }
+
+  peer(peer: number, living: readonly Core[]): PeerCounters {
+    const sum = { ...(this.#peers.get(peer) ?? NO_TRAFFIC) };
+    for (const core of living) addPeer(sum, readPeer(core, peer));
+    return sum;
+  }
+}
+
+/**
+ * The number of received frames that have neither a verdict nor a drop reason (core-wasm/memory/counters.ts).
+ */
+function withoutVerdict(
+  counters: Readonly<Record<string, number>>,
+  drops: Readonly<Record<string, number>>,
+): number {
+  const sum = (...names: string[]): number => names.reduce((total, name) => total + (counters[name] ?? 0), 0);
+  const dropped = Object.values(drops).reduce((total, count) => total + count, 0);
+  return sum('from-tap', 'from-tunnel') - sum('sent', 'delivered', 'answered', 'punted') - dropped;
+}
+
+function addAll(sums: Record<string, number>, values: Readonly<Record<string, number>>): void {
+  for (const [name, value] of Object.entries(values)) sums[name] = (sums[name] ?? 0) + value;
+}
+
+function addPeer(sum: PeerCounters, more: PeerCounters): void {
+  sum.rxFrames += more.rxFrames;
+  sum.rxBytes += more.rxBytes;
+  sum.txFrames += more.txFrames;
+  sum.txBytes += more.txBytes;
+  sum.unicastMark += more.unicastMark;
+}

@@ -1,0 +1,151 @@
+/**
+ * A dry run for `overlayd explain`: a temporary packet core with the same tables as the running one, but
+ * without its connections. It shows what would happen to the first packet of a connection, and sends nothing.
+ */
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import { ipText } from '../../../platform/io/sockaddr.ts';
+import { CommandRing } from './commands.ts';
+import type { Command } from '../command.ts';
+import { constant, loadCore, readDrops } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { DryRun, DryRunOutcome, SentFrame } from '../dataplane.ts';
+import { injectDatagram } from '../shared/inject-datagram.ts';
+import { MessageReader } from '../shared/message-reader.ts';
+import { drainVerdicts } from './verdicts.ts';
+
+const VNET_BYTES = 12;
+const VXLAN = { bytes: 8, flag: 8, vni: 4 } as const;
+const ENCRYPTED = { type: 4, lead: 16, tag: 16 } as const;
+/** The relay flags in the first byte of a datagram. */
+const RELAY_BITS = 0x60;
+const UNDERLAY_PORT = 4789;
+
+export class DryRunCore implements DryRun {
+  readonly #core: Core;
+  readonly #sessions = new Map<number, number>();
+
+  /** Loads `rows` into a new core, and installs a dummy session for each of `sessionPeers`. */
+  constructor(rows: readonly Command[], sessionPeers: readonly number[]) {
+    this.#core = loadCore({ seed: 1 });
+    this.#core.exports.tick(Math.floor(monotonicMs()));
+    sessionPeers.forEach((peer, slot) => this.#sessions.set(peer, slot + 1));
+    // Without mappings, the address of a datagram names its peer.
+    const peerPut = this.#constant('OP_PEER_PUT');
+    const unmapped = rows.map((row) => (row.op === peerPut ? { ...row, d: 0 } : row));
+    this.#run([...unmapped, ...sessionPeers.flatMap((peer, slot) => this.#session(peer, slot))]);
+  }
+
+  fromPort(port: number, frame: Uint8Array): DryRunOutcome {
+    const { bytes, exports } = this.#core;
+    const slot = this.#constant('TAP_SLOT_BASE');
+    bytes.fill(0, slot, slot + VNET_BYTES);
+    bytes.set(frame, slot + VNET_BYTES);
+    return this.#watch(() => exports.fromTap(port, slot, VNET_BYTES + frame.length));
+  }
+
+  fromPeer({ ip, vni, frame }: SentFrame, peer: number, isEncrypted: boolean): DryRunOutcome {
+    const { view, exports } = this.#core;
+    const plain = new Uint8Array(VXLAN.bytes + frame.length);
+    plain[0] = VXLAN.flag;
+    new DataView(plain.buffer).setUint32(VXLAN.vni, vni * 256);
+    plain.set(frame, VXLAN.bytes);
+    const datagram = isEncrypted ? this.#wrap(plain, peer) : plain;
+    injectDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
+    return this.#watch(() => {
+      if (exports.queueEncrypted(1) > 0) {
+        const status = this.#constant('DECRYPT_TABLE') + this.#constant('DECRYPT_STATUS');
+        if (view.getUint32(status, true) === 0) view.setUint32(status, this.#constant('DECRYPT_OK'), true);
+      }
+      exports.fromTunnel(1);
+    });
+  }
+
+  /** Wraps a payload in the encrypted format without encrypting it, because the dry run skips decryption. */
+  #wrap(plain: Uint8Array, peer: number): Uint8Array {
+    const datagram = new Uint8Array(ENCRYPTED.lead + plain.length + ENCRYPTED.tag);
+    const view = new DataView(datagram.buffer);
+    datagram[0] = ENCRYPTED.type;
+    view.setUint32(4, this.#sessions.get(peer) ?? 0);
+    view.setBigUint64(8, 1n);
+    datagram.set(plain, ENCRYPTED.lead);
+    return datagram;
+  }
+
+  #session(peer: number, slot: number): Command[] {
+    const index = slot + 1;
+    return [
+      { op: this.#constant('OP_SESSION_PUT'), a: slot, b: index, c: index, d: peer },
+      { op: this.#constant('OP_SESSION_USE'), a: slot },
+    ];
+  }
+
+  #run(commands: readonly Command[]): void {
+    const ring = new CommandRing(this.#core, () => undefined);
+    const slots = this.#constant('COMMAND_SLOTS');
+    for (let at = 0; at < commands.length; at += slots) {
+      ring.push(commands.slice(at, at + slots));
+      while (this.#core.exports.runCommands(slots) > 0) this.#reset();
+    }
+    ring.close();
+  }
+
+  #watch(work: () => void): DryRunOutcome {
+    const before = readDrops(this.#core);
+    work();
+    const after = readDrops(this.#core);
+    const reason = Object.keys(after).find((name) => after[name] !== before[name]);
+    const verdicts = drainVerdicts(this.#core).records;
+    const outcome = {
+      ...(reason !== undefined && { reason }),
+      verdicts,
+      sent: this.#sent(),
+      written: this.#written(),
+    };
+    this.#reset();
+    return outcome;
+  }
+
+  #reset(): void {
+    const { exports } = this.#core;
+    exports.encryptReset();
+    exports.txReset();
+    exports.outReset();
+  }
+
+  #sent(): SentFrame[] {
+    const { exports, memory } = this.#core;
+    const messages = new MessageReader(memory.buffer, 0);
+    const sent: SentFrame[] = [];
+    for (let table = 0; table < this.#constant('TX_SOCKETS'); table++) {
+      for (let index = 0; index < exports.txCount(table); index++) {
+        const { ip, datagrams } = messages.read(exports.txTable(table), index);
+        for (const datagram of datagrams) sent.push({ ip: ipText(ip), ...frameOf(datagram) });
+      }
+    }
+    return sent;
+  }
+
+  #written(): { port: number; frame: Uint8Array }[] {
+    const { exports, view, bytes } = this.#core;
+    return Array.from({ length: exports.outCount() }, (_, index) => {
+      const at = this.#constant('OUT_TABLE') + index * this.#constant('OUT_RECORD_SIZE');
+      const iov = view.getUint32(at + 12, true) + 16;
+      const start = view.getUint32(iov, true);
+      return {
+        port: view.getUint32(at, true),
+        frame: bytes.slice(start, start + view.getUint32(iov + 8, true)),
+      };
+    });
+  }
+
+  #constant(name: string): number {
+    return constant(this.#core.constants, name);
+  }
+}
+
+function frameOf(datagram: Uint8Array): { vni: number; frame: Uint8Array } {
+  const isEncrypted = ((datagram[0] as number) & ~RELAY_BITS) === ENCRYPTED.type;
+  const plain = isEncrypted ? datagram.slice(ENCRYPTED.lead, -ENCRYPTED.tag) : datagram;
+  const vni = new DataView(plain.buffer, plain.byteOffset).getUint32(VXLAN.vni) >>> 8;
+  return { vni, frame: plain.slice(VXLAN.bytes) };
+}

@@ -1,0 +1,169 @@
+/**
+ * Implements `FlowCache` (flow-cache.ts). It remembers all settings, and repeats them for a worker that
+ * replaces a dead one.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { addressOf } from '../../../platform/io/libc.ts';
+import type { Command } from '../command.ts';
+import { constant } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { CoreConstants } from '../shared/core-exports.ts';
+import type { TableChange } from '../dataplane.ts';
+import type { FlowCache, FlowCacheCounters, FlowCacheMaps, PortInterface } from '../flow-cache.ts';
+import { mapFlowCache, setLeaseEnded } from '../flow-cache-memory.ts';
+import type { Log } from '../shared/log.ts';
+import type { Workers } from './packet-threads.ts';
+
+export interface FlowCacheControlOptions {
+  readonly constants: CoreConstants;
+  readonly workers: Workers;
+  readonly isSupported: boolean;
+  /** The data path's counters by name, including those of dead workers. */
+  readonly counters: () => Readonly<Record<string, number>>;
+  readonly log: Log;
+}
+
+interface PeerFlags {
+  isAnnounced: boolean;
+  isUsable: boolean;
+  /** 0 if only the path MTU limits frames. */
+  limitBytes: number;
+}
+
+export class FlowCacheControl implements FlowCache {
+  readonly #options: FlowCacheControlOptions;
+  readonly #interfaces = new Map<number, PortInterface>();
+  readonly #peers = new Map<number, PeerFlags & { readonly addr: string }>();
+  #maps: FlowCacheMaps | undefined;
+  /** The core that mapped the arrays last. Its memory still reaches the lease after its worker has ended. */
+  #mapped: Core | undefined;
+  #isLeaseEnded = false;
+
+  constructor(options: FlowCacheControlOptions) {
+    this.#options = options;
+  }
+
+  attach(maps: FlowCacheMaps): void {
+    const { workers, isSupported } = this.#options;
+    if (!isSupported)
+      throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single worker with batched I/O');
+    if (this.#maps !== undefined)
+      throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
+    for (const core of workers.cores()) this.#map(core, maps);
+    this.#maps = maps;
+    workers.broadcast([{ op: this.#code('OP_CACHE_START') }]);
+  }
+
+  setInterface(port: number, link: PortInterface | undefined): void {
+    if (link !== undefined) this.#interfaces.set(port, link);
+    else if (!this.#interfaces.delete(port)) return;
+    this.#options.workers.broadcast([this.#portCommand(port, link)]);
+  }
+
+  setPeerAnnounced(peer: number, isAnnounced: boolean): void {
+    this.#setPeerFlags(peer, { isAnnounced });
+  }
+
+  setPeerUsable(peer: number, isUsable: boolean, limitBytes = 0): void {
+    this.#setPeerFlags(peer, { isUsable, limitBytes });
+  }
+
+  endLease(): void {
+    this.#setLeaseEnded(true);
+  }
+
+  resumeLease(): void {
+    this.#setLeaseEnded(false);
+  }
+
+  invalidateAll(): void {
+    this.#options.workers.broadcast([{ op: this.#code('OP_CACHE_FLUSH') }]);
+  }
+
+  counters(): FlowCacheCounters {
+    const counters = this.#options.counters();
+    const [core] = this.#options.workers.cores();
+    return {
+      entries: core?.view.getUint32(this.#code('STATE_CACHE_COUNT'), true) ?? 0,
+      frames: counters['fast-path'] ?? 0,
+      bytes: counters['fast-path-bytes'] ?? 0,
+      written: counters['cache-written'] ?? 0,
+      invalidated: counters['cache-invalidated'] ?? 0,
+      refused: counters['cache-refused'] ?? 0,
+    };
+  }
+
+  /** Mirrors the core, which clears a peer's flags when the peer is removed or changes its address. */
+  follow(change: TableChange): void {
+    if (change.op === 'peer-del') this.#peers.delete(change.peer);
+    if (change.op === 'peer-put' && this.#peers.get(change.peer)?.addr !== change.addr)
+      this.#peers.set(change.peer, { addr: change.addr, isAnnounced: false, isUsable: false, limitBytes: 0 });
+  }
+
+  /** Maps the arrays into a new worker's core. Returns the commands to send after the rows of its tables. */
+  adopt(core: Core): Command[] {
+    const commands = [
+      ...[...this.#interfaces].map(([port, link]) => this.#portCommand(port, link)),
+      ...[...this.#peers].flatMap(([peer, flags]) =>
+        flags.isAnnounced || flags.isUsable ? [this.#peerCommand(peer, flags)] : [],
+      ),
+    ];
+    if (this.#maps === undefined) return commands;
+    try {
+      this.#map(core, this.#maps);
+      return [...commands, { op: this.#code('OP_CACHE_START') }];
+    } catch (err) {
+      // No worker can invalidate the dead worker's entries, so the kernel must stop using them.
+      if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
+      this.#options.log.error(
+        { err },
+        'the new worker cannot use the flow cache; restart overlayd to restore the fast path',
+      );
+      return commands;
+    }
+  }
+
+  #map(core: Core, maps: FlowCacheMaps): void {
+    mapFlowCache(core, addressOf(core.bytes), maps);
+    this.#mapped = core;
+    setLeaseEnded(core, this.#isLeaseEnded);
+  }
+
+  #setLeaseEnded(isEnded: boolean): void {
+    this.#isLeaseEnded = isEnded;
+    if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, isEnded);
+  }
+
+  #portCommand(port: number, link: PortInterface | undefined): Command {
+    const kind = this.#code(link?.kind === 'veth' ? 'TO_VETH' : 'TO_TAP');
+    return {
+      op: this.#code('OP_CACHE_PORT'),
+      a: port,
+      b: link?.ifindex ?? 0,
+      c: kind,
+      d: link?.tapIfindex ?? 0,
+    };
+  }
+
+  #setPeerFlags(peer: number, change: Partial<PeerFlags>): void {
+    const flags = this.#peers.get(peer);
+    if (flags === undefined || isDeepStrictEqual(flags, { ...flags, ...change })) return;
+    Object.assign(flags, change);
+    this.#options.workers.broadcast([this.#peerCommand(peer, flags)]);
+  }
+
+  #peerCommand(peer: number, { isAnnounced, isUsable, limitBytes }: PeerFlags): Command {
+    return {
+      op: this.#code('OP_CACHE_PEER'),
+      a: peer,
+      b: Number(isUsable),
+      c: Number(isAnnounced),
+      d: limitBytes,
+    };
+  }
+
+  #code(name: string): number {
+    return constant(this.#options.constants, name);
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * Distributes the MACs and IP addresses that one worker learns on a local port to the other workers and to
+ * the control plane, without duplicates. If events were lost, it reconstructs them by comparing tables.
+ */
+import type { Command } from '../command.ts';
+import type { CommandEncoder } from './commands.ts';
+import type { DataplaneEvent, FdbRow, TableChange } from '../dataplane.ts';
+import { LocalMacs } from './local-macs.ts';
+import type { Ports } from './ports.ts';
+import type { WorkerThread } from './thread-handle.ts';
+
+/** The core's ageing time plus the duration of one ageing scan. */
+const RELEARN_MS = 360_000;
+const COMPARE_MS = 1_000;
+
+type Learnt = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expired' | 'ip-learned' }>;
+
+export interface LearningOptions {
+  readonly ports: Ports;
+  readonly encoder: CommandEncoder;
+  readonly workers: () => readonly WorkerThread[];
+  /** Returns undefined while the forwarding table is changing. */
+  readonly rows: () => readonly FdbRow[] | undefined;
+  readonly emit: (event: DataplaneEvent) => void;
+}
+
+export class Learning {
+  readonly #options: LearningOptions;
+  readonly #macs = new LocalMacs();
+  #compareSoon: NodeJS.Timeout | undefined;
+  #isStopped = false;
+
+  constructor(options: LearningOptions) {
+    this.#options = options;
+  }
+
+  /** Handles a learning event that a worker reported for an open port. */
+  take(event: Learnt, from: WorkerThread): void {
+    const { encoder, emit } = this.#options;
+    if (event.type === 'mac-learned') {
+      // Already known: another worker saw it at the same time, or it was learnt again after a restart.
+      if (this.#macs.port(event.network, event.mac) === event.port) return;
+      this.#macs.set(event.network, event.mac, event.port);
+      this.#broadcast(encoder.localMac(event.network, event.mac, event.port), from);
+    } else if (event.type === 'mac-expired') {
+      this.#macs.delete(event.network, event.mac);
+      this.#broadcast(encoder.localMacGone(event.network, event.mac), from);
+    } else this.#broadcast(encoder.localIp(event.network, event.ip, event.mac, event.port), from);
+    emit(event);
+  }
+
+  /** Removes a local MAC from all workers and reports it as expired. */
+  forget(network: number, mac: number): void {
+    const port = this.#macs.port(network, mac);
+    if (port === undefined) return;
+    this.#macs.delete(network, mac);
+    this.#broadcast(this.#options.encoder.localMacGone(network, mac));
+    this.#options.emit({ type: 'mac-expired', network, port, mac });
+  }
+
+  forgetIp(network: number, ip: string, mac: number): void {
+    this.#broadcast(this.#options.encoder.localIpGone(network, ip, mac));
+  }
+
+  portGone(network: number, port: number): void {
+    for (const mac of this.#macs.takePort(network, port))
+      this.#options.emit({ type: 'mac-expired', network, port, mac });
+  }
+
+  /** Updates the set of local MACs for a table change that the control plane made. */
+  follow(change: TableChange): void {
+    if (change.op === 'fdb-put') this.#macs.delete(change.network, change.mac);
+    if (change.op !== 'network-del') return;
+    this.#macs.deleteNetwork(change.network);
+    const isInUse = [...this.#options.ports.all()].some(({ spec }) => spec.network === change.network);
+    // Events may still arrive for rows that were just removed.
+    if (isInUse) this.#compareLater();
+  }
+
+  #compareLater(): void {
+    clearTimeout(this.#compareSoon);
+    this.#compareSoon = setTimeout(() => this.compare(), COMPARE_MS);
+  }
+
+  /**
+   * Schedules a comparison after the ageing time. The new worker cannot report the expiry of MACs that it
+   * never learnt.
+   */
+  workerReplaced(): void {
+    setTimeout(() => this.compare(), RELEARN_MS).unref();
+  }
+
+  compare(): void {
+    if (this.#isStopped) return;
+    const { ports, rows, emit } = this.#options;
+    const here = rows()?.filter((row) => !row.local || ports.isIn(row.destination, row.network));
+    if (here === undefined) return this.#compareLater();
+    for (const event of this.#macs.resync(here)) emit(event);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#compareSoon);
+  }
+
+  #broadcast(command: Command, from?: WorkerThread): void {
+    for (const worker of this.#options.workers()) if (worker !== from) worker.commands.push([command]);
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * Manages the worker threads: starts one in each slot, terminates workers that hang, and restarts workers
+ * that have died.
+ */
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../../../../proto/backoff.ts';
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import type { Command } from '../command.ts';
+import type { Core } from '../shared/core.ts';
+import { mergeFdbs, readStableFdb } from './core-reader.ts';
+import type { FdbRow } from '../dataplane.ts';
+import type { Log } from '../shared/log.ts';
+import type { WorkerThread } from './thread-handle.ts';
+
+export interface WorkersOptions {
+  readonly count: number;
+  readonly start: (slot: number) => Promise<WorkerThread>;
+  /** Returns the commands that bring a new worker's tables up to date. */
+  readonly rows: (worker: WorkerThread) => readonly Command[];
+  readonly onReplaced: () => void;
+  /** Called if a dead worker could not be restarted. */
+  readonly onFailure: (error: Error) => void;
+  readonly log: Log;
+}
+
+/**
+ * A worker without a heartbeat for this long is considered hung. A normal loop iteration takes microseconds.
+ */
+const HANG_MS = 5000;
+const APPLIED_CHECK_MS = 1;
+/** A worker usually applies a command within this time, and a DNS response may be waiting for that. */
+const APPLIED_SOON_MS = 0.3;
+const RESTART_FIRST_MS = 10;
+const RESTART_MAX_MS = 1_000;
+/** The delay of a restart is reset once no worker has died for this long. */
+const STABLE_MS = 10_000;
+
+export class Workers {
+  readonly #options: WorkersOptions;
+  readonly #slots: (WorkerThread | undefined)[] = [];
+  readonly #liveness = new Liveness();
+  /** Replacements that are still starting. */
+  readonly #starting = new Set<Promise<void>>();
+  #rebinds = 0;
+  #restarts = 0;
+  /** The restarts in a row that came within STABLE_MS of the previous one. */
+  #quickRestarts = 0;
+  #restartedMs = -Infinity;
+  #ended: Promise<unknown> | undefined;
+
+  constructor(options: WorkersOptions) {
+    this.#options = options;
+  }
+
+  get restartAgeMs(): number {
+    return monotonicMs() - this.#restartedMs;
+  }
+
+  /** The number of worker restarts since the daemon started. */
+  get restarts(): number {
+    return this.#restarts;
+  }
+
+  /** Undefined until `stop` is called, and then a promise that resolves when all workers have exited. */
+  get ended(): Promise<unknown> | undefined {
+    return this.#ended;
+  }
+
+  /** Starts all workers. If one fails to start, the others are stopped again. */
+  async start(): Promise<void> {
+    try {
+      for (let slot = 0; slot < this.#options.count; slot++) await this.#start(slot);
+    } catch (error) {
+      await Promise.all(this.live().map((worker) => worker.stop()));
+      throw error;
+    }
+  }
+
+  live(): WorkerThread[] {
+    return this.#slots.filter((worker) => worker !== undefined);
+  }
+
+  cores(): Core[] {
+    return this.live().map((worker) => worker.core);
+  }
+
+  has(worker: WorkerThread): boolean {
+    return this.#slots.includes(worker);
+  }
+
+  /** Tells the workers that their sockets were replaced. */
+  rebound(): void {
+    this.#rebinds++;
+    for (const worker of this.live()) worker.rebound();
+  }
+
+  broadcast(commands: readonly Command[]): void {
+    for (const worker of this.live()) worker.commands.push(commands);
+  }
+
+  /**
+   * Resolves when the worker of every slot has applied the commands so far, or when the workers are stopped.
+   */
+  async applied(): Promise<void> {
+    // A replacement gets the current tables as its first commands.
+    const last = new Map<WorkerThread, number>();
+    const soonMs = performance.now() + APPLIED_SOON_MS;
+    for (; this.#ended === undefined; await (performance.now() < soonMs ? turn() : sleep(APPLIED_CHECK_MS))) {
+      const workers = this.live();
+      for (const worker of workers) if (!last.has(worker)) last.set(worker, worker.commands.last);
+      const done = workers.filter((worker) => worker.commands.hasTaken(last.get(worker)!));
+      if (done.length === this.#options.count) return;
+    }
+  }
+
+  /** See Dataplane. */
+  settledFdb(): FdbRow[] | undefined {
+    const idle = this.live().filter(({ commands }) => commands.hasTaken(commands.last));
+    if (idle.length < this.#options.count) return undefined;
+    const tables = idle.map(({ core }) => readStableFdb(core));
+    return tables.every((rows) => rows !== undefined) ? mergeFdbs(tables) : undefined;
+  }
+
+  /** Schedules the restart of a dead worker after a backoff delay. Returns the worker's slot. */
+  replace(dead: WorkerThread): number {
+    const slot = this.#slots.indexOf(dead);
+    this.#slots[slot] = undefined;
+    this.#restarts++;
+    const now = monotonicMs();
+    this.#quickRestarts = now - this.#restartedMs > STABLE_MS ? 0 : this.#quickRestarts + 1;
+    this.#restartedMs = now;
+    this.#liveness.died(slot, now);
+    setTimeout(() => this.#restart(slot), backoffMs(RESTART_FIRST_MS, this.#quickRestarts, RESTART_MAX_MS));
+    return slot;
+  }
+
+  endHung(): void {
+    const now = monotonicMs();
+    for (const worker of this.live()) {
+      if (!worker.isHung(now, HANG_MS)) continue;
+      this.#options.log.error({}, 'a data plane worker is hung; terminating it');
+      worker.terminate();
+    }
+  }
+
+  heartbeatAgeMs(): number {
+    const now = monotonicMs();
+    const alive = this.live().map((worker) => worker.control.heartbeatAgeMs(now));
+    return this.#liveness.ageMs(now, alive);
+  }
+
+  /** Stops all workers. A worker that is still starting is stopped as soon as it is ready. */
+  async stop(): Promise<void> {
+    this.#ended = Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+    await this.#ended;
+  }
+
+  async #start(slot: number): Promise<void> {
+    const rebinds = this.#rebinds;
+    const worker = await this.#options.start(slot);
+    if (this.#ended !== undefined) return worker.stop();
+    if (rebinds !== this.#rebinds) worker.rebound();
+    worker.commands.push(this.#options.rows(worker));
+    this.#slots[slot] = worker;
+    this.#liveness.restarted(slot);
+  }
+
+  #restart(slot: number): void {
+    if (this.#ended !== undefined) return;
+    const starting = this.#startAgain(slot);
+    this.#starting.add(starting);
+    void starting.finally(() => this.#starting.delete(starting));
+  }
+
+  async #startAgain(slot: number): Promise<void> {
+    try {
+      await this.#start(slot);
+      this.#options.onReplaced();
+    } catch (error) {
+      if (this.#ended !== undefined) return;
+      this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+}
+
+/**
+ * Measures the time since the packet loop last ran. A dead worker counts from its death until it is replaced.
+ */
+export class Liveness {
+  readonly #diedMs = new Map<number, number>();
+
+  died(slot: number, nowMs: number): void {
+    this.#diedMs.set(slot, nowMs);
+  }
+
+  restarted(slot: number): void {
+    this.#diedMs.delete(slot);
+  }
+
+  /** The time since the slowest worker last ran. `aliveMs` has the heartbeat ages of the live workers. */
+  ageMs(nowMs: number, aliveMs: readonly number[]): number {
+    return Math.max(0, ...aliveMs, ...[...this.#diedMs.values()].map((diedMs) => nowMs - diedMs));
+  }
+}

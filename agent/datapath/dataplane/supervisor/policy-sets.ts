@@ -1,0 +1,225 @@
+/**
+ * Keeps the address sets of network policy, and computes the commands that keep the core's copy equal
+ * (core-wasm/tables/address-set.ts). A set is in the core only while a rule names it.
+ *
+ * Workers handle frames between two commands. A change therefore first takes addresses away and then adds
+ * others, so that a set never contains an address which is in neither its old nor its new version.
+ */
+import { HOST_LINK_FORBIDDEN, HOST_MEMBERS_MAX } from '../../../../proto/policy/rows.ts';
+import type { SetMember } from '../../../../proto/policy/rows.ts';
+import { IPV4_MAPPED, addressBytes, isIpv4Mapped, parsePrefixOrIp } from '../../../../proto/prefix.ts';
+import type { Command } from '../command.ts';
+import type { PolicyProblem } from '../policy.ts';
+import type { Code } from './rows.ts';
+
+/**
+ * The most members of a set with exceptions or prefixes. Its old and new versions must fit in the core
+ * together.
+ */
+const BLOCK_MEMBERS_MAX = 65_536;
+const PEERS_MAX = 4096;
+
+/** A prefix as the packet core stores it. */
+export interface EncodedPrefix {
+  /** Equal for all spellings of the prefix. */
+  readonly key: string;
+  /** The 16 bytes without host bits. IPv4 is IPv4-mapped. */
+  readonly raw: Uint8Array;
+  /** The length in the prefix's own family, and in `raw`. */
+  readonly length: number;
+  readonly bits: number;
+}
+
+/** Encodes an address or a prefix. Returns undefined if it is malformed, or is IPv4 in IPv6 notation. */
+export function encodePrefix(text: string): EncodedPrefix | undefined {
+  const prefix = parsePrefixOrIp(text);
+  if (prefix === undefined || isIpv4Mapped(prefix.first)) return undefined;
+  const { family, first, length } = prefix;
+  const bits = family === 4 ? 96 + length : length;
+  const raw = addressBytes(family === 4 ? IPV4_MAPPED | first : first, 6);
+  return { key: String.fromCharCode(bits, ...raw), raw, length, bits };
+}
+
+interface Member {
+  readonly prefix: EncodedPrefix;
+  /** An OWNER_ value of the core. */
+  readonly owner: number;
+}
+
+type Members = ReadonlyMap<string, Member>;
+
+interface AddressSet {
+  /**
+   * The given members by their key, and the parsed prefixes by their text, which the next version mostly
+   * repeats.
+   */
+  wanted: Map<string, Member>;
+  parsed: ReadonlyMap<string, EncodedPrefix>;
+  isValid: boolean;
+  /** True if the set has only single addresses. Any part of such a set allows less than the whole. */
+  isPlain: boolean;
+  /** The members that the core has. If it has all, this is the same object as `wanted`. */
+  loaded: Members;
+  /** The index in the core, while `users` is not 0. */
+  index: number;
+  users: number;
+}
+
+export interface SetChanges {
+  readonly commands: Command[];
+  /** The sets that may no longer match a packet which they matched before. */
+  readonly narrowed: Set<string>;
+}
+
+export class PolicySets {
+  readonly #code: Code;
+  readonly #sets = new Map<string, AddressSet>();
+  /** The sets in use that the core has only in part, for lack of room. */
+  readonly #incomplete = new Set<string>();
+  readonly #freeIndexes: number[] = [];
+  #nextIndex: number;
+  #loadedMembers = 0;
+
+  constructor(code: Code) {
+    this.#code = code;
+    Object.assign(this.#get(HOST_LINK_FORBIDDEN), { index: code('SET_HOST_LINK'), users: 1 });
+    this.#nextIndex = code('SET_HOST_LINK') + 1;
+  }
+
+  put(key: string, members: readonly SetMember[], changes: SetChanges): void {
+    const set = this.#get(key);
+    const exception = this.#code('OWNER_EXCEPTION');
+    const [wanted, parsed] = [new Map<string, Member>(), new Map<string, EncodedPrefix>()];
+    set.isValid = set.isPlain = true;
+    for (const member of members) {
+      const prefix = set.parsed.get(member.prefix) ?? encodePrefix(member.prefix);
+      const owner = this.#ownerOf(member);
+      if (prefix === undefined || owner === undefined) {
+        set.isValid = false;
+        continue;
+      }
+      parsed.set(member.prefix, prefix);
+      if (owner === exception || !wanted.has(prefix.key)) wanted.set(prefix.key, { prefix, owner });
+      if (owner === exception || prefix.bits !== 128) set.isPlain = false;
+    }
+    Object.assign(set, { wanted, parsed });
+    this.#load(key, set, changes);
+  }
+
+  /** Adds single addresses to a set that has no others. Text that is no address is ignored. */
+  add(key: string, addresses: readonly string[], changes: SetChanges): void {
+    const set = this.#get(key);
+    const isWhole = set.loaded === set.wanted && this.#loadedMembers + addresses.length <= HOST_MEMBERS_MAX;
+    if (!isWhole) set.wanted = new Map(set.wanted);
+    for (const address of addresses) {
+      const prefix = encodePrefix(address);
+      if (prefix?.bits !== 128 || set.wanted.has(prefix.key)) continue;
+      const member = { prefix, owner: this.#code('OWNER_ANY') };
+      set.wanted.set(prefix.key, member);
+      if (!isWhole) continue;
+      this.#loadedMembers++;
+      changes.commands.push(this.#command(set, member));
+    }
+    if (!isWhole) this.#load(key, set, changes);
+  }
+
+  /** Returns the set's index in the core, and loads the set for its first user. */
+  acquire(key: string, changes: SetChanges): number {
+    const set = this.#get(key);
+    if (set.users++ > 0) return set.index;
+    set.index = this.#freeIndexes.pop() ?? this.#nextIndex++;
+    this.#load(key, set, changes);
+    return set.index;
+  }
+
+  release(key: string, changes: SetChanges): void {
+    const set = this.#get(key);
+    if (--set.users > 0) return;
+    this.#load(key, set, changes);
+    this.#freeIndexes.push(set.index);
+  }
+
+  /** Gives room that has become free to the sets that lacked it. */
+  useFreeRoom(changes: SetChanges): void {
+    for (const key of this.#incomplete) {
+      if (this.#loadedMembers < HOST_MEMBERS_MAX) this.#load(key, this.#get(key), changes);
+    }
+  }
+
+  /** The commands that fill a new core. */
+  rows(): Command[] {
+    return [...this.#sets.values()].flatMap((set) =>
+      [...set.loaded.values()].map((member) => this.#command(set, member)),
+    );
+  }
+
+  problems(): PolicyProblem[] {
+    return [...this.#sets].flatMap(([key, { users, isValid, wanted, loaded }]): PolicyProblem[] => {
+      const missing = wanted.size - loaded.size;
+      if (users === 0 || (isValid && missing === 0)) return [];
+      return [{ set: key, cause: isValid ? 'host-full' : 'invalid', missing }];
+    });
+  }
+
+  #get(key: string): AddressSet {
+    let set = this.#sets.get(key);
+    if (set === undefined) {
+      const empty = { wanted: new Map(), parsed: new Map(), loaded: new Map() };
+      set = { ...empty, isValid: true, isPlain: true, index: 0, users: 0 };
+      this.#sets.set(key, set);
+    }
+    return set;
+  }
+
+  #ownerOf({ isException, owner }: SetMember): number | undefined {
+    if (isException === true) return this.#code('OWNER_EXCEPTION');
+    if (typeof owner !== 'number') return this.#code(owner === undefined ? 'OWNER_ANY' : 'OWNER_LOCAL');
+    return Number.isInteger(owner) && owner >= 0 && owner < PEERS_MAX
+      ? this.#code('OWNER_PEER') + owner
+      : undefined;
+  }
+
+  /** The members that the core is to have. */
+  #fitting(key: string, { wanted, loaded, users, isValid, isPlain }: AddressSet): Members {
+    // This set forbids, so leaving members out would allow more. The number of networks bounds it.
+    if (key === HOST_LINK_FORBIDDEN) return wanted;
+    if (users === 0 || !isValid) return new Map();
+    const room = Math.max(HOST_MEMBERS_MAX - this.#loadedMembers + loaded.size, 0);
+    if (!isPlain) return wanted.size <= Math.min(room, BLOCK_MEMBERS_MAX) ? wanted : new Map();
+    if (wanted.size <= room) return wanted;
+    const all = [...wanted];
+    const keptFirst = [...all.filter(([at]) => loaded.has(at)), ...all.filter(([at]) => !loaded.has(at))];
+    return new Map(keptFirst.slice(0, room));
+  }
+
+  #load(key: string, set: AddressSet, { commands, narrowed }: SetChanges): void {
+    const [before, after] = [set.loaded, this.#fitting(key, set)];
+    const [none, exception] = [this.#code('OWNER_NONE'), this.#code('OWNER_EXCEPTION')];
+    const gone = [...before.values()].filter(({ prefix }) => !after.has(prefix.key));
+    const put = [...after.values()].filter(({ prefix, owner }) => before.get(prefix.key)?.owner !== owner);
+    // A longer prefix overrides the owner of a shorter one. Longer prefixes are therefore added first and
+    // removed last, so that no address has the shorter prefix's owner in between.
+    gone.sort((a, b) => a.prefix.bits - b.prefix.bits);
+    put.sort((a, b) => b.prefix.bits - a.prefix.bits);
+    const isException = ({ owner }: Member): boolean => owner === exception;
+    const removal = ({ prefix }: Member): Member => ({ prefix, owner: none });
+    const steps = [
+      ...gone.filter((member) => !isException(member)).map(removal),
+      ...put.filter(isException),
+      ...put.filter((member) => !isException(member)),
+      ...gone.filter(isException).map(removal),
+    ];
+    for (const member of steps) commands.push(this.#command(set, member));
+    const onlyGrows = set.isPlain && gone.length === 0 && !put.some(({ prefix }) => before.has(prefix.key));
+    if (steps.length > 0 && before.size > 0 && !onlyGrows) narrowed.add(key);
+    this.#loadedMembers += after.size - before.size;
+    set.loaded = after;
+    if (set.users > 0 && set.isValid && after.size < set.wanted.size) this.#incomplete.add(key);
+    else this.#incomplete.delete(key);
+    if (set.users === 0 && set.isValid && set.wanted.size === 0) this.#sets.delete(key);
+  }
+
+  #command({ index }: AddressSet, { prefix, owner }: Member): Command {
+    return { op: this.#code('OP_SET_MEMBER'), a: index, b: prefix.length, c: owner, raw: prefix.raw };
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * Reports what the workers do, from their shared memory and their sockets: the kind of I/O, connections and
+ * traffic.
+ */
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import { Signal } from '../../../platform/base/signal.ts';
+import { constant, readCounter, readU64 } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import type { DataplaneOptions, OpenedTap, ServiceConnections } from '../dataplane.ts';
+import type { UdpSockets } from '../../../platform/io/sockets/udp.ts';
+
+interface IoFacts {
+  readonly taps: readonly OpenedTap[];
+  readonly sockets: UdpSockets;
+  /** io_uring is used for TAPs. */
+  readonly hasUring: boolean;
+  /** The error that prevents io_uring, if it was wanted but is not used. */
+  readonly uringProblem: string | undefined;
+  /** True if the kernel has refused UDP_SEGMENT for some peer. */
+  readonly isGsoRefused: boolean;
+}
+
+/** Returns a description such as "batch (FFI, io_uring, TSO, USO, GRO)". */
+export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
+  if (io === 'dgram') return 'dgram (one packet a call, no offloads)';
+  const parts = ['FFI'];
+  if (facts.hasUring) parts.push('io_uring');
+  if (facts.taps.every((tap) => tap.offload)) parts.push('TSO');
+  if (facts.taps.every((tap) => tap.udpOffload)) parts.push('USO');
+  if (facts.sockets.gro) parts.push('GRO');
+  if (facts.isGsoRefused) parts.push('no UDP_SEGMENT');
+  if (facts.uringProblem !== undefined) parts.push(`no io_uring: ${facts.uringProblem}`);
+  return `batch (${parts.join(', ')})`;
+}
+
+// Reads the connection counts of services. Open connections come from the shared connection table, and totals
+// are summed over workers.
+
+/** Results are cached for this long, because counting many connections takes several milliseconds. */
+const CACHE_MS = 1000;
+const NETWORK_AT = 16;
+
+export class ServiceConnectionsReader {
+  #connections: ReadonlyMap<number, ServiceConnections> = new Map();
+  #readAt = -Infinity;
+
+  read(cores: readonly Core[], now = monotonicMs()): ReadonlyMap<number, ServiceConnections> {
+    if (now - this.#readAt < CACHE_MS) return this.#connections;
+    this.#readAt = now;
+    const connections = new Map<number, ServiceConnections>();
+    for (const [worker, { exports, constants, view }] of cores.entries()) {
+      const at = (name: string): number => constant(constants, name);
+      if (worker === 0) exports.countConnections();
+      const services = view.getUint32(at('STATE_SERVICES'), true);
+      for (let service = 0; service < services; service++) {
+        const row = at('SERVICE_BASE') + service * at('SERVICE_SIZE');
+        if (view.getUint32(row + NETWORK_AT, true) === 0) continue;
+        const before = connections.get(service) ?? {
+          open: view.getUint32(row + at('SERVICE_OPEN'), true),
+          total: 0,
+        };
+        connections.set(service, {
+          ...before,
+          total: before.total + readU64(view, row + at('SERVICE_CONNECTIONS')),
+        });
+      }
+    }
+    this.#connections = connections;
+    return connections;
+  }
+}
+
+// Notifies listeners periodically while this host sends frames to other hosts, so that an idle host need not
+// poll counters. The core reports the first frame after an idle period (core-wasm/rings/transmit.ts).
+
+const NOTIFY_MS = 200;
+/**
+ * Notifications stop after this much idle time. It exceeds the core's PAUSE_MS, so the core always reports
+ * the next frame.
+ */
+const QUIET_MS = 2_000;
+
+export class Traffic {
+  readonly #cores: () => readonly Core[];
+  readonly active = new Signal();
+  #timer: NodeJS.Timeout | undefined;
+  #seen = 0;
+  #seenMs = 0;
+
+  constructor(cores: () => readonly Core[]) {
+    this.#cores = cores;
+  }
+
+  /** Starts the notifications. Call this when the core reports traffic after an idle period. */
+  begin(): void {
+    if (this.#timer !== undefined) return;
+    this.#seenMs = monotonicMs();
+    this.#look();
+  }
+
+  end(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  #look(): void {
+    const sent = this.#cores().reduce((sum, core) => sum + readCounter(core, 'COUNTER_TO_TUNNEL'), 0);
+    const now = monotonicMs();
+    if (sent !== this.#seen) this.#seenMs = now;
+    this.#seen = sent;
+    this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), NOTIFY_MS);
+    this.active.emit();
+  }
+}

@@ -1,0 +1,276 @@
+/**
+ * The kinds of table rows: how their changes are encoded for the core, and how TableMirror stores them for
+ * replay. A new kind needs an entry in `KINDS`, which is in dependency order, and its commands in
+ * core-wasm/rows/commands.ts.
+ */
+import { isIPv4 } from 'node:net';
+import { ipToBytes } from '../../../../proto/address.ts';
+import { viewOf } from '../../../../proto/bytes.ts';
+import { addressOf, lengthOf } from '../../../../proto/prefix.ts';
+import type { Command } from '../command.ts';
+import type { TableChange } from '../dataplane.ts';
+
+/** Returns the value of a constant that the core exports. */
+export type Code = (name: string) => number;
+
+type Rows<Change> = Map<string | number, Change>;
+
+interface RowKind<Op extends TableChange['op'] = TableChange['op']> {
+  /** For each operation, the function that encodes a change as a command for the core. */
+  readonly encode: { readonly [O in Op]: (change: ChangeOf<O>, code: Code) => Command };
+  /** Returns the key of the row that a change applies to. */
+  key(change: ChangeOf<Op>): string | number;
+  /** Returns the key of a second row, for a removal that deletes two rows. */
+  alsoRemoved?(change: ChangeOf<Op>): string | number;
+  /** Applies the side effects that removing a network, peer or service has on these rows in the core. */
+  follow?(removed: TableChange, rows: Rows<ChangeOf<Op>>): void;
+  /** Returns the rows in the order in which they must be replayed. The default is insertion order. */
+  order?(rows: Rows<ChangeOf<Op>>): Iterable<TableChange>;
+}
+
+type ChangeOf<Op extends TableChange['op']> = Extract<TableChange, { readonly op: Op }>;
+
+/** Removes the rows that refer to the removed network, peer or service. */
+function dropRowsOf<Change extends Owned>(removed: TableChange, rows: Rows<Change>): void {
+  for (const [key, { network, peer, service }] of rows as Rows<Owned>) {
+    if (
+      (removed.op === 'network-del' && network === removed.network) ||
+      (removed.op === 'peer-del' && peer === removed.peer) ||
+      (removed.op === 'service-del' && service === removed.service)
+    )
+      rows.delete(key);
+  }
+}
+
+interface Owned {
+  readonly op: string;
+  readonly network?: number;
+  readonly peer?: number;
+  readonly service?: number;
+}
+
+/** The one row that tells the core whether its other tables are still being filled. */
+const startingRow: RowKind<'starting'> = {
+  encode: {
+    starting: ({ isStarting }, code) => {
+      return { op: code('OP_CONFIG'), a: code('CONFIG_STARTING'), b: Number(isStarting) };
+    },
+  },
+  key: () => 0,
+};
+
+const networkRows: RowKind<'network-put' | 'network-del'> = {
+  encode: {
+    'network-put': ({ network, vni, suppress, encrypted }, code) => ({
+      op: code('OP_NETWORK_PUT'),
+      flags: (suppress ? code('NETWORK_SUPPRESS') : 0) | (encrypted ? code('NETWORK_ENCRYPTED') : 0),
+      a: network,
+      b: vni,
+    }),
+    'network-del': ({ network }, code) => ({ op: code('OP_NETWORK_DEL'), a: network }),
+  },
+  key: ({ network }) => network,
+};
+
+const peerRows: RowKind<'peer-put' | 'peer-del'> = {
+  encode: {
+    'peer-put': ({ peer, addr, port, maxPayload, learn, isAcrossRouter, mapping }, code) => ({
+      op: code('OP_PEER_PUT'),
+      flags: (learn ? code('PEER_LEARN') : 0) | (isAcrossRouter ? code('PEER_ACROSS_ROUTER') : 0),
+      a: peer,
+      b: mapping?.port ?? port,
+      c: maxPayload,
+      ...(mapping && { d: viewOf(ipToBytes(mapping.ip)!).getUint32(0) }),
+      ip: addr,
+    }),
+    'peer-del': ({ peer }, code) => ({ op: code('OP_PEER_DEL'), a: peer }),
+  },
+  key: ({ peer }) => peer,
+};
+
+/** Relay rows: each peer's relay id, and the relay through which it is reached. */
+const relayRows: RowKind<'peer-relay'> = {
+  encode: {
+    'peer-relay': ({ peer, next, id, networks }, code) => {
+      return { op: code('OP_PEER_RELAY'), a: peer, b: next, c: id, d: networks };
+    },
+  },
+  key: ({ peer }) => peer,
+  follow(removed, rows) {
+    if (removed.op !== 'peer-del') return;
+    rows.delete(removed.peer);
+    // Peers that were reached through the removed relay fall back to the direct path.
+    for (const [peer, row] of rows) if (row.next === removed.peer) rows.set(peer, { ...row, next: row.peer });
+  },
+  // A relay needs its own id before others can be reached through it.
+  *order(rows) {
+    for (const row of rows.values()) yield { ...row, next: row.peer };
+    for (const row of rows.values()) if (row.next !== row.peer) yield row;
+  },
+};
+
+const relayRate: RowKind<'relay-rate'> = {
+  encode: {
+    'relay-rate': ({ perSecond }, code) => {
+      return { op: code('OP_CONFIG'), a: code('CONFIG_RELAY_PPS'), b: perSecond };
+    },
+  },
+  key: () => 0,
+};
+
+/** Flood list rows: the peers that receive a network's broadcast, multicast and unknown unicast frames. */
+const floodRows: RowKind<'flood-put' | 'flood-del'> = {
+  encode: {
+    'flood-put': ({ network, peer }, code) => ({ op: code('OP_FLOOD_PUT'), a: network, b: peer }),
+    'flood-del': ({ network, peer }, code) => ({ op: code('OP_FLOOD_DEL'), a: network, b: peer }),
+  },
+  key: ({ network, peer }) => `${network} ${peer}`,
+  follow: dropRowsOf,
+};
+
+/** Forwarding table rows, which map the MACs on other hosts to peers. */
+const fdbRows: RowKind<'fdb-put' | 'fdb-del'> = {
+  encode: {
+    'fdb-put': ({ network, peer, mac, pinned }, code) => {
+      return { op: code('OP_FDB_PUT'), flags: pinned ? code('FDB_STATIC') : 0, a: network, b: peer, mac };
+    },
+    'fdb-del': ({ network, mac }, code) => ({ op: code('OP_FDB_DEL'), a: network, mac }),
+  },
+  key: ({ network, mac }) => `${network} ${mac}`,
+  follow: dropRowsOf,
+};
+
+/** Neighbour rows, which map IP addresses to MACs so that the core can answer ARP and neighbour discovery. */
+const neighbourRows: RowKind<'neighbour-put' | 'neighbour-del'> = {
+  encode: {
+    'neighbour-put': ({ network, ip, mac, isSure }, code) => {
+      return {
+        op: code('OP_NEIGHBOUR_PUT'),
+        flags: isSure ? 0 : code('NEIGHBOUR_STALE'),
+        a: network,
+        ip,
+        mac,
+      };
+    },
+    'neighbour-del': ({ network, ip, mac }, code) => {
+      return { op: code('OP_NEIGHBOUR_DEL'), a: network, ip, mac };
+    },
+  },
+  key: ({ network, ip }) => `${network} ${ip}`,
+  follow: dropRowsOf,
+};
+
+/** The subnets of the cluster's overlay networks (core-wasm/tables/subnet.ts). */
+const subnetRows: RowKind<'subnet-put' | 'subnet-del'> = {
+  encode: {
+    'subnet-put': ({ index, subnet }, code) => ({
+      op: code('OP_SUBNET_PUT'),
+      a: index,
+      b: lengthOf(subnet),
+      ip: addressOf(subnet),
+    }),
+    'subnet-del': ({ index }, code) => ({ op: code('OP_SUBNET_DEL'), a: index }),
+  },
+  key: ({ index }) => index,
+};
+
+/** Gateway rows, which make this host the router of a network. There is one row per address family. */
+const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
+  encode: {
+    'gateway-put': (
+      { network, subnet, address, isReserved, hasEgress, isInternal, isRouted, hasHairpin },
+      code,
+    ) => {
+      const flags =
+        (hasEgress ? code('GATEWAY_EGRESS') : 0) |
+        (isInternal === true ? code('GATEWAY_INTERNAL') : 0) |
+        (isReserved ? code('GATEWAY_RESERVED') : 0) |
+        (isRouted === true ? code('GATEWAY_ROUTED') : 0) |
+        (hasHairpin === true ? code('GATEWAY_HAIRPIN') : 0);
+      return { op: code('OP_GATEWAY_PUT'), flags, a: network, b: lengthOf(subnet), ip: address };
+    },
+    'gateway-del': ({ network }, code) => ({ op: code('OP_GATEWAY_DEL'), a: network }),
+  },
+  key: (change) =>
+    change.op === 'gateway-put' ? keyOf(change.network, isIPv4(change.address)) : keyOf(change.network, true),
+  alsoRemoved: ({ network }) => keyOf(network, false),
+  follow: dropRowsOf,
+};
+
+const keyOf = (network: number, isFour: boolean): string => `${network} ${isFour ? 4 : 6}`;
+
+/** Service rows: the virtual IPs for load balancing. Their backends are separate rows (backend.ts). */
+const serviceRows: RowKind<'service-put' | 'service-del'> = {
+  encode: {
+    'service-put': ({ service, network, ip, protocol, port }, code) => {
+      return { op: code('OP_SERVICE_PUT'), a: service, b: network, c: protocol * 0x1_0000 + port, ip };
+    },
+    'service-del': ({ service }, code) => ({ op: code('OP_SERVICE_DEL'), a: service }),
+  },
+  key: ({ service }) => service,
+  follow: dropRowsOf,
+};
+
+/** Backend rows: the containers over which a service's connections are load-balanced. */
+const backendRows: RowKind<'backend-put' | 'backend-del'> = {
+  encode: {
+    'backend-put': ({ service, backend, network, ip, port, isDraining }, code) => {
+      const flags = isDraining ? code('BACKEND_DRAINING') : 0;
+      return { op: code('OP_BACKEND_PUT'), flags, a: service, b: backend, c: network, d: port, ip };
+    },
+    'backend-del': ({ service, backend }, code) => ({ op: code('OP_BACKEND_DEL'), a: service, b: backend }),
+  },
+  key: ({ service, backend }) => service * 256 + backend,
+  follow: dropRowsOf,
+};
+
+const KINDS = [
+  startingRow,
+  networkRows,
+  peerRows,
+  relayRows,
+  relayRate,
+  floodRows,
+  fdbRows,
+  neighbourRows,
+  subnetRows,
+  gatewayRows,
+  serviceRows,
+  backendRows,
+] as unknown as readonly RowKind[];
+
+const ENCODERS: RowKind['encode'] = Object.assign({}, ...KINDS.map(({ encode }) => encode));
+
+export function encodeRow(change: TableChange, code: Code): Command {
+  return (ENCODERS[change.op] as (change: TableChange, code: Code) => Command)(change, code);
+}
+
+// Keeps a copy of the rows that the control plane has installed, so that they can be replayed into a
+// restarted worker. Rows that workers learn themselves are learnt again from traffic.
+
+/** The removals that also delete dependent rows in other tables. */
+const OWNERS: ReadonlySet<TableChange['op']> = new Set(['network-del', 'peer-del', 'service-del']);
+
+export class TableMirror {
+  readonly #tables = KINDS.map((kind) => ({ kind, rows: new Map() as Rows<TableChange> }));
+  readonly #byOp = new Map(
+    this.#tables.flatMap((table) => Object.keys(table.kind.encode).map((op) => [op, table] as const)),
+  );
+
+  apply(change: TableChange): void {
+    const { kind, rows } = this.#byOp.get(change.op)!;
+    const key = kind.key(change);
+    if (!change.op.endsWith('-del')) {
+      rows.set(key, change);
+      return;
+    }
+    rows.delete(key);
+    if (kind.alsoRemoved) rows.delete(kind.alsoRemoved(change));
+    if (OWNERS.has(change.op)) for (const table of this.#tables) table.kind.follow?.(change, table.rows);
+  }
+
+  /** Yields all rows in dependency order, so that each row comes after the rows that it refers to. */
+  *rows(): Generator<TableChange> {
+    for (const { kind, rows } of this.#tables) yield* kind.order?.(rows) ?? rows.values();
+  }
+}

@@ -1,0 +1,123 @@
+/**
+ * Reports the networks that lack a fixed protection of a removed network of their name. The findings follow
+ * from the cluster's records, so every host has them, whichever host and runtime has created the network.
+ */
+import { withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { fixedProtectionsOf } from '../../../../proto/networks/fixed-protections.ts';
+import type { FixedProtection } from '../../../../proto/networks/fixed-protections.ts';
+import { OPTION_LABELS, RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/option-merge.ts';
+import { limited } from '../../../platform/base/findings/finding.ts';
+import type { Finding } from '../../../platform/base/findings/finding.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
+import type { NetworkDefinitions } from '../definitions/definitions.ts';
+import { userGatewayOf } from '../host-gateway.ts';
+import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
+import { encryptCommand, optionLabels } from '../options.ts';
+import { createCommand } from '../own-role.ts';
+
+/** Docker's driver replaces a new network when it has read the labels, which may turn encryption on. */
+const LOG_DELAY_MS = 3_000;
+
+const TEXTS: Record<FixedProtection, string> = {
+  encrypted: 'is not encrypted, but a removed network of that name was',
+  internal: 'is not internal, but a removed network of that name was',
+  'no-host-gateway':
+    'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
+};
+
+type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'resolved'>;
+
+interface Loss {
+  readonly key: string;
+  readonly network: NetworkDefinition;
+  readonly finding: Finding;
+}
+
+export class LostProtections {
+  readonly #definitions: Definitions;
+  readonly #log: Log;
+  readonly #logging: CoalescedTask;
+  #losses: readonly Loss[] = [];
+  #logged = new Set<string>();
+
+  constructor(definitions: Definitions, log: Log, delayMs = LOG_DELAY_MS) {
+    this.#definitions = definitions;
+    this.#log = log;
+    this.#logging = new CoalescedTask(() => this.#logNew(), { delayMs });
+    const check = (): void => {
+      this.#losses = this.#find();
+      if (this.#losses.some(({ key }) => !this.#logged.has(key))) this.#logging.schedule();
+    };
+    definitions.resolved.watch(check);
+    check();
+  }
+
+  /** The findings about all networks, or about the one with this ID. */
+  findings(only?: string): Finding[] {
+    const losses = this.#losses.filter(({ network }) => only === undefined || network.id === only);
+    return limited(losses.map(({ finding }) => finding));
+  }
+
+  close(): Promise<void> {
+    return this.#logging.close();
+  }
+
+  #logNew(): void {
+    for (const { key, network, finding } of this.#losses)
+      if (!this.#logged.has(key))
+        this.#log.warn({ network: network.name }, `${finding.what}. ${finding.cure}`);
+    this.#logged = new Set(this.#losses.map(({ key }) => key));
+  }
+
+  #find(): Loss[] {
+    const expected = this.#definitions.expectedProtections();
+    return (expected.size === 0 ? [] : this.#definitions.list()).flatMap((network) => {
+      const kept = fixedProtectionsOf(network, network);
+      const all = (expected.get(network.name) ?? []).filter((each) => !kept.includes(each));
+      return all.map((lost) => ({
+        key: `${network.id} ${lost}`,
+        network,
+        finding: findingOf(network, lost, all),
+      }));
+    });
+  }
+}
+
+function findingOf(
+  network: NetworkDefinition,
+  lost: FixedProtection,
+  all: readonly FixedProtection[],
+): Finding {
+  const { name } = network;
+  const fix =
+    lost === 'encrypted'
+      ? `Run ${encryptCommand(name)}.`
+      : `Remove its containers, and run "overlayd networks rm ${name} && ${createCommand(protectedSpec(network, all))}". If a Compose file or manifest creates the network, correct that instead.`;
+  return {
+    check: 'lost-protection',
+    severity: 'warn',
+    what: `network "${name}" ${TEXTS[lost]}`,
+    cure: `${fix} If ${all.length > 1 ? 'all its changes are' : 'the change is'} intended, run "overlayd networks update ${name} --confirm".`,
+  };
+}
+
+/** The network with the protections that it has lost, and without the options that those rule out. */
+function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtection[]): NetworkSpec {
+  const { mtu, gateway: _gateway, gateway6: _gateway6, ...kept } = network;
+  const [gateway, gateway6] = [userGatewayOf(network, 4), userGatewayOf(network, 6)];
+  const labels = withoutLabels(network.labels, [
+    ...OPTION_LABELS.mesh,
+    ...OPTION_LABELS.routed,
+    RESERVED_GATEWAY_LABEL,
+  ]);
+  return {
+    ...kept,
+    ...(gateway !== undefined && { gateway }),
+    ...(gateway6 !== undefined && { gateway6 }),
+    // Encryption lowers the largest MTU.
+    ...(lost.includes('encrypted') ? { encrypted: true } : { mtu }),
+    internal: network.internal || lost.includes('internal'),
+    labels: { ...labels, ...optionLabels({ hostGateway: !lost.includes('no-host-gateway') }) },
+  };
+}

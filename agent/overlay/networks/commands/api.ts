@@ -1,0 +1,191 @@
+/** The admin API's routes for networks and for the forwarding table. */
+import { z } from 'zod';
+import { defineRoute, named, route } from '../../../platform/api/route.ts';
+import { sortBy } from '../../../platform/base/sort-by.ts';
+import type { Route } from '../../../platform/api/route.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import {
+  networkAttachSchema,
+  networkCreateSchema,
+  networkDetachSchema,
+} from '../../../platform/config/schema.ts';
+import type { NetworkSpec } from '../interface.ts';
+import { networkNotFound } from '../not-found.ts';
+import { specOf } from '../network-spec.ts';
+import { networkUpdateSchema } from '../options.ts';
+import type { NetworkUpdate } from '../options.ts';
+import {
+  fdbEntrySchema,
+  networkDetailSchema,
+  networkRemovalSchema,
+  networkSummarySchema,
+} from '../schemas.ts';
+import type { FdbEntry, NetworkDetail, NetworkRemoval, NetworkSummary } from '../schemas.ts';
+
+named('NetworkSummary', networkSummarySchema);
+named('NetworkDetail', networkDetailSchema);
+named('NetworkRemoval', networkRemovalSchema);
+named('FdbEntry', fdbEntrySchema);
+const parameters = { name: 'Name or ID of the network' };
+
+export const networksApi = {
+  list: defineRoute({
+    method: 'GET',
+    path: '/v1/networks',
+    summary: 'Networks',
+    response: z.array(networkSummarySchema),
+  }),
+  show: defineRoute({
+    method: 'GET',
+    path: '/v1/networks/:name',
+    summary: 'Get one network',
+    response: networkDetailSchema,
+    parameters,
+  }),
+  create: defineRoute({
+    method: 'POST',
+    path: '/v1/networks',
+    summary:
+      'Create a network on all hosts. overlayd chooses missing values. If a matching network exists, it is returned',
+    response: networkDetailSchema,
+    body: named('NetworkCreate', networkCreateSchema),
+  }),
+  update: defineRoute({
+    method: 'POST',
+    path: '/v1/networks/:name/update',
+    summary: 'Change options of a network on all hosts. Options that are missing keep their value',
+    response: networkDetailSchema,
+    parameters,
+    body: named('NetworkUpdate', networkUpdateSchema),
+  }),
+  remove: defineRoute({
+    method: 'DELETE',
+    path: '/v1/networks/:name',
+    summary:
+      'Remove a network from all hosts. Refused while endpoints use it, unless force=true, which disconnects them',
+    response: networkRemovalSchema,
+    parameters,
+    query: { force: 'true: remove the network even if endpoints use it, and disconnect them' },
+  }),
+  attach: defineRoute({
+    method: 'POST',
+    path: '/v1/networks/:name/attach',
+    summary: 'Create a TAP for a network on this host, as the parent of macvlan interfaces',
+    response: networkDetailSchema,
+    parameters,
+    body: named('NetworkAttach', networkAttachSchema),
+  }),
+  detach: defineRoute({
+    method: 'POST',
+    path: '/v1/networks/:name/detach',
+    summary: "Remove a network's TAP from this host. Refused while containers use it, unless force=true",
+    response: networkDetailSchema,
+    parameters,
+    body: named('NetworkDetach', networkDetachSchema),
+  }),
+  fdb: defineRoute({
+    method: 'GET',
+    path: '/v1/fdb',
+    summary: 'Forwarding table: which host has which MAC',
+    response: z.array(fdbEntrySchema),
+    query: { network: 'Only this network, by name or ID' },
+  }),
+};
+
+export interface NetworkCommands {
+  list(): readonly NetworkSummary[];
+  find(nameOrId: string): NetworkDetail | undefined;
+  /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
+  create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail>;
+  update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail>;
+  remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
+  /** Creates a TAP for the whole network on this host. Without `tap`, its name is derived from the VNI. */
+  attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail>;
+  detach(nameOrId: string, force: boolean): Promise<NetworkDetail>;
+}
+
+export function networkRoutes(networks: NetworkCommands): Route[] {
+  return [
+    route(networksApi.list, () =>
+      sortBy(
+        networks.list(),
+        ({ name }) => name,
+        ({ id = '' }) => id,
+      ),
+    ),
+    route(networksApi.show, ({ parameters: { name = '' } }) => knownNetwork(networks, name)),
+    route(networksApi.create, ({ body: { allowOut, ...body } }) => networks.create(specOf(body), allowOut)),
+    route(networksApi.update, ({ parameters: { name = '' }, body }) =>
+      networks.update(wholeId(networks, name), body),
+    ),
+    route(networksApi.remove, ({ parameters: { name = '' }, query: { force } }) =>
+      networks.remove(wholeId(networks, name), isTrue('force', force)),
+    ),
+    route(networksApi.attach, ({ parameters: { name = '' }, body }) =>
+      networks.attach(wholeId(networks, name), body.tap),
+    ),
+    route(networksApi.detach, ({ parameters: { name = '' }, body }) =>
+      networks.detach(wholeId(networks, name), body.force ?? false),
+    ),
+  ];
+}
+
+/** A shorter text is more likely a mistyped name than the prefix of an ID. */
+const SHORT_ID_MIN = 4;
+
+/**
+ * Expands a prefix of an ID, and returns any other text unchanged. Throws OverlaydError if the prefix is
+ * ambiguous.
+ */
+function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string {
+  const known = networks.list();
+  if (text.length < SHORT_ID_MIN || known.some(({ name }) => name === text)) return text;
+  const found = known.filter(({ id }) => id?.startsWith(text.toLowerCase()));
+  if (found.length < 2) return found[0]?.id ?? text;
+  throw new OverlaydError(
+    'OVL_NETWORK_AMBIGUOUS',
+    `the IDs of ${found.length} networks begin with "${text}"`,
+    {
+      hint: `Use a longer prefix: ${found.map(({ id, name }) => `${id} is ${name}`).join(', ')}.`,
+      exitCode: 2,
+    },
+  );
+}
+
+/** `nameOf` resolves a network's name or id. Throws OverlaydError. */
+export function fdbRoutes(
+  /** Lists the entries of the network with this name, or of all networks. */
+  fdb: { entries(network?: string): readonly FdbEntry[] },
+  nameOf: (nameOrId: string) => string,
+): Route[] {
+  return [
+    route(networksApi.fdb, ({ query: { network } }) =>
+      sortBy(
+        fdb.entries(network === undefined ? undefined : nameOf(network)),
+        (entry) => entry.network,
+        (entry) => entry.mac,
+      ),
+    ),
+  ];
+}
+
+/** Finds a network by name or ID. Otherwise throws an OverlaydError that lists the existing networks. */
+export function knownNetwork(
+  networks: Pick<NetworkCommands, 'list' | 'find'>,
+  nameOrId: string,
+): NetworkDetail {
+  const network = networks.find(wholeId(networks, nameOrId));
+  if (network !== undefined) return network;
+  throw networkNotFound(
+    nameOrId,
+    networks.list().map(({ name }) => name),
+  );
+}
+
+function isTrue(name: string, text: string | undefined): boolean {
+  if (text === undefined || text === 'false') return false;
+  if (text === 'true') return true;
+  throw new OverlaydError('OVL_BAD_REQUEST', `${name} must be true or false, not ${JSON.stringify(text)}`, {
+    exitCode: 2,
+  });
+}

@@ -1,0 +1,104 @@
+/**
+ * Runs `networks update`: asks the hosts for obstacles, stores the change, and waits for their confirmations.
+ */
+import { TIMES_LABEL } from '../../../../proto/networks/change-times.ts';
+import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
+import type { PolicyMode } from '../../../../proto/policy/declared.ts';
+import { definitionOf } from '../definitions/definitions.ts';
+import type { NetworkDefinitions } from '../definitions/definitions.ts';
+import { optionOf, setsOptions } from '../options.ts';
+import type { NetworkUpdate } from '../options.ts';
+import { modeForList } from './outbound-list.ts';
+import type { OutboundLists } from './outbound-list.ts';
+import { isChange } from '../definitions/update.ts';
+
+/** The steps of an update that involve other hosts. */
+export interface ModeChanges {
+  /** Rejects with OverlaydError if something on any host rules the mode out. */
+  check(nameOrId: string, mode: PolicyMode): Promise<void>;
+  /**
+   * Waits until the hosts have applied the network's mode, and resolves to those that have not confirmed it
+   * in time.
+   */
+  confirm(id: string): Promise<string[]>;
+  /** Like `check` and `confirm`, for encryption. */
+  checkEncryption(network: ResolvedNetwork): Promise<void>;
+  confirmEncryption(id: string): Promise<string[]>;
+  /** Whether every host confirms that it has this version of the network. */
+  isAgreed(network: ResolvedNetwork): Promise<boolean>;
+}
+
+interface UpdateParts {
+  readonly definitions: NetworkDefinitions;
+  readonly modes: ModeChanges;
+  readonly lists: OutboundLists;
+}
+
+export interface UpdateOutcome {
+  readonly id: string;
+  readonly changed: boolean;
+  readonly unconfirmed?: string[];
+  readonly warnings: readonly string[];
+}
+
+const NO_ROOM_FOR_TIMES =
+  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels and all its other settings.';
+
+/** Rejects with OverlaydError, and then nothing has changed. */
+export async function runUpdate(
+  { definitions, modes, lists }: UpdateParts,
+  nameOrId: string,
+  { allowOut, ...given }: NetworkUpdate,
+): Promise<UpdateOutcome> {
+  /** A list may need a mode, which depends on the mode that the network has at the moment. */
+  const updateOf = (network: ResolvedNetwork): NetworkUpdate =>
+    allowOut === undefined
+      ? given
+      : { ...given, policy: modeForList(given.policy, optionOf(definitionOf(network), 'policy')) };
+  definitions.refresh();
+  const asked = definitions.known(nameOrId);
+  let update = updateOf(asked);
+  definitions.checkUpdate(nameOrId, update);
+  const list = allowOut && (await lists.prepareList(asked.value.name, allowOut));
+  if (update.policy !== undefined) await modes.check(asked.id, update.policy);
+  if (update.encrypted === true) await modes.checkEncryption(asked);
+  const isRepeat =
+    setsOptions(update) && !isChange(definitionOf(asked), update) && (await modes.isAgreed(asked));
+
+  definitions.refresh();
+  const latest = definitions.known(asked.id);
+  const before = definitionOf(latest);
+  update = updateOf(latest);
+  const confirmsLoss = update.confirm === true && definitions.expectedProtections().has(before.name);
+  const { id, mtu } = definitions.update(asked.id, update, isRepeat ? asked.made : undefined);
+  list?.store();
+  const stored = definitions.known(id).made?.made;
+  const warnings: string[] = [];
+  if (setsOptions(update) && stored !== latest.made?.made && !(TIMES_LABEL in stored!.labels))
+    warnings.push(NO_ROOM_FOR_TIMES);
+  if (mtu !== before.mtu && !stored!.chosen.mtu)
+    warnings.push(
+      `the MTU has fallen from ${before.mtu} to ${mtu}. Change it in the Compose file or script that creates the network, which is otherwise refused.`,
+    );
+  if (update.policy !== given.policy && optionOf(before, 'policy') === 'audit')
+    warnings.push('the policy mode has changed from audit to labels, so all rules are now enforced.');
+
+  const [unpoliced, unencrypted, listed] = await Promise.all([
+    update.policy && modes.confirm(id),
+    update.encrypted && modes.confirmEncryption(id),
+    list?.confirm(),
+  ]);
+  warnings.push(...(listed?.warnings ?? []));
+  if (unpoliced?.length)
+    warnings.push(
+      `the policy mode is stored, but ${unpoliced.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
+    );
+  if (unencrypted?.length)
+    warnings.push(
+      `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
+    );
+  const results = [unpoliced, unencrypted, listed?.unconfirmed].filter((hosts) => hosts !== undefined);
+  const unconfirmed = [...new Set(results.flat())].sort();
+  const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
+  return { id, changed, ...(results.length > 0 && { unconfirmed }), warnings };
+}

@@ -1,0 +1,618 @@
+/**
+ * Maintains the cluster's network definitions on this host. It gives the protocol object
+ * (proto/networks/keeper.ts) its timer, file and log, and runs the operator's commands on it. joined.ts
+ * attaches this host to networks.
+ */
+import { randomBytes } from 'node:crypto';
+import { getOrInsert } from '../../../../proto/maps.ts';
+import type { Survey } from '../../../../proto/networks/admission.ts';
+import { withoutTimes } from '../../../../proto/networks/change-times.ts';
+import type { RulesMark } from '../../../../proto/networks/change-times.ts';
+import { expectedProtections, inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
+import type { FixedProtection } from '../../../../proto/networks/fixed-protections.ts';
+import { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
+import type { Merge } from '../../../../proto/networks/keeper.ts';
+import { lastProtections } from '../../../../proto/networks/last-protection.ts';
+import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
+import type {
+  ConfiguredNetwork,
+  HostUse,
+  NetworkResolution,
+  ResolvedNetwork,
+} from '../../../../proto/networks/resolve.ts';
+import { reservedSubnets } from '../../../../proto/networks/reserved-subnets.ts';
+import { subnetsOf } from '../../../../proto/networks/resolve.ts';
+import type { PolicyMode } from '../../../../proto/policy/declared.ts';
+import { firstAddress } from '../../../../proto/prefix.ts';
+import type { StateNode } from '../../../../proto/state/interface.ts';
+import { hlcMs } from '../../../../proto/state/records/hlc.ts';
+import type { GoneNetwork } from '../../../../proto/state/values/network-gone.ts';
+import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import { setting } from '../../../platform/base/setting.ts';
+import { Signal } from '../../../platform/base/signal.ts';
+import { DEFAULT_NETWORK } from '../../../platform/config/networks.ts';
+import type { ProtectionFile } from '../protections/protection-file.ts';
+import type { NetworkRemoval, NetworkUse } from '../schemas.ts';
+import { ConflictReporter, lostProtection, protectionOf } from './conflicts.ts';
+import { checkEncryption, encryptedMtu, withInheritedEncryption } from '../protections/encryption.ts';
+import { listSubnets, needsHostGateway } from '../host-gateway.ts';
+import { inherit, inheritTimes } from '../protections/inheritance.ts';
+import type { OptionChange } from '../protections/inheritance.ts';
+import type { NetworkDefinition, NetworkSpec, Networks } from '../interface.ts';
+import { networkNotFound } from '../not-found.ts';
+import { logOverlaps, overlapText } from '../subnets/route-overlaps.ts';
+import { checkSpec, differences } from '../network-spec.ts';
+import type { SpecLimits } from '../network-spec.ts';
+import { encryptCommand, onlyConfirms, optionOf, setsOptions } from '../options.ts';
+import type { Labels, NetworkUpdate } from '../options.ts';
+import { OwnRole } from '../own-role.ts';
+import type { OwnSubnets } from '../subnets/own-subnets.ts';
+import { RecordTimer } from '../record-timer.ts';
+import { describeRefused, olderFirst, readable, routingOf } from '../subnets/routing.ts';
+import type { Routing } from '../subnets/routing.ts';
+import type { StoredUses } from './stored-uses.ts';
+import { routedPrefixes } from '../subnets/choice.ts';
+import { isChange, updatedRecord } from './update.ts';
+import { inUse, useOf } from './uses.ts';
+
+export interface DefinitionsOptions {
+  readonly self: string;
+  readonly state: StateNode;
+  readonly limits: SpecLimits;
+  readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
+  readonly ownSubnets?: Pick<OwnSubnets, 'add'>;
+  /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
+  readonly isEncryptedByDefault?: () => boolean;
+  /** Whether this host opens mesh ports. */
+  readonly isIngress?: boolean;
+  readonly storedUses?: Pick<StoredUses, 'absent' | 'note' | 'unknownHosts' | 'beginAt'>;
+  readonly protections?: ProtectionFile;
+  readonly log: Log;
+}
+
+const ID_BYTES = 16;
+const SHORT_ID_MIN = 8;
+const USE_CREATED = 'Use a network created with "overlayd networks create" or "docker network create".';
+const ENCRYPT_CONFIGURED =
+  'Add "encrypted" to the network in the configuration of each host and restart overlayd, or use a network from "overlayd networks create".';
+
+export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isGone' | 'changed'> {
+  readonly role: OwnRole;
+  /** The list of networks, or this host's right to use them, has changed. */
+  readonly changed = new Signal();
+  /** The networks, their conflicts or the hosts that use them may have changed. */
+  readonly resolved = new Signal();
+  /** This host has created a network whose request asked for less protection than its predecessor had. */
+  readonly succeeded = new Signal<{ network: NetworkDefinition; changes: readonly OptionChange[] }>();
+  /** This host has accepted an update, which may have changed nothing. */
+  readonly updated = new Signal<{ network: NetworkDefinition; update: NetworkUpdate }>();
+  readonly merged = new Signal<Merge>();
+  /** The merges of the running step. */
+  readonly #merges: Merge[] = [];
+  readonly #options: DefinitionsOptions;
+  readonly #keeper: NetworkKeeper;
+  readonly #reporter: ConflictReporter;
+  readonly #timer: RecordTimer;
+  readonly #newIds = new Set<string>();
+  #reported = '';
+  #version = 0;
+  #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
+
+  constructor(options: DefinitionsOptions) {
+    this.#options = options;
+    const { self, state, file, log } = options;
+    this.role = new OwnRole(options);
+    this.#reporter = new ConflictReporter(log);
+    this.#keeper = new NetworkKeeper(monotonicMs(), {
+      self,
+      state,
+      wall: () => state.clock.read(),
+      saved: file.read(),
+      routes: routedPrefixes,
+      onNewSubnet: (id) => this.#newIds.add(id),
+      keep: (networks) => file.write(networks),
+      absentUses: (uses) => options.storedUses?.note(uses) ?? [],
+      onMerge: (merge) => this.#merges.push(merge),
+    });
+    const afterStep = (): void => this.#afterStep();
+    this.#timer = new RecordTimer({ protocol: this.#keeper, subject: 'networks', afterStep, log });
+    this.#timer.step();
+  }
+
+  /** Call when network records or the live hosts may have changed. */
+  touch(): void {
+    this.#timer.stepSoon();
+  }
+
+  /** Reads the records at once. */
+  refresh(): void {
+    this.#timer.step();
+  }
+
+  /** Rises when networks, or how hosts use them, may have changed. */
+  get version(): number {
+    return this.#version;
+  }
+
+  get resolution(): NetworkResolution {
+    return this.#keeper.resolution;
+  }
+
+  get routing(): Routing {
+    const { resolution } = this;
+    if (this.#routing?.of !== resolution) this.#routing = { of: resolution, routing: routingOf(resolution) };
+    return this.#routing.routing;
+  }
+
+  /** Whether the network is routed, so that its containers reach those of other routed networks. */
+  isRouted(id: string): boolean {
+    return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
+  }
+
+  /** The networks with `--opt mesh` that this host may use, oldest first. */
+  get mesh(): readonly ResolvedNetwork[] {
+    const networks = this.#granted(this.resolution.networks);
+    return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
+  }
+
+  /**
+   * Selects the networks that this host tracks without being attached to them. See `readable` for the
+   * parameters.
+   */
+  toRead(
+    members: ReadonlySet<string>,
+    reading: ReadonlySet<string>,
+    most: number,
+  ): { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] } {
+    const mesh = this.#options.isIngress === true ? this.mesh : [];
+    const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
+    const { read, left } = readable(routing, members, reading, this.#keeper.uses, most, mesh);
+    return { read: read.map(definitionOf), left: left.map(definitionOf) };
+  }
+
+  list(): NetworkDefinition[] {
+    return this.resolution.networks.map(definitionOf);
+  }
+
+  /**
+   * Includes the networks that have lost their name in a conflict. Their containers keep running and
+   * restarting.
+   */
+  all(): NetworkDefinition[] {
+    return [...this.list(), ...this.resolution.apart.map(definitionOf)];
+  }
+
+  find(nameOrId: string): NetworkDefinition | undefined {
+    const found = this.resolve(nameOrId);
+    return found && definitionOf(found);
+  }
+
+  /** How often a network was refused because this host's registry was full. */
+  get refusedCount(): number {
+    return this.#keeper.registry.counters().get('networks-full') ?? 0;
+  }
+
+  /** Whether the network was removed from the cluster, or set aside when this host joined it. */
+  isGone(id: string): boolean {
+    return this.#keeper.registry.isGone(id);
+  }
+
+  /** Whether this host is a worker that may not use the network. False for an unknown one. */
+  isDenied(id: string): boolean {
+    const network = this.role.isWorker ? this.resolve(id) : undefined;
+    return network !== undefined && !this.role.mayUse(network.value.name);
+  }
+
+  /** During `changed`: whether this host has just created the network, or has chosen a new subnet for it. */
+  isNew(id: string): boolean {
+    return this.#newIds.has(id);
+  }
+
+  reservedSubnets(): string[] {
+    return reservedSubnets(this.#options.state);
+  }
+
+  saved(): SavedNetworks {
+    return this.#keeper.registry.saved();
+  }
+
+  unannounced(): ReturnType<NetworkKeeper['unannounced']> {
+    return this.#keeper.unannounced();
+  }
+
+  configured(): ConfiguredNetwork[] {
+    return this.#keeper.configured();
+  }
+
+  /** Call when a cluster admits this host. Throws OverlaydError. */
+  yieldTo(survey: Survey): void {
+    this.noteAdmission(survey);
+    this.#keeper.yieldTo(monotonicMs(), survey);
+    this.#timer.afterCommand();
+  }
+
+  /** A member that is absent now may use any of the cluster's networks, unknown to this host. */
+  noteAdmission({ networks }: Survey): void {
+    this.#options.storedUses?.beginAt(Math.max(0, ...networks.map(({ made }) => hlcMs(made?.hlc ?? 0n))));
+  }
+
+  /** Hides networks that no other host knows. Throws OverlaydError. */
+  setAside(ids: ReadonlySet<string>): void {
+    this.#keeper.setAside(monotonicMs(), ids);
+    this.#timer.afterCommand();
+  }
+
+  /** Records with each network the version of its stored rules that this host has, unless that is older. */
+  markRules(markOf: (name: string) => RulesMark | undefined): void {
+    if (!this.role.isWorker && this.#keeper.markRules(markOf)) this.#timer.step();
+  }
+
+  /** Finds a network by name, or else by its ID or a unique prefix of it. */
+  resolve(nameOrId: string): ResolvedNetwork | undefined {
+    const { networks, apart } = this.resolution;
+    const named = networks.find(({ value }) => value.name === nameOrId);
+    if (named !== undefined || nameOrId.length < SHORT_ID_MIN) return named;
+    const wanted = nameOrId.toLowerCase();
+    const found = [...networks, ...apart].filter(({ id, aliases }) =>
+      [id, ...aliases].some((known) => known.startsWith(wanted)),
+    );
+    return found.length === 1 ? found[0] : undefined;
+  }
+
+  /** Like `resolve`, but throws OverlaydError with exit code 5 for an unknown network. */
+  known(nameOrId: string): ResolvedNetwork {
+    const found = this.resolve(nameOrId);
+    if (found !== undefined) return found;
+    const names = this.resolution.networks.map(({ value }) => value.name);
+    throw networkNotFound(nameOrId, names);
+  }
+
+  /**
+   * The network for a new container. Throws OverlaydError if it is unknown, or if the name also belongs to a
+   * network with a protection that this one lacks: the container may have been on that network before.
+   */
+  forContainer(nameOrId: string): NetworkDefinition {
+    const network = this.known(nameOrId);
+    const definition = definitionOf(network);
+    const { name } = definition;
+    this.role.checkUse(name);
+    // The configuration of this host decides what a name means on it.
+    if (name !== nameOrId || network.definers.includes(this.#options.self)) return definition;
+    for (const { reason, owner, rejected } of this.resolution.conflicts) {
+      const isRival = reason === 'same-name' && rejected.name === name;
+      const lost = isRival ? lostProtection(protectionOf(rejected), definition) : undefined;
+      if (lost === undefined) continue;
+      throw new OverlaydError(
+        'OVL_NETWORK_AMBIGUOUS',
+        `two networks have the name "${name}", and only that of ${owner} is ${lost}`,
+        { hint: '"overlayd doctor" shows the fix. Until then, use an ID from "overlayd networks ls".' },
+      );
+    }
+    return definition;
+  }
+
+  /** The policy mode of the network that `create` would return. Throws OverlaydError. */
+  modeFor(spec: NetworkSpec): PolicyMode {
+    return optionOf(this.find(spec.name) ?? this.#inherit(spec).request, 'policy');
+  }
+
+  /** `beforeStoring` runs if the network is new and valid, and may throw to prevent it. */
+  create(spec: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
+    checkSpec(spec, this.#options.limits);
+    this.#timer.step();
+    const standing = this.find(spec.name);
+    if (standing !== undefined) {
+      refuseDifferent(spec, standing);
+      if (spec.isRestored !== true) this.confirmSubnets(listSubnets(spec));
+      return standing;
+    }
+    if (this.role.isWorker) {
+      // The command has no flag that adds a chosen IPv4 subnet to a given IPv6 one.
+      const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
+      this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
+    }
+    const { request, changes } = this.#inherit(spec);
+    // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
+    // check is repeated.
+    const complete = {
+      ...request,
+      encrypted: request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
+    };
+    checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
+    try {
+      const network = this.#newNetwork(complete);
+      beforeStoring?.();
+      if (spec.isRestored !== true)
+        this.confirmSubnets([network.subnet, network.made.subnet6].filter(Boolean));
+      this.#keeper.make(monotonicMs(), network);
+    } catch (cause) {
+      if (!(cause instanceof RangeError)) throw cause;
+      throw new OverlaydError(
+        'OVL_NETWORK_LIMIT',
+        `network "${spec.name}" cannot be created: ${cause.message}`,
+        {
+          hint: 'Remove unused networks: "overlayd networks inspect NAME" shows which hosts use a network.',
+          cause,
+        },
+      );
+    }
+    this.#timer.afterCommand();
+    const made = definitionOf(this.known(spec.name));
+    if (changes.length > 0) this.succeeded.emit({ network: made, changes });
+    logOverlaps(made, this.#options.log);
+    for (const refused of this.routing.refused) {
+      if (refused.network.id !== made.id) continue;
+      this.#options.log.warn({ network: made.name }, overlapText(describeRefused(refused)));
+    }
+    return made;
+  }
+
+  /** Throws OverlaydError. */
+  confirmSubnets(subnets: readonly string[]): void {
+    this.#options.ownSubnets?.add(subnets, () => this.all().flatMap(listSubnets));
+  }
+
+  /**
+   * Changes options of a network on all hosts. `agreed` is a record that all hosts are known to have: if that
+   * has the values already, nothing is written. Throws OverlaydError, and then nothing has changed.
+   */
+  update(nameOrId: string, update: NetworkUpdate, agreed?: MadeNetwork): NetworkDefinition {
+    this.#timer.step();
+    this.checkUpdate(nameOrId, update);
+    const network =
+      onlyConfirms(update) || this.role.isWorker
+        ? definitionOf(this.known(nameOrId))
+        : this.#update(nameOrId, update, agreed);
+    if (update.confirm === true) this.#confirmLosses(network.name);
+    this.updated.emit({ network, update });
+    return network;
+  }
+
+  /** Throws OverlaydError on a worker, unless the update would change nothing for other hosts. */
+  checkUpdate(nameOrId: string, update: NetworkUpdate): void {
+    if (!this.role.isWorker) return;
+    const network = definitionOf(this.known(nameOrId));
+    const { name } = network;
+    const confirms = update.confirm === true && this.#keeper.unconfirmedRemovals(name).length > 0;
+    if (confirms || network.createdBy === '' || isChange(network, update))
+      this.role.checkAdministrator(`change network "${name}"`);
+  }
+
+  /** The fixed protections that removed networks expect of the existing ones, by name. */
+  expectedProtections(): Map<string, FixedProtection[]> {
+    const removals = new Map<string, GoneNetwork[]>();
+    for (const gone of this.#keeper.registry.gone.values())
+      getOrInsert(removals, gone.name, () => []).push(gone);
+    return new Map(
+      this.resolution.networks.flatMap(({ value: { name } }) => {
+        // An update can encrypt a network while a host that is cut off removes it and its successors.
+        const all = (removals.get(name) ?? []).map(({ protection }) => protection?.labels ?? {});
+        const expected = expectedProtections([...all, ...this.#lostLabels(name)]);
+        return expected.length === 0 ? [] : [[name, expected]];
+      }),
+    );
+  }
+
+  #confirmLosses(name: string): void {
+    this.#keeper.confirmLosses(monotonicMs(), name);
+    this.#options.protections?.forget(name);
+    this.#options.log.info({ network: name }, 'the protections of a network were confirmed');
+    this.#timer.afterCommand();
+  }
+
+  #update(nameOrId: string, update: NetworkUpdate, agreed: MadeNetwork | undefined): NetworkDefinition {
+    const network = this.known(nameOrId);
+    const definition = definitionOf(network);
+    if (network.made === undefined || network.definers.length > 0) {
+      throw new OverlaydError(
+        'OVL_NETWORK_CONFIGURED',
+        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, which does not support these options`,
+        { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
+      );
+    }
+    if (!isChange(definition, update) && (!setsOptions(update) || network.made === agreed)) return definition;
+    let record = network.made;
+    if (update.encrypted === true && !record.encrypted) {
+      const mtu = encryptedMtu(record.mtu, this.#options.limits.largestMtu(true));
+      checkEncryption(definition, mtu, update, this.routing);
+      record = { ...record, encrypted: true, mtu };
+    }
+    const wallMs = this.#options.state.clock.read();
+    this.#keeper.revise(monotonicMs(), updatedRecord(definition, record, update, wallMs));
+    this.#options.log.info({ network: definition.name }, 'the options of a network were set');
+    this.#timer.afterCommand();
+    return definitionOf(this.known(network.id));
+  }
+
+  remove(nameOrId: string, force: boolean): NetworkRemoval {
+    this.#timer.step();
+    const network = this.known(nameOrId);
+    const { name } = network.value;
+    this.role.checkAdministrator(`remove network "${name}"`);
+    if (network.definers.length > 0) {
+      const hosts = network.definers.join(', ');
+      const byDefault =
+        name === DEFAULT_NETWORK
+          ? ` A host without that setting has this network by default; there, set ${setting('networks', '[]')}.`
+          : '';
+      throw new OverlaydError(
+        'OVL_NETWORK_CONFIGURED',
+        `network "${name}" is in the configuration of ${hosts}`,
+        {
+          hint: `On each of these hosts, stop its containers, remove it from the setting "networks", and reload or restart overlayd.${byDefault}`,
+        },
+      );
+    }
+    const used = this.usersOf(network);
+    const unseen = this.#options.storedUses?.unknownHosts(hlcMs(network.made!.made.hlc)) ?? [];
+    const unknown = unseen.filter((host) => this.role.mayUse(name, host));
+    if (used.length + unknown.length > 0 && !force) throw inUse(name, used, unknown);
+    this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
+    this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
+    this.#timer.afterCommand();
+    return { name, id: network.id, cut: used };
+  }
+
+  /** The number of endpoints that all hosts announce for this VNI. */
+  endpointsOn(vni: number): number {
+    return this.#keeper.uses.reduce((sum, use) => sum + (use.vni === vni ? use.endpoints : 0), 0);
+  }
+
+  /** Whether a host has containers or a TAP on the network, or has it in its configuration. */
+  isInUse(id: string): boolean {
+    const network = this.resolve(id);
+    return network !== undefined && network.definers.length + this.usersOf(network).length > 0;
+  }
+
+  /** The hosts that have containers on the network, or a TAP that an operator attached. */
+  usersOf(network: ResolvedNetwork): NetworkUse[] {
+    return this.usesOf(network).filter(({ endpoints = 0, attached }) => endpoints > 0 || attached);
+  }
+
+  /** The hosts that are attached to the network, including absent ones, sorted by name. */
+  usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
+    const ids = new Set([id, ...aliases]);
+    const isPart = (use: HostUse): boolean =>
+      use.isReading !== true &&
+      this.role.mayUse(value.name, use.owner) &&
+      (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
+    const here = this.#keeper.uses.filter(isPart).map((use) => useOf(use, false));
+    const away = (this.#options.storedUses?.absent ?? []).filter(isPart).map((use) => useOf(use, true));
+    return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
+  }
+
+  /**
+   * The hosts that use this network's VNI for another network, or track the network without being attached.
+   */
+  strangersTo({ id, aliases, value }: ResolvedNetwork): Set<string> {
+    const ids = new Set([id, ...aliases]);
+    const others = this.#keeper.uses.filter(
+      (use) => use.vni === value.vni && use.id !== undefined && (use.isReading === true || !ids.has(use.id)),
+    );
+    return new Set(others.map(({ owner }) => owner));
+  }
+
+  close(): void {
+    this.#timer.close();
+  }
+
+  #granted(networks: readonly ResolvedNetwork[]): ResolvedNetwork[] {
+    return networks.filter(({ value }) => this.role.mayUse(value.name));
+  }
+
+  #inherit(spec: NetworkSpec): { readonly request: NetworkSpec; readonly changes: readonly OptionChange[] } {
+    const removals = [...this.#keeper.registry.gone.values()].filter(({ name }) => name === spec.name);
+    const lost = this.#lostLabels(spec.name);
+    const last = lastProtections(removals, spec.name).map((former) => former.labels);
+    const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
+    const largest = this.#options.limits.largestMtu(true);
+    const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largest) : spec;
+    const { labels, changes } = inherit(request, [...last, ...lost]);
+    if (request.encrypted !== spec.encrypted)
+      changes.push({ key: 'encrypted', former: 'true', value: 'true' });
+    return { request: { ...request, labels: inheritTimes(spec, labels, all) }, changes };
+  }
+
+  #lostLabels(name: string): Labels[] {
+    return (this.#options.protections?.lost ?? []).flatMap((lost) =>
+      lost.name === name ? [lost.labels] : [],
+    );
+  }
+
+  #newNetwork(spec: NetworkSpec): MadeNetwork {
+    const { name, vni, subnet6, labels = {} } = spec;
+    const taken = vni === undefined ? undefined : this.#holderOf(vni);
+    if (taken !== undefined) {
+      throw new OverlaydError('OVL_VNI_TAKEN', `VNI ${vni} is already used by network "${taken}"`, {
+        hint: 'Choose another VNI, or omit --vni.',
+      });
+    }
+    const encrypted = spec.encrypted ?? false;
+    const choosesSubnet = spec.subnet === undefined && subnet6 === undefined;
+    const subnet =
+      choosesSubnet || (spec.subnet === undefined && spec.isDualStack === true)
+        ? this.#choose('subnet', this.#keeper.chooseSubnet(name), '--subnet')
+        : (spec.subnet ?? '');
+    // If the hosts must be the gateway, the record names their address, and the subnet is never renumbered.
+    const isGateway = needsHostGateway({ labels });
+    const gatewayIn = (cidr: string): string => (isGateway ? firstAddress(cidr) : '');
+    return {
+      name,
+      vni: vni ?? this.#choose('VNI', this.#keeper.chooseVni(name), '--vni'),
+      subnet,
+      gateway: spec.gateway ?? gatewayIn(subnet),
+      mtu: spec.mtu ?? this.#options.limits.largestMtu(encrypted),
+      encrypted,
+      made: {
+        id: randomBytes(ID_BYTES).toString('hex'),
+        creator: this.#options.self,
+        hlc: this.#keeper.nextHlc(),
+        revision: 0,
+        subnet6: subnet6 ?? '',
+        gateway6: spec.gateway6 ?? gatewayIn(subnet6 ?? ''),
+        internal: spec.internal ?? false,
+        labels,
+        chosen: { vni: vni === undefined, subnet: choosesSubnet && !isGateway, mtu: spec.mtu === undefined },
+      },
+    };
+  }
+
+  #choose<T>(what: string, chosen: T | undefined, flag: string): T {
+    if (chosen !== undefined) return chosen;
+    throw new OverlaydError('OVL_NETWORK_POOL_EMPTY', `no free ${what} is left`, {
+      hint: `Specify one with ${flag}, or remove unused networks.`,
+    });
+  }
+
+  #holderOf(vni: number): string | undefined {
+    const { networks, apart } = this.resolution;
+    return [...networks, ...apart].find(({ value }) => value.vni === vni)?.value.name;
+  }
+
+  #afterStep(): void {
+    this.#version++;
+    this.#reporter.check(this.resolution);
+    this.#options.protections?.follow(this.#keeper.registry);
+    for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
+    this.resolved.emit();
+    const now = JSON.stringify([this.all(), this.role.networks]);
+    if (now === this.#reported) return this.#newIds.clear();
+    this.#reported = now;
+    this.changed.emit();
+    this.#newIds.clear();
+  }
+}
+
+export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefinition {
+  const { ipv4, ipv6 } = subnetsOf(value);
+  const origin = value.made ?? made?.made;
+  const [gateway, gateway6] = value.gateway.includes(':') ? ['', value.gateway] : [value.gateway, ''];
+  const other6 = value.made?.gateway6 ?? value.gateway6 ?? '';
+  return {
+    id,
+    name: value.name,
+    vni: value.vni,
+    ...(ipv4 !== undefined && { subnet: ipv4 }),
+    ...(ipv6 !== undefined && { subnet6: ipv6 }),
+    ...(gateway !== '' && { gateway }),
+    ...(gateway6 + other6 !== '' && { gateway6: gateway6 || other6 }),
+    mtu: value.mtu,
+    encrypted: value.encrypted,
+    internal: origin?.internal ?? false,
+    labels: withoutTimes(origin?.labels ?? {}),
+    createdBy: origin?.creator ?? '',
+  };
+}
+
+function refuseDifferent(spec: NetworkSpec, standing: NetworkDefinition): void {
+  const different = differences(spec, standing);
+  if (different.length === 0) return;
+  const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
+  const encrypt = spec.encrypted && !standing.encrypted ? ` ${encryptCommand(spec.name)} encrypts it.` : '';
+  throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
+    hint: `Use it as it is, remove it first, or choose another name.${encrypt}`,
+  });
+}

@@ -1,0 +1,80 @@
+/** Validates a change of the options of an existing network, and computes the network's next revision. */
+import { timeOf, withTime, withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { ENCRYPTED_LABEL, OPTION_LABELS, revised } from '../../../../proto/networks/option-merge.ts';
+import { nextStamp } from '../../../../proto/stamp.ts';
+import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../../proto/state/values/network.ts';
+import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { userGatewayOf } from '../host-gateway.ts';
+import type { NetworkDefinition } from '../interface.ts';
+import {
+  NETWORK_OPTIONS,
+  UPDATABLE_KEYS,
+  optionLabels,
+  optionOf,
+  refuseUnguardedPolicy,
+} from '../options.ts';
+import type { NetworkUpdate, OptionKey } from '../options.ts';
+import { recreation } from '../subnets/route-overlaps.ts';
+
+type UpdatableKey = (typeof UPDATABLE_KEYS)[number];
+
+/** Whether the network lacks any value of the update. */
+export function isChange(network: NetworkDefinition, update: NetworkUpdate): boolean {
+  const differs = (key: UpdatableKey): boolean =>
+    update[key] !== undefined && update[key] !== (optionOf(network, key) ?? 'default');
+  return UPDATABLE_KEYS.some(differs) || (update.encrypted === true && !network.encrypted);
+}
+
+/**
+ * `record` is the record of `network`, with the encryption that the update asks for. An option gets a new
+ * time even if its value stays, so that it wins against an earlier change which has not arrived yet. Throws
+ * OverlaydError.
+ */
+export function updatedRecord(
+  network: NetworkDefinition,
+  record: MadeNetwork,
+  update: NetworkUpdate,
+  wallMs: number,
+): MadeNetwork {
+  let { labels } = record.made;
+  if (record.encrypted && !network.encrypted) labels = { ...labels, [ENCRYPTED_LABEL]: 'true' };
+  for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
+    const value = update[key] === 'default' ? undefined : update[key];
+    labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
+    if (value === optionOf(network, key)) continue;
+    if (value === true) checkHostsAreGateway(network, key);
+    labels = { ...withoutLabels(labels, OPTION_LABELS[key]), ...optionLabels({ [key]: value }) };
+  }
+  // A merge can combine a mode with guard=off, which must not block the other options.
+  if ((update.policy ?? update.guard) !== undefined) refuseUnguardedPolicy(network.name, { labels });
+  const next = revised(record, labels);
+  if (next !== undefined) return next;
+  throw new OverlaydError(
+    'OVL_NETWORK_INVALID',
+    `network "${network.name}" has no room for another option: its labels and options are limited to ${LABELS_MAX}, with ${LABEL_BYTES_MAX} bytes in total`,
+    { hint: `To make room, ${recreation(network.name, 'fewer labels')}`, exitCode: 2 },
+  );
+}
+
+function checkHostsAreGateway(network: NetworkDefinition, key: OptionKey): void {
+  const { name, needsGateway } = NETWORK_OPTIONS[key];
+  const obstacle = gatewayObstacle(network);
+  if (needsGateway === undefined || obstacle === undefined) return;
+  throw new OverlaydError(
+    needsGateway.code,
+    `--opt ${name} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
+    {
+      hint: `That cannot be changed. Connect the containers that need --opt ${name} to another network as well.`,
+      exitCode: 2,
+    },
+  );
+}
+
+function gatewayObstacle(network: NetworkDefinition): string | undefined {
+  if (network.internal) return 'is internal';
+  if (!optionOf(network, 'hostGateway')) return 'has --opt host-gateway=false';
+  // A router of the user may hold an address that the user named.
+  const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
+  return named === undefined ? undefined : `was created with the gateway ${named}`;
+}

@@ -1,0 +1,72 @@
+/**
+ * Keeps a second copy of each network's protective options. If `networks.json` is lost and no other host
+ * restores it, Docker and Podman create their networks again, with the options of their first day. Those
+ * networks then inherit from this copy, and are compared with its fixed protections.
+ */
+import { z } from 'zod';
+import type { Labels } from '../../../../proto/networks/change-times.ts';
+import {
+  expectedProtections,
+  fixedLabels,
+  fixedLabelsOf,
+} from '../../../../proto/networks/fixed-protections.ts';
+import { protectiveLabels } from '../../../../proto/networks/last-protection.ts';
+import type { NetworkRegistry } from '../../../../proto/networks/registry.ts';
+import type { Log } from '../../../platform/base/log.ts';
+import { StateFile, listUnder } from '../../../platform/store/state-file.ts';
+import type { StateFormat } from '../../../platform/store/state-file.ts';
+
+const entrySchema = z.object({ id: z.string(), name: z.string(), labels: z.record(z.string(), z.string()) });
+type Entry = z.infer<typeof entrySchema>;
+
+const FILE: StateFormat<readonly Entry[]> = {
+  name: 'network-protections.json',
+  subject: 'the copy of the policy modes of networks',
+  ...listUnder('networks', z.array(entrySchema)),
+  writing: 'best-effort',
+  ifDamaged: 'ignore',
+};
+
+export class ProtectionFile {
+  readonly #file: StateFile<readonly Entry[]>;
+  /**
+   * The networks of an earlier run that are neither known nor removed. One that was replaced keeps only its
+   * fixed protections, until an operator confirms their loss.
+   */
+  #lost: readonly Entry[];
+  #savedVersion = -1;
+
+  constructor(stateDir: string, log: Log) {
+    this.#file = new StateFile(stateDir, FILE, log);
+    this.#lost = this.#file.read();
+  }
+
+  get lost(): readonly { readonly name: string; readonly labels: Labels }[] {
+    return this.#lost;
+  }
+
+  /** The next `follow` stores the change. */
+  forget(name: string): void {
+    this.#lost = this.#lost.filter((entry) => entry.name !== name);
+    this.#savedVersion = -1;
+  }
+
+  follow(registry: Pick<NetworkRegistry, 'made' | 'isGone' | 'version'>): void {
+    if (registry.version === this.#savedVersion) return;
+    const known = Array.from(registry.made, ([id, network]) => ({
+      id,
+      name: network.name,
+      labels: { ...protectiveLabels(network.made.labels), ...fixedLabelsOf(network) },
+    }));
+    const names = new Set(known.map(({ name }) => name));
+    this.#lost = this.#lost
+      .filter(({ id }) => !registry.made.has(id) && !registry.isGone(id))
+      .map((entry) =>
+        names.has(entry.name)
+          ? { ...entry, labels: fixedLabels(expectedProtections([entry.labels])) }
+          : entry,
+      );
+    const entries = [...known, ...this.#lost].filter(({ labels }) => Object.keys(labels).length > 0);
+    if (this.#file.write(entries)) this.#savedVersion = registry.version;
+  }
+}

@@ -1,0 +1,93 @@
+/** The main thread's handle for the proxy thread (main.ts), which starts with the first listener. */
+import { isDeepStrictEqual } from 'node:util';
+import { Worker } from 'node:worker_threads';
+import { PROGRAM_ROOT } from '../../../platform/base/program-root.ts';
+import { NO_CLIENT_RULES } from './client-rules.ts';
+import type { ClientRules } from './client-rules.ts';
+import { ProxySlots } from './proxy-slots.ts';
+import type { Address, Listener, Target } from './proxy.ts';
+
+export type ProxyRequest =
+  | {
+      readonly op: 'listen';
+      readonly id: number;
+      readonly protocol: 'tcp' | 'udp';
+      readonly at: Address;
+      readonly target: Target;
+    }
+  | { readonly op: 'close'; readonly id: number; readonly listener: number };
+
+/** Has no response. */
+export interface RulesMessage {
+  readonly op: 'rules';
+  readonly rules: ClientRules;
+}
+
+export type ProxyResponse =
+  | { readonly id: number; readonly port: number }
+  | { readonly id: number; readonly code: string; readonly message: string };
+
+export class ProxyThread {
+  readonly #counts = new Uint32Array(new SharedArrayBuffer(3 * Uint32Array.BYTES_PER_ELEMENT));
+  readonly slots = new ProxySlots(this.#counts);
+  readonly #waiting = new Map<number, (response: ProxyResponse) => void>();
+  #worker: Worker | undefined;
+  #ids = 0;
+  #rules = NO_CLIENT_RULES;
+
+  /** The rules apply to all listeners that are opened later, and end the connections that they forbid. */
+  setClientRules(rules: ClientRules): void {
+    if (isDeepStrictEqual(rules, this.#rules)) return;
+    this.#rules = rules;
+    this.#worker?.postMessage({ op: 'rules', rules } satisfies RulesMessage, []);
+  }
+
+  /** Rejects with the error of the failed system call, such as EADDRINUSE. */
+  async listen(protocol: 'tcp' | 'udp', at: Address, target: Target): Promise<Listener> {
+    const worker = (this.#worker ??= this.#start());
+    const id = ++this.#ids;
+    const response = await this.#send(worker, { op: 'listen', id, protocol, at, target });
+    if ('code' in response) throw Object.assign(new Error(response.message), { code: response.code });
+    return {
+      port: response.port,
+      isOpen: () => this.#worker === worker,
+      close: async () => {
+        if (this.#worker === worker) await this.#send(worker, { op: 'close', id: ++this.#ids, listener: id });
+      },
+    };
+  }
+
+  /** Stops the thread, which closes all listeners and proxied connections. */
+  async close(): Promise<void> {
+    await this.#worker?.terminate();
+  }
+
+  #start(): Worker {
+    const worker = new Worker(new URL('build/agent/overlay/ports/proxy/main.js', PROGRAM_ROOT), {
+      workerData: this.#counts,
+      name: 'published-ports',
+    });
+    worker.postMessage({ op: 'rules', rules: this.#rules } satisfies RulesMessage, []);
+    worker.on('message', (response: ProxyResponse) => {
+      this.#waiting.get(response.id)?.(response);
+      this.#waiting.delete(response.id);
+    });
+    // After a crash, `isOpen` returns false, and the listeners are opened again in a new thread.
+    worker.on('error', () => undefined);
+    worker.on('exit', () => {
+      this.#worker = undefined;
+      this.#counts.fill(0, 0, 1);
+      for (const [id, response] of this.#waiting)
+        response({ id, code: '', message: 'the proxy thread has stopped' });
+      this.#waiting.clear();
+    });
+    return worker;
+  }
+
+  #send(worker: Worker, request: ProxyRequest): Promise<ProxyResponse> {
+    return new Promise((resolve) => {
+      this.#waiting.set(request.id, resolve);
+      worker.postMessage(request, []);
+    });
+  }
+}

@@ -1,0 +1,159 @@
+/**
+ * Keeps descriptors open across restarts with systemd's file descriptor store (sd_notify(3) FDSTORE=,
+ * sd_listen_fds(3)).
+ *
+ * Opening a TAP inside a container's network namespace needs CAP_SYS_ADMIN, but an open descriptor keeps
+ * working. So the service manager holds a duplicate of each and passes them to the next run, named after the
+ * interface at its creation. Without such a manager, TAPs are opened again where they are, if necessary by
+ * the privileged helper.
+ *
+ * The descriptor is stored before anyone is told to move the TAP. So a TAP that the manager does not know,
+ * because the daemon died in between, is still on this host.
+ *
+ * The store also keeps the DNS sockets (agent/overlay/names/kept-sockets.ts). Their names contain a slash,
+ * which the name of an interface cannot.
+ */
+import { F_SETFD, FD_CLOEXEC, close, fcntl } from '../libc.ts';
+import type { ServiceManager } from '../sockets/service-manager.ts';
+import { socketKind } from '../sockets/socket-kind.ts';
+import { isTun } from './tun.ts';
+
+export interface DescriptorStore {
+  /** Whether there is a manager that keeps descriptors after this process has ended. */
+  readonly isKeeping: boolean;
+  /** Whether an earlier run left descriptors under this name that were not taken yet. */
+  holds(name: string): boolean;
+  /** Passes ownership to the caller; they stay stored until `drop`. Empty if there are none. */
+  take(name: string): readonly number[];
+  /** Stores descriptors for the next run. False if there is a manager, but storing failed. */
+  keep(name: string, fds: readonly number[]): boolean;
+  /** Takes ownership of descriptors that were opened elsewhere, and treats them as left by an earlier run. */
+  add(name: string, fds: readonly number[]): void;
+  /** Removes them from the store. The holder of a descriptor still has to close it. */
+  drop(name: string): void;
+  /** Closes and drops all descriptors that were not taken and are no longer wanted; returns their names. */
+  dropRest(isWanted: (name: string) => boolean): readonly string[];
+  /**
+   * The manager does not confirm a request. The returned function tells how many descriptors the manager
+   * should have held all the time since this call.
+   */
+  startCount(): () => number;
+}
+
+export const NO_DESCRIPTORS: DescriptorStore = {
+  isKeeping: false,
+  holds: () => false,
+  take: () => [],
+  keep: () => true,
+  add: () => undefined,
+  drop: () => undefined,
+  dropRest: () => [],
+  startCount: () => () => 0,
+};
+
+type Manager = Pick<ServiceManager, 'isPresent' | 'store' | 'discard'>;
+
+/**
+ * Takes the descriptors from the service manager, and deletes its environment variables, which apply to this
+ * process only.
+ */
+export function openDescriptorStore(
+  environment: Record<string, string | undefined>,
+  manager: Manager,
+): DescriptorStore {
+  const handed = handedOver(environment);
+  for (const name of ['LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES']) delete environment[name];
+  for (const { fd } of handed) fcntl(fd, F_SETFD, FD_CLOEXEC);
+  // Only TAPs and network sockets are ever stored, and any other descriptor of that number may belong to
+  // Node.
+  return new ManagedDescriptors(
+    manager,
+    handed.filter(({ fd }) => socketKind(fd) !== undefined || isTun(fd)),
+  );
+}
+
+/** The number of the first descriptor that the service manager passes (SD_LISTEN_FDS_START). */
+const FIRST_FD = 3;
+/** Far more than the core has ports. */
+const HANDED_MAX = 65_536;
+
+interface Handed {
+  readonly fd: number;
+  readonly name: string;
+}
+
+/** Parses the variables; empty if they are invalid or for another process. */
+export function handedOver(
+  { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES }: Readonly<Record<string, string | undefined>>,
+  pid: number = process.pid,
+): readonly Handed[] {
+  if (LISTEN_PID !== `${pid}` || !/^\d{1,5}$/.test(LISTEN_FDS ?? '')) return [];
+  const count = Number(LISTEN_FDS);
+  const names = (LISTEN_FDNAMES ?? '').split(':');
+  if (count > HANDED_MAX || names.length !== count) return [];
+  return names.map((name, index) => ({ fd: FIRST_FD + index, name }));
+}
+
+class ManagedDescriptors implements DescriptorStore {
+  readonly #manager: Manager;
+  /** The descriptors that have not been taken yet, by name. */
+  readonly #left = new Map<string, number[]>();
+  /** The descriptors that came from the manager or were sent to it, by name. Only their number matters. */
+  readonly #stored: Map<string, readonly number[]>;
+
+  constructor(manager: Manager, handed: readonly Handed[]) {
+    this.#manager = manager;
+    for (const { fd, name } of handed) this.#left.set(name, [...(this.#left.get(name) ?? []), fd]);
+    this.#stored = new Map(this.#left);
+  }
+
+  get isKeeping(): boolean {
+    return this.#manager.isPresent;
+  }
+
+  holds(name: string): boolean {
+    return this.#left.has(name);
+  }
+
+  take(name: string): readonly number[] {
+    const fds = this.#left.get(name) ?? [];
+    this.#left.delete(name);
+    return fds;
+  }
+
+  keep(name: string, fds: readonly number[]): boolean {
+    if (!isStorableName(name) || !this.#manager.store(name, fds)) return false;
+    this.#stored.set(name, [...fds]);
+    return true;
+  }
+
+  add(name: string, fds: readonly number[]): void {
+    this.#left.set(name, [...fds]);
+    this.keep(name, fds);
+  }
+
+  drop(name: string): void {
+    this.#stored.delete(name);
+    if (isStorableName(name)) this.#manager.discard(name);
+  }
+
+  dropRest(isWanted: (name: string) => boolean): readonly string[] {
+    const names = [...this.#left.keys()].filter((name) => !isWanted(name));
+    for (const name of names) {
+      this.drop(name);
+      for (const fd of this.take(name)) close(fd);
+    }
+    return names;
+  }
+
+  startCount(): () => number {
+    const before = [...this.#stored];
+    return () =>
+      before.reduce((sum, [name, fds]) => sum + (this.#stored.get(name) === fds ? fds.length : 0), 0);
+  }
+}
+
+/** Whether systemd accepts the name for FDNAME=. Some valid interface names are not accepted. */
+function isStorableName(name: string): boolean {
+  return /^[\x20-\x39\x3b-\x7e]{1,255}$/.test(name);
+}

@@ -1,0 +1,80 @@
+/** The file of the connection table: taken over as it is, or made anew, and never in the way. */
+import { appendFileSync, chmodSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { constant, loadCore } from '../../../../../agent/datapath/dataplane/shared/core.ts';
+import {
+  ConnectionFile,
+  mapConnections,
+} from '../../../../../agent/datapath/dataplane/shared/connection-file.ts';
+import { addressOf } from '../../../../../agent/platform/io/libc.ts';
+
+const core = loadCore();
+const at = (name: string): number => constant(core.constants, name);
+const SECRETS = at('CONNECTION_SECRETS');
+
+function open(path: string | undefined): { file: ConnectionFile; warnings: string[] } {
+  const warnings: string[] = [];
+  const note = (_: object, message: string): unknown => warnings.push(message);
+  const log = { debug: note, info: note, warn: note, error: note };
+  return { file: ConnectionFile.open(path, core.constants, log), warnings };
+}
+
+void t.test('a file of this boot and version is taken over, any other replaced', async (sub) => {
+  const path = join(sub.testdir(), 'run', 'overlayd.flows');
+  const secrets = (): string => readFileSync(path).toString('hex', SECRETS, SECRETS + 16);
+  const reopen = (): string => {
+    const { file, warnings } = open(path);
+    file.close();
+    sub.same(warnings, []);
+    return secrets();
+  };
+  const first = reopen();
+  sub.equal(statSync(path).mode & 0o777, 0o600);
+  sub.equal(reopen(), first);
+  let before = first;
+  const spoil: Record<string, () => void> = {
+    'another size': () => appendFileSync(path, 'x'),
+    'another header': () => writeFileSync(path, Buffer.alloc(1), { flag: 'r+' }),
+    'open to others': () => chmodSync(path, 0o644),
+    'cut off': () => writeFileSync(path, ''),
+  };
+  for (const [how, change] of Object.entries(spoil)) {
+    const { file } = open(path);
+    change();
+    const after = reopen();
+    sub.not(after, before, how);
+    before = after;
+    file.close();
+  }
+});
+
+void t.test('a link is not followed', async (sub) => {
+  const directory = sub.testdir({ other: 'precious' });
+  const path = join(directory, 'overlayd.flows');
+  symlinkSync(join(directory, 'other'), path);
+  open(path).file.close();
+  sub.equal(readFileSync(join(directory, 'other'), 'utf8'), 'precious');
+  sub.ok(statSync(path).size > 1 << 20);
+});
+
+void t.test('where there can be no file, memory does', async (sub) => {
+  const { file, warnings } = open(join(sub.testdir({ file: '' }), 'file', 'overlayd.flows'));
+  sub.equal(warnings.length, 1);
+  sub.ok(file.fd >= 0);
+  file.close();
+});
+
+void t.test('it is where the core has its table, and takes memory once it is used', async (sub) => {
+  const path = join(sub.testdir(), 'overlayd.flows');
+  const { file } = open(path);
+  const usedBytes = (): number => statSync(path).blocks * 512;
+  mapConnections(core, addressOf(core.bytes), file.fd);
+  file.reserve(core);
+  sub.ok(usedBytes() < 1 << 16, 'an idle host pays nothing');
+  core.view.setUint32(at('CONNECTION_BASE') + at('CONNECTION_LAST_SEEN'), 7, true);
+  sub.equal(readFileSync(path).readUInt32LE(at('CONNECTION_LAST_SEEN')), 7);
+  file.reserve(core);
+  sub.ok(usedBytes() >= 32 << 20, 'no write can fail for want of it');
+  file.close();
+});
