@@ -22,7 +22,7 @@ export function findingsPage(): string {
     '# Findings of the doctor',
     'An `error` means that traffic does not pass, and a `warn` that something fails in part or may fail. With either, `overlayd doctor` exits with 1. An `info` is only a note.',
     'The doctor prints a cause once, and lists its effects under it. `-o wide` shows all effects. `-o json` has one entry for each finding: an effect has the `id` of its cause in `causedBy`, and the fix of that cause in `cure`.',
-    'A finding disappears when its cause is gone. Some causes show only as events, such as a refused frame or a restarted data path worker. When the events stop, the finding becomes a note that says when it was last seen, and it expires after ten minutes.',
+    'A finding disappears when its cause is gone. Some causes show only as events, such as a refused frame or a restarted packet thread. When the events stop, the finding becomes a note that says when it was last seen, and it expires after ten minutes.',
     table(
       ['Check', 'What is wrong', 'What to do'],
       Object.entries(CHECKS).map(([check, texts]) => [code(check), ...texts]),

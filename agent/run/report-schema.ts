@@ -61,7 +61,7 @@ export interface Daemon {
   reload(config: RunConfig): Promise<void>;
   stop(options: { readonly removeTaps: boolean }): Promise<void>;
   /**
-   * Resolves when the daemon can no longer do its work (a worker died, a socket failed), or with a
+   * Resolves when the daemon can no longer do its work (a packet thread died, a socket failed), or with a
    * RestartRequest.
    */
   readonly failed: Promise<Error>;

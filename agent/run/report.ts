@@ -17,7 +17,7 @@ export function renderReport(report: StartupReport): string {
     `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)${report.behindRouter ? ', behind a router' : ''}`,
     `  encryption  ${encryptionText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
-    `  io          ${report.io}, ${report.workers} ${report.workers === 1 ? 'worker' : 'workers'}`,
+    `  io          ${report.io}, ${report.workers} packet ${report.workers === 1 ? 'thread' : 'threads'}`,
     `  fast path   ${fastPathText(report.fastPath)}`,
     ...(report.encryption === undefined ? [] : [`  cipher      ${report.encryption}`]),
     `  seeds       ${report.seeds.length === 0 ? 'none configured' : report.seeds.join(', ')}`,

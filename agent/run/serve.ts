@@ -237,7 +237,7 @@ function writeReloadResult(environment: Environment, result: string, log: Log): 
 }
 
 // Feeds the service manager's watchdog from the packet loop's heartbeat. If the loop hangs and replacing its
-// worker (agent/datapath/dataplane/supervisor/supervisor.ts, after ten seconds) does not help, the
+// packet thread (agent/datapath/dataplane/supervisor/supervisor.ts, after ten seconds) does not help, the
 // notifications stop and the manager restarts the daemon.
 
 interface Watched {

@@ -169,12 +169,12 @@ async function ping(places: readonly Place[], pairs: number): Promise<string[]> 
 async function mapSome<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<R[]> {
   const results: R[] = [];
   let next = 0;
-  const worker = async (): Promise<void> => {
+  const runQueue = async (): Promise<void> => {
     while (next < items.length) {
       const index = next++;
       results[index] = await work(items[index] as T);
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, worker));
+  await Promise.all(Array.from({ length: AT_ONCE }, runQueue));
   return results;
 }

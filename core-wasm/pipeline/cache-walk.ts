@@ -75,7 +75,7 @@ import { probeGateway } from './probe-gateway';
 /** Every CPU reads the lease for every frame, so it is written only in steps of this size. */
 const LEASE_STEP_MS: u64 = 50;
 const NANOSECONDS_PER_MS: u64 = 1_000_000;
-/** The shortest interval between two walks. An idle worker ticks only once per second. */
+/** The shortest interval between two walks. An idle packet thread ticks only once per second. */
 const WALK_MS: u32 = 250;
 const IDLE_SECONDS: u32 = 300;
 /** A connection is short until a frame uses its entry this long after it was written. */

@@ -1,6 +1,6 @@
 /**
- * The format of encrypted datagrams, and the job tables that tell the worker which datagrams to encrypt or
- * decrypt in place.
+ * The format of encrypted datagrams, and the job tables that tell the packet thread which datagrams to
+ * encrypt or decrypt in place.
  *
  *   type 4 @0 · sender tag, 2 bytes @1 · zero @3 · receiver index, big-endian @4 · counter, big-endian @8 ·
  *   encrypted VXLAN header and frame @16 · tag 16
@@ -12,9 +12,9 @@
  * (AAD) is bytes 0 to 7, "ov1", and the plaintext length as a big-endian u16. No VXLAN header begins with 4,
  * so both formats can share a UDP port.
  *
- * The worker uses OpenSSL's TLS mode of GCM. In that mode OpenSSL writes and increments the counter itself,
- * and it expects an AAD whose length field includes the counter (8 bytes) and, for decryption, the tag (16
- * bytes). A job has 64 bytes:
+ * The packet thread uses OpenSSL's TLS mode of GCM. In that mode OpenSSL writes and increments the counter
+ * itself, and it expects an AAD whose length field includes the counter (8 bytes) and, for decryption, the
+ * tag (16 bytes). A job has 64 bytes:
  *
  *   encrypt  f64 handle @0 · u32 pointer to the first counter @8 · u32 stride @12 · u32 datagrams @16
  *            u32 bytes from counter to end of tag @20, the same for the last datagram @24 · AAD @32, AAD of
@@ -81,7 +81,7 @@ const COUNTER_SIZE: u32 = 8;
 const LABEL: u32 = 0x31766f;
 
 const STATUS_PENDING: u32 = 0;
-/** The status that the worker writes into a decryption job when the authentication tag is valid. */
+/** The status that the packet thread writes into a decryption job when the authentication tag is valid. */
 export const DECRYPT_OK: u32 = 1;
 export const DECRYPT_STATUS: u32 = 16;
 

@@ -1,5 +1,6 @@
 /**
- * The out table: the queue of frames that the worker will write to TAP devices, with one writev per record.
+ * The out table: the queue of frames that the packet thread will write to TAP devices, with one writev per
+ * record.
  *
  *   u32 port @0 · u32 frames @4 · u32 bytes @8 · u32 iov @12 · iovec[2] @16 · vnet header (12 bytes) @48
  *   u16 verdicts @60 · u16 counter that holds these verdicts @62 (see memory/counters.ts)

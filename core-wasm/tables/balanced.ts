@@ -112,7 +112,7 @@ export function balancedSetDirect(row: usize, isDirect: bool): void {
   atomic.add<u32>(CONNECTION_GENERATION, 1);
 }
 
-/** A worker may cache the result of `balancedByBackend` while this number stays the same. */
+/** A packet thread may cache the result of `balancedByBackend` while this number stays the same. */
 export function balancedGeneration(): u32 {
   return load<u32>(CONNECTION_GENERATION);
 }

@@ -7,9 +7,9 @@
  *   client port @32 u32 VNI | protocol << 24 @36 · u8[16] underlay address of the ingress host @40 · u32 last
  *   seen @56 · u32 state @60
  *
- * The table outlives the process: all workers, and the next run of the daemon, map the same file. Therefore
- * rows contain no indexes into other tables, times are seconds since boot, the hash secret is stored in the
- * header, and a worker claims a row atomically before writing it.
+ * The table outlives the process: all packet threads, and the next run of the daemon, map the same file.
+ * Therefore rows contain no indexes into other tables, times are seconds since boot, the hash secret is
+ * stored in the header, and a packet thread claims a row atomically before writing it.
  *
  * The table is set-associative, with eight rows per set. A connection whose set is full may be in the other
  * set of its pair. One container can use only an eighth of the sets. connection-eviction.ts chooses a new
@@ -131,7 +131,10 @@ function now(): u32 {
   return nowSeconds() + load<u32>(STATE_BOOT_SECONDS);
 }
 
-/** Seconds since `seen`. The result is signed, because the clocks of two workers may differ by a second. */
+/**
+ * Seconds since `seen`. The result is signed, because the clocks of two packet threads may differ by a
+ * second.
+ */
 function age(seen: u32): i32 {
   return (now() - seen) as i32;
 }
@@ -406,7 +409,8 @@ export function connectionSetHost(row: usize, host: usize): void {
 }
 
 /**
- * True if the row still matches the lookup key, that is, no other worker has replaced it since the lookup.
+ * True if the row still matches the lookup key, that is, no other packet thread has replaced it since the
+ * lookup.
  */
 export function connectionIsSame(row: usize): bool {
   return inline.always(connectionMatches(row, STATE_CONNECTION_KEY));
@@ -511,7 +515,8 @@ export function connectionStamp(row: usize): u64 {
 }
 
 /**
- * Claims a row for exclusive writing. Returns false if another worker has changed it since `stamp` was read.
+ * Claims a row for exclusive writing. Returns false if another packet thread has changed it since `stamp` was
+ * read.
  */
 export function connectionTake(row: usize, stamp: u64): bool {
   connectionInvalidate(row);

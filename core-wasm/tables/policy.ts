@@ -10,8 +10,8 @@
  * A policy is replaced atomically: its rules are staged one by one, and `policyPut` activates them together.
  *
  * The generation changes whenever a verdict may have become stricter. The main thread chooses it, so that
- * it is the same in all workers and differs from those of the daemon's earlier runs. The endpoint number
- * tells a container from its predecessor.
+ * it is the same in all packet threads and differs from those of the daemon's earlier runs. The endpoint
+ * number tells a container from its predecessor.
  */
 import { fillBucket } from '../memory/bucket';
 import { nowMs } from '../memory/config';

@@ -45,7 +45,7 @@ function merged(datagrams: readonly Uint8Array[], from = A): Message[] {
   }));
 }
 
-/** Does what the worker's loop does with its socket, and collects the delivered frames. */
+/** Does what the packet thread's loop does with its socket, and collects the delivered frames. */
 class Receiver {
   readonly socket: Message[] = [];
   readonly frames: Uint8Array[] = [];

@@ -5,7 +5,7 @@
 import { readdirSync, readlinkSync } from 'node:fs';
 import { constant } from '../../agent/datapath/dataplane/shared/core.ts';
 import { openDataplane } from '../../agent/datapath/dataplane/supervisor/supervisor.ts';
-import { WorkerThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
+import { PacketThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
 import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
 import type {
   Dataplane,
@@ -39,7 +39,7 @@ export type Request =
   | { readonly call: 'open-ports'; readonly specs: readonly TapSpec[] }
   | { readonly call: 'mtu'; readonly port: number; readonly mtu: number }
   | { readonly call: 'bind'; readonly port: number; readonly binding?: PortBinding }
-  /** Answers with the verdicts since the last such call, once the workers have applied the members. */
+  /** Answers with the verdicts since the last such call, once the packet threads have applied the members. */
   | { readonly call: 'members'; readonly set: string; readonly members: readonly SetMember[] }
   | { readonly call: 'policy'; readonly port: number; readonly policy: PortPolicy }
   | { readonly call: 'close-port'; readonly port: number; readonly removeTap: boolean }
@@ -61,7 +61,7 @@ export interface Reply {
 }
 
 let dataplane: Dataplane | undefined;
-let worker: WorkerThread | undefined;
+let thread: PacketThread | undefined;
 const events: DataplaneEvent[] = [];
 const verdicts: VerdictRecord[] = [];
 const notes: string[] = [];
@@ -75,16 +75,16 @@ const note = (fields: object, message: string): void => {
  * behind the event ring (core-wasm/memory/layout.ts), the first port's index + 1 at 8.
  */
 function poison(): void {
-  if (worker === undefined) throw new Error('no worker');
-  const { view, constants } = worker.core;
+  if (thread === undefined) throw new Error('no packet thread');
+  const { view, constants } = thread.core;
   const at = (name: string): number => constant(constants, name);
   view.setUint32(at('EVENT_RING') + at('EVENT_SLOTS') * at('EVENT_SIZE') + 8, 0x00ff_ffff, true);
 }
 
 /** Network namespaces of this process's threads: one, unless a thread was left in a container. */
 function threadNamespaces(): string[] {
-  const links = readdirSync('/proc/self/task').map((thread) =>
-    readlinkSync(`/proc/self/task/${thread}/ns/net`),
+  const links = readdirSync('/proc/self/task').map((id) =>
+    readlinkSync(`/proc/self/task/${id}/ns/net`),
   );
   return [...new Set(links)];
 }
@@ -116,7 +116,7 @@ async function answer(request: Request): Promise<unknown> {
     dataplane = await openDataplane({ ...request.options, descriptors }, log, {
       tuning: request.tuning ?? {},
       ...(request.cipher !== undefined && { cipher: request.cipher }),
-      startWorker: async (birth, listener) => (worker = await WorkerThread.start(birth, listener)),
+      startThread: async (birth, listener) => (thread = await PacketThread.start(birth, listener)),
     });
     dataplane.events.watch((event) => events.push(event));
     dataplane.policy.verdicts.watch(({ records }) => verdicts.push(...records));

@@ -37,8 +37,8 @@ for (const io of withSoak(['batch'], ['dgram'])) {
     await t.rejects(second.open({ io }), { code: 'OVL_TAP_BUSY', message: holder });
     await t.rejects(second.open({ io, taps: [SPARE_TAP] }), { code: 'OVL_PORT_TAKEN', message: holder });
     t.strictSame(links(host), ['lo', 'eth0', 'tap0'], 'the TAP made on the way is gone again');
-    await t.rejects(second.open({ io, workers: 2, taps: [] }), { code: 'OVL_PORT_TAKEN' });
-    await t.rejects(second.open({ io, workers: 2 }), {
+    await t.rejects(second.open({ io, threads: 2, taps: [] }), { code: 'OVL_PORT_TAKEN' });
+    await t.rejects(second.open({ io, threads: 2 }), {
       code: 'OVL_TAP_MODE',
       message: /tap0 exists with one queue/,
     });
@@ -141,10 +141,10 @@ netnsTest('without /dev/net/tun', [], async (t) => {
 netnsTest('a TAP that stayed is taken over with another MTU', [], async (t) => {
   const host = newHost(t);
   const first = new DataplaneHost(host);
-  t.match((await first.open({ workers: 2 })).taps, [{ existed: false, mtu: 1450 }]);
+  t.match((await first.open({ threads: 2 })).taps, [{ existed: false, mtu: 1450 }]);
   await first.stop();
   const second = new DataplaneHost(host);
-  const opened = await second.open({ workers: 2, mtu: 1400 });
+  const opened = await second.open({ threads: 2, mtu: 1400 });
   t.match(opened.taps, [{ existed: true, mtu: 1400 }]);
   t.strictSame(opened.notes, ['tap0: MTU changed from 1450 to 1400']);
   t.match(host.ip('link', 'show', 'tap0'), 'mtu 1400');

@@ -97,7 +97,7 @@ export class DataplaneHost {
     };
     const defaults = {
       io: 'batch',
-      workers: 1,
+      threads: 1,
       dataPathAddr: this.host.ipv4,
       dataPort: DATA_PORT,
       taps: [tap],
@@ -176,8 +176,8 @@ export class DataplaneHost {
 }
 
 /**
- * Both sides of it once they are equal: counters are read while the worker goes on. What they were at last,
- * if they never are.
+ * Both sides of it once they are equal: counters are read while the packet thread goes on. What they were at
+ * last, if they never are.
  */
 export async function settledBalance(dataplane: DataplaneHost): Promise<{ in: number; out: number }> {
   let sides = balance(await dataplane.counters());

@@ -1,6 +1,6 @@
 /**
- * Network policy with real workers: a port is closed from its first frame, and stays closed when its worker
- * or process dies.
+ * Network policy with real packet threads: a port is closed from its first frame, and stays closed when its
+ * packet thread or process dies.
  */
 import { join } from 'node:path';
 import type { VerdictRecord } from '../../agent/datapath/dataplane/policy.ts';
@@ -16,7 +16,7 @@ const POLICY: PortPolicy = {
   egress: 'open',
 };
 
-netnsTest('a policy holds across the restart of a worker and of the process', ['ping'], async (t) => {
+netnsTest('a policy holds across the restart of a packet thread and of the process', ['ping'], async (t) => {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
   const host = testbed.addHost();
@@ -45,10 +45,10 @@ netnsTest('a policy holds across the restart of a worker and of the process', ['
   await moreAreDenied();
 
   await dataplane.call({ call: 'poison' });
-  // The server's ARP request is a broadcast, which makes the worker trap.
+  // The server's ARP request is a broadcast, which makes the packet thread trap.
   await server.exec(['ping', '-n', '-c', '1', '-W', '0.01', server.ipv4.replace(/\d+$/, '250')]);
   await until(
-    'the worker is replaced',
+    'the packet thread is replaced',
     30_000,
     async () => (await dataplane.counters()).counters['worker-restarts'] === 1,
   );

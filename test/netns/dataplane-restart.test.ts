@@ -71,7 +71,7 @@ for (const io of withSoak(['batch', 'read'], ['dgram'])) {
     await a.dataplane.call({ call: 'poison' });
     a.container.ip('neigh', 'flush', 'all'); // the next ping asks by broadcast
     await ping(a.container, b.container, 1);
-    await until('the worker was replaced', 15_000, async () => {
+    await until('the packet thread was replaced', 15_000, async () => {
       return ((await a.dataplane.counters()).counters['worker-restarts'] ?? 0) > 0;
     });
     t.match(await ping(a.container, b.container), THREE_ANSWERS, 'tables and learning are back');

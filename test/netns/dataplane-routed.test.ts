@@ -150,17 +150,19 @@ netnsTest('routed networks', ['ping'], async (t: Test) => {
   }
 });
 
-for (const workers of [1, 2])
-  netnsTest(`a container that has said nothing yet, on the same host, workers ${workers}`, ['ping'], (t) =>
-    reachSilent(t, workers),
+for (const threads of [1, 2])
+  netnsTest(
+    `a container that has said nothing yet, on the same host, packet threads ${threads}`,
+    ['ping'],
+    (t) => reachSilent(t, threads),
   );
 
-async function reachSilent(t: Test, workers: number): Promise<void> {
+async function reachSilent(t: Test, threads: number): Promise<void> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
   const host = testbed.addHost();
   const dataplane = new DataplaneHost(host);
-  await dataplane.open({ workers });
+  await dataplane.open({ threads });
   const [blue, red] = [place(2), place(3)];
   for (const [network, { vni }] of [blue, red].entries())
     await dataplane.apply([{ op: 'network-put', network, vni, suppress: true, encrypted: false }]);

@@ -66,13 +66,15 @@ async function carriesAll(t: Test, from: Host | Container, to: string): Promise<
   }
 }
 
-for (const workers of [1, 2])
-  netnsTest(`a service with members on two hosts, workers ${workers}`, ['ping'], (t) => balance(t, workers));
+for (const threads of [1, 2])
+  netnsTest(`a service with members on two hosts, packet threads ${threads}`, ['ping'], (t) =>
+    balance(t, threads),
+  );
 
-async function balance(t: Test, workers: number): Promise<void> {
+async function balance(t: Test, threads: number): Promise<void> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
-  const [a, b] = [await start(testbed, 2, workers), await start(testbed, 2, workers)];
+  const [a, b] = [await start(testbed, 2, threads), await start(testbed, 2, threads)];
   const [client, ...members] = [...a.containers, ...b.containers] as [Container, ...Container[]];
   linkHost(a);
   for (const [side, other] of [
@@ -115,7 +117,7 @@ async function balance(t: Test, workers: number): Promise<void> {
   ];
   await a.dataplane.kill();
   a.dataplane = new DataplaneHost(a.host);
-  await open(a.dataplane, a.host, 2, workers);
+  await open(a.dataplane, a.host, 2, threads);
   await a.dataplane.apply([...remote(b), ...services(members)]);
   for (const process of running) {
     await until('its bytes have come', 60_000, () => !process.running);

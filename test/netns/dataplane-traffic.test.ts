@@ -9,7 +9,7 @@ import type { CipherName } from '../../agent/datapath/dataplane/shared/session-k
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
 import { iperf } from './iperf.ts';
-import { withStalledWorker } from './stall-worker.ts';
+import { withStalledThread } from './stall-thread.ts';
 import { soakOk, withSoak } from '../soak.ts';
 import { PING_DEADLINE, THREE_ANSWERS } from './answers.ts';
 
@@ -26,7 +26,7 @@ const UNDERLAY_MTU = 1500;
 interface Setting {
   readonly io: DataplaneOptions['io'];
   readonly underlay: 'ipv4' | 'ipv6';
-  readonly workers: number;
+  readonly threads: number;
   /** By which cipher. */
   readonly encrypted?: CipherName;
 }
@@ -34,24 +34,24 @@ interface Setting {
 /** Each value occurs in a gating row. */
 const SETTINGS: readonly Setting[] = withSoak(
   [
-    { io: 'batch', underlay: 'ipv4', workers: 2 },
-    { io: 'read', underlay: 'ipv4', workers: 1 },
-    { io: 'batch', underlay: 'ipv6', workers: 1, encrypted: 'node' },
-    { io: 'dgram', underlay: 'ipv4', workers: 1, encrypted: 'openssl' },
+    { io: 'batch', underlay: 'ipv4', threads: 2 },
+    { io: 'read', underlay: 'ipv4', threads: 1 },
+    { io: 'batch', underlay: 'ipv6', threads: 1, encrypted: 'node' },
+    { io: 'dgram', underlay: 'ipv4', threads: 1, encrypted: 'openssl' },
   ],
   [
-    { io: 'batch', underlay: 'ipv4', workers: 1 },
-    { io: 'batch', underlay: 'ipv6', workers: 1 },
-    { io: 'dgram', underlay: 'ipv4', workers: 1 },
-    { io: 'dgram', underlay: 'ipv6', workers: 1 },
-    { io: 'batch', underlay: 'ipv4', workers: 1, encrypted: 'openssl' },
+    { io: 'batch', underlay: 'ipv4', threads: 1 },
+    { io: 'batch', underlay: 'ipv6', threads: 1 },
+    { io: 'dgram', underlay: 'ipv4', threads: 1 },
+    { io: 'dgram', underlay: 'ipv6', threads: 1 },
+    { io: 'batch', underlay: 'ipv4', threads: 1, encrypted: 'openssl' },
   ],
 );
 
 for (const setting of SETTINGS) {
-  const { io, underlay, workers, encrypted = 'clear' } = setting;
+  const { io, underlay, threads, encrypted = 'clear' } = setting;
   netnsTest(
-    `traffic: ${io}, ${underlay} underlay, workers ${workers}, ${encrypted}`,
+    `traffic: ${io}, ${underlay} underlay, packet threads ${threads}, ${encrypted}`,
     ['ping', 'iperf3'],
     async (t) => {
       const pair = await startPair(t, setting);
@@ -64,13 +64,13 @@ for (const setting of SETTINGS) {
 }
 
 netnsTest('a datagram does not overtake the session that it needs', ['ping'], async (t) => {
-  const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', workers: 1, encrypted: 'openssl' });
+  const { sides } = await startPair(t, { io: 'batch', underlay: 'ipv4', threads: 1, encrypted: 'openssl' });
   const [a, b] = sides;
   const ping = ['ping', '-n', '-c', '1', b.ipv4];
   t.equal((await a.host.exec([...ping, PING_DEADLINE])).status, 0);
   const refused = async (): Promise<number> => (await b.dataplane.counters()).drops['no-session'] ?? 0;
   const before = await refused();
-  await withStalledWorker(b.dataplane.pid, async () => {
+  await withStalledThread(b.dataplane.pid, async () => {
     const session = { call: 'session', peer: 0 } as const;
     await b.dataplane.call({ ...session, localIndex: 44, remoteIndex: 33, encryptWith: 4, openWith: 3 });
     await a.dataplane.call({ ...session, localIndex: 33, remoteIndex: 44, encryptWith: 3, openWith: 4 });
@@ -93,7 +93,7 @@ interface Pair {
   readonly sides: readonly [Side, Side];
 }
 
-async function startPair(t: Test, { io, underlay, workers, encrypted }: Setting): Promise<Pair> {
+async function startPair(t: Test, { io, underlay, threads, encrypted }: Setting): Promise<Pair> {
   const testbed = new Testbed();
   t.teardown(() => testbed.close());
   const encryptionBytes = encrypted === undefined ? 0 : ENCRYPTION_OVERHEAD;
@@ -104,7 +104,7 @@ async function startPair(t: Test, { io, underlay, workers, encrypted }: Setting)
     const dataplane = new DataplaneHost(host);
     await dataplane.open({
       io,
-      workers,
+      threads,
       mtu,
       encryptionBytes,
       cipher: encrypted,

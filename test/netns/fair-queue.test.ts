@@ -1,7 +1,7 @@
 /**
- * The order of service of real packet loops, without a clock. A worker is stopped while a busy container
- * sends megabytes and another container then sends one packet. The receiver counts the packets ahead of that
- * one.
+ * The order of service of real packet loops, without a clock. A packet thread is stopped while a busy
+ * container sends megabytes and another container then sends one packet. The receiver counts the packets
+ * ahead of that one.
  */
 import type { Test } from 'tap';
 import { bringUp } from '../../agent/demo/hosts.ts';
@@ -13,7 +13,7 @@ import { sockaddr } from '../../agent/platform/io/sockaddr.ts';
 import { PING_DEADLINE } from './answers.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
-import { withStalledWorker } from './stall-worker.ts';
+import { withStalledThread } from './stall-thread.ts';
 
 const RECEIVER = sockaddr('10.42.9.9', 9000);
 const [SOL_SOCKET, SO_RCVBUFFORCE, SOL_UDP, UDP_SEGMENT, IPPROTO_TCP] = [1, 33, 17, 103, 6];
@@ -50,7 +50,7 @@ for (const { title, stalled, isShared, isEncrypted } of CASES) {
     const lightCount = stalled === 0 && !isShared ? BULK : 1;
     const forwarded = async (): Promise<number> => (await dataplanes[0].counters()).counters['to-tunnel']!;
 
-    await withStalledWorker(dataplanes[stalled].pid, async () => {
+    await withStalledThread(dataplanes[stalled].pid, async () => {
       const before = await forwarded();
       for (let serial = 0; serial < BULK; serial += perSend) send(busy, serial, perSend);
       if (stalled === 1)

@@ -12,15 +12,15 @@ import { withSoak } from '../soak.ts';
 
 interface Setting {
   readonly io: 'batch' | 'dgram';
-  readonly workers: number;
+  readonly threads: number;
 }
 
 const SETTINGS: readonly Setting[] = withSoak(
   [
-    { io: 'batch', workers: 1 },
-    { io: 'batch', workers: 2 },
+    { io: 'batch', threads: 1 },
+    { io: 'batch', threads: 2 },
   ],
-  [{ io: 'dgram', workers: 1 }],
+  [{ io: 'dgram', threads: 1 }],
 );
 const NET_ADMIN_ALONE = [
   'setpriv',
@@ -51,13 +51,13 @@ async function ping(from: Container, to: Container): Promise<string> {
 }
 
 for (const setting of SETTINGS) {
-  const name = `${setting.io}, ${setting.workers} worker(s)`;
+  const name = `${setting.io}, ${setting.threads} packet thread(s)`;
   netnsTest(`kill -9 with CAP_NET_ADMIN alone: ${name}`, ['ping', 'setpriv'], async (t) => {
     const { host, manager } = begin(t);
     const first = await open(host, manager, setting);
     const [a, b] = [await addEndpoint(host, first, 1), await addEndpoint(host, first, 2)];
     t.match(await ping(a, b), THREE_ANSWERS);
-    const queues = Array.from({ length: setting.workers });
+    const queues = Array.from({ length: setting.threads });
     t.strictSame(
       manager.stored,
       ['ov1', 'ov2'].flatMap((tap) => queues.map(() => tap)),
@@ -103,7 +103,7 @@ for (const setting of SETTINGS) {
 
 netnsTest('what is held and of no use is let go', ['setpriv'], async (t) => {
   const { host, manager } = begin(t);
-  const first = await open(host, manager, { io: 'batch', workers: 1 });
+  const first = await open(host, manager, { io: 'batch', threads: 1 });
   const b = await addEndpoint(host, first, 2);
   await addEndpoint(host, first, 1);
   await first.openPort(3);
@@ -111,7 +111,7 @@ netnsTest('what is held and of no use is let go', ['setpriv'], async (t) => {
   b.ip('link', 'delete', 'eth0');
   t.strictSame(manager.stored, ['ov2', 'ov1', 'ov3']);
 
-  const next = await open(host, manager, { io: 'batch', workers: 2 });
+  const next = await open(host, manager, { io: 'batch', threads: 2 });
   const made = await next.openPort(2);
   t.match(made, { name: 'ov2', existed: false }, 'its interface is gone: made anew, on the host');
   await t.rejects(next.openPort(3), { code: 'OVL_TAP_MODE' }, 'it has one queue');
@@ -122,7 +122,7 @@ netnsTest('what is held and of no use is let go', ['setpriv'], async (t) => {
 
 netnsTest('where namespaces can be entered, an MTU reaches a held TAP', [], async (t) => {
   const { host, manager } = begin(t);
-  const setting = { io: 'batch', workers: 1, taps: [] } as const;
+  const setting = { io: 'batch', threads: 1, taps: [] } as const;
   const first = new DataplaneHost(host, [], manager);
   await first.open(setting);
   const { name } = await first.openPort(1);

@@ -1,5 +1,5 @@
 /**
- * What a daemon has of its Node.js: FFI, worker threads, OpenSSL. Short, because the full suite runs it on
+ * What a daemon has of its Node.js: FFI, threads, OpenSSL. Short, because the full suite runs it on
  * other versions, too.
  */
 import { randomBytes } from 'node:crypto';

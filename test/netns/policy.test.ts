@@ -43,7 +43,11 @@ const VARIANTS = withSoak<Variant, Variant>(
   [{ title: 'with the fast path', args: ['--fast-path', 'on'], networks: ['plain', 'encrypted'] }],
   [
     { title: 'without the fast path', args: ['--fast-path', 'off'], networks: ['plain', 'encrypted'] },
-    { title: 'with several workers', args: ['--fast-path', 'off', '--workers', '3'], networks: ['plain'] },
+    {
+      title: 'with several packet threads',
+      args: ['--fast-path', 'off', '--workers', '3'],
+      networks: ['plain'],
+    },
   ],
 );
 

@@ -16,15 +16,15 @@ import { soakOk, withSoak } from '../soak.ts';
 
 interface Setting {
   readonly io: DataplaneOptions['io'];
-  readonly workers: number;
+  readonly threads: number;
 }
 
-const ONE: Setting = { io: 'batch', workers: 1 };
-const WITHOUT_URING: Setting = { io: 'read', workers: 1 };
-const TWO: Setting = { io: 'batch', workers: 2 };
-const PORTABLE: Setting = { io: 'dgram', workers: 1 };
+const ONE: Setting = { io: 'batch', threads: 1 };
+const WITHOUT_URING: Setting = { io: 'read', threads: 1 };
+const TWO: Setting = { io: 'batch', threads: 2 };
+const PORTABLE: Setting = { io: 'dgram', threads: 1 };
 
-const nameOf = ({ io, workers }: Setting): string => `${io}, ${workers} worker(s)`;
+const nameOf = ({ io, threads }: Setting): string => `${io}, ${threads} packet thread(s)`;
 
 async function open(t: Test, setting: Setting): Promise<{ host: Host; dataplane: DataplaneHost }> {
   const testbed = new Testbed();
@@ -95,10 +95,10 @@ for (const setting of withSoak([WITHOUT_URING, PORTABLE], [ONE, TWO])) {
       await dataplane.call({ call: 'poison' });
       a.ip('neigh', 'flush', 'all'); // the next ping asks by broadcast
       await ping(a, c, 1);
-      await until('the worker was replaced', 15_000, async () => {
+      await until('the packet thread was replaced', 15_000, async () => {
         return ((await dataplane.counters()).counters['worker-restarts'] ?? 0) > 0;
       });
-      await until('a new worker has the ports that are open', 15_000, async () =>
+      await until('a new packet thread has the ports that are open', 15_000, async () =>
         THREE_ANSWERS.test(await ping(a, c, 5)),
       );
       t.match(await ping(c, again), THREE_ANSWERS);
@@ -184,7 +184,7 @@ netnsTest('ports come and go by the hundred; what stays loses nothing', ['ping',
   await far.join([host.ipv4]);
   await dataplane.join([other.ipv4]);
   const remote = await addEndpoint(other, far, 1);
-  // More ports than a worker polls one by one.
+  // More ports than a packet thread polls one by one.
   const containers: Container[] = [];
   for (let port = 1; port <= 6; port++) containers.push(await addEndpoint(host, dataplane, port));
   const [a, b, c, d] = containers as [Container, Container, Container, Container];
@@ -311,10 +311,10 @@ netnsTest('4 a bound port speaks in no other name, whatever its container does',
   await dataplane.call({ call: 'poison' });
   b.ip('neigh', 'flush', 'all');
   await ping(b, a, 1);
-  await until('the worker was replaced', 15_000, async () => {
+  await until('the packet thread was replaced', 15_000, async () => {
     return ((await dataplane.counters()).counters['worker-restarts'] ?? 0) > 0;
   });
-  t.match(await ping(a, b, 1), ' 0 received', 'a new worker knows the binding');
+  t.match(await ping(a, b, 1), ' 0 received', 'a new packet thread knows the binding');
   await dataplane.call({ call: 'bind', port: 1 });
   b.ip('neigh', 'flush', 'all'); // it knows the first MAC
   t.match(await ping(a, b), THREE_ANSWERS, 'and so it does when it ends');

@@ -1,4 +1,7 @@
-/** UDP connections and idle TCP connections through a service, between real kernels and with two workers. */
+/**
+ * UDP connections and idle TCP connections through a service, between real kernels and with two packet
+ * threads.
+ */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';

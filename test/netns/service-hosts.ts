@@ -20,10 +20,10 @@ interface Side {
 }
 
 /** A host whose containers each have a TAP of their own, as with Docker's driver. */
-export async function start(testbed: Testbed, containers: number, workers: number): Promise<Side> {
+export async function start(testbed: Testbed, containers: number, threads: number): Promise<Side> {
   const host = testbed.addHost();
   const dataplane = new DataplaneHost(host);
-  await open(dataplane, host, containers, workers);
+  await open(dataplane, host, containers, threads);
   return {
     host,
     dataplane,
@@ -35,9 +35,9 @@ export async function open(
   dataplane: DataplaneHost,
   host: Host,
   containers: number,
-  workers: number,
+  threads: number,
 ): Promise<void> {
-  await dataplane.open({ workers, connectionFile: join(host.scratch, 'flows') });
+  await dataplane.open({ threads, connectionFile: join(host.scratch, 'flows') });
   await dataplane.apply([
     { op: 'network-put', network: NETWORK, vni: VNI, suppress: true, encrypted: false },
     ...(['10.42.0.0/16', 'fd42::/64'] as const).map((subnet, i): TableChange => {

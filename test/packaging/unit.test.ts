@@ -32,7 +32,10 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.ok(UNIT.indexOf('StartLimitIntervalSec=') < UNIT.indexOf('[Service]'), 'a key of [Unit]');
   t.strictSame(values('KillMode'), ['mixed']);
   t.strictSame(values('ExecReload'), ['/opt/overlayd/reload $MAINPID']);
-  t.ok(Number.parseInt(values('WatchdogSec')[0] ?? '', 10) > 10, 'a worker that hangs is replaced before');
+  t.ok(
+    Number.parseInt(values('WatchdogSec')[0] ?? '', 10) > 10,
+    'a packet thread that hangs is replaced before',
+  );
   t.ok(Number.parseInt(values('TimeoutStopSec')[0] ?? '', 10) > 15, 'longer than the daemon takes to leave');
   t.notMatch(UNIT, /^MemoryDenyWriteExecute=/m);
   t.strictSame(values('SystemCallFilter'), ['@system-service @pkey bpf'], 'for V8 and the fast path');

@@ -11,8 +11,8 @@ import type { Dataplane, DataplaneEvent, TableChange } from '../../agent/datapat
 import { EventRing } from '../../agent/datapath/dataplane/supervisor/events.ts';
 import { Learning } from '../../agent/datapath/dataplane/supervisor/learning.ts';
 import type { Ports } from '../../agent/datapath/dataplane/supervisor/ports.ts';
-import type { WorkerThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
-import { Workers } from '../../agent/datapath/dataplane/supervisor/packet-threads.ts';
+import type { PacketThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
+import { PacketThreads } from '../../agent/datapath/dataplane/supervisor/packet-threads.ts';
 import { Reconciler } from '../../agent/datapath/forwarding/reconciler.ts';
 import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';
@@ -44,13 +44,13 @@ function stateOf(node: string, other: string): State {
   return state;
 }
 
-/** A data path whose workers have no threads. The port of a pod has the pod's number. */
+/** A data path whose packet threads are simulated. The port of a pod has the pod's number. */
 async function openPath(count: number) {
   const cores = Array.from({ length: count }, () => new Harness('debug'));
   const threads = cores.map(({ core }) => {
-    return { core, commands: new CommandRing(core, () => {}), events: new EventRing(core) } as WorkerThread;
+    return { core, commands: new CommandRing(core, () => {}), events: new EventRing(core) } as PacketThread;
   });
-  const workers = new Workers({
+  const group = new PacketThreads({
     count,
     start: async (slot) => threads[slot]!,
     rows: () => [],
@@ -58,32 +58,32 @@ async function openPath(count: number) {
     onFailure: () => {},
     log: recordingLog().log,
   });
-  await workers.start();
+  await group.start();
   const encoder = new CommandEncoder(cores[0]!.core.constants);
   const events = new Signal<DataplaneEvent>();
   const openPorts = new Set<number>();
   const learning = new Learning({
     ports: { isIn: (port: number) => openPorts.has(port) } as unknown as Ports,
     encoder,
-    workers: () => threads,
-    rows: () => workers.settledFdb(),
+    threads: () => threads,
+    rows: () => group.settledFdb(),
     emit: (event) => events.emit(event),
   });
   const dataplane = {
     events,
-    settledFdb: () => workers.settledFdb(),
+    settledFdb: () => group.settledFdb(),
     forgetMac: (network: number, mac: number) => learning.forget(network, mac),
     apply(changes: readonly TableChange[]): void {
       for (const change of changes) learning.follow(change);
-      workers.broadcast(changes.map((change) => encoder.change(change)));
+      group.broadcast(changes.map((change) => encoder.change(change)));
     },
   } as unknown as Dataplane;
-  return { cores, threads, workers, encoder, openPorts, learning, dataplane };
+  return { cores, threads, group, encoder, openPorts, learning, dataplane };
 }
 
 /** Returns the steps that the property chooses from. Each takes a small number, such as that of a pod. */
 async function openHost(count: number) {
-  const { cores, threads, workers, encoder, openPorts, learning, dataplane } = await openPath(count);
+  const { cores, threads, group, encoder, openPorts, learning, dataplane } = await openPath(count);
   const [here, there] = [stateOf('here', 'there'), stateOf('there', 'here')];
   const { log, lines } = recordingLog();
   const networks = [{ network: 0, vni: VNI, suppress: true, encrypted: false }];
@@ -104,13 +104,13 @@ async function openHost(count: number) {
         reflect: false,
       };
       openPorts.add(pod);
-      workers.broadcast([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true })]);
+      group.broadcast([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true })]);
       reconciler.announce(VNI, macOf(pod), { ips: ipsOf(pod), name: '' });
     },
     stop(pod: number): void {
       reconciler.withdraw(VNI, macOf(pod));
       openPorts.delete(pod);
-      workers.broadcast([encoder.portGone(pod)]);
+      group.broadcast([encoder.portGone(pod)]);
       learning.portGone(0, pod);
     },
     forget: (pod: number) => reconciler.remove(0, macOf(pod)),
@@ -118,7 +118,7 @@ async function openHost(count: number) {
       const frame = ethernet(BROADCAST, macText(macOf(pod)), LOCAL_ETHERTYPE, pattern(46));
       cores[pod % count]!.tap(pod, vnet(), frame);
     },
-    age: (worker: number) => cores[worker % count]!.pass(400_000, 400_000),
+    age: (slot: number) => cores[slot % count]!.pass(400_000, 400_000),
     startThere(pod: number): void {
       const value = encodeEndpoint({ mobility: mobility++, ips: ipsOf(pod), flags: 0, name: '' });
       there.put(now, VNI, TABLE.endpoint, macKey(macOf(pod)), value);
@@ -138,16 +138,16 @@ async function openHost(count: number) {
       for (let change = here.pollChange(); change !== undefined; change = here.pollChange())
         reconciler.handleChanges([change]);
     },
-    runCommand: (worker: number) => cores[worker % count]!.core.exports.runCommands(1),
+    runCommand: (slot: number) => cores[slot % count]!.core.exports.runCommands(1),
     runCommands: () => cores.forEach(({ core }) => core.exports.runCommands(10_000)),
-    readEvents(worker: number): void {
-      const thread = threads[worker % count]!;
+    readEvents(slot: number): void {
+      const thread = threads[slot % count]!;
       for (const event of thread.events.drain())
         if ((event.type === 'mac-learned' || event.type === 'mac-expired') && openPorts.has(event.port))
           learning.take(event, thread);
     },
-    loseEvents(worker: number): void {
-      threads[worker % count]!.events.drain();
+    loseEvents(slot: number): void {
+      threads[slot % count]!.events.drain();
       learning.compare();
     },
   };
@@ -173,12 +173,12 @@ async function openHost(count: number) {
   return { steps, check, close, cores };
 }
 
-for (const workers of [1, 2]) {
-  void t.test(`the audit corrects nothing under pod churn with --workers ${workers}`, async (sub) => {
+for (const count of [1, 2]) {
+  void t.test(`the audit corrects nothing under pod churn with --workers ${count}`, async (sub) => {
     let [checkedRows, moves] = [0, 0];
     const choices = fc.array(fc.tuple(fc.nat(), fc.nat(1)), { minLength: 1_000, maxLength: 1_000 });
     const property = fc.asyncProperty(fc.noBias(choices), async (chosen) => {
-      const { steps, check, close, cores } = await openHost(workers);
+      const { steps, check, close, cores } = await openHost(count);
       const all = Object.values(steps);
       try {
         for (const [step, argument] of chosen) {

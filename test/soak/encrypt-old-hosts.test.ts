@@ -1,4 +1,6 @@
-/** `networks update --encrypted` beside a real host of 0.4.0, and beside a host with several workers. */
+/**
+ * `networks update --encrypted` beside a real host of 0.4.0, and beside a host with several packet threads.
+ */
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
@@ -98,7 +100,7 @@ rootTest('encryption beside a host of 0.4.0', problem, async (t) => {
   });
 });
 
-rootTest('encryption beside a host with several workers', problem, async (t) => {
+rootTest('encryption beside a host with several packet threads', problem, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const [host, busyHost] = [testbed.addHost(), testbed.addHost()];
   const single = await startHost(host, { args: keyringOn(host) });
@@ -110,12 +112,12 @@ rootTest('encryption beside a host with several workers', problem, async (t) => 
   await untilShows(single, 'blue', (network) => network?.members.includes('h2'));
   t.match(await encrypt(single, 'blue'), {
     status: 1,
-    stderr: /on h2 has no keyring, or has several workers/,
+    stderr: /on h2 has no keyring, or has several packet threads/,
   });
 
   await nft(busyHost.namespace, CUT);
   t.match(await encrypt(single, 'blue'), { status: 0, stderr: /h2 did not confirm/ });
   await nft(busyHost.namespace, 'delete table inet cut');
-  await finding(busy, /"blue" is encrypted, but there are 2 workers, so its containers/);
+  await finding(busy, /"blue" is encrypted, but there are 2 packet threads, so its containers/);
   t.match(await encrypt(single, 'blue'), { stderr: /h2 did not confirm/ });
 });

@@ -12,7 +12,7 @@ const CHURN_MS = 90_000;
 const CONTAINERS_PER_HOST = 4;
 
 /** Lets the packet loop fall behind the main thread, as it does on an overloaded machine. */
-function slowDownWorkers({ process: { pid } }: Daemon): void {
+function slowDownPacketThreads({ process: { pid } }: Daemon): void {
   for (const thread of readdirSync(`/proc/${pid}/task`).map(Number))
     if (thread !== pid) setPriority(thread, constants.priority.PRIORITY_LOW);
 }
@@ -27,7 +27,7 @@ netnsTest('the audit corrects nothing under churn on overloaded hosts', ['ping',
       (await daemon.client('networks')).stdout.includes('blue'),
     );
     residents.push(ipOf(await new AttachClient(daemon.socket).attach(addNamespace(daemon.host, 'stay'))));
-    slowDownWorkers(daemon);
+    slowDownPacketThreads(daemon);
   }
   const used: string[] = [];
   const endMs = performance.now() + CHURN_MS;

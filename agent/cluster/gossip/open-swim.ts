@@ -45,7 +45,7 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
-/** Traffic through a router needs encrypted sessions, which need a single worker, and relays. */
+/** Traffic through a router needs encrypted sessions, which need a single packet thread, and relays. */
 export function supportsUplinks({
   workers,
   wireVersion,

@@ -16,8 +16,8 @@ import type { DriverParts } from './peer-driver.ts';
 /** Firewalls forget a flow without replies after about 30 s. */
 const REPEAT_MS = 10_000;
 /**
- * The most ports that a host can announce. A host with more than five workers has too many, and announces
- * none.
+ * The most ports that a host can announce. A host with more than five packet threads has too many, and
+ * announces none.
  */
 const PORTS_MAX = 48;
 const PRIVILEGED_PORTS = 1_024;

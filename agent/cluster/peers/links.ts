@@ -155,7 +155,9 @@ export class PeerLinks implements Feature {
     return [this.#options.socket, this.#probeSocket];
   }
 
-  /** Sessions need the gossip keys, and a single worker. Without them, encrypted networks send nothing. */
+  /**
+   * Sessions need the gossip keys, and a single packet thread. Without them, encrypted networks send nothing.
+   */
   #openTunnels(): void {
     const { encryption, reconciler, running, staticKeys } = this.#options;
     if (this.#tunnels !== undefined || encryption.mode === 'off' || running.now.workers > 1) return;

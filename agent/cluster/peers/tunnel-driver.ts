@@ -185,7 +185,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       );
     else if (event.type === 'session-received') this.protocol.noteReceived(now, event.localIndex);
     else if (event.type === 'sessions-lost') {
-      this.parts.log.warn({}, 'encrypted sessions were lost with a data plane worker; setting up new ones');
+      this.parts.log.warn({}, 'encrypted sessions were lost with a packet thread; setting up new ones');
       for (const name of this.peers.keys()) this.forget(now, name);
       this.refresh();
     } else return false;

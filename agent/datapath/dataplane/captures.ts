@@ -1,5 +1,5 @@
 /**
- * Starts and stops packet capture in the workers, and reads their capture rings (layout:
+ * Starts and stops packet capture in the packet threads, and reads their capture rings (layout:
  * core-wasm/rings/capture.ts).
  */
 import { constant } from './shared/core.ts';
@@ -61,7 +61,7 @@ export class Captures {
     clearTimeout(this.#lease);
     this.#lease = setTimeout(() => this.stop(), LEASE_MS);
     this.#lease.unref();
-    // Set the filter on every call, so that it also reaches workers that were restarted.
+    // Set the filter on every call, so that it also reaches packet threads that were restarted.
     for (const core of cores) watch(core, network === undefined ? ALL : network + FIRST_NETWORK);
     const frames = cores.flatMap(drain).sort((a, b) => (a.atMs - b.atMs) | 0);
     return { frames, lost: lostBy(cores) - this.#lostBefore };

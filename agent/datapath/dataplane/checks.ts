@@ -1,6 +1,6 @@
 /**
  * Doctor checks for the data path: capabilities, the TUN device, the open file limit, kernel features and the
- * workers.
+ * packet threads.
  */
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { holdsCapability } from '../../platform/io/system-error.ts';
@@ -154,7 +154,7 @@ export function checkLoop(
   const restarted: Finding = {
     check: 'workers',
     severity: 'warn',
-    what: `a data path worker died and was restarted (restarts since the daemon started: ${restarts})`,
+    what: `a packet thread died and was restarted (restarts since the daemon started: ${restarts})`,
     cure: 'The log has the reason; please report it.',
   };
   return [...findings, ...aged(restarted, dataplane.restartAgeMs())];

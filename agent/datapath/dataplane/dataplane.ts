@@ -134,7 +134,7 @@ export interface DataplaneOptions {
    * io_uring if possible.
    */
   readonly io: 'batch' | 'uring' | 'read' | 'dgram';
-  readonly workers: number;
+  readonly threads: number;
   /** The IPv4 or IPv6 underlay address to bind the data port to. */
   readonly dataPathAddr: string;
   readonly dataPort: number;
@@ -319,7 +319,7 @@ export type DataplaneEvent =
   | { readonly type: 'fast-path-probe'; readonly ip: string; readonly bytes: Uint8Array }
   /** The first datagram arrived in a session. */
   | { readonly type: 'session-received'; readonly localIndex: number }
-  /** A worker died with these sessions, so they need a new handshake. */
+  /** A packet thread died with these sessions, so they need a new handshake. */
   | { readonly type: 'sessions-lost'; readonly localIndexes: readonly number[] }
   /** The TAP or the veth pair of a port from `openPort` was deleted. The listener must call `closePort`. */
   | { readonly type: 'tap-gone'; readonly port: number; readonly name: string }
@@ -329,7 +329,7 @@ export type DataplaneEvent =
    */
   | { readonly type: 'tap-recreated'; readonly name: string }
   /**
-   * The data path has stopped, because a worker could not be restarted or a required TAP could not be
+   * The data path has stopped, because a packet thread could not be restarted or a required TAP could not be
    * recreated.
    */
   | { readonly type: 'failed'; readonly error: Error };
@@ -376,7 +376,8 @@ export interface ServiceConnections {
    */
   readonly open: number;
   /**
-   * All connections since the service was added on this host. A worker's restart resets that worker's share.
+   * All connections since the service was added on this host. A packet thread's restart resets that packet
+   * thread's share.
    */
   readonly total: number;
 }
@@ -439,7 +440,7 @@ export interface Dataplane {
   readonly hasUring: boolean;
   /** Describes the encryption implementation for the user. */
   readonly cipherDescription: string;
-  /** Queues table changes for every worker. They are applied in order. */
+  /** Queues table changes for every packet thread. They are applied in order. */
   apply(changes: readonly TableChange[]): void;
   /**
    * Tells this host's containers, by gratuitous ARP or neighbour advertisement, that an address has a new
@@ -447,13 +448,13 @@ export interface Dataplane {
    */
   announce(network: number, ip: string, mac: number): void;
   /**
-   * Opens a TAP and adds its port to every worker. The port starts without learnt MACs. On failure it undoes
-   * everything and throws OverlaydError.
+   * Opens a TAP and adds its port to every packet thread. The port starts without learnt MACs. On failure it
+   * undoes everything and throws OverlaydError.
    */
   openPort(spec: TapSpec): OpenedTap;
   /**
-   * Lets the workers use the ports with `keepsQueue`, after the table changes so far. Resolves when they do.
-   * Ports that are opened later do not wait.
+   * Lets the packet threads use the ports with `keepsQueue`, after the table changes so far. Resolves when
+   * they do. Ports that are opened later do not wait.
    */
   releaseQueues(): Promise<void>;
   /**
@@ -469,9 +470,9 @@ export interface Dataplane {
   /** Removes an address that was learnt on a local port, unless another MAC has it by now. */
   forgetIp(network: number, ip: string, mac: number): void;
   /**
-   * Removes a port from every worker, and closes its descriptors once no worker uses them. The TAP is deleted
-   * if it is not persistent or if `removeTap` is true. Its local MACs are reported as expired. The frame and
-   * drop totals keep the port's share.
+   * Removes a port from every packet thread, and closes its descriptors once no packet thread uses them. The
+   * TAP is deleted if it is not persistent or if `removeTap` is true. Its local MACs are reported as expired.
+   * The frame and drop totals keep the port's share.
    */
   closePort(port: number, removeTap: boolean): Promise<void>;
   /** Expires a local MAC at once. The MAC is learnt again if it sends a frame. */
@@ -517,8 +518,8 @@ export interface Dataplane {
   /** Reads the forwarding table. Changes that are still queued are missing. */
   fdb(): FdbRow[];
   /**
-   * Reads the forwarding table for a comparison with the control plane. Returns undefined while a worker has
-   * queued commands, is changing the table, or is being restarted.
+   * Reads the forwarding table for a comparison with the control plane. Returns undefined while a packet
+   * thread has queued commands, is changing the table, or is being restarted.
    */
   settledFdb(): FdbRow[] | undefined;
   /** The flow cache of the kernel fast path. */
@@ -541,10 +542,13 @@ export interface Dataplane {
   peerCounters(peer: number): PeerCounters;
   /** Returns the longest gap between two loop iterations since the last call, in seconds. */
   takeStallSeconds(): number;
-  /** Milliseconds since the last heartbeat of the slowest worker. */
+  /** Milliseconds since the last heartbeat of the slowest packet thread. */
   heartbeatAgeMs(): number;
-  /** Milliseconds since a worker was last restarted, or Infinity if none was. */
+  /** Milliseconds since a packet thread was last restarted, or Infinity if none was. */
   restartAgeMs(): number;
-  /** Stops the workers and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is true. */
+  /**
+   * Stops the packet threads and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is
+   * true.
+   */
   stop(removeTaps: boolean): Promise<void>;
 }

@@ -35,11 +35,11 @@ export interface FlowCacheCounters {
   readonly refused: number;
 }
 
-/** All settings may be made before `attach`, and all of them survive a restart of the worker. */
+/** All settings may be made before `attach`, and all of them survive a restart of the packet thread. */
 export interface FlowCache {
   /**
    * Maps the arrays into the core's memory and starts caching. The caller keeps the descriptors open until
-   * the data path has stopped. Throws OverlaydError, for example if there are several workers.
+   * the data path has stopped. Throws OverlaydError, for example if there are several packet threads.
    */
   attach(maps: FlowCacheMaps): void;
   /**

@@ -59,8 +59,8 @@ export type LostVerdicts = Pick<VerdictRecord, 'port' | 'direction' | 'verdict' 
 
 export interface VerdictBatch {
   /**
-   * Each worker's records are in order. With several workers, an `answered` record may precede its `new`
-   * record.
+   * Each packet thread's records are in order. With several packet threads, an `answered` record may precede
+   * its `new` record.
    */
   readonly records: readonly VerdictRecord[];
   readonly lost: readonly LostVerdicts[];
@@ -74,9 +74,9 @@ export type PolicyProblem =
   | { readonly set: string; readonly cause: 'invalid' | 'host-full'; readonly missing: number };
 
 /**
- * The setters replace the previous value as a whole, and send only the difference to the workers. They do not
- * throw for bad or oversized input, but close the port or shrink the set, and list it in `problems`. A
- * restarted worker gets the same state before it gets any port.
+ * The setters replace the previous value as a whole, and send only the difference to the packet threads. They
+ * do not throw for bad or oversized input, but close the port or shrink the set, and list it in `problems`. A
+ * restarted packet thread gets the same state before it gets any port.
  */
 export interface Policy {
   /**
@@ -94,15 +94,15 @@ export interface Policy {
   addMembers(set: string, addresses: readonly string[]): void;
   /**
    * The other ends of the live connections of each of these ports. It reads the whole connection table.
-   * Returns undefined while no worker runs.
+   * Returns undefined while no packet thread runs.
    */
   remoteAddresses(ports: readonly number[]): ReadonlyMap<number, readonly string[]> | undefined;
   /** Sets the indexes of the peers that enforce no policy, for `PortPolicy.refusesOldHosts`. */
   setOldHosts(peers: readonly number[]): void;
   /**
-   * Resolves when every worker has applied all earlier changes, and the kernel's flow cache has no entry that
-   * contradicts them. It waits for a worker that is being restarted, and also resolves when the data path
-   * stops.
+   * Resolves when every packet thread has applied all earlier changes, and the kernel's flow cache has no
+   * entry that contradicts them. It waits for a packet thread that is being restarted, and also resolves when
+   * the data path stops.
    */
   applied(): Promise<void>;
   problems(): readonly PolicyProblem[];

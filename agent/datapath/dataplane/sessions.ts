@@ -2,8 +2,8 @@
  * Manages the installed sessions. Each has a slot in the core's session table and a pair of keys in
  * SessionKeys.
  *
- * A session ends when its worker dies, because a new worker would lack its replay window. The keys of a
- * removed session are kept until the worker has certainly processed the removal.
+ * A session ends when its packet thread dies, because a new packet thread would lack its replay window. The
+ * keys of a removed session are kept until the packet thread has certainly processed the removal.
  */
 import type { Command } from './command.ts';
 import { constant } from './shared/core.ts';
@@ -23,8 +23,8 @@ export interface NewSession extends SessionKeyPair {
 }
 
 /**
- * How long the keys of a removed session are kept. A worker reads its commands within milliseconds, and is
- * terminated if it hangs for five seconds.
+ * How long the keys of a removed session are kept. A packet thread reads its commands within milliseconds,
+ * and is terminated if it hangs for five seconds.
  */
 const RETIRE_MS = 15_000;
 const HANDLES_BYTES = 16;
@@ -103,7 +103,7 @@ export class Sessions {
     return command;
   }
 
-  /** Removes all sessions after their worker has ended. Returns their local indexes. */
+  /** Removes all sessions after their packet thread has ended. Returns their local indexes. */
   drop(): number[] {
     const lost = [...this.#slots.keys()];
     for (const timer of this.#retiring.values()) clearTimeout(timer);

@@ -51,7 +51,7 @@ export function knownRefusal(
   if (/\bPREEMPT_RT\b/.test(kernelVersion)) return { reason: 'kernels with PREEMPT_RT are not supported' };
   if (workers > 1)
     return {
-      reason: `it needs a single worker, and there are ${workers}`,
+      reason: `it needs a single packet thread, and there are ${workers}`,
       fix: `Remove ${setting('workers')}, and restart overlayd.`,
     };
   if (io === 'dgram')

@@ -14,7 +14,7 @@ import type { Endpoint } from './endpoint.ts';
 
 export interface TapRecoveryOptions {
   readonly descriptors: Pick<DescriptorStore, 'holds' | 'add' | 'dropRest'>;
-  readonly workers: number;
+  readonly threads: number;
   readonly log: Log;
 }
 
@@ -46,10 +46,10 @@ export class TapRecovery {
 
   /** Returns true if the helper was needed and has opened the TAP. Throws OverlaydError. */
   async recover({ link, hasVeth, mac, netns }: Endpoint): Promise<boolean> {
-    const { descriptors, workers } = this.#options;
+    const { descriptors, threads } = this.#options;
     if (link === 'shared' || hasVeth === true || netns === undefined) return false;
     if (descriptors.holds(link.tap) || !isClosedToUs(netns)) return false;
-    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, workers));
+    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, threads));
     return true;
   }
 

@@ -210,9 +210,9 @@ function prepareEncryption(network: string, { config, keys }: NetworkParts): voi
   if (config.workers > 1) {
     throw new OverlaydError(
       'OVL_WORKERS_SEALED',
-      `network "${network}" is encrypted, but there are ${config.workers} workers`,
+      `network "${network}" is encrypted, but there are ${config.workers} packet threads`,
       {
-        hint: `Encrypted networks need a single worker: remove ${setting('workers')}.`,
+        hint: `Encrypted networks need a single packet thread: remove ${setting('workers')}.`,
       },
     );
   }

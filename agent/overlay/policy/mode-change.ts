@@ -54,8 +54,8 @@ export interface ModeChangeOptions {
 
 const requestSchema = z.object({ network: z.string() });
 /**
- * The mode, the digest of the stored rules and the encryption that the host's workers have applied. All
- * fields are absent if the host does not know the network.
+ * The mode, the digest of the stored rules and the encryption that the host's packet threads have applied.
+ * All fields are absent if the host does not know the network.
  */
 const reportSchema = z
   .object({
@@ -201,7 +201,7 @@ export class ModeChange implements ModeChanges {
     if (unable.length === 0) return;
     throw encryptionObstacle(
       name,
-      `overlayd on ${unable.join(', ')} has no keyring, or has several workers`,
+      `overlayd on ${unable.join(', ')} has no keyring, or has several packet threads`,
       'Close the cluster with "overlayd init --adopt", or give all hosts the setting "keyring". Remove the setting "workers".',
     );
   }

@@ -56,6 +56,7 @@ export interface LogFields {
   /** A table operation, and the number of rows. */
   readonly op?: string;
   readonly rows?: number;
+  /** The slot of a packet thread. */
   readonly worker?: number;
   /** Node name of the host that sent the record. */
   readonly by?: string;

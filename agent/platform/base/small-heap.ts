@@ -35,7 +35,7 @@ export function keepHeapSmall(): void {
   setFlagsFromString(NO_GROWTH);
   // V8 resets NO_GROWTH when it creates the heap of a thread, so the first thread starts with the default
   // flags and with Node's code cache.
-  process.on('worker', (worker) =>
-    worker.once('online', () => setFlagsFromString(`${NO_GROWTH} ${NO_TASKS}`)),
+  process.on('worker', (thread) =>
+    thread.once('online', () => setFlagsFromString(`${NO_GROWTH} ${NO_TASKS}`)),
   );
 }

@@ -161,13 +161,13 @@ function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof 
     );
   }
   if ((raw.workers ?? 1) > 1) {
-    // Each worker would have its own replay window, so a datagram accepted by one could be replayed to
+    // Each packet thread would have its own replay window, so a datagram accepted by one could be replayed to
     // another.
     refuse(
       'OVL_WORKERS_SEALED',
       first,
-      `but there are ${raw.workers} workers`,
-      `Encrypted networks need a single worker: remove ${setting('workers')}.`,
+      `but there are ${raw.workers} packet threads`,
+      `Encrypted networks need a single packet thread: remove ${setting('workers')}.`,
     );
   }
   for (const { ip, network } of raw['static-peers'] ?? []) {

@@ -2,11 +2,11 @@
  * System calls that Node does not offer, called in libc through koffi. This file and openssl.ts are the only
  * users of the FFI.
  *
- * All calls are synchronous: koffi's asynchronous calls are unsafe in workers, and the packet loop does not
- * need them. Pointers are passed in two ways. Functions whose names end in `At` take a numeric address in
- * WASM memory that was prepared once, so they need no allocation and no BigInt. The others take a typed
- * array, and are for set-up. Every call returns -1 on failure, and `errno()` returns the error until another
- * call fails. The structure layouts in this directory are those of 64-bit little-endian Linux.
+ * All calls are synchronous: koffi's asynchronous calls are unsafe outside the main thread, and the packet
+ * loop does not need them. Pointers are passed in two ways. Functions whose names end in `At` take a numeric
+ * address in WASM memory that was prepared once, so they need no allocation and no BigInt. The others take a
+ * typed array, and are for set-up. Every call returns -1 on failure, and `errno()` returns the error until
+ * another call fails. The structure layouts in this directory are those of 64-bit little-endian Linux.
  */
 import { constants } from 'node:os';
 import { koffi } from './ffi.ts';

@@ -1,6 +1,6 @@
 /**
- * Opens the datapath layer: the TAPs, the data port, the workers that run the packet core, and the kernel
- * fast path.
+ * Opens the datapath layer: the TAPs, the data port, the packet threads that run the packet core, and the
+ * kernel fast path.
  */
 import type { Dataplane, DataplaneOptions } from '../../datapath/dataplane/dataplane.ts';
 import { openDataplaneFeature } from '../../datapath/dataplane/feature.ts';
@@ -34,7 +34,7 @@ export async function openDatapath(below: PlatformLayer, isClosedCluster: boolea
   const tapFilter = features.add(new TapFilter(config.dataPort, log));
   const tapMtus = openTapMtus(config, log);
   const options = { ...dataplaneOptions(config, tapMtus), descriptors };
-  // The workers start during the trial, which never rejects. An error of theirs is thrown after it.
+  // The packet threads start during the trial, which never rejects. An error of theirs is thrown after it.
   const opening = openDataplaneFeature(config, options, fail, log);
   opening.catch(() => undefined);
   const trial = features.add(await tryFastPath(config));
@@ -59,7 +59,7 @@ export function besideSocket({ socket }: RunConfig, extension: string): string {
 function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions {
   return {
     io: config.io ?? 'batch',
-    workers: config.workers,
+    threads: config.workers,
     dataPathAddr: bindAddress(config, config.dataPathAddr),
     dataPort: config.dataPort,
     connectionFile: besideSocket(config, 'flows'),

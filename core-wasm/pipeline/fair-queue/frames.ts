@@ -1,7 +1,7 @@
 /**
  * Fair queueing (scheduler.ts) of the frames from shared TAPs: the TAP of a network with macvlan containers,
- * and the host link. A container with a TAP of its own needs none, because the worker reads the TAPs in
- * turns.
+ * and the host link. A container with a TAP of its own needs none, because the packet thread reads the TAPs
+ * in turns.
  *
  * Only TCP waits here, because it slows down when its queue overflows. Other senders rely on the TAP to stop
  * them, and would lose frames.

@@ -1,11 +1,11 @@
 /**
  * Fair queueing, so that a busy container cannot make the others wait.
  *
- * Some of the worker's input comes from a kernel queue that many containers share: the UDP socket
- * (datagrams.ts), and some TAPs (frames.ts). When the worker is the bottleneck, a bulk transfer keeps
- * megabytes there. But reading a packet costs far less than handling it. So the worker empties the kernel's
- * queue first, and the packets of busy senders wait in the backlog (rings/backlog.ts), where the senders take
- * turns:
+ * Some of the packet thread's input comes from a kernel queue that many containers share: the UDP socket
+ * (datagrams.ts), and some TAPs (frames.ts). When the packet thread is the bottleneck, a bulk transfer keeps
+ * megabytes there. But reading a packet costs far less than handling it. So the packet thread empties the
+ * kernel's queue first, and the packets of busy senders wait in the backlog (rings/backlog.ts), where the
+ * senders take turns:
  *
  *   read ─┬─ the other senders ────────────────┬→ handle
  *         └─ a busy sender → its queue → turn ─┘

@@ -4,7 +4,7 @@
  * stages/cache/ chooses what is cached.
  *
  * Each entry also has a CacheRecord, which the programs do not read. A list of all valid slots keeps the cost
- * of the periodic walk proportional to the number of entries. Only one worker may use the cache.
+ * of the periodic walk proportional to the number of entries. Only one packet thread may use the cache.
  */
 import { VXLAN_SIZE } from '../../formats/vxlan';
 import { mix64 } from '../../memory/bytes';
@@ -134,7 +134,7 @@ export function recordHas(record: CacheRecord, flag: u32): bool {
   return ((record.flags as u32) & flag) != 0;
 }
 
-/** Starts caching. The arrays may still contain the entries of a worker that died. */
+/** Starts caching. The arrays may still contain the entries of a packet thread that died. */
 export function cacheStart(): void {
   if (isCacheOn()) return;
   atomic.store<u64>(CACHE_HEADER + HEADER_LEASE, 0);

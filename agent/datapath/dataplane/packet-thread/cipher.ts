@@ -47,8 +47,8 @@ const LENGTH_AT = 11;
 const NONCE_BYTES = 12;
 
 /**
- * Creates a worker's cipher. `base` is the process address of the core's memory. `keys` is the buffer that
- * SessionKeys shares with the node:crypto implementation.
+ * Creates a packet thread's cipher. `base` is the process address of the core's memory. `keys` is the buffer
+ * that SessionKeys shares with the node:crypto implementation.
  */
 export function openCipher(name: CipherName, core: Core, base: number, keys: SharedArrayBuffer): Cipher {
   const openSsl = name === 'openssl' ? loadOpenSsl() : undefined;

@@ -1,6 +1,6 @@
 /**
- * The batched packet loop of a worker. The kernel reads and writes the core's memory directly, and JavaScript
- * only makes the system calls. One iteration has these steps:
+ * The batched packet loop of a packet thread. The kernel reads and writes the core's memory directly, and
+ * JavaScript only makes the system calls. One iteration has these steps:
  *
  *   1 tick      update the core's clock and the heartbeat
  *   2 pull      read each active TAP (tap-set.ts, tap-reads.ts) until it is empty or its turn ends →
@@ -53,12 +53,12 @@ import { SingleSends } from './single-sends.ts';
 import { GONE, RingReads, TapReads } from './tap-reads.ts';
 import { TapSet } from './tap-set.ts';
 import { RingWrites, TapWrites } from './tap-writes.ts';
-import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
 const MMSGHDR_SIZE = 64;
 const RECEIVE_MESSAGES = 8;
 const COMMANDS_PER_ITERATION = 256;
-const SLEEP_MS = 1000; // An idle worker wakes this often, for the heartbeat and for ageing.
+const SLEEP_MS = 1000; // An idle packet thread wakes this often, for the heartbeat and for ageing.
 const EVENT_SLEEP_MS = 5; // The poll timeout while the notification of pending events is being delayed.
 const DOORBELL_PAUSE_MS = 4;
 const SEND_WAIT_MS = 1;
@@ -102,7 +102,7 @@ export class BatchLoop {
   readonly #core: CoreExports;
   readonly #cipher: Cipher;
   readonly #control: ControlBlock;
-  readonly #post: (message: WorkerMessage) => void;
+  readonly #post: (message: ThreadMessage) => void;
   readonly #base: number;
   readonly #words: Int32Array;
   readonly #taps: TapSet;
@@ -166,13 +166,13 @@ export class BatchLoop {
 
   /** `base` is the process address of the core's memory. */
   constructor(
-    options: WorkerOptions,
+    options: ThreadOptions,
     core: Core,
     cipher: Cipher,
     control: ControlBlock,
     board: PortBoard,
     base: number,
-    post: (message: WorkerMessage) => void,
+    post: (message: ThreadMessage) => void,
   ) {
     const number = (name: string): number => constant(core.constants, name);
     this.#core = core.exports;
@@ -575,13 +575,13 @@ export class BatchLoop {
   }
 }
 
-// Decides when a worker sleeps for a fixed time to let small frames accumulate on its TAPs, like interrupt
-// moderation in a network card.
+// Decides when a packet thread sleeps for a fixed time to let small frames accumulate on its TAPs, like
+// interrupt moderation in a network card.
 //
-// Otherwise the worker would be woken for every few frames. The wake-ups cost more than the frames, so the
-// worker falls behind, and senders block or lose frames when a TAP's queue is full. Moderation starts after a
-// backlog of small frames, and stops when an interval brings only few. Large frames never start it, and
-// neither does request-response traffic with a few hundred frames in flight.
+// Otherwise the packet thread would be woken for every few frames. The wake-ups cost more than the frames, so
+// the packet thread falls behind, and senders block or lose frames when a TAP's queue is full. Moderation
+// starts after a backlog of small frames, and stops when an interval brings only few. Large frames never
+// start it, and neither does request-response traffic with a few hundred frames in flight.
 
 const BACKLOG = 256;
 const FEW = 128;
@@ -593,7 +593,7 @@ export class InterruptModeration {
 
   /**
    * Call after each pass over the TAPs, with the amount read and whether they are empty. Returns true if the
-   * worker should let the next frames accumulate.
+   * packet thread should let the next frames accumulate.
    */
   note(frames: number, bytes: number, isEmpty: boolean): boolean {
     if (bytes < frames * SMALL_BYTES) this.#frames += frames;

@@ -3,9 +3,9 @@
  * call and no super-frames. Each received datagram is copied into receive buffer 0. Outgoing datagrams are
  * read from the core's message headers and split at the UDP_SEGMENT size.
  *
- * TAPs still need ioctl and non-blocking reads through libc, but no offloads. Everything runs on the worker's
- * event loop. This loop is at least ten times slower than the batched one, and the start-up log warns about
- * that.
+ * TAPs still need ioctl and non-blocking reads through libc, but no offloads. Everything runs on the packet
+ * thread's event loop. This loop is at least ten times slower than the batched one, and the start-up log
+ * warns about that.
  */
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { monotonicMs } from '../../../platform/base/clock.ts';
@@ -32,7 +32,7 @@ import { injectDatagram } from '../shared/inject-datagram.ts';
 import { MessageReader } from '../shared/message-reader.ts';
 import type { PortBoard } from '../shared/port-board.ts';
 import { PortFollower } from '../shared/port-board.ts';
-import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
 const BEAT_MS = 250;
 const COMMANDS_PER_TURN = 256;
@@ -40,13 +40,13 @@ const OUT_IOVECS = 2;
 const SEND_QUEUE_MAX_BYTES = 4 << 20;
 
 export class DgramLoop {
-  readonly #options: WorkerOptions;
+  readonly #options: ThreadOptions;
   readonly #loaded: Core;
   readonly #core: CoreExports;
   readonly #cipher: Cipher;
   readonly #control: ControlBlock;
   readonly #base: number;
-  readonly #post: (message: WorkerMessage) => void;
+  readonly #post: (message: ThreadMessage) => void;
   readonly #failed: (error: unknown) => void;
   readonly #constant: (name: string) => number;
   readonly #view: DataView;
@@ -64,13 +64,13 @@ export class DgramLoop {
 
   /** `failed` is called once if the core traps, after everything was closed. */
   constructor(
-    options: WorkerOptions,
+    options: ThreadOptions,
     core: Core,
     cipher: Cipher,
     control: ControlBlock,
     board: PortBoard,
     base: number,
-    post: (message: WorkerMessage) => void,
+    post: (message: ThreadMessage) => void,
     failed: (error: unknown) => void,
   ) {
     this.#options = options;

@@ -1,7 +1,7 @@
 /**
- * The entry point of a data path worker thread, which runs the packet loop until it is stopped. A WebAssembly
- * trap ends only the worker, never the daemon: the worker reports it, and the supervisor starts another one
- * with new memory and tables.
+ * The entry point of a packet thread, which runs the packet loop until it is stopped. A WebAssembly
+ * trap ends only the packet thread, never the daemon: the packet thread reports it, and the supervisor starts
+ * another one with new memory and tables.
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { addressOf } from '../../../platform/io/libc.ts';
@@ -12,9 +12,9 @@ import { POLICY_CONNECTIONS, mapConnections } from '../shared/connection-file.ts
 import { BatchLoop } from './loop-batch.ts';
 import { DgramLoop } from './loop-dgram.ts';
 import { PortBoard } from '../shared/port-board.ts';
-import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
-function post(message: WorkerMessage): void {
+function post(message: ThreadMessage): void {
   parentPort?.postMessage(message, []);
 }
 
@@ -25,7 +25,7 @@ function failed(error: unknown): void {
 }
 
 function start(): void {
-  const options = workerData as WorkerOptions;
+  const options = workerData as ThreadOptions;
   try {
     const control = new ControlBlock(options.control);
     const board = new PortBoard(options.board);

@@ -1,7 +1,7 @@
 /**
- * The file that backs the core's connection tracking table (core-wasm/tables/connection.ts). All workers map
- * it into their memory, and so does the next run of the daemon, so that tracked connections survive even a
- * `kill -9`.
+ * The file that backs the core's connection tracking table (core-wasm/tables/connection.ts). All packet
+ * threads map it into their memory, and so does the next run of the daemon, so that tracked connections
+ * survive even a `kill -9`.
  *
  *   "overlayd flows\0\0" @0 · u32 version @16 · u32 size @20 · u8[16] boot id @24 · rest of the header:
  *   connection.ts
@@ -66,8 +66,8 @@ export const POLICY_CONNECTIONS: ConnectionTable = {
 
 export class ConnectionFile {
   /**
-   * The descriptor for `mapConnections`. It is -1 if no file could be created, and each worker then has a
-   * private table.
+   * The descriptor for `mapConnections`. It is -1 if no file could be created, and each packet thread then
+   * has a private table.
    */
   readonly fd: number;
   readonly #size: number;
@@ -188,8 +188,8 @@ function write(fd: number, { header, size, secretsAt }: Table): void {
 }
 
 /**
- * Called in a worker: maps the file over the core's connection table. `base` is the process address of the
- * core's memory.
+ * Called in a packet thread: maps the file over the core's connection table. `base` is the process address of
+ * the core's memory.
  */
 export function mapConnections(core: Core, base: number, fd: number, kind = SERVICE_CONNECTIONS): void {
   const [seconds, nanoseconds] = process.hrtime();

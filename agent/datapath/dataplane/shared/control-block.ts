@@ -1,7 +1,7 @@
 /**
- * Shared memory for signalling between a worker and the main thread. A batch worker never runs its event
- * loop, so it cannot receive posted messages. The main thread sets a flag here instead and writes to the
- * worker's eventfd.
+ * Shared memory for signalling between a packet thread and the main thread. A batch packet thread never runs
+ * its event loop, so it cannot receive posted messages. The main thread sets a flag here instead and writes
+ * to the packet thread's eventfd.
  */
 const CONTROL_WORDS = 16;
 const STOP = 0;
@@ -31,7 +31,7 @@ export class ControlBlock {
     return Atomics.load(this.#words, STOP) !== 0;
   }
 
-  /** Called by the main thread after it has replaced the sockets behind the worker's descriptors. */
+  /** Called by the main thread after it has replaced the sockets behind the packet thread's descriptors. */
   noteRebind(): void {
     Atomics.add(this.#words, REBINDS, 1);
   }
@@ -41,7 +41,7 @@ export class ControlBlock {
     return Atomics.load(this.#words, REBINDS);
   }
 
-  /** Records the worker's heartbeat, as the low 32 bits of the monotonic clock in milliseconds. */
+  /** Records the packet thread's heartbeat, as the low 32 bits of the monotonic clock in milliseconds. */
   beat(nowMs: number): void {
     Atomics.store(this.#words, HEARTBEAT_MS, nowMs | 0);
   }
@@ -62,8 +62,8 @@ export class ControlBlock {
   }
 
   /**
-   * Called by the worker when it has events. Returns true if it must post a message, and false if one is
-   * already pending.
+   * Called by the packet thread when it has events. Returns true if it must post a message, and false if one
+   * is already pending.
    */
   ringDoorbell(): boolean {
     return Atomics.exchange(this.#words, DOORBELL, 1) === 0;

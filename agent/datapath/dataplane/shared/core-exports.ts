@@ -6,9 +6,9 @@
  * global, so that the agent never duplicates a number. Names that start with `REASON_`, `COUNTER_`, `OP_` or
  * `EVENT_` are enumerated when the core is loaded.
  *
- * One iteration of a worker: `tick` → (read a TAP → `fromTap`)* → run the `encryptJobs` → send the tables in
- * `txPending` → `txReset` → write the out records → `outReset` → recvmmsg → `queueEncrypted` → decrypt →
- * `fromTunnel` → write the out records → `outReset` → `runCommands`.
+ * One iteration of a packet thread: `tick` → (read a TAP → `fromTap`)* → run the `encryptJobs` → send the
+ * tables in `txPending` → `txReset` → write the out records → `outReset` → recvmmsg → `queueEncrypted` →
+ * decrypt → `fromTunnel` → write the out records → `outReset` → `runCommands`.
  */
 export interface CoreExports {
   /**

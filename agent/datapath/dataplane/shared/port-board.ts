@@ -1,11 +1,12 @@
 /**
- * A table in shared memory that passes TAP descriptors to a worker, whose event loop never runs. The main
- * thread writes the descriptor that each port should use. The worker adopts it between two loop iterations,
- * and writes back the descriptor that it uses.
+ * A table in shared memory that passes TAP descriptors to a packet thread, whose event loop never runs. The
+ * main thread writes the descriptor that each port should use. The packet thread adopts it between two loop
+ * iterations, and writes back the descriptor that it uses.
  *
- * A descriptor is closed only when no worker uses it. Otherwise the kernel could reuse its number while a
- * worker still reads from it. The board holds the desired state rather than a queue of changes, so a
- * restarted worker sees the same state. Each worker slot has one board, which outlives the worker.
+ * A descriptor is closed only when no packet thread uses it. Otherwise the kernel could reuse its number
+ * while a packet thread still reads from it. The board holds the desired state rather than a queue of
+ * changes, so a restarted packet thread sees the same state. Each packet thread slot has one board, which
+ * outlives the packet thread.
  */
 const GENERATION = 0;
 const LIMIT = 1;
@@ -28,7 +29,9 @@ export class PortBoard {
 
   // ── Main thread ──
 
-  /** Asks the worker to use a descriptor for a port, or to release the port's descriptor if `fd` is -1. */
+  /**
+   * Asks the packet thread to use a descriptor for a port, or to release the port's descriptor if `fd` is -1.
+   */
   want(port: number, fd: number): void {
     Atomics.store(this.#words, HEADER_WORDS + port, fd + 1);
     if (port >= Atomics.load(this.#words, LIMIT)) Atomics.store(this.#words, LIMIT, port + 1);
@@ -39,12 +42,12 @@ export class PortBoard {
     return Atomics.load(this.#words, this.#heldAt(port)) !== 0;
   }
 
-  /** Marks all descriptors as released. Call this after the worker has exited. */
+  /** Marks all descriptors as released. Call this after the packet thread has exited. */
   releaseAll(): void {
     for (let port = 0; port < this.limit; port++) Atomics.store(this.#words, this.#heldAt(port), 0);
   }
 
-  // ── Worker ──
+  // ── Packet thread ──
 
   /** A counter that increases with each call of `want`. */
   get generation(): number {
@@ -62,8 +65,8 @@ export class PortBoard {
   }
 
   /**
-   * Reports the descriptor that the worker uses for a port, or -1. The worker must not use the previous one
-   * afterwards.
+   * Reports the descriptor that the packet thread uses for a port, or -1. The packet thread must not use the
+   * previous one afterwards.
    */
   hold(port: number, fd: number): void {
     Atomics.store(this.#words, this.#heldAt(port), fd + 1);
@@ -74,7 +77,7 @@ export class PortBoard {
   }
 }
 
-/** The worker's callbacks for added and removed descriptors. They are never called per packet. */
+/** The packet thread's callbacks for added and removed descriptors. They are never called per packet. */
 export interface PortListener {
   /** True if the core knows the port. Until then the TAP is not read, because its frames would be dropped. */
   exists(port: number): boolean;
@@ -82,7 +85,7 @@ export interface PortListener {
   release(port: number, fd: number): void;
 }
 
-/** The worker's side of the board: it adopts and releases descriptors as the main thread requests. */
+/** The packet thread's side of the board: it adopts and releases descriptors as the main thread requests. */
 export class PortFollower {
   /** Descriptor of each port, or -1. */
   readonly fdOfPort: Int32Array;

@@ -1,7 +1,7 @@
 /**
  * Stores the keys of encrypted sessions outside the core's memory, and gives the core handles for them. With
- * OpenSSL, a handle is the address of a cipher context that is created here and used only by the worker. With
- * node:crypto, it is an index into a buffer that both threads share.
+ * OpenSSL, a handle is the address of a cipher context that is created here and used only by the packet
+ * thread. With node:crypto, it is an index into a buffer that both threads share.
  */
 import { loadOpenSsl } from '../../../platform/io/openssl.ts';
 
@@ -67,7 +67,7 @@ export class SessionKeys {
     return handles;
   }
 
-  /** Erases a session's keys. Call this only when no worker uses them any more. */
+  /** Erases a session's keys. Call this only when no packet thread uses them any more. */
   remove(session: number): void {
     const handles = this.#contexts.get(session);
     if (handles === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * The start options of a worker and the messages that it sends. Both are plain data, because they cross
- * threads.
+ * The start options of a packet thread and the messages that it sends. Both are plain data, because they
+ * cross threads.
  */
 
 import type { RingShare } from '../../../platform/io/tap/uring.ts';
@@ -10,13 +10,13 @@ import type { CipherName } from './session-keys.ts';
 export interface LoopTuning {
   /** The number of frames that are read from one TAP before other work gets a turn. */
   readonly tapBatch: number;
-  /** Idle iterations before the worker blocks in poll. */
+  /** Idle iterations before the packet thread blocks in poll. */
   readonly spin: number;
 }
 
 export const DEFAULT_TUNING: LoopTuning = { tapBatch: 64, spin: 0 };
 
-export interface WorkerOptions {
+export interface ThreadOptions {
   readonly io: 'batch' | 'dgram';
   readonly memory: WebAssembly.Memory;
   readonly control: SharedArrayBuffer;
@@ -26,10 +26,12 @@ export interface WorkerOptions {
   readonly epollFd: number;
   /** The io_uring instance for the batch loop's TAP I/O. Without it, each frame needs its own system call. */
   readonly ring?: RingShare | undefined;
-  /** The memory of the PortBoard, through which the worker gets its TAP descriptors. */
+  /** The memory of the PortBoard, through which the packet thread gets its TAP descriptors. */
   readonly board: SharedArrayBuffer;
   readonly receiveFd: number;
-  /** Sends across routers. The worker also reads it while its port differs from that of `receiveFd`. */
+  /**
+   * Sends across routers. The packet thread also reads it while its port differs from that of `receiveFd`.
+   */
   readonly routerFd: number;
   readonly transmitFds: readonly number[];
   readonly addressFamily: 'udp4' | 'udp6';
@@ -45,16 +47,16 @@ export interface WorkerOptions {
   readonly sessionKeys: SharedArrayBuffer;
 }
 
-export type WorkerMessage =
+export type ThreadMessage =
   | { readonly type: 'ready' }
   /** Events wait in the core's ring. */
   | { readonly type: 'events' }
   /**
-   * The kernel refuses UDP_SEGMENT for some peer, so its datagrams are sent one by one. A worker reports this
-   * only once.
+   * The kernel refuses UDP_SEGMENT for some peer, so its datagrams are sent one by one. A packet thread
+   * reports this only once.
    */
   | { readonly type: 'gso-refused'; readonly errno: number }
   /** The port's TAP was deleted. */
   | { readonly type: 'tap-gone'; readonly port: number }
-  /** The core trapped or the loop threw; the worker has ended. */
+  /** The core trapped or the loop threw; the packet thread has ended. */
   | { readonly type: 'trap'; readonly message: string; readonly stack: string };

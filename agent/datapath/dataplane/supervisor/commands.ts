@@ -3,7 +3,7 @@
  * core-exports.ts).
  *
  * The main thread is the only producer. A full ring never blocks it: further commands wait in a backlog until
- * the worker has made room. Commands always keep their order.
+ * the packet thread has made room. Commands always keep their order.
  */
 import { constant } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
@@ -76,13 +76,13 @@ export class CommandEncoder {
     return { op: constant(this.#constants, 'OP_PORT_DEL'), a: port };
   }
 
-  /** The command that adds a MAC which another worker has learnt on a local port. */
+  /** The command that adds a MAC which another packet thread has learnt on a local port. */
   localMac(network: number, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'FDB_LOCAL');
     return { op: constant(this.#constants, 'OP_FDB_PUT'), flags, a: network, b: port, mac };
   }
 
-  /** The command that adds an IP address which another worker has learnt on a local port. */
+  /** The command that adds an IP address which another packet thread has learnt on a local port. */
   localIp(network: number, ip: string, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'NEIGHBOUR_LOCAL');
     return { op: constant(this.#constants, 'OP_NEIGHBOUR_PUT'), flags, a: network, b: port, ip, mac };
@@ -105,7 +105,7 @@ const RETRY_MS = 1;
 /** The parts of a core that the command and event rings need. */
 export type RingCore = Pick<Core, 'constants'> & { readonly memory: Pick<Core['memory'], 'buffer'> };
 
-/** The producer's end of one worker's command ring. */
+/** The producer's end of one packet thread's command ring. */
 export class CommandRing {
   readonly #view: DataView;
   readonly #words: Int32Array;
@@ -141,9 +141,10 @@ export class CommandRing {
     return (this.#sequence + this.#backlog.length) >>> 0;
   }
 
-  /** True once the worker has applied or rejected the command with this sequence number. */
+  /** True once the packet thread has applied or rejected the command with this sequence number. */
   hasTaken(sequence: number): boolean {
-    // Sequence numbers start at 1, so the tail equals the number of the last command that the worker took.
+    // Sequence numbers start at 1, so the tail equals the number of the last command that the packet thread
+    // took.
     return ((Atomics.load(this.#words, this.#tail) - sequence) | 0) >= 0;
   }
 

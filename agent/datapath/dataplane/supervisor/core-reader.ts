@@ -34,8 +34,8 @@ export function readSession({ constants, view }: Core, slot: number): { encrypte
 }
 
 /**
- * Merges the forwarding tables of all workers. For a local MAC, the row of the worker that learnt it takes
- * precedence.
+ * Merges the forwarding tables of all packet threads. For a local MAC, the row of the packet thread that
+ * learnt it takes precedence.
  */
 export function mergeFdbs(tables: readonly (readonly FdbRow[])[]): FdbRow[] {
   const rows = new Map<string, FdbRow>();
@@ -49,15 +49,16 @@ export function mergeFdbs(tables: readonly (readonly FdbRow[])[]): FdbRow[] {
 }
 
 /**
- * Reads one worker's forwarding table. If the worker keeps changing it, a row may be missed or seen twice.
+ * Reads one packet thread's forwarding table. If the packet thread keeps changing it, a row may be missed or
+ * seen twice.
  */
 export function readFdb(core: Core): FdbRow[] {
   return readStableFdb(core) ?? fdbRowsIn(core, fdbWords(core));
 }
 
 /**
- * Reads one worker's forwarding table as it was at one moment. Returns undefined if the worker is changing
- * it.
+ * Reads one packet thread's forwarding table as it was at one moment. Returns undefined if the packet thread
+ * is changing it.
  */
 export function readStableFdb(core: Core): FdbRow[] | undefined {
   const version = new Int32Array(core.memory.buffer, constant(core.constants, 'STATE_FDB_VERSION'), 1);
@@ -101,7 +102,7 @@ function fdbRowsIn({ constants }: Core, words: Uint32Array): FdbRow[] {
 const ROW = { remote: 16, vni: 36, backend: 40, endpoint: 40, state: 60 } as const;
 
 /**
- * Counts the established connections to each backend, keyed by "VNI ADDRESS". All workers share one
+ * Counts the established connections to each backend, keyed by "VNI ADDRESS". All packet threads share one
  * connection table.
  */
 export function readBackendConnections([core]: readonly Core[]): Map<string, number> {

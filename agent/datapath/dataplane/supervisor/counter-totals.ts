@@ -1,4 +1,4 @@
-/** Sums counters over all workers, including dead ones, so that totals never decrease. */
+/** Sums counters over all packet threads, including dead ones, so that totals never decrease. */
 import { readCounters, readDrops } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { readPeer } from './core-reader.ts';
@@ -11,7 +11,7 @@ export class CounterTotals {
   readonly #drops: Record<string, number> = {};
   readonly #peers = new Map<number, PeerCounters>();
 
-  /** Adds a dead worker's counters to the totals, including its counters for each of `peers`. */
+  /** Adds a dead packet thread's counters to the totals, including its counters for each of `peers`. */
   retire(core: Core, peers: Iterable<number>): void {
     const counters = readCounters(core);
     const drops = readDrops(core);

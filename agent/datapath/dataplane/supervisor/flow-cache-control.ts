@@ -1,6 +1,6 @@
 /**
- * Implements `FlowCache` (flow-cache.ts). It remembers all settings, and repeats them for a worker that
- * replaces a dead one.
+ * Implements `FlowCache` (flow-cache.ts). It remembers all settings, and repeats them for a packet thread
+ * that replaces a dead one.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { OverlaydError } from '../../../platform/base/errors.ts';
@@ -13,13 +13,13 @@ import type { TableChange } from '../dataplane.ts';
 import type { FlowCache, FlowCacheCounters, FlowCacheMaps, PortInterface } from '../flow-cache.ts';
 import { mapFlowCache, setLeaseEnded } from '../flow-cache-memory.ts';
 import type { Log } from '../shared/log.ts';
-import type { Workers } from './packet-threads.ts';
+import type { PacketThreads } from './packet-threads.ts';
 
 export interface FlowCacheControlOptions {
   readonly constants: CoreConstants;
-  readonly workers: Workers;
+  readonly threads: PacketThreads;
   readonly isSupported: boolean;
-  /** The data path's counters by name, including those of dead workers. */
+  /** The data path's counters by name, including those of dead packet threads. */
   readonly counters: () => Readonly<Record<string, number>>;
   readonly log: Log;
 }
@@ -36,7 +36,10 @@ export class FlowCacheControl implements FlowCache {
   readonly #interfaces = new Map<number, PortInterface>();
   readonly #peers = new Map<number, PeerFlags & { readonly addr: string }>();
   #maps: FlowCacheMaps | undefined;
-  /** The core that mapped the arrays last. Its memory still reaches the lease after its worker has ended. */
+  /**
+   * The core that mapped the arrays last. Its memory still reaches the lease after its packet thread has
+   * ended.
+   */
   #mapped: Core | undefined;
   #isLeaseEnded = false;
 
@@ -45,20 +48,20 @@ export class FlowCacheControl implements FlowCache {
   }
 
   attach(maps: FlowCacheMaps): void {
-    const { workers, isSupported } = this.#options;
+    const { threads, isSupported } = this.#options;
     if (!isSupported)
-      throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single worker with batched I/O');
+      throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single packet thread with batched I/O');
     if (this.#maps !== undefined)
       throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
-    for (const core of workers.cores()) this.#map(core, maps);
+    for (const core of threads.cores()) this.#map(core, maps);
     this.#maps = maps;
-    workers.broadcast([{ op: this.#code('OP_CACHE_START') }]);
+    threads.broadcast([{ op: this.#code('OP_CACHE_START') }]);
   }
 
   setInterface(port: number, link: PortInterface | undefined): void {
     if (link !== undefined) this.#interfaces.set(port, link);
     else if (!this.#interfaces.delete(port)) return;
-    this.#options.workers.broadcast([this.#portCommand(port, link)]);
+    this.#options.threads.broadcast([this.#portCommand(port, link)]);
   }
 
   setPeerAnnounced(peer: number, isAnnounced: boolean): void {
@@ -78,12 +81,12 @@ export class FlowCacheControl implements FlowCache {
   }
 
   invalidateAll(): void {
-    this.#options.workers.broadcast([{ op: this.#code('OP_CACHE_FLUSH') }]);
+    this.#options.threads.broadcast([{ op: this.#code('OP_CACHE_FLUSH') }]);
   }
 
   counters(): FlowCacheCounters {
     const counters = this.#options.counters();
-    const [core] = this.#options.workers.cores();
+    const [core] = this.#options.threads.cores();
     return {
       entries: core?.view.getUint32(this.#code('STATE_CACHE_COUNT'), true) ?? 0,
       frames: counters['fast-path'] ?? 0,
@@ -101,7 +104,10 @@ export class FlowCacheControl implements FlowCache {
       this.#peers.set(change.peer, { addr: change.addr, isAnnounced: false, isUsable: false, limitBytes: 0 });
   }
 
-  /** Maps the arrays into a new worker's core. Returns the commands to send after the rows of its tables. */
+  /**
+   * Maps the arrays into a new packet thread's core. Returns the commands to send after the rows of its
+   * tables.
+   */
   adopt(core: Core): Command[] {
     const commands = [
       ...[...this.#interfaces].map(([port, link]) => this.#portCommand(port, link)),
@@ -114,11 +120,11 @@ export class FlowCacheControl implements FlowCache {
       this.#map(core, this.#maps);
       return [...commands, { op: this.#code('OP_CACHE_START') }];
     } catch (err) {
-      // No worker can invalidate the dead worker's entries, so the kernel must stop using them.
+      // No packet thread can invalidate the dead packet thread's entries, so the kernel must stop using them.
       if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
       this.#options.log.error(
         { err },
-        'the new worker cannot use the flow cache; restart overlayd to restore the fast path',
+        'the new packet thread cannot use the flow cache; restart overlayd to restore the fast path',
       );
       return commands;
     }
@@ -150,7 +156,7 @@ export class FlowCacheControl implements FlowCache {
     const flags = this.#peers.get(peer);
     if (flags === undefined || isDeepStrictEqual(flags, { ...flags, ...change })) return;
     Object.assign(flags, change);
-    this.#options.workers.broadcast([this.#peerCommand(peer, flags)]);
+    this.#options.threads.broadcast([this.#peerCommand(peer, flags)]);
   }
 
   #peerCommand(peer: number, { isAnnounced, isUsable, limitBytes }: PeerFlags): Command {

@@ -1,13 +1,14 @@
 /**
- * Distributes the MACs and IP addresses that one worker learns on a local port to the other workers and to
- * the control plane, without duplicates. If events were lost, it reconstructs them by comparing tables.
+ * Distributes the MACs and IP addresses that one packet thread learns on a local port to the other packet
+ * threads and to the control plane, without duplicates. If events were lost, it reconstructs them by
+ * comparing tables.
  */
 import type { Command } from '../command.ts';
 import type { CommandEncoder } from './commands.ts';
 import type { DataplaneEvent, FdbRow, TableChange } from '../dataplane.ts';
 import { LocalMacs } from './local-macs.ts';
 import type { Ports } from './ports.ts';
-import type { WorkerThread } from './thread-handle.ts';
+import type { PacketThread } from './thread-handle.ts';
 
 /** The core's ageing time plus the duration of one ageing scan. */
 const RELEARN_MS = 360_000;
@@ -18,7 +19,7 @@ type Learnt = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expired' | 'i
 export interface LearningOptions {
   readonly ports: Ports;
   readonly encoder: CommandEncoder;
-  readonly workers: () => readonly WorkerThread[];
+  readonly threads: () => readonly PacketThread[];
   /** Returns undefined while the forwarding table is changing. */
   readonly rows: () => readonly FdbRow[] | undefined;
   readonly emit: (event: DataplaneEvent) => void;
@@ -34,11 +35,11 @@ export class Learning {
     this.#options = options;
   }
 
-  /** Handles a learning event that a worker reported for an open port. */
-  take(event: Learnt, from: WorkerThread): void {
+  /** Handles a learning event that a packet thread reported for an open port. */
+  take(event: Learnt, from: PacketThread): void {
     const { encoder, emit } = this.#options;
     if (event.type === 'mac-learned') {
-      // Already known: another worker saw it at the same time, or it was learnt again after a restart.
+      // Already known: another packet thread saw it at the same time, or it was learnt again after a restart.
       if (this.#macs.port(event.network, event.mac) === event.port) return;
       this.#macs.set(event.network, event.mac, event.port);
       this.#broadcast(encoder.localMac(event.network, event.mac, event.port), from);
@@ -49,7 +50,7 @@ export class Learning {
     emit(event);
   }
 
-  /** Removes a local MAC from all workers and reports it as expired. */
+  /** Removes a local MAC from all packet threads and reports it as expired. */
   forget(network: number, mac: number): void {
     const port = this.#macs.port(network, mac);
     if (port === undefined) return;
@@ -83,10 +84,10 @@ export class Learning {
   }
 
   /**
-   * Schedules a comparison after the ageing time. The new worker cannot report the expiry of MACs that it
-   * never learnt.
+   * Schedules a comparison after the ageing time. The new packet thread cannot report the expiry of MACs that
+   * it never learnt.
    */
-  workerReplaced(): void {
+  threadReplaced(): void {
     setTimeout(() => this.compare(), RELEARN_MS).unref();
   }
 
@@ -103,7 +104,7 @@ export class Learning {
     clearTimeout(this.#compareSoon);
   }
 
-  #broadcast(command: Command, from?: WorkerThread): void {
-    for (const worker of this.#options.workers()) if (worker !== from) worker.commands.push([command]);
+  #broadcast(command: Command, from?: PacketThread): void {
+    for (const thread of this.#options.threads()) if (thread !== from) thread.commands.push([command]);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Manages the worker threads: starts one in each slot, terminates workers that hang, and restarts workers
- * that have died.
+ * Manages the packet threads: starts one in each slot, terminates packet threads that hang, and restarts
+ * packet threads that have died.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../../proto/backoff.ts';
@@ -10,34 +10,35 @@ import type { Core } from '../shared/core.ts';
 import { mergeFdbs, readStableFdb } from './core-reader.ts';
 import type { FdbRow } from '../dataplane.ts';
 import type { Log } from '../shared/log.ts';
-import type { WorkerThread } from './thread-handle.ts';
+import type { PacketThread } from './thread-handle.ts';
 
-export interface WorkersOptions {
+export interface PacketThreadsOptions {
   readonly count: number;
-  readonly start: (slot: number) => Promise<WorkerThread>;
-  /** Returns the commands that bring a new worker's tables up to date. */
-  readonly rows: (worker: WorkerThread) => readonly Command[];
+  readonly start: (slot: number) => Promise<PacketThread>;
+  /** Returns the commands that bring a new packet thread's tables up to date. */
+  readonly rows: (thread: PacketThread) => readonly Command[];
   readonly onReplaced: () => void;
-  /** Called if a dead worker could not be restarted. */
+  /** Called if a dead packet thread could not be restarted. */
   readonly onFailure: (error: Error) => void;
   readonly log: Log;
 }
 
 /**
- * A worker without a heartbeat for this long is considered hung. A normal loop iteration takes microseconds.
+ * A packet thread without a heartbeat for this long is considered hung. A normal loop iteration takes
+ * microseconds.
  */
 const HANG_MS = 5000;
 const APPLIED_CHECK_MS = 1;
-/** A worker usually applies a command within this time, and a DNS response may be waiting for that. */
+/** A packet thread usually applies a command within this time, and a DNS response may be waiting for that. */
 const APPLIED_SOON_MS = 0.3;
 const RESTART_FIRST_MS = 10;
 const RESTART_MAX_MS = 1_000;
-/** The delay of a restart is reset once no worker has died for this long. */
+/** The delay of a restart is reset once no packet thread has died for this long. */
 const STABLE_MS = 10_000;
 
-export class Workers {
-  readonly #options: WorkersOptions;
-  readonly #slots: (WorkerThread | undefined)[] = [];
+export class PacketThreads {
+  readonly #options: PacketThreadsOptions;
+  readonly #slots: (PacketThread | undefined)[] = [];
   readonly #liveness = new Liveness();
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
@@ -48,7 +49,7 @@ export class Workers {
   #restartedMs = -Infinity;
   #ended: Promise<unknown> | undefined;
 
-  constructor(options: WorkersOptions) {
+  constructor(options: PacketThreadsOptions) {
     this.#options = options;
   }
 
@@ -56,59 +57,62 @@ export class Workers {
     return monotonicMs() - this.#restartedMs;
   }
 
-  /** The number of worker restarts since the daemon started. */
+  /** The number of packet thread restarts since the daemon started. */
   get restarts(): number {
     return this.#restarts;
   }
 
-  /** Undefined until `stop` is called, and then a promise that resolves when all workers have exited. */
+  /**
+   * Undefined until `stop` is called, and then a promise that resolves when all packet threads have exited.
+   */
   get ended(): Promise<unknown> | undefined {
     return this.#ended;
   }
 
-  /** Starts all workers. If one fails to start, the others are stopped again. */
+  /** Starts all packet threads. If one fails to start, the others are stopped again. */
   async start(): Promise<void> {
     try {
       for (let slot = 0; slot < this.#options.count; slot++) await this.#start(slot);
     } catch (error) {
-      await Promise.all(this.live().map((worker) => worker.stop()));
+      await Promise.all(this.live().map((thread) => thread.stop()));
       throw error;
     }
   }
 
-  live(): WorkerThread[] {
-    return this.#slots.filter((worker) => worker !== undefined);
+  live(): PacketThread[] {
+    return this.#slots.filter((thread) => thread !== undefined);
   }
 
   cores(): Core[] {
-    return this.live().map((worker) => worker.core);
+    return this.live().map((thread) => thread.core);
   }
 
-  has(worker: WorkerThread): boolean {
-    return this.#slots.includes(worker);
+  has(thread: PacketThread): boolean {
+    return this.#slots.includes(thread);
   }
 
-  /** Tells the workers that their sockets were replaced. */
+  /** Tells the packet threads that their sockets were replaced. */
   rebound(): void {
     this.#rebinds++;
-    for (const worker of this.live()) worker.rebound();
+    for (const thread of this.live()) thread.rebound();
   }
 
   broadcast(commands: readonly Command[]): void {
-    for (const worker of this.live()) worker.commands.push(commands);
+    for (const thread of this.live()) thread.commands.push(commands);
   }
 
   /**
-   * Resolves when the worker of every slot has applied the commands so far, or when the workers are stopped.
+   * Resolves when the packet thread of every slot has applied the commands so far, or when the packet threads
+   * are stopped.
    */
   async applied(): Promise<void> {
     // A replacement gets the current tables as its first commands.
-    const last = new Map<WorkerThread, number>();
+    const last = new Map<PacketThread, number>();
     const soonMs = performance.now() + APPLIED_SOON_MS;
     for (; this.#ended === undefined; await (performance.now() < soonMs ? turn() : sleep(APPLIED_CHECK_MS))) {
-      const workers = this.live();
-      for (const worker of workers) if (!last.has(worker)) last.set(worker, worker.commands.last);
-      const done = workers.filter((worker) => worker.commands.hasTaken(last.get(worker)!));
+      const threads = this.live();
+      for (const thread of threads) if (!last.has(thread)) last.set(thread, thread.commands.last);
+      const done = threads.filter((thread) => thread.commands.hasTaken(last.get(thread)!));
       if (done.length === this.#options.count) return;
     }
   }
@@ -121,8 +125,10 @@ export class Workers {
     return tables.every((rows) => rows !== undefined) ? mergeFdbs(tables) : undefined;
   }
 
-  /** Schedules the restart of a dead worker after a backoff delay. Returns the worker's slot. */
-  replace(dead: WorkerThread): number {
+  /**
+   * Schedules the restart of a dead packet thread after a backoff delay. Returns the packet thread's slot.
+   */
+  replace(dead: PacketThread): number {
     const slot = this.#slots.indexOf(dead);
     this.#slots[slot] = undefined;
     this.#restarts++;
@@ -136,32 +142,32 @@ export class Workers {
 
   endHung(): void {
     const now = monotonicMs();
-    for (const worker of this.live()) {
-      if (!worker.isHung(now, HANG_MS)) continue;
-      this.#options.log.error({}, 'a data plane worker is hung; terminating it');
-      worker.terminate();
+    for (const thread of this.live()) {
+      if (!thread.isHung(now, HANG_MS)) continue;
+      this.#options.log.error({}, 'a packet thread is hung; terminating it');
+      thread.terminate();
     }
   }
 
   heartbeatAgeMs(): number {
     const now = monotonicMs();
-    const alive = this.live().map((worker) => worker.control.heartbeatAgeMs(now));
+    const alive = this.live().map((thread) => thread.control.heartbeatAgeMs(now));
     return this.#liveness.ageMs(now, alive);
   }
 
-  /** Stops all workers. A worker that is still starting is stopped as soon as it is ready. */
+  /** Stops all packet threads. A packet thread that is still starting is stopped as soon as it is ready. */
   async stop(): Promise<void> {
-    this.#ended = Promise.all([...this.live().map((worker) => worker.stop()), ...this.#starting]);
+    this.#ended = Promise.all([...this.live().map((thread) => thread.stop()), ...this.#starting]);
     await this.#ended;
   }
 
   async #start(slot: number): Promise<void> {
     const rebinds = this.#rebinds;
-    const worker = await this.#options.start(slot);
-    if (this.#ended !== undefined) return worker.stop();
-    if (rebinds !== this.#rebinds) worker.rebound();
-    worker.commands.push(this.#options.rows(worker));
-    this.#slots[slot] = worker;
+    const thread = await this.#options.start(slot);
+    if (this.#ended !== undefined) return thread.stop();
+    if (rebinds !== this.#rebinds) thread.rebound();
+    thread.commands.push(this.#options.rows(thread));
+    this.#slots[slot] = thread;
     this.#liveness.restarted(slot);
   }
 
@@ -184,7 +190,8 @@ export class Workers {
 }
 
 /**
- * Measures the time since the packet loop last ran. A dead worker counts from its death until it is replaced.
+ * Measures the time since the packet loop last ran. A dead packet thread counts from its death until it is
+ * replaced.
  */
 export class Liveness {
   readonly #diedMs = new Map<number, number>();
@@ -197,7 +204,10 @@ export class Liveness {
     this.#diedMs.delete(slot);
   }
 
-  /** The time since the slowest worker last ran. `aliveMs` has the heartbeat ages of the live workers. */
+  /**
+   * The time since the slowest packet thread last ran. `aliveMs` has the heartbeat ages of the live packet
+   * threads.
+   */
   ageMs(nowMs: number, aliveMs: readonly number[]): number {
     return Math.max(0, ...aliveMs, ...[...this.#diedMs.values()].map((diedMs) => nowMs - diedMs));
   }

@@ -1,6 +1,6 @@
 /**
- * Implements `Policy` (policy.ts): sends the commands of policy-tables.ts to the workers, and collects their
- * verdicts.
+ * Implements `Policy` (policy.ts): sends the commands of policy-tables.ts to the packet threads, and collects
+ * their verdicts.
  */
 import { randomInt } from 'node:crypto';
 import type { PortPolicy, SetMember } from '../../../../proto/policy/rows.ts';
@@ -14,39 +14,39 @@ import { PolicyTables, endpointNumber } from './policy-tables.ts';
 import type { Policy, PolicyProblem, VerdictBatch, VerdictRecord } from '../policy.ts';
 import type { Ports } from './ports.ts';
 import { drainVerdicts } from './verdicts.ts';
-import type { Workers } from './packet-threads.ts';
+import type { PacketThreads } from './packet-threads.ts';
 
 export class PolicyControl implements Policy {
   readonly verdicts = new Signal<VerdictBatch>();
   readonly #tables: PolicyTables;
   readonly #ports: Ports;
-  readonly #workers: Workers;
+  readonly #threads: PacketThreads;
   /** The latest policies of the ports whose TAP is being recreated. */
   readonly #interrupted = new Map<number, PortPolicy | undefined>();
 
-  constructor(constants: CoreConstants, ports: Ports, workers: Workers) {
+  constructor(constants: CoreConstants, ports: Ports, threads: PacketThreads) {
     this.#tables = new PolicyTables(constants, randomInt(2 ** 32));
     this.#ports = ports;
-    this.#workers = workers;
+    this.#threads = threads;
     for (const { spec } of ports.all()) this.portOpening(spec);
   }
 
   setPort(port: number, policy: PortPolicy | undefined): void {
     const spec = this.#ports.get(port)?.spec;
     if (this.#interrupted.has(port)) this.#interrupted.set(port, policy);
-    if (spec !== undefined) this.#workers.broadcast(this.#tables.setPort(port, policy, endpointOf(spec)));
+    if (spec !== undefined) this.#threads.broadcast(this.#tables.setPort(port, policy, endpointOf(spec)));
   }
 
   setMembers(set: string, members: readonly SetMember[]): void {
-    this.#workers.broadcast(this.#tables.setMembers(set, members));
+    this.#threads.broadcast(this.#tables.setMembers(set, members));
   }
 
   addMembers(set: string, addresses: readonly string[]): void {
-    this.#workers.broadcast(this.#tables.addMembers(set, addresses));
+    this.#threads.broadcast(this.#tables.addMembers(set, addresses));
   }
 
   remoteAddresses(ports: readonly number[]): ReadonlyMap<number, readonly string[]> | undefined {
-    const [core] = this.#workers.cores();
+    const [core] = this.#threads.cores();
     const specs = ports.flatMap((port) => this.#ports.get(port)?.spec ?? []);
     // A port whose TAP is being recreated keeps its connections.
     if (core === undefined || ports.some((port) => this.#interrupted.has(port))) return undefined;
@@ -56,11 +56,11 @@ export class PolicyControl implements Policy {
   }
 
   setOldHosts(peers: readonly number[]): void {
-    this.#workers.broadcast(this.#tables.setOldHosts(peers));
+    this.#threads.broadcast(this.#tables.setOldHosts(peers));
   }
 
   applied(): Promise<void> {
-    return this.#workers.applied();
+    return this.#threads.applied();
   }
 
   problems(): readonly PolicyProblem[] {
@@ -68,11 +68,11 @@ export class PolicyControl implements Policy {
   }
 
   flushVerdicts(): void {
-    for (const core of this.#workers.cores()) this.drain(core);
+    for (const core of this.#threads.cores()) this.drain(core);
   }
 
   retry(record: VerdictRecord): void {
-    this.#workers.broadcast([this.#tables.retry(record)]);
+    this.#threads.broadcast([this.#tables.retry(record)]);
   }
 
   drain(core: Core): void {
@@ -80,7 +80,7 @@ export class PolicyControl implements Policy {
     if (batch.records.length + batch.lost.length > 0) this.verdicts.emit(batch);
   }
 
-  /** Call before the workers get the port. */
+  /** Call before the packet threads get the port. */
   portOpening(spec: TapSpec): void {
     this.setPort(spec.port, spec.policy);
   }
@@ -98,9 +98,9 @@ export class PolicyControl implements Policy {
     };
   }
 
-  /** Call after the workers were told to remove the port, so that it is never without its policy. */
+  /** Call after the packet threads were told to remove the port, so that it is never without its policy. */
   portRemoved(spec: TapSpec): void {
-    this.#workers.broadcast(this.#tables.setPort(spec.port, undefined, endpointOf(spec)));
+    this.#threads.broadcast(this.#tables.setPort(spec.port, undefined, endpointOf(spec)));
   }
 
   /** The commands that give a new core the policies and sets. They must precede its ports. */

@@ -2,8 +2,8 @@
  * Keeps the address sets of network policy, and computes the commands that keep the core's copy equal
  * (core-wasm/tables/address-set.ts). A set is in the core only while a rule names it.
  *
- * Workers handle frames between two commands. A change therefore first takes addresses away and then adds
- * others, so that a set never contains an address which is in neither its old nor its new version.
+ * Packet threads handle frames between two commands. A change therefore first takes addresses away and then
+ * adds others, so that a set never contains an address which is in neither its old nor its new version.
  */
 import { HOST_LINK_FORBIDDEN, HOST_MEMBERS_MAX } from '../../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../../proto/policy/rows.ts';

@@ -1,6 +1,6 @@
 /**
- * Opens and closes ports while workers run: a TAP is closed only when no worker can use its descriptor any
- * more.
+ * Opens and closes ports while packet threads run: a TAP is closed only when no packet thread can use its
+ * descriptor any more.
  */
 import { release } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -27,25 +27,25 @@ import { warn } from '../shared/log.ts';
 import type { Log } from '../shared/log.ts';
 import type { PolicyControl } from './policy-control.ts';
 import type { OpenPort, Ports } from './ports.ts';
-import type { WorkerThread } from './thread-handle.ts';
-import type { Workers } from './packet-threads.ts';
+import type { PacketThread } from './thread-handle.ts';
+import type { PacketThreads } from './packet-threads.ts';
 
-export interface WorkerPortsOptions {
+export interface PortLifecycleOptions {
   readonly ports: Ports;
-  readonly workers: Workers;
+  readonly threads: PacketThreads;
   readonly encoder: CommandEncoder;
   readonly learning: Learning;
   readonly policy: Pick<PolicyControl, 'portOpening' | 'portInterrupted' | 'portRemoved' | 'flushVerdicts'>;
-  readonly drainEvents: (worker: WorkerThread) => void;
+  readonly drainEvents: (thread: PacketThread) => void;
   readonly emit: (event: DataplaneEvent) => void;
   readonly log: Log;
 }
 
 const CHECK_MS = 1;
 
-export class WorkerPorts {
+export class PortLifecycle {
   readonly interfaces = new PortInterfaces();
-  readonly #options: WorkerPortsOptions;
+  readonly #options: PortLifecycleOptions;
   readonly #closing = new Set<Promise<void>>();
   /**
    * The ports that were closed because their TAP was deleted, and that are not open again. Each promise
@@ -53,44 +53,44 @@ export class WorkerPorts {
    */
   readonly #interrupted = new Map<number, Promise<void>>();
 
-  constructor(options: WorkerPortsOptions) {
+  constructor(options: PortLifecycleOptions) {
     this.#options = options;
     for (const { spec, onHost } of options.ports.all()) this.interfaces.set(spec.port, onHost);
     this.interfaces.vethDeleted.watch((port) => this.#reportDeletedVeth(port));
   }
 
   open(spec: TapSpec): OpenedTap {
-    const { ports, workers, log } = this.#options;
-    if (workers.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
+    const { ports, threads, log } = this.#options;
+    if (threads.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
     if (spec.veth !== undefined) this.interfaces.watchVeths();
     const port = ports.open(spec, spec.isNeeded === true);
     warn(log, port.tap.notes);
     this.#options.policy.portOpening(spec);
-    workers.broadcast(this.#rowsOf(port, !spec.reflect && !port.opened.existed));
+    threads.broadcast(this.#rowsOf(port, !spec.reflect && !port.opened.existed));
     this.interfaces.set(spec.port, port.onHost);
     return port.opened;
   }
 
   bind(port: number, binding: PortBinding | undefined): void {
-    const { ports, workers, encoder } = this.#options;
+    const { ports, threads, encoder } = this.#options;
     ports.bind(port, binding);
-    workers.broadcast(encoder.binding(port, binding));
+    threads.broadcast(encoder.binding(port, binding));
   }
 
   setMtu(index: number, mtu: number): void {
-    const { ports, workers } = this.#options;
+    const { ports, threads } = this.#options;
     ports.setMtu(index, mtu);
     const port = ports.get(index);
-    if (port !== undefined) workers.broadcast(this.#rowsOf(port, false));
+    if (port !== undefined) threads.broadcast(this.#rowsOf(port, false));
   }
 
   async releaseQueues(): Promise<void> {
-    const { ports, workers } = this.#options;
-    if (ports.hasWithheld) await this.#waitForWorkers();
+    const { ports, threads } = this.#options;
+    if (ports.hasWithheld) await this.#waitForThreads();
     const released = ports.offerWithheld();
     if (released.length === 0) return;
-    for (const worker of workers.live()) worker.wake();
-    await this.#waitForWorkers(() => released.every((port) => ports.isSettled(port)));
+    for (const thread of threads.live()) thread.wake();
+    await this.#waitForThreads(() => released.every((port) => ports.isSettled(port)));
   }
 
   async close(port: number, removeTap: boolean): Promise<void> {
@@ -103,10 +103,10 @@ export class WorkerPorts {
     await closing.finally(() => this.#closing.delete(closing));
   }
 
-  /** Handles a worker's report that the TAP of a port was deleted. */
+  /** Handles a packet thread's report that the TAP of a port was deleted. */
   handleDeletedTap(index: number): void {
     const port = this.#options.ports.get(index);
-    if (port === undefined || port.isGone) return; // The port is being closed, or another worker reported it.
+    if (port === undefined || port.isGone) return; // The port is being closed, or another packet thread reported it.
     port.isGone = true;
     if (port.networkTapMac === undefined) this.#reportLoss(port);
     else this.#recreate(port, port.networkTapMac).catch((error: unknown) => this.#reportLoss(port, error));
@@ -117,21 +117,21 @@ export class WorkerPorts {
    * port closes it meanwhile.
    */
   async #recreate({ spec, opened, isFixed }: OpenPort, mac: number): Promise<void> {
-    const { ports, workers, emit } = this.#options;
+    const { ports, threads, emit } = this.#options;
     const { mtu, name } = ports.opened.get(spec.port) ?? opened;
     const takePolicy = this.#options.policy.portInterrupted(spec.port);
     const closing = this.close(spec.port, false);
     this.#interrupted.set(spec.port, closing);
     await closing;
     const policy = takePolicy();
-    if (!this.#interrupted.has(spec.port) || workers.ended !== undefined) return;
+    if (!this.#interrupted.has(spec.port) || threads.ended !== undefined) return;
     this.open({ ...spec, mtu, policy, isNeeded: isFixed });
     this.#interrupted.delete(spec.port);
     ports.get(spec.port)!.networkTapMac = mac;
     try {
       setInterfaceMac(name, mac);
     } catch {
-      return; // The TAP was deleted again, and a worker reports that.
+      return; // The TAP was deleted again, and a packet thread reports that.
     }
     emit({ type: 'tap-recreated', name });
   }
@@ -152,36 +152,36 @@ export class WorkerPorts {
     await Promise.allSettled(this.#closing);
   }
 
-  /** The commands that add all open ports and their bindings to a new worker. */
+  /** The commands that add all open ports and their bindings to a new packet thread. */
   rows(): Command[] {
     return [...this.#options.ports.all()].flatMap((port) => this.#rowsOf(port, false));
   }
 
   async #close(port: OpenPort, removeTap: boolean): Promise<void> {
-    const { ports, workers, encoder, learning, drainEvents } = this.#options;
+    const { ports, threads, encoder, learning, drainEvents } = this.#options;
     const { spec } = port;
-    workers.broadcast([encoder.portGone(spec.port)]);
+    threads.broadcast([encoder.portGone(spec.port)]);
     this.#options.policy.portRemoved(spec);
-    const live = workers.live();
+    const live = threads.live();
     learning.portGone(spec.network, spec.port);
-    await this.#waitForWorkers(() => !ports.isHeld(spec.port));
-    await workers.ended;
+    await this.#waitForThreads(() => !ports.isHeld(spec.port));
+    await threads.ended;
     // Drain the closed port's remaining events, so that they are not attributed to the next port with this
     // index.
-    for (const worker of live) if (workers.has(worker)) drainEvents(worker);
+    for (const thread of live) if (threads.has(thread)) drainEvents(thread);
     await ports.close(port, removeTap);
   }
 
   /**
-   * Resolves when the workers have taken the commands so far and the condition holds, or when they are being
-   * stopped.
+   * Resolves when the packet threads have taken the commands so far and the condition holds, or when they are
+   * being stopped.
    */
-  async #waitForWorkers(condition = (): boolean => true): Promise<void> {
-    const { workers } = this.#options;
-    const pending = workers.live().map((worker) => ({ worker, sequence: worker.commands.last }));
-    const isDone = ({ worker, sequence }: (typeof pending)[number]): boolean =>
-      !workers.has(worker) || worker.commands.hasTaken(sequence);
-    while (workers.ended === undefined && !(condition() && pending.every(isDone))) await sleep(CHECK_MS);
+  async #waitForThreads(condition = (): boolean => true): Promise<void> {
+    const { threads } = this.#options;
+    const pending = threads.live().map((thread) => ({ thread, sequence: thread.commands.last }));
+    const isDone = ({ thread, sequence }: (typeof pending)[number]): boolean =>
+      !threads.has(thread) || thread.commands.hasTaken(sequence);
+    while (threads.ended === undefined && !(condition() && pending.every(isDone))) await sleep(CHECK_MS);
   }
 
   #reportDeletedVeth(index: number): void {
@@ -203,7 +203,7 @@ export class WorkerPorts {
 // Keeps the interface on this host through which the frames of each port pass, and notices when a veth pair
 // is deleted.
 //
-// A TAP in a container is deleted with the container's network namespace, and the worker that reads it
+// A TAP in a container is deleted with the container's network namespace, and the packet thread that reads it
 // notices that. The TAP of a veth endpoint survives the namespace, so only the kernel's notification about
 // the host end shows its end.
 

@@ -1,7 +1,7 @@
 /**
- * Keeps the open TAPs by port index, and offers their descriptors to the workers through port boards. The
- * index of a closing port stays reserved until no worker uses its descriptors. port-lifecycle.ts sends the
- * commands and waits for the workers.
+ * Keeps the open TAPs by port index, and offers their descriptors to the packet threads through port boards.
+ * The index of a closing port stays reserved until no packet thread uses its descriptors. port-lifecycle.ts
+ * sends the commands and waits for the packet threads.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { addressFamily } from '../../../platform/io/sockaddr.ts';
@@ -51,7 +51,7 @@ export interface OpenPort {
 }
 
 export class Ports {
-  /** One port board for each worker slot. */
+  /** One port board for each packet thread slot. */
   readonly boards: readonly PortBoard[];
   readonly opened = new Map<number, OpenedTap>();
   /** The gso_max_segs to set on each TAP's macvlan children, by the TAP's interface index. */
@@ -62,18 +62,19 @@ export class Ports {
   readonly #open = new Map<number, OpenPort>();
   readonly #closing = new Set<number>();
   /**
-   * The ports with `keepsQueue` that have not been offered to the workers. Undefined after `offerWithheld`.
+   * The ports with `keepsQueue` that have not been offered to the packet threads. Undefined after
+   * `offerWithheld`.
    */
   #withheld: Set<OpenPort> | undefined = new Set();
 
   constructor(
-    { io, workers, descriptors }: Pick<DataplaneOptions, 'io' | 'workers' | 'descriptors'>,
+    { io, threads, descriptors }: Pick<DataplaneOptions, 'io' | 'threads' | 'descriptors'>,
     limits: PortLimits,
   ) {
     this.#io = io;
     this.#descriptors = descriptors ?? NO_DESCRIPTORS;
     this.limits = limits;
-    this.boards = Array.from({ length: workers }, () => PortBoard.create(limits.ports + RESERVED_PORTS));
+    this.boards = Array.from({ length: threads }, () => PortBoard.create(limits.ports + RESERVED_PORTS));
   }
 
   get(port: number): OpenPort | undefined {
@@ -89,7 +90,10 @@ export class Ports {
     return this.#open.get(port)?.spec.network === network;
   }
 
-  /** Opens a TAP and offers it to every worker. A worker starts reading it once its core knows the port. */
+  /**
+   * Opens a TAP and offers it to every packet thread. A packet thread starts reading it once its core knows
+   * the port.
+   */
   open(spec: TapSpec, isFixed: boolean): OpenPort {
     this.#check(spec);
     const { tap, onHost } = this.#openTap(spec);
@@ -111,7 +115,7 @@ export class Ports {
     return (this.#withheld?.size ?? 0) > 0;
   }
 
-  /** Offers the ports with `keepsQueue` to every worker, and returns them. */
+  /** Offers the ports with `keepsQueue` to every packet thread, and returns them. */
   offerWithheld(): OpenPort[] {
     const ports = [...(this.#withheld ?? [])];
     this.#withheld = undefined;
@@ -119,7 +123,7 @@ export class Ports {
     return ports;
   }
 
-  /** True if every worker uses the port's descriptor, or the port has been withdrawn. */
+  /** True if every packet thread uses the port's descriptor, or the port has been withdrawn. */
   isSettled(port: OpenPort): boolean {
     const index = port.spec.port;
     return this.#open.get(index) !== port || this.boards.every((board) => board.isHeld(index));
@@ -175,7 +179,9 @@ export class Ports {
     this.opened.set(port, { ...opened, mtu });
   }
 
-  /** The first step of closing a port: asks all workers to release it. Throws if the port is not open. */
+  /**
+   * The first step of closing a port: asks all packet threads to release it. Throws if the port is not open.
+   */
   withdraw(port: number): OpenPort {
     const open = this.#mustGet(port);
     this.#open.delete(port);
@@ -193,15 +199,17 @@ export class Ports {
     return this.boards.some((board) => board.isHeld(port));
   }
 
-  /** The second step of closing a port. Call it when no worker uses the port's descriptors any more. */
+  /**
+   * The second step of closing a port. Call it when no packet thread uses the port's descriptors any more.
+   */
   async close(port: OpenPort, removeTap: boolean): Promise<void> {
     if (!port.spec.reflect) this.#descriptors.drop(port.spec.name);
     await this.#close(port, removeTap);
   }
 
   /**
-   * Closes all TAPs after the workers have exited. TAPs for which `remove` is true are deleted, and the
-   * others are kept for the next run.
+   * Closes all TAPs after the packet threads have exited. TAPs for which `remove` is true are deleted, and
+   * the others are kept for the next run.
    */
   async closeAll(remove: (port: OpenPort) => boolean): Promise<void> {
     const ports = [...this.#open.values()];

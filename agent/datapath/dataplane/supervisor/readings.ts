@@ -1,6 +1,6 @@
 /**
- * Reports what the workers do, from their shared memory and their sockets: the kind of I/O, connections and
- * traffic.
+ * Reports what the packet threads do, from their shared memory and their sockets: the kind of I/O,
+ * connections and traffic.
  */
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import { Signal } from '../../../platform/base/signal.ts';
@@ -34,7 +34,7 @@ export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
 }
 
 // Reads the connection counts of services. Open connections come from the shared connection table, and totals
-// are summed over workers.
+// are summed over packet threads.
 
 /** Results are cached for this long, because counting many connections takes several milliseconds. */
 const CACHE_MS = 1000;
@@ -48,9 +48,9 @@ export class ServiceConnectionsReader {
     if (now - this.#readAt < CACHE_MS) return this.#connections;
     this.#readAt = now;
     const connections = new Map<number, ServiceConnections>();
-    for (const [worker, { exports, constants, view }] of cores.entries()) {
+    for (const [thread, { exports, constants, view }] of cores.entries()) {
       const at = (name: string): number => constant(constants, name);
-      if (worker === 0) exports.countConnections();
+      if (thread === 0) exports.countConnections();
       const services = view.getUint32(at('STATE_SERVICES'), true);
       for (let service = 0; service < services; service++) {
         const row = at('SERVICE_BASE') + service * at('SERVICE_SIZE');

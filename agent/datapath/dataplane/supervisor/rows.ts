@@ -246,7 +246,7 @@ export function encodeRow(change: TableChange, code: Code): Command {
 }
 
 // Keeps a copy of the rows that the control plane has installed, so that they can be replayed into a
-// restarted worker. Rows that workers learn themselves are learnt again from traffic.
+// restarted packet thread. Rows that packet threads learn themselves are learnt again from traffic.
 
 /** The removals that also delete dependent rows in other tables. */
 const OWNERS: ReadonlySet<TableChange['op']> = new Set(['network-del', 'peer-del', 'service-del']);

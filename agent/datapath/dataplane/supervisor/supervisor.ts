@@ -1,9 +1,9 @@
 /**
- * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, workers and tables.
+ * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, packet threads and tables.
  *
- * A worker that crashes is replaced without closing any TAP or socket, and the new worker gets the same
- * tables and ports. Local MACs that one worker learns are passed to the others. Counters are summed over all
- * workers (counter-totals.ts).
+ * A packet thread that crashes is replaced without closing any TAP or socket, and the new packet thread gets
+ * the same tables and ports. Local MACs that one packet thread learns are passed to the others. Counters are
+ * summed over all packet threads (counter-totals.ts).
  */
 import type { Address } from '../../../../proto/env.ts';
 import type { SourcePort } from '../../../../proto/tunnel/source-port.ts';
@@ -64,20 +64,20 @@ import type { UringChoice } from './uring-choice.ts';
 import { DryRunCore } from './dry-run.ts';
 import { DEFAULT_TUNING } from '../shared/thread-options.ts';
 import type { LoopTuning } from '../shared/thread-options.ts';
-import { WorkerPorts } from './port-lifecycle.ts';
-import { WorkerThread } from './thread-handle.ts';
-import type { WorkerSpec, WorkerListener } from './thread-handle.ts';
-import { Workers } from './packet-threads.ts';
+import { PortLifecycle } from './port-lifecycle.ts';
+import { PacketThread } from './thread-handle.ts';
+import type { ThreadSpec, ThreadListener } from './thread-handle.ts';
+import { PacketThreads } from './packet-threads.ts';
 
 /** Overrides for benchmarks and tests. */
 export interface Internals {
   readonly tuning?: Partial<LoopTuning>;
-  readonly startWorker?: typeof WorkerThread.start;
+  readonly startThread?: typeof PacketThread.start;
   readonly cipher?: CipherName;
 }
 
 /**
- * Opens the TAPs and sockets and starts the workers. On failure it closes everything again and throws
+ * Opens the TAPs and sockets and starts the packet threads. On failure it closes everything again and throws
  * OverlaydError.
  */
 export async function openDataplane(
@@ -98,7 +98,7 @@ export async function openDataplane(
     const request = {
       addr: options.dataPathAddr,
       port: options.dataPort,
-      receivers: options.workers,
+      receivers: options.threads,
       transmitters: options.io === 'dgram' ? 0 : constant(constants, 'DATA_PORT_TABLE'),
       gro: options.io !== 'dgram',
     };
@@ -115,14 +115,14 @@ export async function openDataplane(
   }
 }
 
-class Supervisor implements Dataplane, WorkerListener {
+class Supervisor implements Dataplane, ThreadListener {
   readonly taps: ReadonlyMap<number, OpenedTap>;
   readonly portInterfaces: Dataplane['portInterfaces'];
   readonly portInterfaceChanges: Dataplane['portInterfaceChanges'];
   readonly limits: Dataplane['limits'];
   readonly hostLink: Dataplane['hostLink'];
   readonly cipherDescription: string;
-  readonly captures = new Captures(() => this.#workers.cores());
+  readonly captures = new Captures(() => this.#threads.cores());
   readonly flowCache: FlowCacheControl;
   readonly policy: PolicyControl;
   readonly #options: DataplaneOptions;
@@ -132,8 +132,8 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly #encoder: CommandEncoder;
   readonly #ports: Ports;
   readonly #announcements: Announcements;
-  readonly #traffic = new Traffic(() => this.#workers.cores());
-  readonly #workerPorts: WorkerPorts;
+  readonly #traffic = new Traffic(() => this.#threads.cores());
+  readonly #portLifecycle: PortLifecycle;
   readonly #sockets: UdpSockets;
   #request: UdpRequest;
   readonly #mirror = new TableMirror();
@@ -143,7 +143,7 @@ class Supervisor implements Dataplane, WorkerListener {
   readonly #connections: ConnectionFile;
   readonly #policyConnections: ConnectionFile;
   readonly events = new Signal<DataplaneEvent>();
-  readonly #workers: Workers;
+  readonly #threads: PacketThreads;
   readonly #totals = new CounterTotals();
   readonly #serviceConnections = new ServiceConnectionsReader();
   #stopChecks: () => void = () => undefined;
@@ -182,48 +182,48 @@ class Supervisor implements Dataplane, WorkerListener {
     this.taps = ports.opened;
     this.limits = ports.limits;
     this.hostLink = hostLinkInfo(constants);
-    const start = internals.startWorker ?? ((spec, listener) => WorkerThread.start(spec, listener));
-    this.#workers = new Workers({
-      count: options.workers,
-      start: (slot) => start(this.#workerSpec(slot), this),
-      rows: (worker) => [...this.#allRows(), ...this.flowCache.adopt(worker.core)],
-      onReplaced: () => this.#learning.workerReplaced(),
+    const start = internals.startThread ?? ((spec, listener) => PacketThread.start(spec, listener));
+    this.#threads = new PacketThreads({
+      count: options.threads,
+      start: (slot) => start(this.#threadSpec(slot), this),
+      rows: (thread) => [...this.#allRows(), ...this.flowCache.adopt(thread.core)],
+      onReplaced: () => this.#learning.threadReplaced(),
       onFailure: (error) => this.events.emit({ type: 'failed', error }),
       log,
     });
     this.flowCache = new FlowCacheControl({
       constants,
-      workers: this.#workers,
-      isSupported: options.workers === 1 && options.io !== 'dgram',
+      threads: this.#threads,
+      isSupported: options.threads === 1 && options.io !== 'dgram',
       counters: () => this.counters().counters,
       log,
     });
-    this.policy = new PolicyControl(constants, ports, this.#workers);
+    this.policy = new PolicyControl(constants, ports, this.#threads);
     this.#learning = new Learning({
       ports,
       encoder: this.#encoder,
-      workers: () => this.#workers.live(),
+      threads: () => this.#threads.live(),
       rows: () => this.settledFdb(),
       emit: (event) => this.events.emit(event),
     });
-    this.#workerPorts = new WorkerPorts({
+    this.#portLifecycle = new PortLifecycle({
       ports,
-      workers: this.#workers,
+      threads: this.#threads,
       encoder: this.#encoder,
       learning: this.#learning,
       policy: this.policy,
-      drainEvents: (worker) => this.onEvents(worker),
+      drainEvents: (thread) => this.onEvents(thread),
       emit: (event) => this.events.emit(event),
       log,
     });
-    this.portInterfaces = this.#workerPorts.interfaces.byPort;
-    this.portInterfaceChanges = this.#workerPorts.interfaces.changes;
+    this.portInterfaces = this.#portLifecycle.interfaces.byPort;
+    this.portInterfaceChanges = this.#portLifecycle.interfaces.changes;
     this.cipherDescription = this.#keys.description;
   }
 
   async start(): Promise<void> {
     try {
-      await this.#workers.start();
+      await this.#threads.start();
     } catch (error) {
       this.#connections.close();
       this.#policyConnections.close();
@@ -244,7 +244,7 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   get hasUring(): boolean {
-    return this.#uring.isUsed && this.#workers.live().every((worker) => worker.hasRing);
+    return this.#uring.isUsed && this.#threads.live().every((thread) => thread.hasRing);
   }
 
   setAddress(addr: string): void {
@@ -252,7 +252,7 @@ class Supervisor implements Dataplane, WorkerListener {
     const request = { ...this.#request, addr };
     rebindUdp(this.#sockets, request);
     this.#request = request;
-    this.#workers.rebound();
+    this.#threads.rebound();
   }
 
   sourcePorts(): readonly number[] {
@@ -277,16 +277,16 @@ class Supervisor implements Dataplane, WorkerListener {
   setRouterPort(choice: SourcePort): number {
     if (this.#stopped) return 0;
     const port = setRouterPort(this.#sockets, this.#request, choice);
-    this.#workers.rebound();
+    this.#threads.rebound();
     return port;
   }
 
   openPort(spec: TapSpec): OpenedTap {
-    return this.#workerPorts.open(spec);
+    return this.#portLifecycle.open(spec);
   }
 
   releaseQueues(): Promise<void> {
-    return this.#workerPorts.releaseQueues();
+    return this.#portLifecycle.releaseQueues();
   }
 
   writeToTap(port: number, bytes: Uint8Array): void {
@@ -294,16 +294,16 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   updateBinding(port: number, binding: PortBinding | undefined): void {
-    this.#workerPorts.bind(port, binding);
+    this.#portLifecycle.bind(port, binding);
   }
 
   announceFrom(port: number, ip: string, mac: number): void {
-    // One worker is enough to send the frame. Its ring already contains the port's binding.
-    this.#workers.live()[0]?.commands.push([this.#encoder.announce(port, ip, mac)]);
+    // One packet thread is enough to send the frame. Its ring already contains the port's binding.
+    this.#threads.live()[0]?.commands.push([this.#encoder.announce(port, ip, mac)]);
   }
 
   solicit(network: number, ip: string, mac: number): void {
-    this.#workers.live()[0]?.commands.push([this.#encoder.solicit(network, ip, mac)]);
+    this.#threads.live()[0]?.commands.push([this.#encoder.solicit(network, ip, mac)]);
   }
 
   forgetIp(network: number, ip: string, mac: number): void {
@@ -316,7 +316,7 @@ class Supervisor implements Dataplane, WorkerListener {
 
   closePort(port: number, removeTap: boolean): Promise<void> {
     this.flowCache.setInterface(port, undefined);
-    return this.#workerPorts.close(port, removeTap);
+    return this.#portLifecycle.close(port, removeTap);
   }
 
   apply(changes: readonly TableChange[]): void {
@@ -328,7 +328,7 @@ class Supervisor implements Dataplane, WorkerListener {
       this.flowCache.follow(change);
       if (change.op === 'peer-del') this.#totals.forgetPeer(change.peer);
     }
-    this.#workers.broadcast(commands);
+    this.#threads.broadcast(commands);
   }
 
   announce(network: number, ip: string, mac: number): void {
@@ -341,12 +341,12 @@ class Supervisor implements Dataplane, WorkerListener {
 
   addSession(session: NewSession): boolean {
     const commands = this.#sessions.add(session);
-    this.#workers.broadcast(commands);
+    this.#threads.broadcast(commands);
     return commands.length > 0;
   }
 
   limitSession(localIndex: number, vnis: SessionLimit): void {
-    this.#workers.broadcast(this.#sessions.limit(localIndex, vnis));
+    this.#threads.broadcast(this.#sessions.limit(localIndex, vnis));
   }
 
   useSession(localIndex: number): void {
@@ -359,43 +359,43 @@ class Supervisor implements Dataplane, WorkerListener {
 
   sessionCounters(localIndex: number): { encrypted: number; highest: number } {
     const slot = this.#sessions.slot(localIndex);
-    const [worker] = this.#workers.live(); // Encryption requires a single worker.
-    if (slot === undefined || worker === undefined) return { encrypted: 0, highest: 0 };
-    return readSession(worker.core, slot);
+    const [thread] = this.#threads.live(); // Encryption requires a single packet thread.
+    if (slot === undefined || thread === undefined) return { encrypted: 0, highest: 0 };
+    return readSession(thread.core, slot);
   }
 
   encryptedDatagrams(): number {
-    const [core] = this.#workers.cores();
+    const [core] = this.#threads.cores();
     return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }
 
   #command(command: Command | undefined): void {
-    if (command !== undefined) this.#workers.broadcast([command]);
+    if (command !== undefined) this.#threads.broadcast([command]);
   }
 
   setTapMtu(port: number, mtu: number): void {
-    this.#workerPorts.setMtu(port, mtu);
+    this.#portLifecycle.setMtu(port, mtu);
   }
 
   restartAgeMs(): number {
-    return this.#workers.restartAgeMs;
+    return this.#threads.restartAgeMs;
   }
 
   counters(): DataplaneCounters {
-    const { counters, drops } = this.#totals.counters(this.#workers.cores());
-    return { counters: { ...counters, 'worker-restarts': this.#workers.restarts }, drops };
+    const { counters, drops } = this.#totals.counters(this.#threads.cores());
+    return { counters: { ...counters, 'worker-restarts': this.#threads.restarts }, drops };
   }
 
   fdb(): FdbRow[] {
-    return mergeFdbs(this.#workers.cores().map(readFdb));
+    return mergeFdbs(this.#threads.cores().map(readFdb));
   }
 
   settledFdb(): FdbRow[] | undefined {
-    return this.#workers.settledFdb();
+    return this.#threads.settledFdb();
   }
 
   serviceConnections(): ReadonlyMap<number, ServiceConnections> {
-    return this.#serviceConnections.read(this.#workers.cores());
+    return this.#serviceConnections.read(this.#threads.cores());
   }
 
   dryRun(sessionPeers: readonly number[]): DryRunCore {
@@ -403,18 +403,18 @@ class Supervisor implements Dataplane, WorkerListener {
   }
 
   readonly backendConnections = (): ReadonlyMap<string, number> =>
-    readBackendConnections(this.#workers.cores());
+    readBackendConnections(this.#threads.cores());
 
   peerCounters(peer: number): PeerCounters {
-    return this.#totals.peer(peer, this.#workers.cores());
+    return this.#totals.peer(peer, this.#threads.cores());
   }
 
   takeStallSeconds(): number {
-    return Math.max(0, ...this.#workers.live().map((worker) => worker.control.takeLongestGapUs())) / 1e6;
+    return Math.max(0, ...this.#threads.live().map((thread) => thread.control.takeLongestGapUs())) / 1e6;
   }
 
   heartbeatAgeMs(): number {
-    return this.#workers.heartbeatAgeMs();
+    return this.#threads.heartbeatAgeMs();
   }
 
   async stop(removeTaps: boolean): Promise<void> {
@@ -425,12 +425,12 @@ class Supervisor implements Dataplane, WorkerListener {
     this.captures.stop();
     this.#learning.stop();
     this.#unwatchChildren();
-    this.#workerPorts.interfaces.close();
+    this.#portLifecycle.interfaces.close();
     this.#announcements.close();
-    // Stop the workers first, because one that is still starting may use the descriptors that are closed
-    // below.
-    await this.#workers.stop();
-    await this.#workerPorts.settled();
+    // Stop the packet threads first, because one that is still starting may use the descriptors that are
+    // closed below.
+    await this.#threads.stop();
+    await this.#portLifecycle.settled();
     closeUdp(this.#sockets);
     await this.#ports.closeAll(() => removeTaps);
     this.#sessions.drop();
@@ -438,23 +438,23 @@ class Supervisor implements Dataplane, WorkerListener {
     this.#policyConnections.close();
   }
 
-  // ── WorkerListener ──
+  // ── ThreadListener ──
 
-  onEvents(worker: WorkerThread): void {
-    for (const event of worker.events.drain()) this.#take(event, worker);
-    for (const punt of worker.punts.drain()) this.events.emit(eventOf(punt));
-    this.policy.drain(worker.core);
-    if (worker.events.takeLost()) {
+  onEvents(thread: PacketThread): void {
+    for (const event of thread.events.drain()) this.#take(event, thread);
+    for (const punt of thread.punts.drain()) this.events.emit(eventOf(punt));
+    this.policy.drain(thread.core);
+    if (thread.events.takeLost()) {
       this.#log.warn({}, 'data plane events were lost; comparing tables');
       this.#learning.compare();
     }
   }
 
-  onTapGone(_worker: WorkerThread, index: number): void {
-    this.#workerPorts.handleDeletedTap(index);
+  onTapGone(_thread: PacketThread, index: number): void {
+    this.#portLifecycle.handleDeletedTap(index);
   }
 
-  onGsoRefused(_worker: WorkerThread, errno: number): void {
+  onGsoRefused(_thread: PacketThread, errno: number): void {
     if (this.#isGsoRefused) return;
     this.#isGsoRefused = true;
     const hint =
@@ -465,32 +465,35 @@ class Supervisor implements Dataplane, WorkerListener {
     );
   }
 
-  onDeath(worker: WorkerThread, error: Error): void {
-    const index = this.#workers.replace(worker);
+  onDeath(thread: PacketThread, error: Error): void {
+    const index = this.#threads.replace(thread);
     this.#ports.boards[index]?.releaseAll();
-    this.#retire(worker);
-    // The replay windows died with the worker, so its session keys must never be used for decryption again.
+    this.#retire(thread);
+    // The replay windows died with the packet thread, so its session keys must never be used for decryption
+    // again.
     const localIndexes = this.#sessions.drop();
     if (localIndexes.length > 0) this.events.emit({ type: 'sessions-lost', localIndexes });
-    this.#log.error({ err: error, worker: index }, 'data plane worker died; restarting it');
+    this.#log.error({ err: error, worker: index }, 'packet thread died; restarting it');
   }
 
-  // ── Workers ──
+  // ── Packet threads ──
 
-  /** Runs once per second: picks up events that were not signalled, and terminates workers that hang. */
+  /**
+   * Runs once per second: picks up events that were not signalled, and terminates packet threads that hang.
+   */
   #check(): void {
-    for (const worker of this.#workers.live()) {
-      this.#connections.reserve(worker.core);
-      this.#policyConnections.reserve(worker.core);
-      this.onEvents(worker);
+    for (const thread of this.#threads.live()) {
+      this.#connections.reserve(thread.core);
+      this.#policyConnections.reserve(thread.core);
+      this.onEvents(thread);
     }
-    this.#workers.endHung();
+    this.#threads.endHung();
   }
 
-  #workerSpec(slot: number): WorkerSpec {
+  #threadSpec(slot: number): ThreadSpec {
     const { io, dataPathAddr } = this.#options;
     const board = this.#ports.boards[slot];
-    if (board === undefined) throw new RangeError(`no worker has slot ${slot}`);
+    if (board === undefined) throw new RangeError(`no packet thread has slot ${slot}`);
     return {
       io: io === 'dgram' ? io : 'batch',
       withUring: this.#uring.isUsed,
@@ -511,9 +514,9 @@ class Supervisor implements Dataplane, WorkerListener {
   #allRows(): Command[] {
     return [
       ...this.policy.rows(),
-      ...this.#workerPorts.rows(),
+      ...this.#portLifecycle.rows(),
       ...[...this.#mirror.rows()].map((row) => this.#encoder.change(row)),
-      ...this.#workers
+      ...this.#threads
         .live()
         .flatMap(({ core }) =>
           readFdb(core).filter(
@@ -524,18 +527,18 @@ class Supervisor implements Dataplane, WorkerListener {
     ];
   }
 
-  /** Saves a dead worker's counters and remaining events. */
-  #retire(worker: WorkerThread): void {
-    for (const event of worker.events.drain()) this.#take(event, worker);
-    this.policy.drain(worker.core);
+  /** Saves a dead packet thread's counters and remaining events. */
+  #retire(thread: PacketThread): void {
+    for (const event of thread.events.drain()) this.#take(event, thread);
+    this.policy.drain(thread.core);
     const peers = [...this.#mirror.rows()].flatMap((row) => (row.op === 'peer-put' ? [row.peer] : []));
-    this.#totals.retire(worker.core, peers);
-    void worker.stop();
+    this.#totals.retire(thread.core, peers);
+    void thread.stop();
   }
 
   // ── Events ──
 
-  #take(event: CoreEvent, from: WorkerThread): void {
+  #take(event: CoreEvent, from: PacketThread): void {
     if (event.type === 'session-received') {
       const localIndex = this.#sessions.localIndex(event.slot);
       if (localIndex !== undefined) this.events.emit({ type: 'session-received', localIndex });

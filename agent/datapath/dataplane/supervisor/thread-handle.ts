@@ -1,6 +1,6 @@
 /**
- * The main thread's handle for one worker. It starts and stops the thread, and owns its memory, rings and
- * eventfd. After a crash, the supervisor creates a new WorkerThread.
+ * The main thread's handle for one packet thread. It starts and stops the thread, and owns its memory, rings
+ * and eventfd. After a crash, the supervisor creates a new PacketThread.
  */
 import { randomInt } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
@@ -24,38 +24,40 @@ import { createCoreMemory, loadCore } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { EventRing } from './events.ts';
 import { PuntRing } from './punts.ts';
-import type { WorkerMessage, WorkerOptions } from '../shared/thread-options.ts';
+import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
-/** A worker that does not stop within this time is terminated. */
+/** A packet thread that does not stop within this time is terminated. */
 const STOP_TIMEOUT_MS = 2000;
 const SEED_LIMIT = 2 ** 32;
 
-export interface WorkerListener {
-  /** The worker's event ring contains new events. */
-  onEvents(worker: WorkerThread): void;
-  onTapGone(worker: WorkerThread, port: number): void;
+export interface ThreadListener {
+  /** The packet thread's event ring contains new events. */
+  onEvents(thread: PacketThread): void;
+  onTapGone(thread: PacketThread, port: number): void;
   /** The kernel refuses UDP_SEGMENT for some peer. */
-  onGsoRefused(worker: WorkerThread, errno: number): void;
-  /** The worker exited unexpectedly. */
-  onDeath(worker: WorkerThread, error: Error): void;
+  onGsoRefused(thread: PacketThread, errno: number): void;
+  /** The packet thread exited unexpectedly. */
+  onDeath(thread: PacketThread, error: Error): void;
 }
 
-export interface WorkerSpec extends Omit<
-  WorkerOptions,
+export interface ThreadSpec extends Omit<
+  ThreadOptions,
   'memory' | 'control' | 'eventFd' | 'epollFd' | 'seed' | 'ring'
 > {
-  /** Use io_uring for TAPs. The worker falls back to plain reads and writes if the kernel refuses it. */
+  /**
+   * Use io_uring for TAPs. The packet thread falls back to plain reads and writes if the kernel refuses it.
+   */
   readonly withUring: boolean;
 }
 
-export class WorkerThread {
-  /** A read-only instance of the core over the worker's memory. */
+export class PacketThread {
+  /** A read-only instance of the core over the packet thread's memory. */
   readonly core: Core;
   readonly control: ControlBlock;
   readonly commands: CommandRing;
   readonly events: EventRing;
   readonly punts: PuntRing;
-  readonly #worker: Worker;
+  readonly #thread: Worker;
   readonly #eventFd: number;
   readonly #epollFd: number;
   readonly #ring: RingShare | undefined;
@@ -64,7 +66,7 @@ export class WorkerThread {
   #stopping = false;
   #suspect = false;
 
-  private constructor(spec: WorkerSpec, listener: WorkerListener) {
+  private constructor(spec: ThreadSpec, listener: ThreadListener) {
     const memory = createCoreMemory();
     this.core = loadCore({ memory, attach: true });
     this.control = ControlBlock.create();
@@ -80,7 +82,7 @@ export class WorkerThread {
     this.events = new EventRing(this.core);
     this.punts = new PuntRing(this.core);
     this.#ring = spec.withUring ? openRing() : undefined;
-    const workerData: WorkerOptions = {
+    const workerData: ThreadOptions = {
       ...spec,
       memory,
       control: this.control.buffer,
@@ -89,48 +91,48 @@ export class WorkerThread {
       ring: this.#ring,
       seed: randomInt(SEED_LIMIT),
     };
-    this.#worker = new Worker(new URL('build/agent/datapath/dataplane/packet-thread/main.js', PROGRAM_ROOT), {
+    this.#thread = new Worker(new URL('build/agent/datapath/dataplane/packet-thread/main.js', PROGRAM_ROOT), {
       workerData,
       name: 'dataplane',
     });
-    this.#exited = new Promise((resolve) => this.#worker.once('exit', () => resolve()));
+    this.#exited = new Promise((resolve) => this.#thread.once('exit', () => resolve()));
     this.#listen(listener);
   }
 
-  /** True if the worker uses io_uring for its TAPs. */
+  /** True if the packet thread uses io_uring for its TAPs. */
   get hasRing(): boolean {
     return this.#ring !== undefined;
   }
 
-  /** Resolves when the worker runs; rejects if it fails before that. */
-  static async start(spec: WorkerSpec, listener: WorkerListener): Promise<WorkerThread> {
-    const worker = new WorkerThread(spec, listener);
+  /** Resolves when the packet thread runs; rejects if it fails before that. */
+  static async start(spec: ThreadSpec, listener: ThreadListener): Promise<PacketThread> {
+    const thread = new PacketThread(spec, listener);
     try {
-      await worker.#ready();
-      worker.#hasStarted = true;
-      return worker;
+      await thread.#ready();
+      thread.#hasStarted = true;
+      return thread;
     } catch (error) {
-      await worker.stop();
+      await thread.stop();
       throw error;
     }
   }
 
   /**
-   * Tells the worker that its sockets were replaced. It must be woken, because a running poll still waits on
-   * the old ones.
+   * Tells the packet thread that its sockets were replaced. It must be woken, because a running poll still
+   * waits on the old ones.
    */
   rebound(): void {
     this.control.noteRebind();
     this.wake();
   }
 
-  /** Stops the worker and waits for it to exit. The TAP and socket descriptors stay open. */
+  /** Stops the packet thread and waits for it to exit. The TAP and socket descriptors stay open. */
   async stop(): Promise<void> {
     this.#stopping = true;
     this.commands.close();
     this.control.requestStop();
     this.wake();
-    const timeout = setTimeout(() => void this.#worker.terminate(), STOP_TIMEOUT_MS);
+    const timeout = setTimeout(() => void this.#thread.terminate(), STOP_TIMEOUT_MS);
     await this.#exited;
     clearTimeout(timeout);
     close(this.#eventFd);
@@ -148,31 +150,31 @@ export class WorkerThread {
     return wasSuspect && this.#suspect;
   }
 
-  /** Terminates the worker; the listener is notified. */
+  /** Terminates the packet thread; the listener is notified. */
   terminate(): void {
-    void this.#worker.terminate();
+    void this.#thread.terminate();
   }
 
   wake(): void {
-    write(this.#eventFd, WAKE, WAKE.length); // EAGAIN is harmless: a full counter also wakes the worker.
+    write(this.#eventFd, WAKE, WAKE.length); // EAGAIN is harmless: a full counter also wakes the packet thread.
   }
 
   #ready(): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#worker.on('message', (message: WorkerMessage) => {
+      this.#thread.on('message', (message: ThreadMessage) => {
         if (message.type === 'ready') resolve();
         if (message.type === 'trap') reject(deathError(message));
       });
-      this.#worker.once('error', reject);
-      this.#worker.once('exit', () =>
-        reject(new OverlaydError('OVL_WORKER', 'the data plane worker exited during its start')),
+      this.#thread.once('error', reject);
+      this.#thread.once('exit', () =>
+        reject(new OverlaydError('OVL_WORKER', 'the packet thread exited during its start')),
       );
     });
   }
 
-  #listen(listener: WorkerListener): void {
+  #listen(listener: ThreadListener): void {
     let reason: Error | undefined;
-    this.#worker.on('message', (message: WorkerMessage) => {
+    this.#thread.on('message', (message: ThreadMessage) => {
       if (message.type === 'events') {
         this.control.answerDoorbell();
         listener.onEvents(this);
@@ -184,14 +186,14 @@ export class WorkerThread {
         reason = deathError(message);
       }
     });
-    this.#worker.on('error', (error) => {
+    this.#thread.on('error', (error) => {
       reason = error;
     });
-    this.#worker.once('exit', () => {
+    this.#thread.once('exit', () => {
       if (!this.#hasStarted || this.#stopping) return;
       listener.onDeath(
         this,
-        reason ?? new OverlaydError('OVL_WORKER', 'the data plane worker exited unexpectedly'),
+        reason ?? new OverlaydError('OVL_WORKER', 'the packet thread exited unexpectedly'),
       );
     });
   }
@@ -199,8 +201,8 @@ export class WorkerThread {
 
 const WAKE = new Uint8Array(BigUint64Array.of(1n).buffer);
 
-function deathError(message: WorkerMessage & { type: 'trap' }): OverlaydError {
-  return new OverlaydError('OVL_WORKER_TRAP', `a data plane worker trapped: ${message.message}`, {
+function deathError(message: ThreadMessage & { type: 'trap' }): OverlaydError {
+  return new OverlaydError('OVL_WORKER_TRAP', `a packet thread trapped: ${message.message}`, {
     details: { stack: message.stack },
   });
 }

@@ -172,7 +172,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
   });
   const { fromTap, toTap, fromTunnel, toTunnel } = status.frames;
   const health = status.ready ? colour('green', 'ready') : colour('red', 'not ready');
-  const workers = `${status.workers} ${status.workers === 1 ? 'worker' : 'workers'}`;
+  const threads = `${status.workers} packet ${status.workers === 1 ? 'thread' : 'threads'}`;
   const summary = [
     `node       ${printable(status.node)} (overlayd ${status.version}), up ${humanDuration(status.uptimeSeconds)}, ${health}`,
     ...revokedLine(status),
@@ -182,7 +182,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
     `gossip     ${gossipText(status)}`,
     `encryption ${encryptionText(status.gossipEncryption)}`,
-    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${workers}`,
+    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${threads}`,
     ...fastPathLine(status),
     ...priorityLine(status),
     `peers      ${peers.join(', ')}`,

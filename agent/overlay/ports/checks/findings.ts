@@ -142,7 +142,7 @@ function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Findi
     severity: 'warn',
     what: `mesh ports of network "${name}" are not open on this host: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
     cure: encrypted
-      ? `Set ${setting('keyring')} and use one worker, or set ${setting('ingress', 'off')}. Then restart overlayd.`
+      ? `Set ${setting('keyring')} and use one packet thread, or set ${setting('ingress', 'off')}. Then restart overlayd.`
       : `Remove unused networks, or set ${setting('ingress', 'off')} and restart overlayd.`,
   };
 }

@@ -31,7 +31,7 @@ export class ProxyThread {
   readonly #counts = new Uint32Array(new SharedArrayBuffer(3 * Uint32Array.BYTES_PER_ELEMENT));
   readonly slots = new ProxySlots(this.#counts);
   readonly #waiting = new Map<number, (response: ProxyResponse) => void>();
-  #worker: Worker | undefined;
+  #thread: Worker | undefined;
   #ids = 0;
   #rules = NO_CLIENT_RULES;
 
@@ -39,55 +39,55 @@ export class ProxyThread {
   setClientRules(rules: ClientRules): void {
     if (isDeepStrictEqual(rules, this.#rules)) return;
     this.#rules = rules;
-    this.#worker?.postMessage({ op: 'rules', rules } satisfies RulesMessage, []);
+    this.#thread?.postMessage({ op: 'rules', rules } satisfies RulesMessage, []);
   }
 
   /** Rejects with the error of the failed system call, such as EADDRINUSE. */
   async listen(protocol: 'tcp' | 'udp', at: Address, target: Target): Promise<Listener> {
-    const worker = (this.#worker ??= this.#start());
+    const thread = (this.#thread ??= this.#start());
     const id = ++this.#ids;
-    const response = await this.#send(worker, { op: 'listen', id, protocol, at, target });
+    const response = await this.#send(thread, { op: 'listen', id, protocol, at, target });
     if ('code' in response) throw Object.assign(new Error(response.message), { code: response.code });
     return {
       port: response.port,
-      isOpen: () => this.#worker === worker,
+      isOpen: () => this.#thread === thread,
       close: async () => {
-        if (this.#worker === worker) await this.#send(worker, { op: 'close', id: ++this.#ids, listener: id });
+        if (this.#thread === thread) await this.#send(thread, { op: 'close', id: ++this.#ids, listener: id });
       },
     };
   }
 
   /** Stops the thread, which closes all listeners and proxied connections. */
   async close(): Promise<void> {
-    await this.#worker?.terminate();
+    await this.#thread?.terminate();
   }
 
   #start(): Worker {
-    const worker = new Worker(new URL('build/agent/overlay/ports/proxy/main.js', PROGRAM_ROOT), {
+    const thread = new Worker(new URL('build/agent/overlay/ports/proxy/main.js', PROGRAM_ROOT), {
       workerData: this.#counts,
       name: 'published-ports',
     });
-    worker.postMessage({ op: 'rules', rules: this.#rules } satisfies RulesMessage, []);
-    worker.on('message', (response: ProxyResponse) => {
+    thread.postMessage({ op: 'rules', rules: this.#rules } satisfies RulesMessage, []);
+    thread.on('message', (response: ProxyResponse) => {
       this.#waiting.get(response.id)?.(response);
       this.#waiting.delete(response.id);
     });
     // After a crash, `isOpen` returns false, and the listeners are opened again in a new thread.
-    worker.on('error', () => undefined);
-    worker.on('exit', () => {
-      this.#worker = undefined;
+    thread.on('error', () => undefined);
+    thread.on('exit', () => {
+      this.#thread = undefined;
       this.#counts.fill(0, 0, 1);
       for (const [id, response] of this.#waiting)
         response({ id, code: '', message: 'the proxy thread has stopped' });
       this.#waiting.clear();
     });
-    return worker;
+    return thread;
   }
 
-  #send(worker: Worker, request: ProxyRequest): Promise<ProxyResponse> {
+  #send(thread: Worker, request: ProxyRequest): Promise<ProxyResponse> {
     return new Promise((resolve) => {
       this.#waiting.set(request.id, resolve);
-      worker.postMessage(request, []);
+      thread.postMessage(request, []);
     });
   }
 }

@@ -297,7 +297,7 @@ export const CHECKS = {
     'Upgrade the host with the older version.',
   ],
   workers: [
-    'The packet loop is stalled, or a data path worker was restarted.',
+    'A packet thread is stalled, or was restarted.',
     'Look for the reason in the log. The machine may be short of CPU.',
   ],
 } as const satisfies Record<string, readonly [what: string, fix: string]>;

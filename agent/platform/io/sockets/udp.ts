@@ -49,18 +49,18 @@ export interface UdpRequest {
   /** Underlay address to bind, textual. */
   readonly addr: string;
   readonly port: number;
-  /** Workers that read the port; more than one sets SO_REUSEPORT. */
+  /** Packet threads that read the port; more than one sets SO_REUSEPORT. */
   readonly receivers: number;
-  /** Transmit sockets per worker. */
+  /** Transmit sockets per packet thread. */
   readonly transmitters: number;
   /** Request coalesced datagrams (UDP_GRO). */
   readonly gro: boolean;
 }
 
 export interface UdpSockets {
-  /** One per worker. */
+  /** One per packet thread. */
   readonly receive: readonly number[];
-  /** Per worker, `transmitters` each. */
+  /** Per packet thread, `transmitters` each. */
   readonly transmit: readonly (readonly number[])[];
   /** The socket of the alternate port, or a duplicate of the first one in `receive`. */
   readonly router: number;
@@ -123,7 +123,7 @@ export function setRouterPort(sockets: UdpSockets, request: UdpRequest, choice: 
   return localPort(sockets.router) ?? 0;
 }
 
-/** The sockets from which frames leave, for all workers. */
+/** The sockets from which frames leave, for all packet threads. */
 export function sendingSockets({ receive, transmit }: UdpSockets): number[] {
   const sending = transmit.flat();
   return sending.length > 0 ? sending : receive.slice(0, 1);

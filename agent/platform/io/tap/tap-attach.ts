@@ -57,7 +57,7 @@ function checkUsable(request: AttachRequest, link: Link): void {
   if (tap.isMultiQueue === queues > 1) return;
   throw new OverlaydError(
     'OVL_TAP_MODE',
-    `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but ${queues > 1 ? `${queues} workers need several` : 'a single worker needs one'}`,
+    `TAP ${name} exists with ${queues > 1 ? 'one queue' : 'several queues'}, but ${queues > 1 ? `${queues} workers need several` : 'a single packet thread needs one'}`,
     {
       hint: `Restore the previous value of ${setting('workers')}, or run "ip link delete ${name}" and restart the containers on it.`,
       details,

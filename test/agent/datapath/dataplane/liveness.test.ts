@@ -3,7 +3,7 @@ import t from 'tap';
 import { Liveness } from '../../../../agent/datapath/dataplane/supervisor/packet-threads.ts';
 
 void t.test(
-  'a worker that died is as silent as one that hangs, until another is in its place',
+  'a packet thread that died is as silent as one that hangs, until another is in its place',
   async (test) => {
     const liveness = new Liveness();
     test.equal(liveness.ageMs(1_000, [10, 30]), 30);

@@ -19,7 +19,7 @@ void tap.test('machines and options that rule the fast path out are named', asyn
   t.match(knownRefusal(CONFIG, { ...MACHINE, arch: 'riscv64' }), { reason: /riscv64/ });
   t.match(knownRefusal(CONFIG, { ...MACHINE, kernelVersion: '#1 SMP PREEMPT_RT' }), { reason: /PREEMPT_RT/ });
   t.match(knownRefusal({ ...CONFIG, workers: 2 }, MACHINE), {
-    reason: /single worker/,
+    reason: /single packet thread/,
     fix: /Remove workers in /,
   });
   t.match(knownRefusal({ ...CONFIG, io: 'dgram' }, MACHINE), { reason: /"io" is dgram/ });

@@ -1,6 +1,6 @@
 /**
- * The flow cache of a real worker. Two memfds stand in for the BPF arrays, and the test reads them as the
- * kernel would.
+ * The flow cache of a real packet thread. Two memfds stand in for the BPF arrays, and the test reads them as
+ * the kernel would.
  */
 import { closeSync, ftruncateSync, readSync, writeSync } from 'node:fs';
 import t from 'tap';
@@ -8,7 +8,7 @@ import type { Test } from 'tap';
 import type { Dataplane } from '../../../../../agent/datapath/dataplane/dataplane.ts';
 import type { FlowCacheMaps } from '../../../../../agent/datapath/dataplane/flow-cache.ts';
 import { openDataplane } from '../../../../../agent/datapath/dataplane/supervisor/supervisor.ts';
-import { WorkerThread } from '../../../../../agent/datapath/dataplane/supervisor/thread-handle.ts';
+import { PacketThread } from '../../../../../agent/datapath/dataplane/supervisor/thread-handle.ts';
 import {
   CACHE_ENTRIES,
   CACHE_ENTRY_SIZE,
@@ -31,19 +31,19 @@ function readU64(fd: number, at: number): bigint {
 
 async function open(
   sub: Test,
-): Promise<{ dataplane: Dataplane; maps: FlowCacheMaps; workers: WorkerThread[] }> {
+): Promise<{ dataplane: Dataplane; maps: FlowCacheMaps; threads: PacketThread[] }> {
   const maps = { header: memfdCreate('header'), entries: memfdCreate('entries') };
   ftruncateSync(maps.header, CACHE_HEADER_SIZE);
   ftruncateSync(maps.entries, CACHE_ENTRIES * CACHE_ENTRY_SIZE);
-  const workers: WorkerThread[] = [];
+  const threads: PacketThread[] = [];
   const dataplane = await openDataplane(
-    { io: 'batch', workers: 1, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
+    { io: 'batch', threads: 1, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
     silentLog,
     {
-      startWorker: async (spec, listener) => {
-        const worker = await WorkerThread.start(spec, listener);
-        workers.push(worker);
-        return worker;
+      startThread: async (spec, listener) => {
+        const thread = await PacketThread.start(spec, listener);
+        threads.push(thread);
+        return thread;
       },
     },
   );
@@ -51,7 +51,7 @@ async function open(
     await dataplane.stop(false);
     for (const fd of Object.values(maps)) closeSync(fd);
   });
-  return { dataplane, maps, workers };
+  return { dataplane, maps, threads };
 }
 
 void t.test(
@@ -79,8 +79,8 @@ void t.test(
   },
 );
 
-void t.test("a new worker removes its predecessor's entries, and gets the settings", async (sub) => {
-  const { dataplane, maps, workers } = await open(sub);
+void t.test("a new packet thread removes its predecessor's entries, and gets the settings", async (sub) => {
+  const { dataplane, maps, threads } = await open(sub);
   const peer = { op: 'peer-put', port: 4789, maxPayload: 1472, learn: false } as const;
   dataplane.flowCache.attach(maps);
   await until('the cache has started', TIMEOUT_MS, () => readU64(maps.header, HEADER_LEASE) !== 0n);
@@ -91,10 +91,10 @@ void t.test("a new worker removes its predecessor's entries, and gets the settin
   dataplane.apply([{ ...peer, peer: 1, addr: '192.0.2.9' }]);
   writeSync(maps.header, BigUint64Array.of(1n), 0, 8, HEADER_LAST_STAMP);
   writeSync(maps.entries, BigUint64Array.of(1n), 0, 8, ENTRY_STAMP);
-  workers[0]?.terminate();
+  threads[0]?.terminate();
   await until('the entry is gone', TIMEOUT_MS, () => readU64(maps.entries, ENTRY_STAMP) === 0n);
   await until('the lease is renewed', TIMEOUT_MS, () => readU64(maps.header, HEADER_LEASE) !== 0n);
-  const core = workers[1]?.core;
+  const core = threads[1]?.core;
   const isUsable = (index: number): unknown => core?.exports.peerHasKernelPath(index);
   sub.same([isUsable(0), isUsable(1)], [1, 0]);
 });

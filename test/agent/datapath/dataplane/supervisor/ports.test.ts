@@ -1,4 +1,4 @@
-/** Boards of ports, and the set of TAPs that a worker reads; eventfds stand for the TAPs. */
+/** Boards of ports, and the set of TAPs that a packet thread reads; eventfds stand for the TAPs. */
 import tap from 'tap';
 import type { Test } from 'tap';
 import {
@@ -17,7 +17,7 @@ const PORTS = 64;
 const ONE = new Uint8Array(BigUint64Array.of(1n).buffer);
 
 void tap.test(
-  'a worker takes what the board offers, and holds nothing that it was asked to let go',
+  'a packet thread takes what the board offers, and holds nothing that it was asked to let go',
   async (t) => {
     const board = PortBoard.create(PORTS);
     const rows = new Set<number>();
@@ -50,7 +50,7 @@ void tap.test(
     follower.follow(false);
     t.strictSame(calls.splice(0), ['let go 5 0 true', 'take 5 44'], 'another descriptor at once');
     board.releaseAll();
-    t.equal(board.isHeld(5), false, 'the worker has ended');
+    t.equal(board.isHeld(5), false, 'the packet thread has ended');
     const next: number[] = [];
     const revived = { exists: () => true, take: (port: number) => next.push(port), release: () => undefined };
     new PortFollower(board, PORTS, revived).follow(false);
