@@ -28,6 +28,7 @@ const SERVICE_PORT: StampedType<ServicePortRecord, ServicePortRecord, ServicePor
   decode: (key, value) => [toHex(key), { ...decodeServicePortKey(key), ...decodeServicePort(value) }],
   encode: encodeServicePort,
   authorOf: ({ by }) => by,
+  isOutdated: (announced, known) => isLater(known, announced),
   keysMax: SERVICE_PORTS_MAX,
   keyOf,
   parse: (port) => port,
