@@ -287,7 +287,8 @@ export class Issuing {
     const stamp = roster.stampFor(host.keyHex);
     const kind = isEphemeral ? { flags: ADMISSION_FLAG.ephemeral } : { flags: 0, invitationId: id };
     const grant =
-      networks && nextGrant(networks, this.#deps.wall(), roster.view.membership.grants.get(host.keyHex));
+      networks &&
+      nextGrant(networks, this.#deps.wall(), roster.view.membership.latestGrants.get(host.keyHex));
     const admission = { ...host, ...kind, stamp, inviterKeyHex, grant };
     if (replaces === undefined || replaces === host.keyHex || roster.view.isRevoked(replaces))
       roster.admit(now, [admission]);

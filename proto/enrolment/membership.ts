@@ -62,6 +62,8 @@ export interface Membership {
   readonly signers: ReadonlySet<string>;
   /** The grants of the workers among `vouched`, and of demoted keys. */
   readonly grants: ReadonlyMap<string, Grant>;
+  /** Also the last grants of promoted keys, which a demotion must outrank. */
+  readonly latestGrants: ReadonlyMap<string, Grant>;
   /** The first admission of each key, except the keys that a checkpoint has dropped. */
   readonly origins: ReadonlyMap<string, Admission>;
 }
@@ -95,7 +97,8 @@ export function membershipOf(
   const claims = [...firsts, ...followed];
   const vouched = new Map([...latestOfEachKey(rootNames), ...latestOfEachKey(claims)]);
   const admitted = new Map([...vouched].filter(([keyHex]) => !revoked.has(canonicalHex(keyHex))));
-  const grants = grantsOf([...rootNames, ...claims], demotions, demoted);
+  const latestGrants = latestGrantsOf([...claims, ...demotions]);
+  const grants = grantsOf([...rootNames, ...claims], latestGrants, demoted);
 
   const all = [...admissions, ...roots, ...roots.map(({ origin }) => origin)];
   const hasRoles = demoted.size > 0 || all.some(({ grant }) => grant !== undefined);
@@ -108,7 +111,19 @@ export function membershipOf(
     (a, b) => compare(a.name, b.name) || a.stamp - b.stamp || compare(a.keyHex, b.keyHex),
   );
   for (const each of ranked) if (!members.has(each.name)) members.set(each.name, each);
-  return { members, admitted, vouched, revoked, origins, hasRoles, admins, signers, demoted, grants };
+  return {
+    members,
+    admitted,
+    vouched,
+    revoked,
+    origins,
+    hasRoles,
+    admins,
+    signers,
+    demoted,
+    grants,
+    latestGrants,
+  };
 }
 
 /**
@@ -181,15 +196,20 @@ function follow(
   return { reached, followed };
 }
 
-function grantsOf(
-  claims: readonly Claim[],
-  demotions: readonly RevocationInForce[],
-  demoted: ReadonlySet<string>,
-): Map<string, Grant> {
+function latestGrantsOf(claims: readonly Pick<Claim, 'keyHex' | 'grant'>[]): Map<string, Grant> {
   const grants = new Map<string, Grant>();
-  for (const { keyHex, grant } of [...claims, ...demotions])
+  for (const { keyHex, grant } of claims)
     if (grant !== undefined && isLaterGrant(grant, grants.get(keyHex) ?? NO_NETWORKS))
       grants.set(keyHex, grant);
+  return grants;
+}
+
+function grantsOf(
+  claims: readonly Claim[],
+  latest: ReadonlyMap<string, Grant>,
+  demoted: ReadonlySet<string>,
+): Map<string, Grant> {
+  const grants = new Map(latest);
   const isPromoted = ({ keyHex, grant }: Claim): boolean =>
     grant === undefined && !demoted.has(canonicalHex(keyHex));
   for (const { keyHex } of claims) if (!grants.has(keyHex)) grants.set(keyHex, NO_NETWORKS);

@@ -71,7 +71,8 @@ export function demote(
   const target = targetOf(roster, name);
   const { keyHex, grant: before } = target;
   if (before === undefined) checkDemotion(deps, roster, target);
-  const grant = nextGrant(networks ?? before?.networks ?? 'all', deps.wall(), before);
+  const latest = roster.view.membership.latestGrants.get(keyHex);
+  const grant = nextGrant(networks ?? before?.networks ?? 'all', deps.wall(), latest);
   const hasChanged = before === undefined || networksText(before.networks) !== networksText(grant.networks);
   const admission = { ...roster.repetitionOf(keyHex), grant };
   // Some hosts may have refused another signer's demotion, as after two hosts have demoted each other.
