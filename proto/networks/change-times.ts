@@ -12,6 +12,14 @@ export type Labels = NetworkOrigin['labels'];
 
 export const TIMES_LABEL = 'overlayd.changed';
 
+export const OPTION_LABELS = {
+  guard: ['overlayd.guard'],
+  mesh: ['overlayd.mesh'],
+  policy: ['overlayd.policy'],
+  // The second is the name in docker-drouter, whose networks work unchanged.
+  routed: ['overlayd.routed', 'drouter'],
+} as const;
+
 export const TIMED_OPTIONS = ['guard', 'mesh', 'policy', 'routed'] as const;
 export type TimedOption = (typeof TIMED_OPTIONS)[number];
 

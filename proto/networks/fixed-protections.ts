@@ -9,10 +9,9 @@
 import type { MadeNetwork } from '../state/values/network.ts';
 import { onlyLabels } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { ENCRYPTED_LABEL, HOST_GATEWAY_LABEL } from './option-merge.ts';
-
-export const FIXED_PROTECTIONS = ['encrypted', 'internal', 'no-host-gateway'] as const;
-export type FixedProtection = (typeof FIXED_PROTECTIONS)[number];
+import { ENCRYPTED_LABEL } from './option-merge.ts';
+import { FIXED_PROTECTIONS, levelOf } from './protections.ts';
+import type { FixedProtection } from './protections.ts';
 
 /** Lists the protections, separated by commas. */
 const WAS_LABEL = 'overlayd.was';
@@ -29,14 +28,6 @@ function listedIn(formers: readonly Labels[], key: string): string[] {
   return formers.flatMap((labels) => (confirmationOf(key) in labels ? [] : (labels[key]?.split(',') ?? [])));
 }
 
-export function fixedProtectionsOf(
-  { encrypted }: { readonly encrypted: boolean },
-  { internal, labels }: { readonly internal: boolean; readonly labels: Labels },
-): FixedProtection[] {
-  const has = { encrypted, internal, 'no-host-gateway': labels[HOST_GATEWAY_LABEL] === 'false' };
-  return FIXED_PROTECTIONS.filter((protection) => has[protection]);
-}
-
 export function fixedLabels(protections: readonly FixedProtection[]): Labels {
   const listed = FIXED_PROTECTIONS.filter((protection) => protections.includes(protection));
   return listed.length === 0 ? {} : { [WAS_LABEL]: listed.join() };
@@ -45,8 +36,9 @@ export function fixedLabels(protections: readonly FixedProtection[]): Labels {
 /** The labels for the removal of this network. `expected` has the protections that it has lost itself. */
 export function fixedLabelsOf(network: MadeNetwork, expected: readonly FixedProtection[] = []): Labels {
   const isUpdated = network.encrypted && ENCRYPTED_LABEL in network.made.labels;
+  const own = FIXED_PROTECTIONS.filter((protection) => levelOf(network, protection) > 0);
   return {
-    ...fixedLabels([...fixedProtectionsOf(network, network.made), ...expected]),
+    ...fixedLabels([...own, ...expected]),
     ...(isUpdated && { [UPDATED_LABEL]: 'encrypted' }),
   };
 }

@@ -6,13 +6,11 @@ import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
 import { LABELS_MAX, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
-import { TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
+import { OPTION_LABELS, TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { addedFixedLabels, expectedProtections, fixedLabelsOf } from './fixed-protections.ts';
-import { OPTION_LABELS, UNTIMED_REVISION, laterOptions, strictness } from './option-merge.ts';
-
-/** The options that a successor inherits. fixed-protections.ts covers the other protections. */
-export const PROTECTIVE_OPTIONS = ['policy', 'guard'] as const;
+import { UNTIMED_REVISION, laterOptions } from './option-merge.ts';
+import { INHERITED_OPTIONS, strictness } from './protections.ts';
 
 /**
  * The protection of the network of this name that was removed last. The result has several entries if that
@@ -55,7 +53,7 @@ export function withFixedLabels(protection: LastProtection, other: Labels): Last
 
 /** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
 export function protectiveLabels(labels: Labels): Labels {
-  const keys: string[] = PROTECTIVE_OPTIONS.flatMap((option) =>
+  const keys: string[] = INHERITED_OPTIONS.flatMap((option) =>
     strictness(labels, option) > 0 ? OPTION_LABELS[option] : [],
   );
   return onlyLabels(labels, [...keys, TIMES_LABEL]);

@@ -11,6 +11,7 @@ import { firstAddress } from '../prefix.ts';
 import { REVISION_MAX, encodeNetwork, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import {
+  OPTION_LABELS,
   TIMED_OPTIONS,
   TIMES_LABEL,
   onlyLabels,
@@ -23,6 +24,7 @@ import {
   withoutTimes,
 } from './change-times.ts';
 import type { Labels, TimedOption } from './change-times.ts';
+import { strictness } from './protections.ts';
 
 /**
  * From this revision on, the whole definition wins. A network gets it when it must lose its times, because
@@ -37,24 +39,11 @@ export const UNTIMED_REVISION = 2 ** 31;
 export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
 export const BOTH_FAMILIES = 'true';
 
-export const HOST_GATEWAY_LABEL = 'overlayd.host-gateway';
-
 /**
  * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs it too,
  * because it rewrites its data path only when a label changes.
  */
 export const ENCRYPTED_LABEL = 'overlayd.encrypted';
-
-export const OPTION_LABELS = {
-  guard: ['overlayd.guard'],
-  mesh: ['overlayd.mesh'],
-  policy: ['overlayd.policy'],
-  // The second is the name in docker-drouter, whose networks work unchanged.
-  routed: ['overlayd.routed', 'drouter'],
-} as const;
-
-/** From the weakest to the strictest. */
-export const POLICY_MODES = ['off', 'audit', 'labels', 'deny'] as const;
 
 /** Returns `known` itself if the other version adds nothing. */
 export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
@@ -102,13 +91,6 @@ export function withOptionOf(labels: Labels, from: Labels, option: TimedOption):
     option,
     timeOf(from, option),
   );
-}
-
-/** Orders the values of `policy` and `guard` by how much they protect. An unknown mode is the strictest. */
-export function strictness(labels: Labels, option: TimedOption): number {
-  const value = labels[OPTION_LABELS[option][0]] ?? 'off';
-  if (option !== 'policy') return Number(value === 'strict');
-  return POLICY_MODES.indexOf(POLICY_MODES.find((mode) => mode === value) ?? 'deny');
 }
 
 /**

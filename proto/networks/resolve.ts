@@ -18,6 +18,7 @@ import type { InterestValue } from '../state/values/interest.ts';
 import { isMade } from '../state/values/network.ts';
 import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
 import { withoutTimes } from './change-times.ts';
+import { nameRankOf } from './protections.ts';
 import { SubnetTree } from './subnet-tree.ts';
 
 /** A network in the configuration of a host. */
@@ -190,10 +191,11 @@ class Resolver {
    * name.
    */
   #settleNames(): Group[] {
+    const rankOf = ({ value, made }: Group): number => nameRankOf(made ?? value);
     const losers = this.#namesakes.map((namesake) => {
       const { group } = namesake;
       const holder = this.#byName.get(namesake.candidate.value.name)!;
-      if (group === undefined || protectionOf(group) <= protectionOf(holder)) return namesake;
+      if (group === undefined || rankOf(group) <= rankOf(holder)) return namesake;
       this.#byName.set(group.value.name, group);
       return { candidate: { ...holder.first, id: holder.id }, group: holder };
     });
@@ -234,10 +236,6 @@ class Resolver {
       (made === undefined || first === undefined || hasAllOf(first, made))
     );
   }
-}
-
-function protectionOf({ value, made }: Group): number {
-  return (value.encrypted ? 2 : 0) + (made?.made.internal === true ? 1 : 0);
 }
 
 function hasAllOf({ made: first }: MadeNetwork, later: MadeNetwork['made']): boolean {

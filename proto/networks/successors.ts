@@ -8,8 +8,8 @@ import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { timeOf } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { PROTECTIVE_OPTIONS } from './last-protection.ts';
-import { UNTIMED_REVISION, revised, strictness, withOptionOf } from './option-merge.ts';
+import { UNTIMED_REVISION, revised, withOptionOf } from './option-merge.ts';
+import { INHERITED_OPTIONS, strictness } from './protections.ts';
 
 /**
  * The revision with the updates that the network has missed, if there are any. `twins` has the known versions
@@ -26,7 +26,7 @@ export function withMissedUpdates(
     .filter(({ atMs }) => atMs <= hlcMs(hlc))
     .map((gone) => gone.protection?.labels ?? {});
   let { labels } = network.made;
-  for (const option of PROTECTIVE_OPTIONS) {
+  for (const option of INHERITED_OPTIONS) {
     // An option without a time was named at the creation, or the creator ran 0.4.0.
     const sources = [...twins.map(({ made }) => made.labels), ...(timeOf(labels, option) < 0 ? [] : formers)];
     const latest = sources.reduce<Labels>((a, b) => (timeOf(b, option) > timeOf(a, option) ? b : a), labels);

@@ -2,7 +2,7 @@
  * What a network and a container runtime declare about network policy. compile.ts turns both into the rows of
  * rows.ts.
  */
-import { POLICY_MODES } from '../networks/option-merge.ts';
+import { POLICY_MODES } from '../networks/protections.ts';
 import type { PortPolicy } from './rows.ts';
 import type { PolicyText } from './rules.ts';
 

@@ -14,6 +14,7 @@ import {
   madeOf,
 } from '../../../proto/networks/admission.ts';
 import type { Clash, Survey, SurveyedPool } from '../../../proto/networks/admission.ts';
+import { lostProtectionText } from '../../../proto/networks/protections.ts';
 import { subnetsOf } from '../../../proto/networks/resolve.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { NetworkValue } from '../../../proto/state/values/network.ts';
@@ -21,7 +22,6 @@ import type { GrantableNetwork } from '../../cluster/enrolment/roles.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
-import { lostProtection, protectionOf } from './definitions/conflicts.ts';
 import type { NetworkDefinitions } from './definitions/definitions.ts';
 import type { JoinedNetworks } from './local/joined.ts';
 import { optionOf } from './options.ts';
@@ -272,7 +272,7 @@ function causeOf({ own, other }: Clash): string {
 
 function noticeOf(clash: Clash): string {
   const { own, other } = clash;
-  const lost = other?.name === own.name ? lostProtection(protectionOf(own), protectionOf(other)) : undefined;
+  const lost = other?.name === own.name ? lostProtectionText(own, other) : undefined;
   const warning = lost === undefined ? '' : `. The cluster's network is not ${lost}`;
   return `the unused ${asideText(own)}, because ${causeOf(clash)}${warning}`;
 }

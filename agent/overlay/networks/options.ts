@@ -6,8 +6,9 @@
  * version keeps a label that it does not know, and behaves as with the default.
  */
 import { z } from 'zod';
+import { OPTION_LABELS } from '../../../proto/networks/change-times.ts';
 import type { Labels } from '../../../proto/networks/change-times.ts';
-import { HOST_GATEWAY_LABEL, OPTION_LABELS, POLICY_MODES } from '../../../proto/networks/option-merge.ts';
+import { HOST_GATEWAY_LABEL, POLICY_MODES } from '../../../proto/networks/protections.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { outboundList } from '../../platform/config/schema.ts';

@@ -3,7 +3,7 @@
  * subnets to Podman.
  */
 import type { Rng } from '../../../proto/env.ts';
-import { lostProtection } from '../../overlay/networks/definitions/conflicts.ts';
+import { lostProtectionText } from '../../../proto/networks/protections.ts';
 import { readOptions } from '../../overlay/networks/given-options.ts';
 import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
 import { specOf } from '../../overlay/networks/network-spec.ts';
@@ -61,7 +61,7 @@ export async function createNetwork(network: PodmanNetwork, deps: CreateDeps): P
 export function checkProtection(stored: PodmanNetwork, name: string, { networks }: CreateDeps): void {
   const network = networks.find(name);
   const { encrypted } = readOptions(stored.options ?? {});
-  const lost = network && lostProtection({ encrypted, internal: stored.internal === true }, network);
+  const lost = network && lostProtectionText({ encrypted, internal: stored.internal === true }, network);
   if (lost === undefined) return;
   throw new OverlaydError(
     'OVL_NETWORK_DIFFERS',

@@ -2,10 +2,10 @@
  * Reports the networks that lack a fixed protection of a removed network of their name. The findings follow
  * from the cluster's records, so every host has them, whichever host and runtime has created the network.
  */
-import { withoutLabels } from '../../../../proto/networks/change-times.ts';
-import { fixedProtectionsOf } from '../../../../proto/networks/fixed-protections.ts';
-import type { FixedProtection } from '../../../../proto/networks/fixed-protections.ts';
-import { OPTION_LABELS, RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/option-merge.ts';
+import { OPTION_LABELS, withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/option-merge.ts';
+import { PROTECTIONS, levelOf } from '../../../../proto/networks/protections.ts';
+import type { FixedProtection } from '../../../../proto/networks/protections.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
@@ -18,13 +18,6 @@ import { createCommand } from '../own-role.ts';
 
 /** Docker's driver replaces a new network when it has read the labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
-
-const TEXTS: Record<FixedProtection, string> = {
-  encrypted: 'is not encrypted, but a removed network of that name was',
-  internal: 'is not internal, but a removed network of that name was',
-  'no-host-gateway':
-    'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
-};
 
 type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'resolved'>;
 
@@ -73,8 +66,7 @@ export class LostProtections {
   #find(): Loss[] {
     const expected = this.#definitions.expectedProtections();
     return (expected.size === 0 ? [] : this.#definitions.list()).flatMap((network) => {
-      const kept = fixedProtectionsOf(network, network);
-      const all = (expected.get(network.name) ?? []).filter((each) => !kept.includes(each));
+      const all = (expected.get(network.name) ?? []).filter((each) => levelOf(network, each) === 0);
       return all.map((lost) => ({
         key: `${network.id} ${lost}`,
         network,
@@ -97,7 +89,7 @@ function findingOf(
   return {
     check: 'lost-protection',
     severity: 'warn',
-    what: `network "${name}" ${TEXTS[lost]}`,
+    what: `network "${name}" ${PROTECTIONS[lost].loss}`,
     cure: `${fix} If ${all.length > 1 ? 'all its changes are' : 'the change is'} intended, run "overlayd networks update ${name} --confirm".`,
   };
 }

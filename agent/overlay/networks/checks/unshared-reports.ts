@@ -5,7 +5,7 @@
  * updates against its own networks, and prints a command only for the settings that protect more.
  */
 import { z } from 'zod';
-import { strictness } from '../../../../proto/networks/option-merge.ts';
+import { strictness } from '../../../../proto/networks/protections.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import type { StateNode } from '../../../../proto/state/interface.ts';
 import { monotonicMs } from '../../../platform/base/clock.ts';
@@ -14,7 +14,7 @@ import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import type { NetworkDefinition } from '../interface.ts';
-import { networkUpdateSchema, optionLabels } from '../options.ts';
+import { NETWORK_OPTIONS, UPDATABLE_KEYS, networkUpdateSchema } from '../options.ts';
 import type { NetworkUpdate } from '../options.ts';
 
 const KEY = Uint8Array.of(0);
@@ -49,7 +49,7 @@ export function checkReports(state: Pick<StateNode, 'records'>, definitions: Def
     const { updates = [], isLasting = false } = parseReport(value) ?? {};
     const lacking = updates.flatMap(([id, update]) => {
       const network = definitions.find(id);
-      const stricter = network && stricterPart(update, network);
+      const stricter = network && stricterSettings(update, network);
       return network && stricter && settingsText(stricter) !== '' ? { network, stricter } : [];
     });
     if (isLasting && lacking.length === 0) others.push(owner);
@@ -89,14 +89,16 @@ function settingsOf({ encrypted, ...options }: NetworkUpdate): string[] {
   return [...(encrypted ? ['encrypted'] : []), ...Object.entries(options).map((entry) => entry.join('='))];
 }
 
-function stricterPart({ encrypted, policy, guard }: NetworkUpdate, own: NetworkDefinition): NetworkUpdate {
-  const labels = optionLabels({ policy, guard: guard === 'strict' ? guard : undefined });
-  const isStricter = (option: 'policy' | 'guard'): boolean =>
-    strictness(labels, option) > strictness(own.labels, option);
+/** The settings of the update that protect more than those of the network. */
+function stricterSettings(update: NetworkUpdate, { encrypted, labels }: NetworkDefinition): NetworkUpdate {
+  const keys = UPDATABLE_KEYS.filter(
+    (key) =>
+      key in update &&
+      strictness({ [NETWORK_OPTIONS[key].label]: `${update[key]}` }, key) > strictness(labels, key),
+  );
   return {
-    ...(encrypted && !own.encrypted && { encrypted }),
-    ...(isStricter('guard') && { guard }),
-    ...(isStricter('policy') && { policy }),
+    ...(update.encrypted && !encrypted && { encrypted: true }),
+    ...Object.fromEntries(keys.map((key) => [key, update[key]])),
   };
 }
 

@@ -2,51 +2,19 @@
  * Describes conflicts between network definitions, and how to fix them. The advice never removes a network
  * that is in use, nor one that protects its containers better than the network that would remain.
  */
+import { lostProtectionText } from '../../../../proto/networks/protections.ts';
 import type {
   NetworkConflict,
   NetworkResolution,
   ResolvedNetwork,
 } from '../../../../proto/networks/resolve.ts';
-import { isEnforcing } from '../../../../proto/policy/compile.ts';
-import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import type { NetworkValue } from '../../../../proto/state/values/network.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
 import type { Log } from '../../../platform/base/log.ts';
-import { optionOf } from '../options.ts';
-import type { Labels } from '../options.ts';
 import type { NetworkConflictEntry } from '../schemas.ts';
 
 /** Whether a host has containers or a TAP on the network with this ID, or has it in its configuration. */
 export type IsInUse = (id: string) => boolean;
-
-export interface Protection {
-  readonly encrypted?: boolean | undefined;
-  readonly internal?: boolean | undefined;
-  /** The mode is given either itself, or in the network's labels. */
-  readonly policy?: PolicyMode | undefined;
-  readonly labels?: Labels | undefined;
-}
-
-const modeOf = (network: Protection): PolicyMode => network.policy ?? optionOf(network, 'policy');
-
-/** The keys complete the sentence "The network is …". */
-const PROTECTIONS: Readonly<Record<string, (network: Protection) => boolean>> = {
-  encrypted: ({ encrypted }) => encrypted === true,
-  internal: ({ internal }) => internal === true,
-  'protected by policy': (network) => isEnforcing(modeOf(network)),
-  'protected by policy=deny': (network) => modeOf(network) === 'deny',
-  'protected by host-gateway=false': (network) => !optionOf(network, 'hostGateway'),
-  'protected by guard=strict': (network) => optionOf(network, 'guard') === 'strict',
-};
-
-/** The protection that a container would lose by moving between two networks. */
-export function lostProtection(from: Protection, to: Protection): string | undefined {
-  return Object.entries(PROTECTIONS).find(([, has]) => has(from) && !has(to))?.[0];
-}
-
-export function protectionOf({ encrypted, made }: NetworkValue): Protection {
-  return { encrypted, internal: made?.internal, labels: made?.labels };
-}
 
 export function describeConflict(conflict: NetworkConflict, isInUse: IsInUse): NetworkConflictEntry {
   return { reason: conflict.reason, message: messageOf(conflict), hint: adviceFor(conflict, isInUse) };
@@ -75,8 +43,7 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
     return `Remove "${name}", which no container uses, and create it again with the same options, but another ${reason === 'same-vni' ? 'VNI' : 'subnet'}: ${command}.`;
   };
   const mayGo = (id: string, value: NetworkValue, remaining: NetworkValue): boolean =>
-    !isInUse(id) &&
-    (reason !== 'same-name' || lostProtection(protectionOf(value), protectionOf(remaining)) === undefined);
+    !isInUse(id) && (reason !== 'same-name' || lostProtectionText(value, remaining) === undefined);
   const kept = standing.made ?? standing.value;
   if (rejected.made !== undefined && mayGo(rejectedId, rejected, kept)) return remove(rejected, rejectedId);
   if (standing.made !== undefined && mayGo(standing.id, kept, rejected)) return remove(kept, standing.id);
@@ -91,11 +58,11 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
   const show = '"overlayd networks ls" shows the IDs, and "overlayd networks inspect ID" the containers';
   if (reason === 'same-vni')
     return `Both networks are in use. Stop the containers of one of them; "overlayd doctor" then shows the next step. ${show}.`;
-  const lacked = lostProtection(protectionOf(rejected), protectionOf(kept));
+  const lacked = lostProtectionText(rejected, kept);
   const stop = (which: string): string =>
     `Stop the containers on ${which}; "overlayd doctor" then shows how to remove it. ${show}.`;
   if (lacked === undefined) return stop(`the network of ${owner}`);
-  if (lostProtection(protectionOf(kept), protectionOf(rejected)) !== undefined)
+  if (lostProtectionText(kept, rejected) !== undefined)
     return `Each network has a protection that the other lacks. Move the containers to a network with another name, and then remove both. ${show}.`;
   const weaker = `the network of ${authorOf(standing)}, which is not ${lacked}`;
   if (standing.definers.length === 0) return stop(weaker);

@@ -9,10 +9,11 @@ import type { Survey } from '../../../../proto/networks/admission.ts';
 import { withoutTimes } from '../../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../../proto/networks/change-times.ts';
 import { expectedProtections, inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
-import type { FixedProtection } from '../../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
 import { lastProtections } from '../../../../proto/networks/last-protection.ts';
+import { lostProtectionText } from '../../../../proto/networks/protections.ts';
+import type { FixedProtection } from '../../../../proto/networks/protections.ts';
 import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
 import type {
   ConfiguredNetwork,
@@ -36,7 +37,7 @@ import { Signal } from '../../../platform/base/signal.ts';
 import { DEFAULT_NETWORK } from '../../../platform/config/networks.ts';
 import type { ProtectionFile } from '../protections/protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from '../schemas.ts';
-import { ConflictReporter, lostProtection, protectionOf } from './conflicts.ts';
+import { ConflictReporter } from './conflicts.ts';
 import { checkEncryption, encryptedMtu, withInheritedEncryption } from '../protections/encryption.ts';
 import { listSubnets, needsHostGateway } from '../host-gateway.ts';
 import { inherit, inheritTimes } from '../protections/inheritance.ts';
@@ -283,7 +284,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     if (name !== nameOrId || network.definers.includes(this.#options.self)) return definition;
     for (const { reason, owner, rejected } of this.resolution.conflicts) {
       const isRival = reason === 'same-name' && rejected.name === name;
-      const lost = isRival ? lostProtection(protectionOf(rejected), definition) : undefined;
+      const lost = isRival ? lostProtectionText(rejected, definition) : undefined;
       if (lost === undefined) continue;
       throw new OverlaydError(
         'OVL_NETWORK_AMBIGUOUS',

@@ -1,6 +1,6 @@
 /** Validates a change of the options of an existing network, and computes the network's next revision. */
-import { timeOf, withTime, withoutLabels } from '../../../../proto/networks/change-times.ts';
-import { ENCRYPTED_LABEL, OPTION_LABELS, revised } from '../../../../proto/networks/option-merge.ts';
+import { OPTION_LABELS, timeOf, withTime, withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { ENCRYPTED_LABEL, revised } from '../../../../proto/networks/option-merge.ts';
 import { nextStamp } from '../../../../proto/stamp.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../../proto/state/values/network.ts';

@@ -2,25 +2,29 @@
  * Gives a new network the policy mode and the strict guard of the last removed network with its name, unless
  * the request names these options.
  */
-import { rulesMarkOf, timeOf, withRulesMark, withTime } from '../../../../proto/networks/change-times.ts';
-import { PROTECTIVE_OPTIONS } from '../../../../proto/networks/last-protection.ts';
-import { isStricter } from '../../../../proto/policy/declared.ts';
+import {
+  rulesMarkOf,
+  timeOf,
+  withRulesMark,
+  withTime,
+  withoutLabels,
+} from '../../../../proto/networks/change-times.ts';
+import { INHERITED_OPTIONS, strictness } from '../../../../proto/networks/protections.ts';
+import type { InheritedOption } from '../../../../proto/networks/protections.ts';
 import { labelsFit } from '../../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { NetworkSpec } from '../interface.ts';
 import { NETWORK_OPTIONS, optionLabels, optionOf } from '../options.ts';
-import type { Labels } from '../options.ts';
+import type { GivenOptions, Labels } from '../options.ts';
 
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
 export interface OptionChange {
-  readonly key: (typeof PROTECTIVE_OPTIONS)[number] | 'encrypted';
+  readonly key: InheritedOption | 'encrypted';
   /** The value of the removed network. */
   readonly former: string;
   /** The value of the new network. It equals `former` if the option was inherited. */
   readonly value: string;
 }
-
-const POLICY = NETWORK_OPTIONS.policy.label;
 
 /** The labels of the new network. `formers` has the labels of its predecessors. Throws OverlaydError. */
 export function inherit(
@@ -28,27 +32,25 @@ export function inherit(
   formers: readonly Labels[],
 ): { readonly labels: Labels; readonly changes: OptionChange[] } {
   const changes: OptionChange[] = [];
-  let [policy, guard] = [optionOf({ labels: given }, 'policy'), optionOf({ labels: given }, 'guard')];
-  const formerMode = formers
-    .map((labels) => optionOf({ labels }, 'policy'))
-    .reduce((strictest, mode) => (isStricter(mode, strictest) ? mode : strictest), 'off');
-  if (isStricter(formerMode, policy)) {
-    if (isRestored || given[POLICY] === undefined) policy = formerMode;
-    changes.push({ key: 'policy', former: formerMode, value: policy });
+  const options: GivenOptions = {};
+  for (const key of INHERITED_OPTIONS) {
+    const strictest = formers.reduce((a, b) => (strictness(b, key) > strictness(a, key) ? b : a), given);
+    const [former, asked] = [optionOf({ labels: strictest }, key), optionOf({ labels: given }, key)];
+    const value =
+      isRestored || asked === undefined || !(NETWORK_OPTIONS[key].label in given) ? former : asked;
+    Object.assign(options, { [key]: value });
+    if (strictest !== given) changes.push({ key, former: former!, value: value! });
   }
-  if (guard !== 'strict' && formers.some((labels) => optionOf({ labels }, 'guard') === 'strict')) {
-    if (isRestored || guard === undefined) guard = 'strict';
-    changes.push({ key: 'guard', former: 'strict', value: guard });
-  }
-  if (isRestored && policy !== 'off' && guard === 'off') guard = undefined;
-  const others = Object.entries(given).filter(
-    ([label]) => !PROTECTIVE_OPTIONS.some((key) => label === NETWORK_OPTIONS[key].label),
+  const isUnguarded = options.policy !== 'off' && options.guard === 'off';
+  const others = withoutLabels(
+    given,
+    INHERITED_OPTIONS.map((key) => NETWORK_OPTIONS[key].label),
   );
-  const labels = { ...Object.fromEntries(others), ...optionLabels({ policy, guard }) };
-  if (policy !== 'off' && guard === 'off') {
+  const labels = { ...others, ...optionLabels(isUnguarded ? { policy: options.policy } : options) };
+  if (isUnguarded && !isRestored) {
     throw new OverlaydError(
       'OVL_POLICY_OBSTACLE',
-      `network "${name}" keeps policy=${policy} from the removed network of that name, so it cannot have guard=off`,
+      `network "${name}" keeps policy=${options.policy} from the removed network of that name, so it cannot have guard=off`,
       { hint: 'Use the default guard, or also give the option policy=off.', exitCode: 2 },
     );
   }
@@ -71,7 +73,7 @@ export function inheritTimes(
   formers: readonly Labels[],
 ): Labels {
   const marked = formers.map(rulesMarkOf).reduce(withRulesMark, labels);
-  const open = PROTECTIVE_OPTIONS.filter(
+  const open = INHERITED_OPTIONS.filter(
     (key) => isRestored === true || !(NETWORK_OPTIONS[key].label in given),
   );
   const timed = open.reduce(

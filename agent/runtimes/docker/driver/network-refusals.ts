@@ -2,6 +2,7 @@
  * Refuses networks that cannot be as `docker network create` asks: options that exclude each other, or differ
  * from the live network.
  */
+import { lostProtectionText } from '../../../../proto/networks/protections.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import {
   gatewayOf,
@@ -10,9 +11,14 @@ import {
   needsHostGateway,
   subnetOf,
 } from '../../../overlay/networks/host-gateway.ts';
-import { lostProtection } from '../../../overlay/networks/definitions/conflicts.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, optionOf, optionText } from '../../../overlay/networks/options.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  optionLabels,
+  optionOf,
+  optionText,
+} from '../../../overlay/networks/options.ts';
 import type { DriverDeps } from './deps.ts';
 import type { NetworkRecord } from './driver-store.ts';
 
@@ -30,7 +36,7 @@ export function refuseDifferences(
   scope: DriverDeps['scope'],
   workerAdvice = '',
 ): void {
-  const { options, plan4, plan6 } = record;
+  const { options, plan4, plan6, overlay } = record;
   const differences: string[] = [];
   const compare = (
     what: string,
@@ -56,7 +62,8 @@ export function refuseDifferences(
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
   // The network behind the Docker network was removed, and another one has its name now.
-  const lost = record.overlay && lostProtection(record.overlay, there);
+  const lost =
+    overlay && lostProtectionText({ ...overlay, labels: optionLabels({ policy: overlay.policy }) }, there);
   if (lost !== undefined) differences.push(`it is not ${lost}, unlike the network that had this name before`);
   for (const [plan, family] of [
     [plan4, 4],

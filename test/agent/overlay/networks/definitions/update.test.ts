@@ -2,8 +2,8 @@
 import t from 'tap';
 import { PortGuard } from '../../../../../agent/overlay/endpoints/port-guard.ts';
 import { isGatewayReserved } from '../../../../../agent/overlay/networks/host-gateway.ts';
-import { lostProtection } from '../../../../../agent/overlay/networks/definitions/conflicts.ts';
 import { guardOf, optionOf } from '../../../../../agent/overlay/networks/options.ts';
+import { lostProtectionText } from '../../../../../proto/networks/protections.ts';
 import { recordingLog } from '../../../recording-log.ts';
 import { WEB, directoryOf, localHost } from '../local-host.ts';
 
@@ -96,6 +96,6 @@ void t.test(
     test.equal(guardOf({ labels: both }), undefined, 'if two hosts have set both, the guard stays on');
     const modeOf = (text: string): string => optionOf({ labels: { 'overlayd.policy': text } }, 'policy');
     test.strictSame(['off', 'audit', 'quarantine', ''].map(modeOf), ['off', 'audit', 'deny', 'deny']);
-    test.equal(lostProtection(definitions.find('blue')!, { policy: 'audit' }), 'protected by policy');
+    test.equal(lostProtectionText(definitions.find('blue')!, { labels: both }), 'protected by policy');
   },
 );
