@@ -2,7 +2,7 @@
 import t from 'tap';
 import { PROBE_CHECKSUM, PROBE_DESTINATION_AT, probeRequest } from '../../proto/fast-path/frames.ts';
 import { SeededRng, below } from '../../proto/rng.ts';
-import { PuntRing, eventOf } from '../../agent/datapath/dataplane/supervisor/punts.ts';
+import { PuntRing, eventOfPunt } from '../../agent/datapath/dataplane/supervisor/punts.ts';
 import { concat, ip, mac } from '../model/bytes.ts';
 import { GSO, MAC_B, pattern, readVnet, tcp, udp, vnet } from '../model/frame.ts';
 import type { Vnet } from '../model/frame.ts';
@@ -99,7 +99,7 @@ void t.test('a request is answered to its sender, and a response reaches the mai
     sub.same(out?.frame.subarray(PROBE_DESTINATION_AT, PROBE_DESTINATION_AT + 16), ip(PEER));
     punt(h, PEER, 0, finished(out!.frame));
     sub.same(h.outs(), [], 'a response is not answered');
-    const events = new PuntRing(h.core).drain().map(eventOf);
+    const events = new PuntRing(h.core).drain().map(eventOfPunt);
     sub.match(events, [{ type: 'fast-path-probe', ip: PEER, bytes: Uint8Array.of(18, 0, 0, 0, 1, 2, 3, 4) }]);
   }
   punt(h, PEER, 0, request);

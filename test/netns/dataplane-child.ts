@@ -83,9 +83,7 @@ function poison(): void {
 
 /** Network namespaces of this process's threads: one, unless a thread was left in a container. */
 function threadNamespaces(): string[] {
-  const links = readdirSync('/proc/self/task').map((id) =>
-    readlinkSync(`/proc/self/task/${id}/ns/net`),
-  );
+  const links = readdirSync('/proc/self/task').map((id) => readlinkSync(`/proc/self/task/${id}/ns/net`));
   return [...new Set(links)];
 }
 

@@ -12,8 +12,7 @@ const PTRACE = { detach: 17, seize: 0x4206, interrupt: 0x4207 };
 const POLL = process.arch === 'x64' ? '7 ' : '73 ';
 
 export async function withStalledThread(pid: number, work: () => Promise<void>): Promise<void> {
-  const read = (id: number, file: string): string =>
-    readFileSync(`/proc/${pid}/task/${id}/${file}`, 'utf8');
+  const read = (id: number, file: string): string => readFileSync(`/proc/${pid}/task/${id}/${file}`, 'utf8');
   let thread = 0;
   await until('the packet thread sleeps', 5_000, () => {
     const threads = readdirSync(`/proc/${pid}/task`).map(Number);

@@ -470,7 +470,7 @@ export interface Dataplane {
   /** Removes an address that was learnt on a local port, unless another MAC has it by now. */
   forgetIp(network: number, ip: string, mac: number): void;
   /**
-   * Removes a port from every packet thread, and closes its descriptors once no packet thread uses them. The
+   * Removes a port from every packet thread, and closes its descriptors once no thread uses them. The
    * TAP is deleted if it is not persistent or if `removeTap` is true. Its local MACs are reported as expired.
    * The frame and drop totals keep the port's share.
    */

@@ -59,7 +59,7 @@ export type LostVerdicts = Pick<VerdictRecord, 'port' | 'direction' | 'verdict' 
 
 export interface VerdictBatch {
   /**
-   * Each packet thread's records are in order. With several packet threads, an `answered` record may precede
+   * Each packet thread's records are in order. With several threads, an `answered` record may precede
    * its `new` record.
    */
   readonly records: readonly VerdictRecord[];
@@ -76,7 +76,7 @@ export type PolicyProblem =
 /**
  * The setters replace the previous value as a whole, and send only the difference to the packet threads. They
  * do not throw for bad or oversized input, but close the port or shrink the set, and list it in `problems`. A
- * restarted packet thread gets the same state before it gets any port.
+ * restarted thread gets the same state before it gets any port.
  */
 export interface Policy {
   /**
@@ -101,7 +101,7 @@ export interface Policy {
   setOldHosts(peers: readonly number[]): void;
   /**
    * Resolves when every packet thread has applied all earlier changes, and the kernel's flow cache has no
-   * entry that contradicts them. It waits for a packet thread that is being restarted, and also resolves when
+   * entry that contradicts them. It waits for a thread that is being restarted, and also resolves when
    * the data path stops.
    */
   applied(): Promise<void>;

@@ -2,8 +2,8 @@
  * Manages the installed sessions. Each has a slot in the core's session table and a pair of keys in
  * SessionKeys.
  *
- * A session ends when its packet thread dies, because a new packet thread would lack its replay window. The
- * keys of a removed session are kept until the packet thread has certainly processed the removal.
+ * A session ends when its packet thread dies, because a new thread would lack its replay window. The
+ * keys of a removed session are kept until the thread has certainly processed the removal.
  */
 import type { Command } from './command.ts';
 import { constant } from './shared/core.ts';

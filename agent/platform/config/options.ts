@@ -262,7 +262,11 @@ const TABLE = {
     description: 'highest protocol version to use, 1 or 2; hosts negotiate a common one',
     default: TUNNEL_VERSIONS.max,
   }),
-  workers: option('workers', 'workers', { description: 'number of packet threads; more than one excludes encryption, the fast path and hosts behind routers', default: 1 }),
+  workers: option('workers', 'workers', {
+    description:
+      'number of packet threads; more than one excludes encryption, the fast path and hosts behind routers',
+    default: 1,
+  }),
   io: option('io', ['batch', 'uring', 'read', 'dgram'], {
     description:
       '"batch" uses kernel offloads, and io_uring if allowed ("uring" requires io_uring, "read" never uses it); "dgram" sends one packet per call',

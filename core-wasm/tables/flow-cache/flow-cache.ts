@@ -76,7 +76,7 @@ export class CacheRecord {
   countedBytes: u64;
   /** The row of the connection tracking table that the frames keep alive, or 0. */
   connection: usize;
-  /** The rows of policy-connection.ts that they keep alive, or 0. */
+  /** The rows of policy-connection.ts that the frames keep alive, or 0. */
   senderConnection: usize;
   receiverConnection: usize;
   /** The second in which a frame last used the entry. */

@@ -2,8 +2,9 @@
  * Marks show which addresses have tracked connections. Rows can be found only by their whole 5-tuple, but an
  * entry for many connections (stages/cache/scope.ts) requires that none of them has a row.
  *
- * A mark is one bit of a hash table, and each kind has its own table. A collision only costs two addresses
- * such entries. mark-scan.ts rebuilds the marks from the rows, so a mark ends soon after its last connection.
+ * A mark is one bit of a hash table, and each kind has its own table. A collision only keeps two addresses
+ * from getting such entries. mark-scan.ts rebuilds the marks from the rows, so a mark ends soon after its
+ * last connection.
  */
 import { hash, hashMore } from '../../memory/bytes';
 import { CACHE_MARKS, CACHE_MARK_BASE, CACHE_MARK_SIZE } from '../../memory/layout';
@@ -14,11 +15,11 @@ import { invalidate, markTag } from './tags';
 export const MARK_TRACKED: u32 = 0;
 /** The server of such a connection. One server with a million clients therefore affects no other. */
 export const MARK_SERVER: u32 = 1;
-/** From a local container to a backend's port, and also to ANY_PORT: they have a hairpin flow. */
+/** From a local container to a backend's port, and also to ANY_PORT: the two ends have a hairpin flow. */
 export const MARK_HAIRPIN: u32 = 2;
 /**
- * From a local container to a server's port: they have a direct connection. The port is ANY_PORT if the other
- * end has opened it.
+ * From a local container to a server's port: the two ends have a direct connection. The port is ANY_PORT if
+ * the other end has opened it.
  */
 export const MARK_DIRECT: u32 = 3;
 export const ANY_PORT: u32 = 0;

@@ -50,7 +50,7 @@ import type { CoreExports } from '../shared/core-exports.ts';
 import type { PortBoard } from '../shared/port-board.ts';
 import { PortFollower } from '../shared/port-board.ts';
 import { SingleSends } from './single-sends.ts';
-import { GONE, RingReads, TapReads } from './tap-reads.ts';
+import { TAP_DELETED, RingReads, TapReads } from './tap-reads.ts';
 import { TapSet } from './tap-set.ts';
 import { RingWrites, TapWrites } from './tap-writes.ts';
 import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
@@ -112,7 +112,7 @@ export class BatchLoop {
    * The number of frames to request in one read, by port: slightly more than the TAP had last time, or 1 if
    * it had only one.
    */
-  readonly #wanted: Uint8Array;
+  readonly #framesToRequest: Uint8Array;
   readonly #ports: PortFollower;
   readonly #fdOfPort: Int32Array;
   readonly #transmitFds: Int32Array;
@@ -137,10 +137,10 @@ export class BatchLoop {
   readonly #reason: { sendFailed: number; sendBusy: number; writeFailed: number; writeBusy: number };
   #slot = 0;
   /** The index of the active TAP that is read next. */
-  #turn = 0;
+  #nextTap = 0;
   /** True if this iteration has emptied every descriptor that it read. */
   #isDrained = false;
-  /** The same for the descriptors whose input the core queues by sender. */
+  /** True if this iteration has emptied the descriptors whose input the core queues by sender. */
   #areSharedTapsDrained = true;
   #areSocketsDrained = true;
   /** True if this iteration follows a poll during light traffic. */
@@ -148,20 +148,20 @@ export class BatchLoop {
   /** True if the previous iteration read no frame from any TAP. */
   #wasQuiet = false;
   /** Bytes read since the last push. */
-  #held = 0;
+  #unflushedBytes = 0;
   /** The numbers of frames read from and written to TAPs in this iteration. */
-  #read = 0;
-  #written = 0;
+  #framesRead = 0;
+  #framesWritten = 0;
   readonly #moderation = new InterruptModeration();
   #isModerating = false;
-  readonly #never = new Int32Array(new SharedArrayBuffer(4));
+  readonly #sleepCell = new Int32Array(new SharedArrayBuffer(4));
   readonly #singles: SingleSends;
   #wasGsoRefused = false;
   #sendWaited = false;
   #lastTick = 0;
   #lastDoorbell = 0;
   /** The event ring's head at the last notification. The main thread will read at least up to there. */
-  #rungFor = 0;
+  #notifiedHead = 0;
   #awakeSince = 0;
 
   /** `base` is the process address of the core's memory. */
@@ -189,7 +189,7 @@ export class BatchLoop {
       release: (port) => taps.remove(port),
     });
     this.#fdOfPort = this.#ports.fdOfPort;
-    // The last is for DATA_PORT_TABLE.
+    // The last descriptor is for DATA_PORT_TABLE.
     this.#transmitFds = Int32Array.of(...options.transmitFds, options.routerFd);
     this.#routerFd = options.routerFd;
     this.#receiveFd = options.receiveFd;
@@ -208,7 +208,7 @@ export class BatchLoop {
     const ring = options.ring === undefined ? undefined : new Ring(options.ring);
     this.#tapReads = ring === undefined ? new TapReads(slots) : new RingReads(slots, ring);
     this.#tapWrites = ring === undefined ? new TapWrites(records) : new RingWrites(records, ring);
-    this.#wanted = new Uint8Array(number('PORT_MAX')).fill(1);
+    this.#framesToRequest = new Uint8Array(number('PORT_MAX')).fill(1);
     this.#receiveTable = base + number('RX_TABLE');
     this.#firstLength = (number('RX_TABLE') >>> 2) + MSG_LENGTH_WORD;
     this.#tapBatch = options.tuning.tapBatch;
@@ -272,9 +272,9 @@ export class BatchLoop {
     }
     this.#isDrained = true;
     this.#isLight = !all;
-    this.#wasQuiet = this.#read === 0;
+    this.#wasQuiet = this.#framesRead === 0;
     let bytes = this.#pull(all);
-    this.#isModerating = this.#moderation.note(this.#read, bytes, this.#isDrained);
+    this.#isModerating = this.#moderation.note(this.#framesRead, bytes, this.#isDrained);
     if (all || this.#taps.isReceiveReady) bytes += this.#receive();
     this.#handleControl(now);
     return bytes;
@@ -284,31 +284,31 @@ export class BatchLoop {
     const taps = this.#taps;
     if (taps.resting > 0 && (all || taps.isAnyRestingReady)) taps.wake();
     const whole = all || taps.isCrowded;
-    this.#read = 0;
-    this.#written = 0;
+    this.#framesRead = 0;
+    this.#framesWritten = 0;
     this.#areSharedTapsDrained = true;
     let bytes = 0;
     let batchEnd = this.#tapBatch;
     let bytesEnd = TURN_BYTES;
     for (
       let visits = taps.count;
-      visits > 0 && taps.count > 0 && this.#read < FRAMES_PER_ITERATION;
+      visits > 0 && taps.count > 0 && this.#framesRead < FRAMES_PER_ITERATION;
       visits--
     ) {
-      if (this.#turn >= taps.count) this.#turn = 0;
-      if (!whole && !taps.isReady(this.#turn)) {
-        this.#turn++;
+      if (this.#nextTap >= taps.count) this.#nextTap = 0;
+      if (!whole && !taps.isReady(this.#nextTap)) {
+        this.#nextTap++;
         continue;
       }
-      if (this.#read >= batchEnd || bytes >= bytesEnd || this.#written >= WRITES_PER_VISIT) {
+      if (this.#framesRead >= batchEnd || bytes >= bytesEnd || this.#framesWritten >= WRITES_PER_VISIT) {
         this.#push();
         bytes += this.#receive();
-        batchEnd = this.#read + this.#tapBatch;
+        batchEnd = this.#framesRead + this.#tapBatch;
         bytesEnd = bytes + TURN_BYTES;
-        this.#written = 0;
-        if (this.#turn >= taps.count) continue; // A command may have removed TAPs.
+        this.#framesWritten = 0;
+        if (this.#nextTap >= taps.count) continue; // A command may have removed TAPs.
       }
-      bytes += this.#visit(this.#turn);
+      bytes += this.#readTapAt(this.#nextTap);
     }
     if (this.#slot > 0) this.#push();
     for (let turn = 0; turn < QUEUE_TURNS; turn++) {
@@ -322,34 +322,41 @@ export class BatchLoop {
   }
 
   /** Reads the active TAP at `index`, and selects the TAP to read next. */
-  #visit(index: number): number {
+  #readTapAt(index: number): number {
     const port = this.#taps.portAt(index);
-    const before = this.#read;
+    const before = this.#framesRead;
     const bytes = this.#pullTap(port);
     // If the TAP leaves the active list, another one takes its index and is read next.
     if (bytes < 0) this.#tapFailed(port);
-    else if (this.#read === before && this.#taps.isCrowded) this.#taps.rest(index);
-    else this.#turn = index + 1;
+    else if (this.#framesRead === before && this.#taps.isCrowded) this.#taps.rest(index);
+    else this.#nextTap = index + 1;
     return Math.max(0, bytes);
   }
 
-  /** Reads one batch of frames from a TAP. Returns the number of bytes, or GONE if the TAP was deleted. */
+  /**
+   * Reads one batch of frames from a TAP. Returns the number of bytes, or TAP_DELETED if the TAP was deleted.
+   */
   #pullTap(port: number): number {
     const fd = this.#fdOfPort[port] as number;
-    const wanted = this.#wanted[port] as number;
+    const wanted = this.#framesToRequest[port] as number;
     let bytes = 0;
     let frames = 0;
     let isEmpty = false;
-    while (!isEmpty && bytes < TURN_BYTES && frames < this.#tapBatch && this.#written < WRITES_PER_VISIT) {
+    while (
+      !isEmpty &&
+      bytes < TURN_BYTES &&
+      frames < this.#tapBatch &&
+      this.#framesWritten < WRITES_PER_VISIT
+    ) {
       const asked = Math.min(wanted, this.#tapBatch - frames, this.#slots - this.#slot);
       const count = this.#tapReads.read(fd, this.#slot, asked);
-      if (count === GONE) return GONE;
-      for (let i = 0; i < count; i++) bytes += this.#take(port, i, i + 1 === count);
+      if (count === TAP_DELETED) return TAP_DELETED;
+      for (let i = 0; i < count; i++) bytes += this.#processFrame(port, i, i + 1 === count);
       frames += count;
       isEmpty = count < asked;
       // A lone frame is probably latency-sensitive, so send it before the next read, which will likely find
       // nothing.
-      if (this.#isLight && this.#read === 1 && count === 1) {
+      if (this.#isLight && this.#framesRead === 1 && count === 1) {
         this.#push();
         // The next poll reports any further frames. That iteration then reads them in batches.
         if (this.#wasQuiet) isEmpty = true;
@@ -357,22 +364,22 @@ export class BatchLoop {
     }
     if (!isEmpty) this.#isDrained = false;
     if (!isEmpty && this.#core.portIsShared(port) !== 0) this.#areSharedTapsDrained = false;
-    const isSlow = this.#written >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
-    this.#wanted[port] =
+    const isSlow = this.#framesWritten >= WRITES_PER_VISIT || bytes > frames * LARGE_BYTES;
+    this.#framesToRequest[port] =
       isSlow || frames <= 1 ? 1 : Math.min(this.#tapReads.most, frames + (frames >> 2) + 2);
     return bytes;
   }
 
   /** Passes a frame that was read to the core, and returns its length. */
-  #take(port: number, index: number, isLast: boolean): number {
+  #processFrame(port: number, index: number, isLast: boolean): number {
     const slot = this.#tapReads.slots[index] as number;
     const length = this.#tapReads.lengths[index] as number;
-    this.#read++;
+    this.#framesRead++;
     this.#slot = slot + 1;
-    this.#held += length;
+    this.#unflushedBytes += length;
     const isFull = this.#core.fromTapOrDefer(port, this.#slotBase + slot * this.#slotSize, length) !== 0;
     // Queued output may point into a slot, so slots can be reused only after a push.
-    if (isLast && (isFull || this.#slot === this.#slots || this.#held >= PUSH_BYTES)) this.#push();
+    if (isLast && (isFull || this.#slot === this.#slots || this.#unflushedBytes >= PUSH_BYTES)) this.#push();
     else if (isFull) this.#flush();
     return length;
   }
@@ -380,7 +387,7 @@ export class BatchLoop {
   #push(): void {
     this.#flush();
     this.#slot = 0;
-    this.#held = 0;
+    this.#unflushedBytes = 0;
   }
 
   #flush(): void {
@@ -410,7 +417,7 @@ export class BatchLoop {
     let done = 0;
     while (done < count) {
       const sendsSingly = this.#singles.isNeeded(this.#lastTick);
-      if (sendsSingly && this.#singles.sendKnown(this.#lastTick, fd, socket, done)) {
+      if (sendsSingly && this.#singles.sendIfFallback(this.#lastTick, fd, socket, done)) {
         done++;
         continue;
       }
@@ -423,7 +430,7 @@ export class BatchLoop {
       }
       const number = errno();
       if (number === EINTR || (number === EAGAIN && this.#waitWritable(fd))) continue;
-      if (this.#singles.sendRefused(this.#lastTick, fd, socket, done, number)) {
+      if (this.#singles.retrySingly(this.#lastTick, fd, socket, done, number)) {
         done++;
         continue;
       }
@@ -455,7 +462,7 @@ export class BatchLoop {
     const core = this.#core;
     const count = core.outCount();
     if (count === 0) return;
-    this.#written += count;
+    this.#framesWritten += count;
     const writes = this.#tapWrites;
     for (let done = 0; done < count;) {
       const tried = writes.write(done, count - done);
@@ -534,20 +541,20 @@ export class BatchLoop {
   #handleControl(now: number): void {
     if (this.#control.rebinds !== this.#rebinds) this.#followRebind();
     this.#runCommands();
-    if (!this.#eventsWait() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
-    this.#rungFor = this.#words[this.#eventHead] as number;
+    if (!this.#hasPendingEvents() || now - this.#lastDoorbell < DOORBELL_PAUSE_MS) return;
+    this.#notifiedHead = this.#words[this.#eventHead] as number;
     if (!this.#control.ringDoorbell()) return;
     this.#lastDoorbell = now;
     this.#post({ type: 'events' });
   }
 
-  #eventsWait(): boolean {
+  #hasPendingEvents(): boolean {
     return this.#words[this.#eventHead] !== Atomics.load(this.#words, this.#eventTail);
   }
 
   #waitForFrames(): void {
     const before = monotonicMs();
-    Atomics.wait(this.#never, 0, 0, MODERATION_MS);
+    Atomics.wait(this.#sleepCell, 0, 0, MODERATION_MS);
     this.#awakeSince = before + MODERATION_MS; // Sleeping longer than requested counts as a stall.
   }
 
@@ -556,7 +563,7 @@ export class BatchLoop {
     if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
     const before = monotonicMs();
     this.#control.noteGap((before - this.#awakeSince) * 1000);
-    const needsNotification = this.#eventsWait() && words[this.#eventHead] !== this.#rungFor;
+    const needsNotification = this.#hasPendingEvents() && words[this.#eventHead] !== this.#notifiedHead;
     const timeout = needsNotification ? EVENT_SLEEP_MS : SLEEP_MS;
     this.#taps.restAllIfDue(before);
     const ready = this.#taps.poll(timeout);
@@ -578,8 +585,8 @@ export class BatchLoop {
 // Decides when a packet thread sleeps for a fixed time to let small frames accumulate on its TAPs, like
 // interrupt moderation in a network card.
 //
-// Otherwise the packet thread would be woken for every few frames. The wake-ups cost more than the frames, so
-// the packet thread falls behind, and senders block or lose frames when a TAP's queue is full. Moderation
+// Otherwise the thread would be woken for every few frames. The wake-ups cost more than the frames, so
+// the thread falls behind, and senders block or lose frames when a TAP's queue is full. Moderation
 // starts after a backlog of small frames, and stops when an interval brings only few. Large frames never
 // start it, and neither does request-response traffic with a few hundred frames in flight.
 

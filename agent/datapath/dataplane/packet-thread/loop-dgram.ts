@@ -1,5 +1,5 @@
 /**
- * The portable packet loop (`--io dgram`). It drives the same core through node:dgram, with one packet per
+ * The packet loop of `--io dgram`. It drives the same core through node:dgram, with one packet per
  * call and no super-frames. Each received datagram is copied into receive buffer 0. Outgoing datagrams are
  * read from the core's message headers and split at the UDP_SEGMENT size.
  *
@@ -102,9 +102,9 @@ export class DgramLoop {
     const count = new Uint8Array(8);
     const unwatch = watchReadable(eventFd, () => {
       read(eventFd, count, count.length);
-      this.#guarded(() => this.#handleControl());
+      this.#runGuarded(() => this.#handleControl());
     });
-    const timer = setInterval(() => this.#guarded(() => this.#beat()), BEAT_MS);
+    const timer = setInterval(() => this.#runGuarded(() => this.#beat()), BEAT_MS);
     this.#closers.push(unwatch, () => clearInterval(timer));
     this.#post({ type: 'ready' });
     this.#beat();
@@ -119,15 +119,15 @@ export class DgramLoop {
   #openSocket(fd: number): Socket {
     const { addressFamily } = this.#options;
     const socket = numericSocket(addressFamily === 'udp4' ? 4 : 6);
-    socket.on('error', (error) => this.#end(error));
-    socket.on('message', (datagram, from) => this.#guarded(() => this.#receive(fd, datagram, from)));
+    socket.on('error', (error) => this.#fail(error));
+    socket.on('message', (datagram, from) => this.#runGuarded(() => this.#receive(fd, datagram, from)));
     socket.bind({ fd: dup(fd) }); // A duplicate, because closing the socket closes its descriptor.
     return socket;
   }
 
   #watchTap(port: number, fd: number): void {
     const unwatch = watchReadable(fd, () =>
-      this.#guarded(() => {
+      this.#runGuarded(() => {
         if (this.#pull(port, fd)) return;
         this.#unwatchTap(port);
         this.#post({ type: 'tap-gone', port });
@@ -203,13 +203,13 @@ export class DgramLoop {
    * message. `isVerdict` is true if a frame was counted as sent because of this datagram.
    */
   #sendFailed(isVerdict: boolean): void {
-    this.#add('COUNTER_BASE', 'COUNTER_TO_TUNNEL', -1n);
+    this.#addToCounter('COUNTER_BASE', 'COUNTER_TO_TUNNEL', -1n);
     if (!isVerdict) return;
-    this.#add('COUNTER_BASE', 'COUNTER_SENT', -1n);
-    this.#add('DROP_BASE', 'REASON_SEND_FAILED', 1n);
+    this.#addToCounter('COUNTER_BASE', 'COUNTER_SENT', -1n);
+    this.#addToCounter('DROP_BASE', 'REASON_SEND_FAILED', 1n);
   }
 
-  #add(block: string, index: string, amount: bigint): void {
+  #addToCounter(block: string, index: string, amount: bigint): void {
     const at = this.#constant(block) + this.#constant(index) * 8;
     this.#view.setBigUint64(at, this.#view.getBigUint64(at, true) + amount, true);
   }
@@ -258,26 +258,26 @@ export class DgramLoop {
       [this.#socket, this.#alternate] = this.#openSockets();
     }
     this.#runCommands();
-    this.#ring();
+    this.#notifyOfEvents();
   }
 
-  #ring(): void {
+  #notifyOfEvents(): void {
     const head = this.#words[this.#constant('EVENT_HEAD') >>> 2];
     const tail = Atomics.load(this.#words, this.#constant('EVENT_TAIL') >>> 2);
     if (head !== tail && this.#control.ringDoorbell()) this.#post({ type: 'events' });
   }
 
-  #guarded(turn: () => void): void {
+  #runGuarded(turn: () => void): void {
     if (this.#closed) return;
     try {
       turn();
-      if (!this.#closed) this.#ring();
+      if (!this.#closed) this.#notifyOfEvents();
     } catch (error) {
-      this.#end(error);
+      this.#fail(error);
     }
   }
 
-  #end(error: unknown): void {
+  #fail(error: unknown): void {
     if (this.#closed) return;
     this.#close();
     this.#failed(error);

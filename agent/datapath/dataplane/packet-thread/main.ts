@@ -1,6 +1,6 @@
 /**
  * The entry point of a packet thread, which runs the packet loop until it is stopped. A WebAssembly
- * trap ends only the packet thread, never the daemon: the packet thread reports it, and the supervisor starts
+ * trap ends only the thread, never the daemon: the thread reports it, and the supervisor starts
  * another one with new memory and tables.
  */
 import { parentPort, workerData } from 'node:worker_threads';

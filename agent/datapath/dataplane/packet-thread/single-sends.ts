@@ -35,9 +35,9 @@ export class SingleSends {
   readonly #sendFailed: number;
   readonly #sendBusy: number;
   /** For each peer, the time in milliseconds until which its datagrams are sent one by one. */
-  readonly #until: Float64Array;
-  /** The latest time in `#until`. */
-  #anyUntil = -Infinity;
+  readonly #fallbackUntilMs: Float64Array;
+  /** The latest time in `#fallbackUntilMs`. */
+  #latestFallbackMs = -Infinity;
   /** For each datagram of the current run, its drop reason, or 0 if it was sent. */
   readonly #reasons = new Uint32Array(RUN_MAX);
 
@@ -48,21 +48,21 @@ export class SingleSends {
     this.#table = base + constant(core.constants, 'SINGLE_TABLE');
     this.#sendFailed = constant(core.constants, 'REASON_SEND_FAILED');
     this.#sendBusy = constant(core.constants, 'REASON_SEND_BUSY');
-    this.#until = new Float64Array(constant(core.constants, 'PEER_MAX')).fill(-Infinity);
+    this.#fallbackUntilMs = new Float64Array(constant(core.constants, 'PEER_MAX')).fill(-Infinity);
   }
 
   /** True if any peer currently needs single datagrams. */
   isNeeded(nowMs: number): boolean {
-    return nowMs < this.#anyUntil;
+    return nowMs < this.#latestFallbackMs;
   }
 
   /**
    * Sends a message as single datagrams if its peer is known to need that. Returns false if the caller must
    * send it.
    */
-  sendKnown(nowMs: number, fd: number, socket: number, index: number): boolean {
+  sendIfFallback(nowMs: number, fd: number, socket: number, index: number): boolean {
     const peer = this.#core.runPeer(socket, index);
-    if (peer < 0 || nowMs >= (this.#until[peer] as number)) return false;
+    if (peer < 0 || nowMs >= (this.#fallbackUntilMs[peer] as number)) return false;
     if (this.#sendRun(fd, socket, index) === 0)
       this.#core.txFailed(socket, index, this.#reasons[0] as number);
     return true;
@@ -72,14 +72,14 @@ export class SingleSends {
    * Retries a failed message as single datagrams. Returns false if segmentation was not the cause of the
    * error.
    */
-  sendRefused(nowMs: number, fd: number, socket: number, index: number, errno: number): boolean {
+  retrySingly(nowMs: number, fd: number, socket: number, index: number, errno: number): boolean {
     if (errno !== EIO && errno !== EINVAL) return false;
     const peer = this.#core.runPeer(socket, index);
     if (peer < 0 || this.#sendRun(fd, socket, index) === 0) return false;
     // If the first datagram failed and only a shorter last one was sent, the cause is the path MTU.
     if (this.#reasons[0] !== 0) return true;
-    this.#until[peer] = nowMs + RETRY_MS;
-    this.#anyUntil = nowMs + RETRY_MS;
+    this.#fallbackUntilMs[peer] = nowMs + RETRY_MS;
+    this.#latestFallbackMs = nowMs + RETRY_MS;
     this.#parts.onRefused(errno);
     return true;
   }

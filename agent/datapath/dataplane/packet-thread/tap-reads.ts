@@ -12,7 +12,7 @@ export interface Slots {
 }
 
 /** The result of a read from a TAP that has been deleted. */
-export const GONE = -1;
+export const TAP_DELETED = -1;
 
 export class TapReads {
   /** The maximum number of frames that one call of `read` can return. */
@@ -34,7 +34,7 @@ export class TapReads {
    */
   read(fd: number, first: number, _count: number): number {
     const length = readAt(fd, this.address + first * this.size, this.size);
-    if (length < 0) return errno() === EBADFD ? GONE : 0;
+    if (length < 0) return errno() === EBADFD ? TAP_DELETED : 0;
     this.slots[0] = first;
     this.lengths[0] = length;
     return 1;
@@ -66,6 +66,6 @@ export class RingReads extends TapReads {
       this.lengths[frames] = result;
       frames++;
     }
-    return frames === 0 && result === -EBADFD ? GONE : frames;
+    return frames === 0 && result === -EBADFD ? TAP_DELETED : frames;
   }
 }

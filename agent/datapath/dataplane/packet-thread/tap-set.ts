@@ -1,8 +1,8 @@
 /**
- * Tracks which TAPs a batch packet thread needs to read, so that thousands of idle TAPs cost nothing. A TAP
+ * Tracks which TAPs the batched loop needs to read, so that thousands of idle TAPs cost nothing. A TAP
  * is in one of two states:
  *
- *   active    read in every iteration, and passed to poll individually when the packet thread sleeps
+ *   active    read in every iteration, and passed to poll individually when the thread sleeps
  *   resting   armed in an epoll set, where one epoll_wait finds those that have frames and makes them active
  *
  * A TAP rests when it is found empty while more than ACTIVE_MAX are active. All TAPs also rest at intervals,

@@ -3,7 +3,7 @@
  * threads map it into their memory, and so does the next run of the daemon, so that tracked connections
  * survive even a `kill -9`.
  *
- *   "overlayd flows\0\0" @0 · u32 version @16 · u32 size @20 · u8[16] boot id @24 · rest of the header:
+ *   "overlayd flows\0\0" @0 · u32 version @16 · u32 size @20 · u8[16] boot id @24 · other fields:
  *   connection.ts
  *
  * A file with a different header is replaced and never modified, because another process may have it mapped.
@@ -47,62 +47,59 @@ interface ConnectionTable {
   readonly base: string;
   readonly end: string;
   readonly version: string;
-  readonly users: string;
+  readonly connections: string;
 }
 
 const SERVICE_CONNECTIONS: ConnectionTable = {
   base: 'CONNECTION_BASE',
   end: 'LAYOUT_END',
   version: 'CONNECTION_VERSION',
-  users: 'to services and mesh ports',
+  connections: 'to services and mesh ports',
 };
 /** The table of core-wasm/tables/policy-connection.ts. */
 export const POLICY_CONNECTIONS: ConnectionTable = {
   base: 'POLICY_CONNECTION_BASE',
   end: 'POLICY_CONNECTION_END',
   version: 'POLICY_CONNECTION_VERSION',
-  users: 'of containers with a network policy',
+  connections: 'of containers with a network policy',
 };
 
 export class ConnectionFile {
   /**
-   * The descriptor for `mapConnections`. It is -1 if no file could be created, and each packet thread then
-   * has a private table.
+   * The descriptor for `mapConnections`. The descriptor is -1 if no file could be created, and each packet
+   * thread then has a private table.
    */
   readonly fd: number;
   readonly #size: number;
   readonly #lastSeenAt: number;
   #isReserved = false;
 
-  private constructor(fd: number, table: Table) {
+  private constructor(fd: number, table: FileLayout) {
     this.fd = fd;
     this.#size = table.size;
     this.#lastSeenAt = table.lastSeenAt;
   }
 
-  /**
-   * Opens or creates the file. Never throws: if that fails, it falls back to a memfd, which is lost on
-   * restart.
-   */
+  /** Opens or creates the file. Never throws. The fallback is a memfd, which is lost on restart. */
   static open(
     path: string | undefined,
     core: CoreConstants,
     log: Log,
     kind = SERVICE_CONNECTIONS,
   ): ConnectionFile {
-    const table = tableOf(core, kind);
+    const table = layoutOf(core, kind);
     if (path !== undefined) {
       try {
         return new ConnectionFile(openExisting(path, table) ?? createFile(path, table), table);
       } catch (err) {
         log.warn(
           { err, path },
-          `cannot create the connection tracking file; connections ${kind.users} may break when overlayd restarts`,
+          `cannot create the connection tracking file; connections ${kind.connections} may break when overlayd restarts`,
         );
       }
     }
     const fd = memfdCreate('overlayd-flows');
-    if (fd >= 0) write(fd, table);
+    if (fd >= 0) initialise(fd, table);
     return new ConnectionFile(fd, table);
   }
 
@@ -120,7 +117,7 @@ export class ConnectionFile {
   }
 }
 
-interface Table {
+interface FileLayout {
   readonly header: Uint8Array;
   readonly size: number;
   readonly secretsAt: number;
@@ -128,7 +125,7 @@ interface Table {
   readonly lastSeenAt: number;
 }
 
-function tableOf(core: CoreConstants, { base, end, version }: ConnectionTable): Table {
+function layoutOf(core: CoreConstants, { base, end, version }: ConnectionTable): FileLayout {
   const size = constant(core, end) - constant(core, base);
   const header = Buffer.alloc(COMPARED_BYTES);
   header.write(MAGIC, 'latin1');
@@ -144,7 +141,7 @@ function tableOf(core: CoreConstants, { base, end, version }: ConnectionTable): 
  * Opens the file of an earlier run. Returns undefined if it is missing, not private to this user, or has
  * another size or header.
  */
-function openExisting(path: string, { header, size }: Table): number | undefined {
+function openExisting(path: string, { header, size }: FileLayout): number | undefined {
   let fd: number;
   try {
     fd = openSync(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK);
@@ -153,15 +150,19 @@ function openExisting(path: string, { header, size }: Table): number | undefined
   }
   const stat = fstatSync(fd);
   const isOwn = stat.isFile() && stat.uid === process.geteuid?.() && (stat.mode & OTHERS_BITS) === 0;
-  const there = new Uint8Array(header.length);
-  if (isOwn && stat.size === size && readSync(fd, there, 0, there.length, 0) === there.length) {
-    if (Buffer.compare(there, header) === 0) return fd;
+  const storedHeader = new Uint8Array(header.length);
+  if (
+    isOwn &&
+    stat.size === size &&
+    readSync(fd, storedHeader, 0, storedHeader.length, 0) === storedHeader.length
+  ) {
+    if (Buffer.compare(storedHeader, header) === 0) return fd;
   }
   closeSync(fd);
   return undefined;
 }
 
-function createFile(path: string, table: Table): number {
+function createFile(path: string, table: FileLayout): number {
   const directory = dirname(path);
   mkdirSync(directory, { recursive: true, mode: 0o755 });
   const { bavail, bsize } = statfsSync(directory);
@@ -170,7 +171,7 @@ function createFile(path: string, table: Table): number {
   rmSync(draft, { force: true });
   const fd = openSync(draft, constants.O_RDWR | constants.O_CREAT | constants.O_EXCL, 0o600);
   try {
-    write(fd, table);
+    initialise(fd, table);
     renameSync(draft, path);
     return fd;
   } catch (error) {
@@ -179,7 +180,7 @@ function createFile(path: string, table: Table): number {
   }
 }
 
-function write(fd: number, { header, size, secretsAt }: Table): void {
+function initialise(fd: number, { header, size, secretsAt }: FileLayout): void {
   ftruncateSync(fd, size);
   writeSync(fd, header, 0, header.length, 0);
   const secrets = randomFillSync(new Uint8Array(SECRETS_BYTES));

@@ -1,7 +1,7 @@
 /**
- * Shared memory for signalling between a packet thread and the main thread. A batch packet thread never runs
- * its event loop, so it cannot receive posted messages. The main thread sets a flag here instead and writes
- * to the packet thread's eventfd.
+ * Shared memory for signalling between a packet thread and the main thread. With the batched loop, the packet
+ * thread never runs its event loop, so it cannot receive posted messages. The main thread sets a flag here
+ * instead and writes to the packet thread's eventfd.
  */
 const CONTROL_WORDS = 16;
 const STOP = 0;
@@ -62,8 +62,8 @@ export class ControlBlock {
   }
 
   /**
-   * Called by the packet thread when it has events. Returns true if it must post a message, and false if one
-   * is already pending.
+   * Called by the packet thread when it has events. Returns true if the thread must post a message, and false
+   * if one is already pending.
    */
   ringDoorbell(): boolean {
     return Atomics.exchange(this.#words, DOORBELL, 1) === 0;

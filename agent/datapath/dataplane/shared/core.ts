@@ -79,10 +79,10 @@ export function loadCore(options: CoreOptions = {}): Core {
     exports,
     memory,
     constants,
-    reasons: family(constants, 'REASON_'),
-    counters: family(constants, 'COUNTER_'),
-    ops: family(constants, 'OP_'),
-    events: family(constants, 'EVENT_'),
+    reasons: namesWithPrefix(constants, 'REASON_'),
+    counters: namesWithPrefix(constants, 'COUNTER_'),
+    ops: namesWithPrefix(constants, 'OP_'),
+    events: namesWithPrefix(constants, 'EVENT_'),
     bytes: new Uint8Array(memory.buffer),
     view: new DataView(memory.buffer),
   };
@@ -133,7 +133,7 @@ function constantsOf(exports: WebAssembly.Exports): CoreConstants {
   return constants;
 }
 
-function family(constants: CoreConstants, prefix: string): (string | undefined)[] {
+function namesWithPrefix(constants: CoreConstants, prefix: string): (string | undefined)[] {
   const names: (string | undefined)[] = [];
   for (const [name, value] of Object.entries(constants)) {
     if (!name.startsWith(prefix) || LAYOUT_NAMES.has(name)) continue;

@@ -39,7 +39,7 @@ export class MessageReader {
     return {
       ip: this.#bytes.slice(ip, ip + (isIpv4 ? 4 : 16)),
       port: this.#view.getUint16(name + SOCKADDR.port),
-      datagrams: cut(payload, this.#segmentSize(at) ?? payload.length),
+      datagrams: splitIntoDatagrams(payload, this.#segmentSize(at) ?? payload.length),
     };
   }
 
@@ -68,7 +68,7 @@ export class MessageReader {
   }
 }
 
-function cut(payload: Uint8Array, size: number): Uint8Array[] {
+function splitIntoDatagrams(payload: Uint8Array, size: number): Uint8Array[] {
   const datagrams: Uint8Array[] = [];
   for (let at = 0; at < payload.length; at += size) datagrams.push(payload.subarray(at, at + size));
   return datagrams;

@@ -65,7 +65,7 @@ export class PortBoard {
   }
 
   /**
-   * Reports the descriptor that the packet thread uses for a port, or -1. The packet thread must not use the
+   * Reports the descriptor that the packet thread uses for a port, or -1. The thread must not use the
    * previous one afterwards.
    */
   hold(port: number, fd: number): void {

@@ -61,7 +61,7 @@ export class SessionKeys {
   add(session: number, { encryptKey, decryptKey }: SessionKeyPair): Handles {
     const handles =
       this.name === 'openssl'
-        ? contexts(encryptKey, decryptKey)
+        ? createContexts(encryptKey, decryptKey)
         : this.#storeShared(session, encryptKey, decryptKey);
     this.#contexts.set(session, handles);
     return handles;
@@ -95,7 +95,7 @@ export class SessionKeys {
   }
 }
 
-function contexts(encryptKey: Uint8Array, decryptKey: Uint8Array): Handles {
+function createContexts(encryptKey: Uint8Array, decryptKey: Uint8Array): Handles {
   const openSsl = loadOpenSsl();
   if (openSsl === undefined) throw new Error('OpenSSL is not available');
   const encrypt = openSsl.encryptor(encryptKey);

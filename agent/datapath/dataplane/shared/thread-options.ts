@@ -30,7 +30,8 @@ export interface ThreadOptions {
   readonly board: SharedArrayBuffer;
   readonly receiveFd: number;
   /**
-   * Sends across routers. The packet thread also reads it while its port differs from that of `receiveFd`.
+   * The socket that sends across routers. The packet thread also reads this socket while its port differs
+   * from that of `receiveFd`.
    */
   readonly routerFd: number;
   readonly transmitFds: readonly number[];
@@ -41,7 +42,7 @@ export interface ThreadOptions {
   readonly cipher: CipherName;
   /** The descriptor of the connection tracking file (ConnectionFile), or -1. */
   readonly connectionFd: number;
-  /** The same for the connections of network policy. */
+  /** The descriptor of the file for the connections of network policy, or -1. */
   readonly policyConnectionFd: number;
   /** The buffer in which SessionKeys shares keys with the node:crypto cipher. */
   readonly sessionKeys: SharedArrayBuffer;

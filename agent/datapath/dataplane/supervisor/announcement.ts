@@ -14,7 +14,7 @@ const BODY = ETHERNET + 14;
  * assumes that a frame from one of its children has already reached the others. Only a bridge behind the TAP
  * can learn this MAC.
  */
-const SOURCE = 0x02_00_00_00_00_00;
+const SOURCE_MAC = 0x02_00_00_00_00_00;
 const BROADCAST = 0xff_ff_ff_ff_ff_ff;
 const ALL_NODES_MAC = 0x33_33_00_00_00_01;
 
@@ -23,17 +23,17 @@ export function announcement(ip: string, mac: number): Uint8Array {
   return ip.includes(':') ? advertisement(mapped, mac) : gratuitousArp(mapped.subarray(12), mac);
 }
 
-function frameOf(body: number, destination: number, type: number): { frame: Uint8Array; view: DataView } {
+function newFrame(body: number, destination: number, type: number): { frame: Uint8Array; view: DataView } {
   const frame = new Uint8Array(BODY + body);
   const view = new DataView(frame.buffer);
   writeMac(view, ETHERNET, destination);
-  writeMac(view, ETHERNET + 6, SOURCE);
+  writeMac(view, ETHERNET + 6, SOURCE_MAC);
   view.setUint16(ETHERNET + 12, type);
   return { frame, view };
 }
 
 function gratuitousArp(ip: Uint8Array, mac: number): Uint8Array {
-  const { frame, view } = frameOf(28, BROADCAST, 0x0806);
+  const { frame, view } = newFrame(28, BROADCAST, 0x0806);
   view.setUint32(BODY, 0x0001_0800);
   view.setUint32(BODY + 4, 0x0604_0001);
   writeMac(view, BODY + 8, mac);
@@ -43,7 +43,7 @@ function gratuitousArp(ip: Uint8Array, mac: number): Uint8Array {
 }
 
 function advertisement(ip: Uint8Array, mac: number): Uint8Array {
-  const { frame, view } = frameOf(40 + 32, ALL_NODES_MAC, 0x86dd);
+  const { frame, view } = newFrame(40 + 32, ALL_NODES_MAC, 0x86dd);
   const icmp = BODY + 40;
   view.setUint32(BODY, 0x6000_0000);
   view.setUint32(BODY + 4, 0x0020_3aff); // 32 bytes of ICMPv6, hop limit 255

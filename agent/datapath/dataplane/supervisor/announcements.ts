@@ -1,6 +1,6 @@
 /**
  * Tells the containers on this host that an address has a new MAC. The main thread writes the frames to the
- * TAPs, paced so that this never takes more than a tenth of its time.
+ * TAPs, at a pace that takes at most a tenth of its time.
  */
 import type { Ports } from './ports.ts';
 import { write } from '../../../platform/io/libc.ts';
@@ -9,12 +9,12 @@ import { announcement } from './announcement.ts';
 const WRITES_PER_TURN = 200;
 const TURN_MS = 10;
 /**
- * The queue holds a few addresses for every possible port. If it overflows, containers find the new MAC by
- * ARP or neighbour discovery a few seconds later.
+ * The queue holds a few addresses for every possible port. If the queue overflows, containers find the new
+ * MAC by ARP or neighbour discovery a few seconds later.
  */
 const WAITING_MAX = 16_384;
 
-interface Waiting {
+interface QueuedFrame {
   readonly network: number;
   readonly port: number;
   readonly frame: Uint8Array;
@@ -23,7 +23,7 @@ interface Waiting {
 export class Announcements {
   readonly #ports: Pick<Ports, 'all' | 'get'>;
   readonly #write: typeof write;
-  #waiting: Waiting[] = [];
+  #waiting: QueuedFrame[] = [];
   #timer: NodeJS.Timeout | undefined;
 
   constructor(ports: Pick<Ports, 'all' | 'get'>, writeTo = write) {
@@ -39,7 +39,7 @@ export class Announcements {
       if (spec.network !== network || binding?.mac === mac) continue;
       this.#waiting.push({ network, port: spec.port, frame });
     }
-    if (this.#timer === undefined) this.#turn();
+    if (this.#timer === undefined) this.#writeBatch();
   }
 
   close(): void {
@@ -47,7 +47,7 @@ export class Announcements {
     this.#waiting = [];
   }
 
-  #turn(): void {
+  #writeBatch(): void {
     this.#timer = undefined;
     for (const { network, port, frame } of this.#waiting.splice(0, WRITES_PER_TURN)) {
       const open = this.#ports.get(port);
@@ -55,6 +55,6 @@ export class Announcements {
       // Errors are ignored: a TAP that is down or full could not deliver the frame anyway.
       if (fd !== undefined) this.#write(fd, frame, frame.length);
     }
-    if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#turn(), TURN_MS);
+    if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#writeBatch(), TURN_MS);
   }
 }

@@ -151,7 +151,7 @@ export class CommandRing {
   push(commands: readonly Command[]): void {
     if (commands.length === 0) return;
     this.#backlog = this.#backlog.length === 0 ? [...commands] : this.#backlog.concat(commands);
-    this.#pump();
+    this.#writeBacklog();
   }
 
   /** Discards the backlog and stops the retry timer. */
@@ -161,7 +161,7 @@ export class CommandRing {
     this.#backlog = [];
   }
 
-  #pump(): void {
+  #writeBacklog(): void {
     const head = Atomics.load(this.#words, this.#head) >>> 0;
     const tail = Atomics.load(this.#words, this.#tail) >>> 0;
     const room = this.#slots - ((head - tail) >>> 0);
@@ -175,7 +175,7 @@ export class CommandRing {
     if (this.#backlog.length === 0 || this.#timer !== undefined) return;
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
-      this.#pump();
+      this.#writeBacklog();
     }, RETRY_MS);
   }
 

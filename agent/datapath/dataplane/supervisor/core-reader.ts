@@ -34,7 +34,7 @@ export function readSession({ constants, view }: Core, slot: number): { encrypte
 }
 
 /**
- * Merges the forwarding tables of all packet threads. For a local MAC, the row of the packet thread that
+ * Merges the forwarding tables of all packet threads. For a local MAC, the row of the thread that
  * learnt it takes precedence.
  */
 export function mergeFdbs(tables: readonly (readonly FdbRow[])[]): FdbRow[] {
@@ -49,7 +49,7 @@ export function mergeFdbs(tables: readonly (readonly FdbRow[])[]): FdbRow[] {
 }
 
 /**
- * Reads one packet thread's forwarding table. If the packet thread keeps changing it, a row may be missed or
+ * Reads one packet thread's forwarding table. If the thread keeps changing it, a row may be missed or
  * seen twice.
  */
 export function readFdb(core: Core): FdbRow[] {
@@ -57,7 +57,7 @@ export function readFdb(core: Core): FdbRow[] {
 }
 
 /**
- * Reads one packet thread's forwarding table as it was at one moment. Returns undefined if the packet thread
+ * Reads one packet thread's forwarding table as it was at one moment. Returns undefined if the thread
  * is changing it.
  */
 export function readStableFdb(core: Core): FdbRow[] | undefined {

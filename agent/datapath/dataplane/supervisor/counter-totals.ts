@@ -16,7 +16,7 @@ export class CounterTotals {
     const counters = readCounters(core);
     const drops = readDrops(core);
     // The frame that caused the crash was counted as received but has no verdict.
-    drops['trapped'] = (drops['trapped'] ?? 0) + withoutVerdict(counters, drops);
+    drops['trapped'] = (drops['trapped'] ?? 0) + framesWithoutVerdict(counters, drops);
     addAll(this.#counters, counters);
     addAll(this.#drops, drops);
     for (const peer of peers) {
@@ -31,19 +31,19 @@ export class CounterTotals {
     this.#peers.delete(peer);
   }
 
-  counters(living: readonly Core[]): { counters: Record<string, number>; drops: Record<string, number> } {
+  counters(liveCores: readonly Core[]): { counters: Record<string, number>; drops: Record<string, number> } {
     const counters = { ...this.#counters };
     const drops = { ...this.#drops };
-    for (const core of living) {
+    for (const core of liveCores) {
       addAll(counters, readCounters(core));
       addAll(drops, readDrops(core));
     }
     return { counters, drops };
   }
 
-  peer(peer: number, living: readonly Core[]): PeerCounters {
+  peer(peer: number, liveCores: readonly Core[]): PeerCounters {
     const sum = { ...(this.#peers.get(peer) ?? NO_TRAFFIC) };
-    for (const core of living) addPeer(sum, readPeer(core, peer));
+    for (const core of liveCores) addPeer(sum, readPeer(core, peer));
     return sum;
   }
 }
@@ -51,7 +51,7 @@ export class CounterTotals {
 /**
  * The number of received frames that have neither a verdict nor a drop reason (core-wasm/memory/counters.ts).
  */
-function withoutVerdict(
+function framesWithoutVerdict(
   counters: Readonly<Record<string, number>>,
   drops: Readonly<Record<string, number>>,
 ): number {

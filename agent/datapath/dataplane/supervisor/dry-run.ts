@@ -32,7 +32,7 @@ export class DryRunCore implements DryRun {
     // Without mappings, the address of a datagram names its peer.
     const peerPut = this.#constant('OP_PEER_PUT');
     const unmapped = rows.map((row) => (row.op === peerPut ? { ...row, d: 0 } : row));
-    this.#run([...unmapped, ...sessionPeers.flatMap((peer, slot) => this.#session(peer, slot))]);
+    this.#run([...unmapped, ...sessionPeers.flatMap((peer, slot) => this.#sessionCommands(peer, slot))]);
   }
 
   fromPort(port: number, frame: Uint8Array): DryRunOutcome {
@@ -40,7 +40,7 @@ export class DryRunCore implements DryRun {
     const slot = this.#constant('TAP_SLOT_BASE');
     bytes.fill(0, slot, slot + VNET_BYTES);
     bytes.set(frame, slot + VNET_BYTES);
-    return this.#watch(() => exports.fromTap(port, slot, VNET_BYTES + frame.length));
+    return this.#outcomeOf(() => exports.fromTap(port, slot, VNET_BYTES + frame.length));
   }
 
   fromPeer({ ip, vni, frame }: SentFrame, peer: number, isEncrypted: boolean): DryRunOutcome {
@@ -49,9 +49,9 @@ export class DryRunCore implements DryRun {
     plain[0] = VXLAN.flag;
     new DataView(plain.buffer).setUint32(VXLAN.vni, vni * 256);
     plain.set(frame, VXLAN.bytes);
-    const datagram = isEncrypted ? this.#wrap(plain, peer) : plain;
+    const datagram = isEncrypted ? this.#wrapAsEncrypted(plain, peer) : plain;
     injectDatagram(this.#core, datagram, { address: ip, port: UNDERLAY_PORT });
-    return this.#watch(() => {
+    return this.#outcomeOf(() => {
       if (exports.queueEncrypted(1) > 0) {
         const status = this.#constant('DECRYPT_TABLE') + this.#constant('DECRYPT_STATUS');
         if (view.getUint32(status, true) === 0) view.setUint32(status, this.#constant('DECRYPT_OK'), true);
@@ -61,7 +61,7 @@ export class DryRunCore implements DryRun {
   }
 
   /** Wraps a payload in the encrypted format without encrypting it, because the dry run skips decryption. */
-  #wrap(plain: Uint8Array, peer: number): Uint8Array {
+  #wrapAsEncrypted(plain: Uint8Array, peer: number): Uint8Array {
     const datagram = new Uint8Array(ENCRYPTED.lead + plain.length + ENCRYPTED.tag);
     const view = new DataView(datagram.buffer);
     datagram[0] = ENCRYPTED.type;
@@ -71,7 +71,7 @@ export class DryRunCore implements DryRun {
     return datagram;
   }
 
-  #session(peer: number, slot: number): Command[] {
+  #sessionCommands(peer: number, slot: number): Command[] {
     const index = slot + 1;
     return [
       { op: this.#constant('OP_SESSION_PUT'), a: slot, b: index, c: index, d: peer },
@@ -89,7 +89,7 @@ export class DryRunCore implements DryRun {
     ring.close();
   }
 
-  #watch(work: () => void): DryRunOutcome {
+  #outcomeOf(work: () => void): DryRunOutcome {
     const before = readDrops(this.#core);
     work();
     const after = readDrops(this.#core);
@@ -98,8 +98,8 @@ export class DryRunCore implements DryRun {
     const outcome = {
       ...(reason !== undefined && { reason }),
       verdicts,
-      sent: this.#sent(),
-      written: this.#written(),
+      sent: this.#sentFrames(),
+      written: this.#writtenFrames(),
     };
     this.#reset();
     return outcome;
@@ -112,7 +112,7 @@ export class DryRunCore implements DryRun {
     exports.outReset();
   }
 
-  #sent(): SentFrame[] {
+  #sentFrames(): SentFrame[] {
     const { exports, memory } = this.#core;
     const messages = new MessageReader(memory.buffer, 0);
     const sent: SentFrame[] = [];
@@ -125,7 +125,7 @@ export class DryRunCore implements DryRun {
     return sent;
   }
 
-  #written(): { port: number; frame: Uint8Array }[] {
+  #writtenFrames(): { port: number; frame: Uint8Array }[] {
     const { exports, view, bytes } = this.#core;
     return Array.from({ length: exports.outCount() }, (_, index) => {
       const at = this.#constant('OUT_TABLE') + index * this.#constant('OUT_RECORD_SIZE');

@@ -77,9 +77,9 @@ export class EventRing {
   /** True if events were lost since the last call. */
   takeLost(): boolean {
     const lost = Atomics.load(this.#words, this.#lost);
-    const news = lost !== this.#lostSeen;
+    const hasLostMore = lost !== this.#lostSeen;
     this.#lostSeen = lost;
-    return news;
+    return hasLostMore;
   }
 
   #ip(at: number): string {

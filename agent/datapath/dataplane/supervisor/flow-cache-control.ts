@@ -120,7 +120,7 @@ export class FlowCacheControl implements FlowCache {
       this.#map(core, this.#maps);
       return [...commands, { op: this.#code('OP_CACHE_START') }];
     } catch (err) {
-      // No packet thread can invalidate the dead packet thread's entries, so the kernel must stop using them.
+      // No packet thread can invalidate the dead thread's entries, so the kernel must stop using them.
       if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
       this.#options.log.error(
         { err },

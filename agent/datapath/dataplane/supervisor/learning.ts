@@ -14,7 +14,7 @@ import type { PacketThread } from './thread-handle.ts';
 const RELEARN_MS = 360_000;
 const COMPARE_MS = 1_000;
 
-type Learnt = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expired' | 'ip-learned' }>;
+type LearningEvent = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expired' | 'ip-learned' }>;
 
 export interface LearningOptions {
   readonly ports: Ports;
@@ -36,10 +36,10 @@ export class Learning {
   }
 
   /** Handles a learning event that a packet thread reported for an open port. */
-  take(event: Learnt, from: PacketThread): void {
+  take(event: LearningEvent, from: PacketThread): void {
     const { encoder, emit } = this.#options;
     if (event.type === 'mac-learned') {
-      // Already known: another packet thread saw it at the same time, or it was learnt again after a restart.
+      // The MAC is known if another packet thread saw it at the same time, or if a thread was restarted.
       if (this.#macs.port(event.network, event.mac) === event.port) return;
       this.#macs.set(event.network, event.mac, event.port);
       this.#broadcast(encoder.localMac(event.network, event.mac, event.port), from);

@@ -1,6 +1,6 @@
 /**
- * Manages the packet threads: starts one in each slot, terminates packet threads that hang, and restarts
- * packet threads that have died.
+ * Manages the packet threads: starts one in each slot, terminates threads that hang, and restarts
+ * threads that have died.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../../proto/backoff.ts';
@@ -102,7 +102,7 @@ export class PacketThreads {
   }
 
   /**
-   * Resolves when the packet thread of every slot has applied the commands so far, or when the packet threads
+   * Resolves when the packet thread of every slot has applied the commands so far, or when the threads
    * are stopped.
    */
   async applied(): Promise<void> {
@@ -117,7 +117,7 @@ export class PacketThreads {
     }
   }
 
-  /** See Dataplane. */
+  /** Returns undefined while a packet thread is missing, has pending commands, or is changing its table. */
   settledFdb(): FdbRow[] | undefined {
     const idle = this.live().filter(({ commands }) => commands.hasTaken(commands.last));
     if (idle.length < this.#options.count) return undefined;
@@ -125,9 +125,7 @@ export class PacketThreads {
     return tables.every((rows) => rows !== undefined) ? mergeFdbs(tables) : undefined;
   }
 
-  /**
-   * Schedules the restart of a dead packet thread after a backoff delay. Returns the packet thread's slot.
-   */
+  /** Schedules the restart of a dead packet thread after a backoff delay. Returns the thread's slot. */
   replace(dead: PacketThread): number {
     const slot = this.#slots.indexOf(dead);
     this.#slots[slot] = undefined;
@@ -155,7 +153,7 @@ export class PacketThreads {
     return this.#liveness.ageMs(now, alive);
   }
 
-  /** Stops all packet threads. A packet thread that is still starting is stopped as soon as it is ready. */
+  /** Stops all packet threads. A thread that is still starting is stopped as soon as it is ready. */
   async stop(): Promise<void> {
     this.#ended = Promise.all([...this.live().map((thread) => thread.stop()), ...this.#starting]);
     await this.#ended;

@@ -98,12 +98,16 @@ export class PolicyControl implements Policy {
     };
   }
 
-  /** Call after the packet threads were told to remove the port, so that it is never without its policy. */
+  /**
+   * Call after the packet threads were told to remove the port, so that the port is never without its policy.
+   */
   portRemoved(spec: TapSpec): void {
     this.#threads.broadcast(this.#tables.setPort(spec.port, undefined, endpointOf(spec)));
   }
 
-  /** The commands that give a new core the policies and sets. They must precede its ports. */
+  /**
+   * The commands that give a new core the policies and sets. These commands must precede those of the ports.
+   */
   rows(): Command[] {
     return this.#tables.rows();
   }

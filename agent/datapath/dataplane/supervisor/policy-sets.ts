@@ -109,18 +109,18 @@ export class PolicySets {
   /** Adds single addresses to a set that has no others. Text that is no address is ignored. */
   add(key: string, addresses: readonly string[], changes: SetChanges): void {
     const set = this.#get(key);
-    const isWhole = set.loaded === set.wanted && this.#loadedMembers + addresses.length <= HOST_MEMBERS_MAX;
-    if (!isWhole) set.wanted = new Map(set.wanted);
+    const fitsWhole = set.loaded === set.wanted && this.#loadedMembers + addresses.length <= HOST_MEMBERS_MAX;
+    if (!fitsWhole) set.wanted = new Map(set.wanted);
     for (const address of addresses) {
       const prefix = encodePrefix(address);
       if (prefix?.bits !== 128 || set.wanted.has(prefix.key)) continue;
       const member = { prefix, owner: this.#code('OWNER_ANY') };
       set.wanted.set(prefix.key, member);
-      if (!isWhole) continue;
+      if (!fitsWhole) continue;
       this.#loadedMembers++;
       changes.commands.push(this.#command(set, member));
     }
-    if (!isWhole) this.#load(key, set, changes);
+    if (!fitsWhole) this.#load(key, set, changes);
   }
 
   /** Returns the set's index in the core, and loads the set for its first user. */
@@ -180,7 +180,7 @@ export class PolicySets {
   }
 
   /** The members that the core is to have. */
-  #fitting(key: string, { wanted, loaded, users, isValid, isPlain }: AddressSet): Members {
+  #membersThatFit(key: string, { wanted, loaded, users, isValid, isPlain }: AddressSet): Members {
     // This set forbids, so leaving members out would allow more. The number of networks bounds it.
     if (key === HOST_LINK_FORBIDDEN) return wanted;
     if (users === 0 || !isValid) return new Map();
@@ -193,7 +193,7 @@ export class PolicySets {
   }
 
   #load(key: string, set: AddressSet, { commands, narrowed }: SetChanges): void {
-    const [before, after] = [set.loaded, this.#fitting(key, set)];
+    const [before, after] = [set.loaded, this.#membersThatFit(key, set)];
     const [none, exception] = [this.#code('OWNER_NONE'), this.#code('OWNER_EXCEPTION')];
     const gone = [...before.values()].filter(({ prefix }) => !after.has(prefix.key));
     const put = [...after.values()].filter(({ prefix, owner }) => before.get(prefix.key)?.owner !== owner);

@@ -48,8 +48,8 @@ export class PolicyTables {
   }
 
   /**
-   * `endpoint` is a name that the port's container keeps across a restart of the daemon, and that its
-   * successor does not have.
+   * `endpoint` is a name that the port's container keeps across a restart of the daemon, and that the port's
+   * next container does not have.
    */
   setPort(port: number, policy: PortPolicy | undefined, endpoint: string): Command[] {
     const before = this.#ports.get(port);
@@ -82,9 +82,9 @@ export class PolicyTables {
     this.#oldHosts = after;
     const added = [...after].filter((peer) => !before.has(peer));
     return [
-      ...[...before].filter((peer) => !after.has(peer)).map((peer) => this.#oldHost(peer, false)),
-      ...added.map((peer) => this.#oldHost(peer, true)),
-      ...(added.length > 0 ? this.#renew(({ policy }) => policy.refusesOldHosts === true) : []),
+      ...[...before].filter((peer) => !after.has(peer)).map((peer) => this.#oldHostCommand(peer, false)),
+      ...added.map((peer) => this.#oldHostCommand(peer, true)),
+      ...(added.length > 0 ? this.#renewalCommands(({ policy }) => policy.refusesOldHosts === true) : []),
     ];
   }
 
@@ -92,10 +92,10 @@ export class PolicyTables {
     return { op: this.#code('OP_RETRY'), a: record.port, b: record.ticket ?? 0, ip: otherEnd(record) };
   }
 
-  /** The commands that fill a new core. They must precede its ports. */
+  /** The commands that fill a new core. These commands must precede those of the ports. */
   rows(): Command[] {
     return [
-      ...[...this.#oldHosts].map((peer) => this.#oldHost(peer, true)),
+      ...[...this.#oldHosts].map((peer) => this.#oldHostCommand(peer, true)),
       ...this.#sets.rows(),
       ...[...this.#ports].flatMap(([port, state]) => this.#portRows(port, state)),
     ];
@@ -113,7 +113,9 @@ export class PolicyTables {
     work(changes);
     this.#sets.useFreeRoom(changes);
     const narrowed = [...changes.narrowed];
-    return changes.commands.concat(this.#renew(({ sets }) => narrowed.some((key) => sets.has(key))));
+    return changes.commands.concat(
+      this.#renewalCommands(({ sets }) => narrowed.some((key) => sets.has(key))),
+    );
   }
 
   #replace(port: number, policy: PortPolicy | undefined, endpoint: string, changes: SetChanges): void {
@@ -156,7 +158,14 @@ export class PolicyTables {
     });
     // The core puts each rule in front of those that it already has.
     rules.reverse();
-    return { policy, endpoint, problem, rules, sets: new Set(indexes.keys()), generation: this.#next() };
+    return {
+      policy,
+      endpoint,
+      problem,
+      rules,
+      sets: new Set(indexes.keys()),
+      generation: this.#nextGeneration(),
+    };
   }
 
   #portRows(port: number, { policy, endpoint, problem, rules, generation }: PortState): Command[] {
@@ -173,23 +182,23 @@ export class PolicyTables {
     return [...rules, { op: this.#code('OP_POLICY_PUT'), flags, a: port, b: generation, c }];
   }
 
-  #renew(isAffected: (state: PortState) => boolean): Command[] {
+  #renewalCommands(isAffected: (state: PortState) => boolean): Command[] {
     const commands: Command[] = [];
     for (const [port, state] of this.#ports) {
       if (!isAffected(state)) continue;
-      state.generation = this.#next();
+      state.generation = this.#nextGeneration();
       commands.push({ op: this.#code('OP_POLICY_RENEW'), a: port, b: state.generation });
     }
     return commands;
   }
 
   /** A generation is never 0. */
-  #next(): number {
+  #nextGeneration(): number {
     this.#generation = (this.#generation % LARGEST_U32) + 1;
     return this.#generation;
   }
 
-  #oldHost(peer: number, isOld: boolean): Command {
+  #oldHostCommand(peer: number, isOld: boolean): Command {
     return { op: this.#code('OP_OLD_HOST'), a: peer, b: Number(isOld) };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Opens and closes ports while packet threads run: a TAP is closed only when no packet thread can use its
+ * Opens and closes ports while packet threads run: a TAP is closed only when no thread can use its
  * descriptor any more.
  */
 import { release } from 'node:os';
@@ -49,7 +49,7 @@ export class PortLifecycle {
   readonly #closing = new Set<Promise<void>>();
   /**
    * The ports that were closed because their TAP was deleted, and that are not open again. Each promise
-   * resolves when that has happened.
+   * resolves when its port is closed.
    */
   readonly #interrupted = new Map<number, Promise<void>>();
 
@@ -106,7 +106,7 @@ export class PortLifecycle {
   /** Handles a packet thread's report that the TAP of a port was deleted. */
   handleDeletedTap(index: number): void {
     const port = this.#options.ports.get(index);
-    if (port === undefined || port.isGone) return; // The port is being closed, or another packet thread reported it.
+    if (port === undefined || port.isGone) return; // The port is being closed, or another thread reported it.
     port.isGone = true;
     if (port.networkTapMac === undefined) this.#reportLoss(port);
     else this.#recreate(port, port.networkTapMac).catch((error: unknown) => this.#reportLoss(port, error));
@@ -205,7 +205,7 @@ export class PortLifecycle {
 //
 // A TAP in a container is deleted with the container's network namespace, and the packet thread that reads it
 // notices that. The TAP of a veth endpoint survives the namespace, so only the kernel's notification about
-// the host end shows its end.
+// the host end shows that the namespace is gone.
 
 class PortInterfaces {
   readonly byPort = new Map<number, PortInterface>();
@@ -214,7 +214,7 @@ class PortInterfaces {
   readonly vethDeleted = new Signal<number>();
   #deletions: Subscription | undefined;
 
-  /** Call it before a veth pair is opened, so that no deletion is missed. */
+  /** Call this before a veth pair is opened, so that no deletion is missed. */
   watchVeths(): void {
     if (this.#deletions?.isSupported === true) return;
     this.#deletions = monitorNetlink(

@@ -1,7 +1,7 @@
 /**
  * Keeps the open TAPs by port index, and offers their descriptors to the packet threads through port boards.
- * The index of a closing port stays reserved until no packet thread uses its descriptors. port-lifecycle.ts
- * sends the commands and waits for the packet threads.
+ * The index of a closing port stays reserved until no thread uses its descriptors. port-lifecycle.ts
+ * sends the commands and waits for the threads.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { addressFamily } from '../../../platform/io/sockaddr.ts';
@@ -91,7 +91,7 @@ export class Ports {
   }
 
   /**
-   * Opens a TAP and offers it to every packet thread. A packet thread starts reading it once its core knows
+   * Opens a TAP and offers it to every packet thread. A thread starts reading it once its core knows
    * the port.
    */
   open(spec: TapSpec, isFixed: boolean): OpenPort {

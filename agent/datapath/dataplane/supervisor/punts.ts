@@ -81,7 +81,7 @@ export class PuntRing {
   }
 }
 
-export function eventOf(punt: Punt): DataplaneEvent {
+export function eventOfPunt(punt: Punt): DataplaneEvent {
   if (isRelayMessage(punt.bytes)) return { type: 'relay', ...punt };
   if (isProbePayload(punt.bytes)) return { type: 'fast-path-probe', ...punt };
   return { type: isProbe(punt.bytes) ? 'probe' : 'handshake', ...punt };

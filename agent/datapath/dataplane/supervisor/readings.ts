@@ -80,12 +80,12 @@ const NOTIFY_MS = 200;
  */
 const QUIET_MS = 2_000;
 
-export class Traffic {
+export class TrafficNotifier {
   readonly #cores: () => readonly Core[];
   readonly active = new Signal();
   #timer: NodeJS.Timeout | undefined;
-  #seen = 0;
-  #seenMs = 0;
+  #lastSentCount = 0;
+  #lastSentMs = 0;
 
   constructor(cores: () => readonly Core[]) {
     this.#cores = cores;
@@ -94,8 +94,8 @@ export class Traffic {
   /** Starts the notifications. Call this when the core reports traffic after an idle period. */
   begin(): void {
     if (this.#timer !== undefined) return;
-    this.#seenMs = monotonicMs();
-    this.#look();
+    this.#lastSentMs = monotonicMs();
+    this.#poll();
   }
 
   end(): void {
@@ -103,12 +103,12 @@ export class Traffic {
     this.#timer = undefined;
   }
 
-  #look(): void {
+  #poll(): void {
     const sent = this.#cores().reduce((sum, core) => sum + readCounter(core, 'COUNTER_TO_TUNNEL'), 0);
     const now = monotonicMs();
-    if (sent !== this.#seen) this.#seenMs = now;
-    this.#seen = sent;
-    this.#timer = now - this.#seenMs > QUIET_MS ? undefined : setTimeout(() => this.#look(), NOTIFY_MS);
+    if (sent !== this.#lastSentCount) this.#lastSentMs = now;
+    this.#lastSentCount = sent;
+    this.#timer = now - this.#lastSentMs > QUIET_MS ? undefined : setTimeout(() => this.#poll(), NOTIFY_MS);
     this.active.emit();
   }
 }

@@ -31,8 +31,8 @@ interface RowKind<Op extends TableChange['op'] = TableChange['op']> {
 type ChangeOf<Op extends TableChange['op']> = Extract<TableChange, { readonly op: Op }>;
 
 /** Removes the rows that refer to the removed network, peer or service. */
-function dropRowsOf<Change extends Owned>(removed: TableChange, rows: Rows<Change>): void {
-  for (const [key, { network, peer, service }] of rows as Rows<Owned>) {
+function dropRowsOf<Change extends RowReferences>(removed: TableChange, rows: Rows<Change>): void {
+  for (const [key, { network, peer, service }] of rows as Rows<RowReferences>) {
     if (
       (removed.op === 'network-del' && network === removed.network) ||
       (removed.op === 'peer-del' && peer === removed.peer) ||
@@ -42,7 +42,7 @@ function dropRowsOf<Change extends Owned>(removed: TableChange, rows: Rows<Chang
   }
 }
 
-interface Owned {
+interface RowReferences {
   readonly op: string;
   readonly network?: number;
   readonly peer?: number;
@@ -192,12 +192,14 @@ const gatewayRows: RowKind<'gateway-put' | 'gateway-del'> = {
     'gateway-del': ({ network }, code) => ({ op: code('OP_GATEWAY_DEL'), a: network }),
   },
   key: (change) =>
-    change.op === 'gateway-put' ? keyOf(change.network, isIPv4(change.address)) : keyOf(change.network, true),
-  alsoRemoved: ({ network }) => keyOf(network, false),
+    change.op === 'gateway-put'
+      ? gatewayKey(change.network, isIPv4(change.address))
+      : gatewayKey(change.network, true),
+  alsoRemoved: ({ network }) => gatewayKey(network, false),
   follow: dropRowsOf,
 };
 
-const keyOf = (network: number, isFour: boolean): string => `${network} ${isFour ? 4 : 6}`;
+const gatewayKey = (network: number, isIpv4: boolean): string => `${network} ${isIpv4 ? 4 : 6}`;
 
 /** Service rows: the virtual IPs for load balancing. Their backends are separate rows (backend.ts). */
 const serviceRows: RowKind<'service-put' | 'service-del'> = {
@@ -246,10 +248,14 @@ export function encodeRow(change: TableChange, code: Code): Command {
 }
 
 // Keeps a copy of the rows that the control plane has installed, so that they can be replayed into a
-// restarted packet thread. Rows that packet threads learn themselves are learnt again from traffic.
+// restarted packet thread. Rows that threads learn themselves are learnt again from traffic.
 
 /** The removals that also delete dependent rows in other tables. */
-const OWNERS: ReadonlySet<TableChange['op']> = new Set(['network-del', 'peer-del', 'service-del']);
+const CASCADING_REMOVALS: ReadonlySet<TableChange['op']> = new Set([
+  'network-del',
+  'peer-del',
+  'service-del',
+]);
 
 export class TableMirror {
   readonly #tables = KINDS.map((kind) => ({ kind, rows: new Map() as Rows<TableChange> }));
@@ -266,7 +272,8 @@ export class TableMirror {
     }
     rows.delete(key);
     if (kind.alsoRemoved) rows.delete(kind.alsoRemoved(change));
-    if (OWNERS.has(change.op)) for (const table of this.#tables) table.kind.follow?.(change, table.rows);
+    if (CASCADING_REMOVALS.has(change.op))
+      for (const table of this.#tables) table.kind.follow?.(change, table.rows);
   }
 
   /** Yields all rows in dependency order, so that each row comes after the rows that it refers to. */

@@ -1,9 +1,9 @@
 /**
  * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, packet threads and tables.
  *
- * A packet thread that crashes is replaced without closing any TAP or socket, and the new packet thread gets
- * the same tables and ports. Local MACs that one packet thread learns are passed to the others. Counters are
- * summed over all packet threads (counter-totals.ts).
+ * A thread that crashes is replaced without closing any TAP or socket, and the new thread gets
+ * the same tables and ports. Local MACs that one thread learns are passed to the others. Counters are
+ * summed over all threads (counter-totals.ts).
  */
 import type { Address } from '../../../../proto/env.ts';
 import type { SourcePort } from '../../../../proto/tunnel/source-port.ts';
@@ -51,8 +51,8 @@ import { warn } from '../shared/log.ts';
 import type { Log } from '../shared/log.ts';
 import { PolicyControl } from './policy-control.ts';
 import { Ports } from './ports.ts';
-import { eventOf } from './punts.ts';
-import { ServiceConnectionsReader, Traffic, describeIo } from './readings.ts';
+import { eventOfPunt } from './punts.ts';
+import { ServiceConnectionsReader, TrafficNotifier, describeIo } from './readings.ts';
 import { TableMirror } from './rows.ts';
 import { SessionKeys, bestCipher } from '../shared/session-keys.ts';
 import type { CipherName } from '../shared/session-keys.ts';
@@ -132,7 +132,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly #encoder: CommandEncoder;
   readonly #ports: Ports;
   readonly #announcements: Announcements;
-  readonly #traffic = new Traffic(() => this.#threads.cores());
+  readonly #traffic = new TrafficNotifier(() => this.#threads.cores());
   readonly #portLifecycle: PortLifecycle;
   readonly #sockets: UdpSockets;
   #request: UdpRequest;
@@ -350,11 +350,11 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   useSession(localIndex: number): void {
-    this.#command(this.#sessions.use(localIndex));
+    this.#broadcastIfAny(this.#sessions.use(localIndex));
   }
 
   removeSession(localIndex: number): void {
-    this.#command(this.#sessions.remove(localIndex));
+    this.#broadcastIfAny(this.#sessions.remove(localIndex));
   }
 
   sessionCounters(localIndex: number): { encrypted: number; highest: number } {
@@ -369,7 +369,7 @@ class Supervisor implements Dataplane, ThreadListener {
     return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }
 
-  #command(command: Command | undefined): void {
+  #broadcastIfAny(command: Command | undefined): void {
     if (command !== undefined) this.#threads.broadcast([command]);
   }
 
@@ -441,8 +441,8 @@ class Supervisor implements Dataplane, ThreadListener {
   // ── ThreadListener ──
 
   onEvents(thread: PacketThread): void {
-    for (const event of thread.events.drain()) this.#take(event, thread);
-    for (const punt of thread.punts.drain()) this.events.emit(eventOf(punt));
+    for (const event of thread.events.drain()) this.#handleEvent(event, thread);
+    for (const punt of thread.punts.drain()) this.events.emit(eventOfPunt(punt));
     this.policy.drain(thread.core);
     if (thread.events.takeLost()) {
       this.#log.warn({}, 'data plane events were lost; comparing tables');
@@ -529,7 +529,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   /** Saves a dead packet thread's counters and remaining events. */
   #retire(thread: PacketThread): void {
-    for (const event of thread.events.drain()) this.#take(event, thread);
+    for (const event of thread.events.drain()) this.#handleEvent(event, thread);
     this.policy.drain(thread.core);
     const peers = [...this.#mirror.rows()].flatMap((row) => (row.op === 'peer-put' ? [row.peer] : []));
     this.#totals.retire(thread.core, peers);
@@ -538,7 +538,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   // ── Events ──
 
-  #take(event: CoreEvent, from: PacketThread): void {
+  #handleEvent(event: CoreEvent, from: PacketThread): void {
     if (event.type === 'session-received') {
       const localIndex = this.#sessions.localIndex(event.slot);
       if (localIndex !== undefined) this.events.emit({ type: 'session-received', localIndex });

@@ -64,7 +64,7 @@ export class PacketThread {
   readonly #exited: Promise<void>;
   #hasStarted = false;
   #stopping = false;
-  #suspect = false;
+  #wasHeartbeatOld = false;
 
   private constructor(spec: ThreadSpec, listener: ThreadListener) {
     const memory = createCoreMemory();
@@ -118,8 +118,8 @@ export class PacketThread {
   }
 
   /**
-   * Tells the packet thread that its sockets were replaced. It must be woken, because a running poll still
-   * waits on the old ones.
+   * Tells the packet thread that its sockets were replaced. The thread must be woken, because a running poll
+   * still waits on the old ones.
    */
   rebound(): void {
     this.control.noteRebind();
@@ -145,9 +145,9 @@ export class PacketThread {
    * that the whole process was suspended.
    */
   isHung(nowMs: number, limitMs: number): boolean {
-    const wasSuspect = this.#suspect;
-    this.#suspect = this.control.heartbeatAgeMs(nowMs) > limitMs;
-    return wasSuspect && this.#suspect;
+    const wasOld = this.#wasHeartbeatOld;
+    this.#wasHeartbeatOld = this.control.heartbeatAgeMs(nowMs) > limitMs;
+    return wasOld && this.#wasHeartbeatOld;
   }
 
   /** Terminates the packet thread; the listener is notified. */
@@ -156,7 +156,7 @@ export class PacketThread {
   }
 
   wake(): void {
-    write(this.#eventFd, WAKE, WAKE.length); // EAGAIN is harmless: a full counter also wakes the packet thread.
+    write(this.#eventFd, WAKE, WAKE.length); // EAGAIN is harmless: a full counter also wakes the thread.
   }
 
   #ready(): Promise<void> {

@@ -9,7 +9,7 @@ import type { Saved } from '../../gateway/saved-rules.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 
 const START = 'FORWARD';
-/** These programs keep others away from their own bridges and Services. */
+/** The chains of other runtimes, which protect only their own bridges and Services. */
 const OTHER_RUNTIMES = /^(DOCKER(?!-USER)|KUBE-|LIBVIRT_|NETAVARK)/;
 const REFUSAL = /-j (?:DROP|REJECT)\b/;
 const PERMISSION = /-j (?:ACCEPT|RETURN)$/;
@@ -35,7 +35,7 @@ export function findBlockingRule(
 ): BlockingRule | undefined {
   for (const [index, rule] of (rules.get('filter')?.get(chain) ?? []).entries()) {
     if (rule === ACCEPT_JUMP) return findBlockingRule(rules, target, 'OVERLAYD', seen);
-    if (!concerns(rule, target)) continue;
+    if (!matchesPort(rule, target)) continue;
     const isForSomeClients = /(?:^| )(?:! )?-[si] /.test(rule);
     if (REFUSAL.test(rule)) return { rule: `-A ${chain} ${rule}`, number: index + 1, isForSomeClients };
     if (PERMISSION.test(rule) && !isForSomeClients) return undefined;
@@ -55,7 +55,7 @@ export function exceptionFor({ protocol, hostPort }: ForwardedPort): string {
   return `-p ${protocol} -m conntrack --ctstate DNAT --ctorigdstport ${hostPort} -j ACCEPT`;
 }
 
-function concerns(rule: string, target: ForwardedPort): boolean {
+function matchesPort(rule: string, target: ForwardedPort): boolean {
   const { protocol, ip, port } = target;
   const [, not = '', out = HOST_LINK] = /(! )?-o (\S+)/.exec(rule) ?? [];
   const [, of = protocol] = /-p (\S+)/.exec(rule) ?? [];

@@ -90,7 +90,7 @@ export function portsFindings(facts: PortsFacts): Finding[] {
   ];
 }
 
-/** `unopened` has the ports that have failed, and `--ingress off` needs no remark. */
+/** Omits the ports that have failed, which `unopened` reports, and those that `--ingress off` closes. */
 function closedFindings({ closure, ranges }: PortsFacts['closed'][number]): Finding[] {
   if (closure.reason === 'failed' || closure.reason === 'ingress-off') return [];
   const finding = (severity: Finding['severity'], ports: readonly string[]): Finding => {

@@ -3,7 +3,7 @@
  *
  * At the limit, a new connection replaces the least recently used short connection of the listener that has
  * the most. If that connection may still await its reply, a UDP stream that has paused gives way instead. An
- * open TCP connection never does, because keepalives end the dead ones.
+ * open TCP connection is never replaced, because keepalives end the dead ones.
  */
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import { hasFreeSlot } from '../../../platform/base/findings/limits.ts';

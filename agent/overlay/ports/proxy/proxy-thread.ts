@@ -17,7 +17,7 @@ export type ProxyRequest =
     }
   | { readonly op: 'close'; readonly id: number; readonly listener: number };
 
-/** Has no response. */
+/** The proxy thread sends no response to this message. */
 export interface RulesMessage {
   readonly op: 'rules';
   readonly rules: ClientRules;

@@ -10,7 +10,7 @@ import type { Check } from './checks.ts';
 import type { Log } from '../log.ts';
 
 export const findingSchema = z.object({
-  /** The check that reported it. A daemon of another version may have more checks. */
+  /** The check that reported the finding. A daemon of another version may have more checks. */
   check: z.string() as unknown as z.ZodType<Check>,
   severity: z.enum(['error', 'warn', 'info']),
   what: z.string(),
@@ -33,7 +33,7 @@ export type Finding = z.infer<typeof findingSchema>;
 export const degraded = (findings: readonly Finding[]): boolean =>
   findings.some(({ severity }) => severity !== 'info');
 
-/** Sorted by check, then by text, for a stable order. */
+/** Sorts findings by check and then by text, for a stable order. */
 export function sorted(findings: readonly Finding[]): Finding[] {
   const key = ({ check, what }: Finding): string => `${check}\0${what}`;
   return [...findings].sort((a, b) => (key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0));

@@ -1,5 +1,6 @@
 /**
- * How features report what exceeds a limit. The daemon logs these findings, and `overlayd doctor` shows them.
+ * Builds the findings about exceeded limits. The daemon logs these findings, and `overlayd doctor` shows
+ * them.
  */
 import type { Finding } from './finding.ts';
 
@@ -26,7 +27,7 @@ export function hasFreeSlot(own: number, all: number, max: number): boolean {
   return all < max + (own < FEW_SLOTS ? Math.floor(max / 4) : 0);
 }
 
-/** `a, b, c`, or `a, b, … and 5 more`. */
+/** Joins names as `a, b, c`, or `a, b, … and 5 more`. */
 export function listed(names: readonly string[], shownMax = 10): string {
   const more = names.length - shownMax;
   return names.slice(0, shownMax).join(', ') + (more > 0 ? ` and ${more} more` : '');

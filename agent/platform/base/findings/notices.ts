@@ -12,7 +12,7 @@ import type { Finding } from './finding.ts';
 const KEPT_MS = 10 * 60_000;
 /** While their cause lasts, the events repeat at least once a minute. */
 const QUIET_MS = 90_000;
-/** For each check, so that many events of one kind do not displace those of another. */
+/** The limit of notices for each check, so that many events of one kind do not displace those of another. */
 const NOTICES_MAX = 64;
 
 export interface NoticeOptions {
@@ -28,7 +28,7 @@ interface Notice extends NoticeOptions {
 }
 
 export class Notices {
-  /** By check, then by text. */
+  /** The notices by check, and then by text. */
   readonly #notices = new Map<Check, Map<string, Notice>>();
 
   /** Repeating a notice refreshes it. When there are too many, the oldest is dropped. */

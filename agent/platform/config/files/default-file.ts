@@ -4,7 +4,7 @@ import { DEFAULT_CONFIG } from '../defaults.ts';
 import type { Environment } from '../environment.ts';
 
 export interface ConfigFileChoice {
-  /** Undefined: no file is read. */
+  /** Undefined if no file is read. */
   readonly path: string | undefined;
   /** Set if the default file may exist, in a directory that this user cannot enter. */
   readonly warning?: string;

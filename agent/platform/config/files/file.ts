@@ -43,7 +43,7 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
   const refusal = (offset: number, message: string): Error => configError([{ where: at(offset), message }]);
   const document = parseYaml(text, { lineCounter: lines }, refusal);
   refuseRepeatedKeys(document, refusal);
-  keepWords(document);
+  keepTextSpelling(document);
   const locate: Locate = (where) => at(offsetOf(document, where));
   const root = toPlain(document, path);
   if (typeof root !== 'object' || Array.isArray(root)) {
@@ -73,7 +73,7 @@ function refuseRepeatedKeys(document: Document.Parsed, refusal: (at: number, tex
 /**
  * Keeps the original spelling of text values, which YAML would convert: `007` must not become the number 7.
  */
-function keepWords(document: Document.Parsed): void {
+function keepTextSpelling(document: Document.Parsed): void {
   visit(document, {
     Pair(_, { key, value }) {
       if (!isScalar(key) || !isScalar(value) || typeof value.value !== 'number') return;

@@ -60,7 +60,7 @@ const COMPARISONS = {
   '<=': 0xb0,
 } as const;
 const OPCODE = { jump: 0x05, loadWide: 0x18, call: 0x85, exit: 0x95, toBigEndian: 0xdc } as const;
-/** What the 64 bits of a wide load mean. */
+/** The meanings that the 64 bits of a wide load can have. */
 const WIDE = { number: 0, map: 1, mapValue: 2 } as const;
 const ARGUMENT_REGISTERS = ['r1', 'r2', 'r3', 'r4', 'r5'] as const;
 

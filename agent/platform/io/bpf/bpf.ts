@@ -76,7 +76,7 @@ const CAPABILITY_HINT =
   'Grant CAP_BPF and CAP_NET_ADMIN, and allow the system call bpf: systemd AmbientCapabilities= and SystemCallFilter=, docker run --cap-add BPF.';
 
 export interface ArrayMapSpec {
-  /** At most 15 letters, digits and underscores. `bpftool map` shows it. */
+  /** The name that `bpftool map` shows: at most 15 letters, digits and underscores. */
   readonly name: string;
   readonly valueBytes: number;
   readonly elements: number;
@@ -104,7 +104,7 @@ export function createArrayMap({ name, valueBytes, elements, kind }: ArrayMapSpe
   attributes.writeUInt32LE(elements, MAP_CREATE.elements);
   attributes.writeUInt32LE(isPerCpu ? 0 : BPF_F_MMAPABLE, MAP_CREATE.flags);
   attributes.write(name, MAP_CREATE.name, NAME_LENGTH_MAX);
-  const fd = create(BPF_MAP_CREATE, attributes);
+  const fd = createObject(BPF_MAP_CREATE, attributes);
   if (fd < 0) throw bpfError(`cannot create the eBPF map ${name}`);
   return fd;
 }
@@ -134,7 +134,7 @@ export function loadProgram(name: string, code: Uint8Array, source?: Assembler):
   writePointer(attributes, PROG_LOAD.licence, memory.subarray(code.length));
   attributes.write(name, PROG_LOAD.name, NAME_LENGTH_MAX);
   try {
-    const fd = create(BPF_PROG_LOAD, attributes);
+    const fd = createObject(BPF_PROG_LOAD, attributes);
     if (fd >= 0) return fd;
     return loadWithLog(name, attributes, source);
   } finally {
@@ -145,14 +145,14 @@ export function loadProgram(name: string, code: Uint8Array, source?: Assembler):
 /**
  * Creates a map or a program. On an old kernel, EPERM may mean that the limit of locked memory is reached.
  */
-function create(command: number, attributes: Buffer): number {
+function createObject(command: number, attributes: Buffer): number {
   const fd = bpf(command, attributes);
   if (fd >= 0 || errno() !== EPERM) return fd;
   raiseLockedMemoryLimit();
   return bpf(command, attributes);
 }
 
-/** Logging slows the verifier down, so only the second attempt asks for it. */
+/** Logging slows the verifier down, so only the second attempt asks for a log. */
 function loadWithLog(name: string, attributes: Buffer, source: Assembler | undefined): number {
   const firstError = errno();
   const log = new Uint8Array(new SharedArrayBuffer(LOG_SIZE));

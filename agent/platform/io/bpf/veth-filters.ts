@@ -79,9 +79,9 @@ function toTap(tap: number): Uint8Array {
  * Passes a frame that the packet loop wrote to the container.
  *
  * The TAP has the container's MAC, so the kernel has already classified the frames for that MAC and for
- * groups. These go straight to the container end. That saves a queue, and the container receives frames above
- * its own MTU as it would on a TAP, unless `redirectChecksMtu`. Frames for other MACs are sent through the
- * host end, so that the container end classifies them.
+ * groups. These frames go straight to the container end. That saves a queue, and the container receives
+ * frames above its own MTU as it would on a TAP, unless `redirectChecksMtu`. Frames for other MACs are sent
+ * through the host end, so that the container end classifies them.
  */
 function toContainer(hostEnd: number): Uint8Array {
   const code = new Assembler();
@@ -116,7 +116,7 @@ function dropFromHostEnd(): Uint8Array {
   code.store(8, source, 0);
   code.call('skb_load_bytes', 'r1', SOURCE_MAC_OFFSET, source, MAC_SIZE);
   code.load(8, 'r1', source);
-  code.setWide('r2', asLoaded(HOST_END_MAC));
+  code.setWide('r2', macAsLoadedWord(HOST_END_MAC));
   code.jumpIf(['r1', '!=', 'r2'], pass);
   code.exit(TC_ACT.drop);
   code.place(pass);
@@ -125,7 +125,7 @@ function dropFromHostEnd(): Uint8Array {
 }
 
 /** The value that a little-endian load of eight bytes gives for a MAC that is followed by zeros. */
-function asLoaded(mac: number): bigint {
+function macAsLoadedWord(mac: number): bigint {
   const bytes = Buffer.alloc(8);
   bytes.writeUIntBE(mac, 0, MAC_SIZE);
   return bytes.readBigUInt64LE();

@@ -12,7 +12,7 @@ const INFO = { size: 84, starts: 36, policies: 56, tableSize: 80 } as const;
 const ENTRIES = { tableSize: 32, start: 40 } as const;
 const COUNTERS_SIZE = 16;
 const [NAME_SIZE, CHAIN_NAME_SIZE] = [16, 32];
-/** Of struct xt_entry_match and struct xt_entry_target. */
+/** The offsets in struct xt_entry_match and struct xt_entry_target. */
 const EXTENSION = { name: 2, revision: 31, data: 32 } as const;
 const [INVERT_IN, INVERT_OUT, INVERT_PROTOCOL] = [0x01, 0x02, 0x40];
 /** Offsets in struct ipt_entry and struct ip6t_entry. */

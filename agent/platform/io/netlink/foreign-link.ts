@@ -2,9 +2,9 @@
  * Reads an interface in another network namespace without entering it: rtnetlink(7), RTM_GETLINK with
  * IFLA_TARGET_NETNSID, which only needs CAP_NET_ADMIN.
  *
- * A namespace gets its id when an interface of ours is moved there, or on request. This is read-only: with
- * the same attribute, RTM_SETLINK and RTM_NEWLINK look for the interface in the namespace of the socket, and
- * would move it.
+ * A namespace gets its id when one of overlayd's interfaces is moved there, or on request. This is read-only:
+ * with the same attribute, RTM_SETLINK and RTM_NEWLINK look for the interface in the namespace of the socket,
+ * and would move it.
  */
 import { viewOf } from '../../../../proto/bytes.ts';
 import { IFLA_IFNAME, IFLA_MTU } from './links.ts';
@@ -43,7 +43,7 @@ export function foreignLink(namespace: number, name: string): ForeignLink | unde
     attributeOf(IFLA_TARGET_NETNSID, u32Bytes(id)),
     attributeOf(IFLA_IFNAME, new TextEncoder().encode(`${name}\0`)),
   ];
-  const body = ask(RTM_GETLINK, 0, IFINFOMSG_SIZE, named);
+  const body = responseBody(RTM_GETLINK, 0, IFINFOMSG_SIZE, named);
   const mtu = body && hostU32(bytesAttribute(body.subarray(IFINFOMSG_SIZE), IFLA_MTU));
   if (body === undefined || mtu === undefined) return undefined;
   return { index: viewOf(body).getInt32(4, true), mtu };
@@ -52,18 +52,21 @@ export function foreignLink(namespace: number, name: string): ForeignLink | unde
 function namespaceId(namespace: number): number | undefined {
   const which = attributeOf(NETNSA_FD, u32Bytes(namespace));
   const known = (): number | undefined => {
-    const body = ask(RTM_GETNSID, 0, RTGENMSG_SIZE, [which]);
+    const body = responseBody(RTM_GETNSID, 0, RTGENMSG_SIZE, [which]);
     const id = body && hostU32(bytesAttribute(body.subarray(RTGENMSG_SIZE), NETNSA_NSID));
     return id === NOT_ASSIGNED ? undefined : id;
   };
   const id = known();
   if (id !== undefined) return id;
-  ask(RTM_NEWNSID, NLM_F_ACK, RTGENMSG_SIZE, [which, attributeOf(NETNSA_NSID, u32Bytes(NOT_ASSIGNED))]);
+  responseBody(RTM_NEWNSID, NLM_F_ACK, RTGENMSG_SIZE, [
+    which,
+    attributeOf(NETNSA_NSID, u32Bytes(NOT_ASSIGNED)),
+  ]);
   return known();
 }
 
 /** Returns the body of the response, or undefined after an error. */
-function ask(
+function responseBody(
   type: number,
   flags: number,
   headBytes: number,

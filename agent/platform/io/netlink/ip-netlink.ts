@@ -27,7 +27,7 @@ const NUD_PERMANENT = 0x80;
 const [IFLA_AF_SPEC, IFLA_INET_CONF, IPV4_DEVCONF_FORWARDING] = [26, 1, 1];
 
 export interface Route {
-  /** CIDR. */
+  /** The destination prefix, in CIDR notation. */
   readonly to: string;
   readonly via: string;
   /** The preferred source address. Undefined means the address of the interface. */

@@ -2,7 +2,7 @@
  * Configures the interfaces of another network namespace through a NETLINK_ROUTE socket that was opened
  * there: rtnetlink(7). This needs only CAP_NET_ADMIN, so the socket may come from a more privileged process.
  *
- * The socket keeps its namespace alive. Close it as soon as the work is done.
+ * The socket keeps its namespace alive. Close the socket as soon as the work is done.
  */
 import { addressOf, lengthOf } from '../../../../proto/prefix.ts';
 import { AF_INET, SOL_SOCKET, close, getsockopt, ioctlValue } from '../libc.ts';
@@ -32,7 +32,7 @@ const IFF_UP = 1;
 const METRIC_ATTEMPTS = 256;
 
 export interface RemoteRoute {
-  /** CIDR. */
+  /** The destination prefix, in CIDR notation. */
   readonly to: string;
   /** Undefined for an on-link route. */
   readonly via?: string;
@@ -52,7 +52,7 @@ export class RemoteInterfaces {
     this.#kernel = new Rtnetlink(netlink);
   }
 
-  /** Whether the socket belongs to the namespace of this process after all. */
+  /** Whether the socket belongs to the namespace of this process. */
   isOwnNamespace(): boolean {
     return this.#withNamespace(isOwnNamespace);
   }

@@ -41,7 +41,7 @@ export interface NextHops {
  */
 export function lookUpRoute(query: RouteQuery, netlink?: number): FoundRoute | undefined {
   const flags = addressFamily(query.to) === AF_INET ? RTM_F_LOOKUP_TABLE : 0;
-  const attributes = attributeMap(ask(query, flags, netlink)?.subarray(ROUTES.headerBytes));
+  const attributes = attributeMap(queryRoute(query, flags, netlink)?.subarray(ROUTES.headerBytes));
   const device = hostU32(attributes.get(RTA.oif));
   const source = ipOf(attributes.get(RTA.prefsrc));
   return device === undefined ? undefined : { device, table: hostU32(attributes.get(RTA.table)), source };
@@ -52,7 +52,7 @@ export function lookUpRoute(query: RouteQuery, netlink?: number): FoundRoute | u
  * is neither.
  */
 export function lookUpRouteMtu(query: RouteQuery): number | undefined {
-  const metrics = attributeMap(ask(query, 0)?.subarray(ROUTES.headerBytes)).get(RTA.metrics);
+  const metrics = attributeMap(queryRoute(query, 0)?.subarray(ROUTES.headerBytes)).get(RTA.metrics);
   return hostU32(attributeMap(metrics).get(RTAX_MTU));
 }
 
@@ -60,7 +60,7 @@ export function lookUpRouteMtu(query: RouteQuery): number | undefined {
 export function lookUpNextHops(query: RouteQuery): NextHops | undefined {
   const chosen = lookUpRoute(query)?.device;
   if (chosen === undefined) return undefined;
-  const entry = ask(query, RTM_F_FIB_MATCH);
+  const entry = queryRoute(query, RTM_F_FIB_MATCH);
   const hops = attributeMap(entry?.subarray(ROUTES.headerBytes)).get(RTA.multipath) ?? new Uint8Array();
   const devices = new Set([chosen]);
   for (let at = 0; at + NEXT_HOP.size <= hops.length;) {
@@ -72,7 +72,7 @@ export function lookUpNextHops(query: RouteQuery): NextHops | undefined {
 }
 
 /** Returns a struct rtmsg with its attributes. */
-function ask({ to, from, via }: RouteQuery, flags: number, netlink?: number): Uint8Array | undefined {
+function queryRoute({ to, from, via }: RouteQuery, flags: number, netlink?: number): Uint8Array | undefined {
   const bits = addressBits(to);
   const response = new Rtnetlink(netlink).query(ROUTES.get, 0, [
     Uint8Array.of(addressFamily(to), bits, from === undefined ? 0 : bits, 0, 0, 0, 0, 0),

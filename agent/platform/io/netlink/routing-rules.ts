@@ -9,9 +9,9 @@ const OWN_PROTOCOL = 79;
 
 /** `from FROM to TO lookup main`. */
 export interface MainRule {
-  /** An address. */
+  /** The source address. */
   readonly from: string;
-  /** CIDR. */
+  /** The destination prefix, in CIDR notation. */
   readonly to: string;
   readonly priority: number;
 }

@@ -74,7 +74,7 @@ export interface Address {
 }
 
 export interface Route {
-  /** CIDR. */
+  /** The destination prefix, in CIDR notation. */
   readonly to: string;
   /** The index of the interface. Without it, the kernel finds the interface of `via`. */
   readonly device?: number | undefined;
@@ -97,9 +97,9 @@ export interface NewRoute extends Route {
 /** `from FROM [to TO] lookup TABLE`. */
 export interface RoutingRule {
   readonly priority: number;
-  /** An address. */
+  /** The source address. */
   readonly from: string;
-  /** CIDR. */
+  /** The destination prefix, in CIDR notation. */
   readonly to?: string | undefined;
   readonly table: number;
   /** The rule ignores the routes whose prefix is at most this long. */

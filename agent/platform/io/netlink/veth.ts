@@ -15,7 +15,7 @@ const MAC_SIZE = 6;
 
 export interface VethEnd {
   readonly name: string;
-  /** 48 bits. The default is random. */
+  /** The MAC as a 48-bit number. The default is random. */
   readonly mac?: number | undefined;
   readonly mtu?: number;
   readonly group?: number;
@@ -23,8 +23,8 @@ export interface VethEnd {
 
 /** Creates both ends in one step, down. Throws OverlaydError, also if one of the names is taken. */
 export function createVeth(end: VethEnd, peer: VethEnd): void {
-  const data = attributeOf(VETH_INFO_PEER, describe(peer));
-  createLink('veth', describe(end), data, `the veth pair ${end.name} and ${peer.name}`);
+  const data = attributeOf(VETH_INFO_PEER, linkMessageOf(peer));
+  createLink('veth', linkMessageOf(end), data, `the veth pair ${end.name} and ${peer.name}`);
 }
 
 /**
@@ -39,7 +39,7 @@ export function findVethPeer(end: Link): Link | undefined {
  * A struct ifinfomsg with attributes. Without the queue counts, the kernel would allocate queues for every
  * CPU.
  */
-function describe({ name, mac, mtu, group }: VethEnd): Uint8Array {
+function linkMessageOf({ name, mac, mtu, group }: VethEnd): Uint8Array {
   const parts = [
     new Uint8Array(IFINFOMSG_SIZE),
     attributeOf(IFLA_IFNAME, Buffer.from(`${name}\0`)),

@@ -2,7 +2,7 @@
  * Notifies the service manager: sd_notify(3), datagrams to the Unix socket in $NOTIFY_SOCKET (a path, or "@"
  * and a name in the abstract namespace). Without that variable nothing is sent.
  *
- * Send errors are ignored; the timeouts of the manager cover them.
+ * Send errors are ignored; the timeouts of the manager cover a lost notification.
  */
 import { AF_UNIX, SOCK_CLOEXEC, SOCK_DGRAM, close, sendTo, socket } from '../libc.ts';
 import { sendDescriptors } from './passed-descriptors.ts';
@@ -13,7 +13,7 @@ const FAMILY_BYTES = 2;
 
 export class ServiceManager {
   readonly #address: Uint8Array | undefined;
-  /** Undefined: no watchdog. */
+  /** Undefined if the unit has no watchdog. */
   readonly watchdogMs: number | undefined;
 
   constructor(environment: Readonly<Record<string, string | undefined>>, pid: number = process.pid) {

@@ -1,4 +1,4 @@
-/** Lets the members of a group use a socket of ours, as Docker does with its group "docker". */
+/** Lets the members of a group use one of overlayd's sockets, as Docker does with its group "docker". */
 import { readFileSync } from 'node:fs';
 import { chown } from 'node:fs/promises';
 import { OverlaydError, sentence } from '../../base/errors.ts';

@@ -1,4 +1,4 @@
-/** Tells sockets apart that another process has opened. socket(7). */
+/** Finds the type of a socket that another process has opened. socket(7). */
 import { AF_INET, AF_INET6, SOCK_STREAM, SOL_SOCKET, getsockopt } from '../libc.ts';
 import { AF_NETLINK } from '../netlink/netlink.ts';
 

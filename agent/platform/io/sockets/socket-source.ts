@@ -101,7 +101,7 @@ export class SocketSource {
     const response = hasResponded ? receiveDescriptors(fd, TEXT_MAX_BYTES, count) : undefined;
     if (response === undefined || response.message.length === 0) {
       this.close();
-      throw absent(this.#path, 'it did not respond');
+      throw absentHelperError(this.#path, 'it did not respond');
     }
     this.#idle = setTimeout(() => this.close(), IDLE_MS);
     if (response.fds.length === count) return response.fds;
@@ -126,7 +126,7 @@ export class SocketSource {
     const fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0 || address === undefined || connect(fd, address, address.length) < 0) {
       if (fd >= 0) close(fd);
-      throw absent(this.#path, 'no process listens on the socket');
+      throw absentHelperError(this.#path, 'no process listens on the socket');
     }
     return { fd, stopWatching: watchReadable(fd, () => this.#onReadable()) };
   }
@@ -163,7 +163,7 @@ function isHidden(error: unknown): boolean {
   return error instanceof OverlaydError && error.code === 'OVL_NETNS' && error.details['errno'] !== 'EMFILE';
 }
 
-function absent(path: string, why: string): OverlaydError {
+function absentHelperError(path: string, why: string): OverlaydError {
   return new OverlaydError('OVL_NAMES', `the privileged helper at ${path} is unavailable: ${why}`, {
     hint: 'Reinstall the systemd units ("npm run install-host") and run "systemctl enable --now overlayd-names.socket". Alternatively, run overlayd with CAP_SYS_ADMIN.',
     details: { helperSocket: path },

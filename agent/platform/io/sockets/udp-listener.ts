@@ -51,7 +51,8 @@ export class UdpListener {
     const family = (this.#family = addressFamily(ip));
     const { level, receiveInfo } = FAMILIES[family];
     const address = sockaddr(ip, port);
-    // When a thread ends, Node.js closes the descriptors from node:fs. The socket replaces such a one.
+    // When a thread ends, Node.js closes the descriptors from node:fs. The socket therefore replaces a
+    // descriptor from there.
     const fd = (this.#fd = openSync('/dev/null', 'r'));
     const socket = libc.socket(family, libc.SOCK_DGRAM | libc.SOCK_CLOEXEC | libc.SOCK_NONBLOCK, 0);
     try {

@@ -46,21 +46,21 @@ const EPHEMERAL_COUNT = 16_384;
 const BIND_ATTEMPTS = 64;
 
 export interface UdpRequest {
-  /** Underlay address to bind, textual. */
+  /** The underlay address to bind, as text. */
   readonly addr: string;
   readonly port: number;
-  /** Packet threads that read the port; more than one sets SO_REUSEPORT. */
+  /** The number of packet threads that read the port. More than one sets SO_REUSEPORT. */
   readonly receivers: number;
-  /** Transmit sockets per packet thread. */
+  /** The number of transmit sockets of each packet thread. */
   readonly transmitters: number;
   /** Request coalesced datagrams (UDP_GRO). */
   readonly gro: boolean;
 }
 
 export interface UdpSockets {
-  /** One per packet thread. */
+  /** One receive socket for each packet thread. */
   readonly receive: readonly number[];
-  /** Per packet thread, `transmitters` each. */
+  /** The transmit sockets of each packet thread. */
   readonly transmit: readonly (readonly number[])[];
   /** The socket of the alternate port, or a duplicate of the first one in `receive`. */
   readonly router: number;

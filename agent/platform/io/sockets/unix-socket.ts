@@ -37,7 +37,7 @@ export async function claimSocket(path: string, key = 'socket'): Promise<void> {
         hint: `Remove it, or set ${setting(key)} to another path.`,
       });
     }
-    if (await answers(path)) {
+    if (await isAccepting(path)) {
       throw new OverlaydError('OVL_ALREADY_RUNNING', `another daemon is already listening on ${path}`, {
         hint: `Stop it first, or set a separate ${setting(key)} for this one, and a separate state directory.`,
       });
@@ -115,7 +115,7 @@ function socketError(path: string, error: unknown, key = 'socket'): OverlaydErro
  * True if a process accepts connections on the socket. A socket that this process may not connect to counts
  * as alive.
  */
-function answers(path: string): Promise<boolean> {
+function isAccepting(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect(path);
     probe.once('connect', () => {

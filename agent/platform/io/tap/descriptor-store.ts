@@ -3,11 +3,11 @@
  * sd_listen_fds(3)).
  *
  * Opening a TAP inside a container's network namespace needs CAP_SYS_ADMIN, but an open descriptor keeps
- * working. So the service manager holds a duplicate of each and passes them to the next run, named after the
- * interface at its creation. Without such a manager, TAPs are opened again where they are, if necessary by
- * the privileged helper.
+ * working. So the service manager holds a duplicate of each descriptor and passes them to the next run, named
+ * after the interface at its creation. Without such a manager, TAPs are opened again where they are, if
+ * necessary by the privileged helper.
  *
- * The descriptor is stored before anyone is told to move the TAP. So a TAP that the manager does not know,
+ * The descriptor is stored before a runtime is told to move the TAP. So a TAP that the manager does not know,
  * because the daemon died in between, is still on this host.
  *
  * The store also keeps the DNS sockets (agent/overlay/names/kept-sockets.ts). Their names contain a slash,
@@ -23,13 +23,13 @@ export interface DescriptorStore {
   readonly isKeeping: boolean;
   /** Whether an earlier run left descriptors under this name that were not taken yet. */
   holds(name: string): boolean;
-  /** Passes ownership to the caller; they stay stored until `drop`. Empty if there are none. */
+  /** Passes the descriptors to the caller, or none. They stay stored until `drop`. */
   take(name: string): readonly number[];
   /** Stores descriptors for the next run. False if there is a manager, but storing failed. */
   keep(name: string, fds: readonly number[]): boolean;
   /** Takes ownership of descriptors that were opened elsewhere, and treats them as left by an earlier run. */
   add(name: string, fds: readonly number[]): void;
-  /** Removes them from the store. The holder of a descriptor still has to close it. */
+  /** Removes the descriptors from the store. Their holder still has to close them. */
   drop(name: string): void;
   /** Closes and drops all descriptors that were not taken and are no longer wanted; returns their names. */
   dropRest(isWanted: (name: string) => boolean): readonly string[];
@@ -61,7 +61,7 @@ export function openDescriptorStore(
   environment: Record<string, string | undefined>,
   manager: Manager,
 ): DescriptorStore {
-  const handed = handedOver(environment);
+  const handed = inheritedDescriptors(environment);
   for (const name of ['LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES']) delete environment[name];
   for (const { fd } of handed) fcntl(fd, F_SETFD, FD_CLOEXEC);
   // Only TAPs and network sockets are ever stored, and any other descriptor of that number may belong to
@@ -74,37 +74,37 @@ export function openDescriptorStore(
 
 /** The number of the first descriptor that the service manager passes (SD_LISTEN_FDS_START). */
 const FIRST_FD = 3;
-/** Far more than the core has ports. */
-const HANDED_MAX = 65_536;
+/** The limit of inherited descriptors, which is far above the number of ports in the core. */
+const INHERITED_MAX = 65_536;
 
-interface Handed {
+interface InheritedDescriptors {
   readonly fd: number;
   readonly name: string;
 }
 
 /** Parses the variables; empty if they are invalid or for another process. */
-export function handedOver(
+export function inheritedDescriptors(
   { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES }: Readonly<Record<string, string | undefined>>,
   pid: number = process.pid,
-): readonly Handed[] {
+): readonly InheritedDescriptors[] {
   if (LISTEN_PID !== `${pid}` || !/^\d{1,5}$/.test(LISTEN_FDS ?? '')) return [];
   const count = Number(LISTEN_FDS);
   const names = (LISTEN_FDNAMES ?? '').split(':');
-  if (count > HANDED_MAX || names.length !== count) return [];
+  if (count > INHERITED_MAX || names.length !== count) return [];
   return names.map((name, index) => ({ fd: FIRST_FD + index, name }));
 }
 
 class ManagedDescriptors implements DescriptorStore {
   readonly #manager: Manager;
   /** The descriptors that have not been taken yet, by name. */
-  readonly #left = new Map<string, number[]>();
+  readonly #untaken = new Map<string, number[]>();
   /** The descriptors that came from the manager or were sent to it, by name. Only their number matters. */
   readonly #stored: Map<string, readonly number[]>;
 
-  constructor(manager: Manager, handed: readonly Handed[]) {
+  constructor(manager: Manager, handed: readonly InheritedDescriptors[]) {
     this.#manager = manager;
-    for (const { fd, name } of handed) this.#left.set(name, [...(this.#left.get(name) ?? []), fd]);
-    this.#stored = new Map(this.#left);
+    for (const { fd, name } of handed) this.#untaken.set(name, [...(this.#untaken.get(name) ?? []), fd]);
+    this.#stored = new Map(this.#untaken);
   }
 
   get isKeeping(): boolean {
@@ -112,12 +112,12 @@ class ManagedDescriptors implements DescriptorStore {
   }
 
   holds(name: string): boolean {
-    return this.#left.has(name);
+    return this.#untaken.has(name);
   }
 
   take(name: string): readonly number[] {
-    const fds = this.#left.get(name) ?? [];
-    this.#left.delete(name);
+    const fds = this.#untaken.get(name) ?? [];
+    this.#untaken.delete(name);
     return fds;
   }
 
@@ -128,7 +128,7 @@ class ManagedDescriptors implements DescriptorStore {
   }
 
   add(name: string, fds: readonly number[]): void {
-    this.#left.set(name, [...fds]);
+    this.#untaken.set(name, [...fds]);
     this.keep(name, fds);
   }
 
@@ -138,7 +138,7 @@ class ManagedDescriptors implements DescriptorStore {
   }
 
   dropRest(isWanted: (name: string) => boolean): readonly string[] {
-    const names = [...this.#left.keys()].filter((name) => !isWanted(name));
+    const names = [...this.#untaken.keys()].filter((name) => !isWanted(name));
     for (const name of names) {
       this.drop(name);
       for (const fd of this.take(name)) close(fd);

@@ -23,9 +23,9 @@ export interface StoredTapRequest extends TapRequest {
 }
 
 /** Reading the start of a frame removes all of it from the queue. */
-const SCRAP_BYTES = 64;
-/** Limit, so that a container that keeps sending cannot delay the start. */
-const SCRAPS_MAX = 2 * ENDPOINT_QUEUE_FRAMES;
+const DISCARD_BYTES = 64;
+/** The limit of discarded frames, so that a container that keeps sending cannot delay the start. */
+const DISCARDS_MAX = 2 * ENDPOINT_QUEUE_FRAMES;
 
 /**
  * Opens a container's TAP through the descriptors of an earlier run, or else in its current namespace. The
@@ -100,8 +100,8 @@ function linkOf(fd: number, name: string): { index: number; mtu: number } | unde
 }
 
 function drain(fd: number): void {
-  const scrap = new Uint8Array(SCRAP_BYTES);
-  for (let frames = 0; frames < SCRAPS_MAX; frames++) {
+  const scrap = new Uint8Array(DISCARD_BYTES);
+  for (let frames = 0; frames < DISCARDS_MAX; frames++) {
     if (libc.read(fd, scrap, scrap.length) < 0 && libc.errno() !== libc.EFAULT) return;
   }
 }

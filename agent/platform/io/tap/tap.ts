@@ -53,7 +53,7 @@ export interface TapRequest {
 }
 
 export interface EndpointTap {
-  /** 48 bits. */
+  /** The MAC as a 48-bit number. */
   readonly mac?: number;
   /**
    * The maximum number of segments in the container's super-frames. It is set on the TAP itself, because the
@@ -68,7 +68,7 @@ export interface Tap {
   readonly name: string;
   readonly index: number;
   readonly mtu: number;
-  /** One per queue. */
+  /** One descriptor for each queue. */
   readonly fds: readonly number[];
   readonly offload: boolean;
   readonly udpOffload: boolean;

@@ -2,7 +2,7 @@
 import { mock } from 'node:test';
 import t from 'tap';
 import type { Core } from '../../../../agent/datapath/dataplane/shared/core.ts';
-import { Traffic } from '../../../../agent/datapath/dataplane/supervisor/readings.ts';
+import { TrafficNotifier } from '../../../../agent/datapath/dataplane/supervisor/readings.ts';
 
 void t.test('begins with the first frame, and ends after a pause', (test) => {
   mock.timers.enable({ apis: ['setTimeout'] });
@@ -20,7 +20,7 @@ void t.test('begins with the first frame, and ends after a pause', (test) => {
   const send = (frames: number): void => view.setUint32(8, frames, true);
   const core = { view, constants: { COUNTER_BASE: 0, COUNTER_TO_TUNNEL: 1 } } as unknown as Core;
   let looks = 0;
-  const traffic = new Traffic(() => [core]);
+  const traffic = new TrafficNotifier(() => [core]);
   traffic.active.watch(() => looks++);
   pass(1_000);
   test.equal(looks, 0, 'silence');

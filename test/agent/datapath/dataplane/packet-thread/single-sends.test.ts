@@ -101,7 +101,7 @@ for (const refusal of [EIO, EINVAL]) {
     const wanted = queue([...Array.from({ length: 20 }, () => 100), 30]);
     const table = tableOf(h);
     sub.notOk(singles.isNeeded(0));
-    sub.ok(singles.sendRefused(0, FD, table, 0, refusal));
+    sub.ok(singles.retrySingly(0, FD, table, 0, refusal));
     sub.strictSame(kernel.sent, wanted);
     sub.equal(wanted.length, 21);
     sub.equal(kernel.calls, 1, 'in one call');
@@ -111,17 +111,17 @@ for (const refusal of [EIO, EINVAL]) {
 
     sub.ok(singles.isNeeded(29_999));
     const next = queue([50, 50]);
-    sub.ok(singles.sendKnown(29_999, FD, tableOf(h), 0), 'it is not tried again so soon');
+    sub.ok(singles.sendIfFallback(29_999, FD, tableOf(h), 0), 'it is not tried again so soon');
     sub.strictSame(kernel.sent.slice(21), next);
     queue([50]);
-    sub.notOk(singles.sendKnown(29_999, FD, tableOf(h), 0), 'a lone datagram goes as ever');
+    sub.notOk(singles.sendIfFallback(29_999, FD, tableOf(h), 0), 'a lone datagram goes as ever');
     queue([50, 50]);
-    sub.notOk(singles.sendKnown(30_000, FD, tableOf(h), 0), 'but later');
+    sub.notOk(singles.sendIfFallback(30_000, FD, tableOf(h), 0), 'but later');
     sub.notOk(singles.isNeeded(30_000));
     h.peer(8, '192.0.2.8');
     h.fdb(NET, mac(MAC_B), 8);
     queue([50, 50]);
-    sub.notOk(singles.sendKnown(1, FD, tableOf(h), 0), 'runs to others are tried');
+    sub.notOk(singles.sendIfFallback(1, FD, tableOf(h), 0), 'runs to others are tried');
     sub.equal(h.imbalance(), 0);
   });
 }
@@ -129,17 +129,17 @@ for (const refusal of [EIO, EINVAL]) {
 void t.test('what is refused for another reason is left to the caller', async (sub) => {
   const { h, kernel, singles, refused, queue } = bench();
   queue([100, 100]);
-  sub.notOk(singles.sendRefused(0, FD, tableOf(h), 0, EMSGSIZE));
+  sub.notOk(singles.retrySingly(0, FD, tableOf(h), 0, EMSGSIZE));
   sub.equal(kernel.calls, 0);
   queue([100]);
-  sub.notOk(singles.sendRefused(0, FD, tableOf(h), 0, EIO), 'a lone datagram is no run');
+  sub.notOk(singles.retrySingly(0, FD, tableOf(h), 0, EIO), 'a lone datagram is no run');
   // As older kernels say of segments that are too long for the path.
   kernel.failOf = () => EMSGSIZE;
   queue([100, 100]);
-  sub.notOk(singles.sendRefused(0, FD, tableOf(h), 0, EINVAL));
+  sub.notOk(singles.retrySingly(0, FD, tableOf(h), 0, EINVAL));
   kernel.failOf = (_place, bytes) => (bytes > 100 + HEADERS - 1 ? EMSGSIZE : 0);
   queue([100, 100, 30]);
-  sub.ok(singles.sendRefused(0, FD, tableOf(h), 0, EINVAL), 'what passes is sent');
+  sub.ok(singles.retrySingly(0, FD, tableOf(h), 0, EINVAL), 'what passes is sent');
   sub.equal(kernel.sent.length, 1);
   sub.equal(h.drops('send-failed'), 2);
   sub.notOk(singles.isNeeded(0), 'and nothing is concluded from it');
@@ -153,7 +153,7 @@ void t.test('of a run that was sent in part the rest is accounted for', async (s
   kernel.failOf = (place) => (place === 3 && kernel.calls === 1 ? EAGAIN : place >= 8 ? EAGAIN : 0);
   const sizes = Array.from({ length: 10 }, () => 60);
   queue(sizes);
-  sub.ok(singles.sendRefused(0, FD, tableOf(h), 0, EIO));
+  sub.ok(singles.retrySingly(0, FD, tableOf(h), 0, EIO));
   sub.equal(kernel.sent.length, 8);
   sub.equal(h.counter('sent'), 8);
   sub.equal(h.counter('to-tunnel'), 8);
@@ -161,7 +161,7 @@ void t.test('of a run that was sent in part the rest is accounted for', async (s
   sub.equal(h.imbalance(), 0);
   queue(sizes);
   kernel.failOf = () => EAGAIN;
-  sub.ok(singles.sendKnown(1, FD, tableOf(h), 0));
+  sub.ok(singles.sendIfFallback(1, FD, tableOf(h), 0));
   sub.equal(h.drops('send-busy'), 12, 'or all of it');
   sub.equal(h.counter('to-tunnel-bytes'), 8 * (60 + HEADERS));
   sub.equal(h.imbalance(), 0);

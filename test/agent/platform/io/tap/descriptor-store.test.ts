@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import {
   NO_DESCRIPTORS,
-  handedOver,
+  inheritedDescriptors,
   openDescriptorStore,
 } from '../../../../../agent/platform/io/tap/descriptor-store.ts';
 import { ServiceManager } from '../../../../../agent/platform/io/sockets/service-manager.ts';
@@ -13,7 +13,7 @@ import { FakeManager } from '../../../fake-manager.ts';
 
 const PID = 4_711;
 const of = (more: Record<string, string>): readonly unknown[] =>
-  handedOver({ LISTEN_PID: `${PID}`, LISTEN_FDS: '2', LISTEN_FDNAMES: 'ovl1:ovl2', ...more }, PID);
+  inheritedDescriptors({ LISTEN_PID: `${PID}`, LISTEN_FDS: '2', LISTEN_FDNAMES: 'ovl1:ovl2', ...more }, PID);
 
 void tap.test('what is handed over is what the variables say, if they are for us', async (t) => {
   t.strictSame(of({}), [
@@ -26,7 +26,7 @@ void tap.test('what is handed over is what the variables say, if they are for us
   for (const LISTEN_FDS of ['', '0', '-1', '1', '3', '2x', '1e1', '99999', '123456'])
     t.strictSame(of({ LISTEN_FDS }), [], `LISTEN_FDS=${LISTEN_FDS}`);
   t.strictSame(of({ LISTEN_FDNAMES: '' }), []);
-  t.strictSame(handedOver({}, PID), []);
+  t.strictSame(inheritedDescriptors({}, PID), []);
 });
 
 void tap.test('the variables are for this process alone', async (t) => {
