@@ -69,7 +69,7 @@ export class NetavarkAdapter implements PluginAdapter {
       mac: static_mac ?? undefined,
       ports: setup.network.internal === true ? [] : portsOf(setup.port_mappings ?? []),
     };
-    checkProtection(setup.network, request.network, this.#deps);
+    checkProtection(setup.network, request.network, this.#deps.networks);
     const attachment = await attachments.add(request);
     await bridgeNames.update();
     const subnets = attachment.addresses.map(({ cidr, gateway }) => ({ ipnet: cidr, gateway }));

@@ -58,10 +58,12 @@ export async function createNetwork(network: PodmanNetwork, deps: CreateDeps): P
  * Throws OverlaydError if the name now belongs to a network that lacks a protection of the network that
  * Podman has stored.
  */
-export function checkProtection(stored: PodmanNetwork, name: string, { networks }: CreateDeps): void {
+export function checkProtection(stored: PodmanNetwork, name: string, networks: CreateDeps['networks']): void {
   const network = networks.find(name);
-  const { encrypted } = readOptions(stored.options ?? {});
-  const lost = network && lostProtectionText({ encrypted, internal: stored.internal === true }, network);
+  // Podman's copy of the other options is outdated after a `networks update`.
+  const { encrypted, hostGateway } = readOptions(stored.options ?? {});
+  const former = { encrypted, internal: stored.internal === true, labels: requestLabels({ hostGateway }) };
+  const lost = network && lostProtectionText(former, network);
   if (lost === undefined) return;
   throw new OverlaydError(
     'OVL_NETWORK_DIFFERS',

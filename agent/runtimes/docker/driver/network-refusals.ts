@@ -61,9 +61,10 @@ export function refuseDifferences(
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
-  // The network behind the Docker network was removed, and another one has its name now.
-  const lost =
-    overlay && lostProtectionText({ ...overlay, labels: optionLabels({ policy: overlay.policy }) }, there);
+  // The network behind the Docker network was removed, and another one has its name now. A host
+  // with its own `host-gateway=false` keeps that protection.
+  const former = overlay && { ...overlay, ...(options.hostGateway === false && { hostGateway: true }) };
+  const lost = former && lostProtectionText({ ...former, labels: optionLabels(former) }, there);
   if (lost !== undefined) differences.push(`it is not ${lost}, unlike the network that had this name before`);
   for (const [plan, family] of [
     [plan4, 4],

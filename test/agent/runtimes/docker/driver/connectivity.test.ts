@@ -164,12 +164,35 @@ void tap.test('options as labels, with and without the name as an option', async
 
 void tap.test('a Docker network does not move to a namesake that lacks its protection', async (t) => {
   const scene = setUp(t);
-  for (const key of ['encrypted', 'internal'] as const) {
-    const subnet = key === 'encrypted' ? '10.1.0.0/24' : '10.2.0.0/24';
-    await scene.networks.create({ name: key, subnet, [key]: true });
-    const network = await scene.createNetwork(key, { subnet, options: { name: key } });
-    await scene.networks.remove(key, { force: true });
-    await scene.networks.create({ name: key, subnet });
-    await t.rejects(scene.startContainer(network), { message: new RegExp(`it is not ${key}`) });
+  const cases = {
+    encrypted: { encrypted: true },
+    internal: { internal: true },
+    'protected by policy': { labels: { 'overlayd.policy': 'labels' } },
+    'protected by host-gateway=false': { labels: { 'overlayd.host-gateway': 'false' } },
+    'protected by guard=strict': { labels: { 'overlayd.guard': 'strict' } },
+  };
+  for (const [index, [text, protection]] of Object.entries(cases).entries()) {
+    const [name, subnet] = [`net${index}`, `10.${index + 1}.0.0/24`];
+    await scene.networks.create({ name, subnet, ...protection });
+    const network = await scene.createNetwork(name, { subnet, options: { name } });
+    await scene.networks.remove(name, { force: true });
+    await scene.networks.create({
+      name,
+      subnet,
+      labels: { 'overlayd.policy': 'off', 'overlayd.guard': 'off' },
+    });
+    await t.rejects(scene.startContainer(network), { message: new RegExp(`it is not ${text}`) });
   }
+});
+
+void tap.test('a Docker network with its own host-gateway=false may move to a namesake', async (t) => {
+  const scene = setUp(t);
+  const subnet = '10.1.0.0/24';
+  const network = await scene.createNetwork('blue', {
+    subnet,
+    options: { name: 'blue', 'host-gateway': 'false' },
+  });
+  await scene.networks.remove('blue', { force: true });
+  await scene.networks.create({ name: 'blue', subnet });
+  await t.resolves(scene.startContainer(network));
 });
