@@ -61,9 +61,21 @@ export class ServicePublisher {
         .filter((each) => each.name === name && network.ids.has(each.network));
       for (const port of ports)
         if (!own.some((record) => isMapping(record, port))) changed.add(keyOfPort(port));
+      const records = ports.map(({ protocol, hostPort, port }) => ({
+        network: id,
+        protocol: PROTOCOL_NUMBERS[protocol],
+        hostPort,
+        port,
+        name,
+        isClosed: false,
+      }));
+      // Networks that have merged keep their records, each under its own ID.
+      const replaced = own.filter(
+        (each) => each.network !== id && ports.some((port) => isOnPort(each, port)),
+      );
       // An unchanged port is written too, so that it wins against an earlier change which has not arrived
       // yet.
-      this.#options.kept.change(ports.map((port) => recordOf(id, name, port, false)));
+      this.#options.kept.change([...records, ...replaced.map((each) => ({ ...each, isClosed: true }))]);
     });
     return changed;
   }
@@ -80,16 +92,13 @@ export class ServicePublisher {
     await publisher.sync();
     const known = networks().filter((each) => network === undefined || isNamed(each, network));
     const published = kept.list();
-    const closed = ports.map(({ protocol, hostPort }) => {
-      const found = published.find(
-        (port) =>
-          port.name === name &&
-          port.hostPort === hostPort &&
-          port.protocol === PROTOCOL_NUMBERS[protocol] &&
-          known.some(({ ids }) => ids.has(port.network)),
+    const closed = ports.flatMap((port) => {
+      const found = published.filter(
+        (each) =>
+          each.name === name && isOnPort(each, port) && known.some(({ ids }) => ids.has(each.network)),
       );
-      if (found === undefined) throw notPublished(name, portKey(protocol, hostPort));
-      return recordOf(found.network, name, { protocol, hostPort, port: found.port }, true);
+      if (found.length === 0) throw notPublished(name, portKey(port.protocol, port.hostPort));
+      return found.map((each) => ({ ...each, isClosed: true }));
     });
     kept.change(closed);
     await publisher.sync();
@@ -161,19 +170,12 @@ function distinct(ports: readonly Port[]): Port[] {
   });
 }
 
-function recordOf(
-  network: string,
-  name: string,
-  { protocol, hostPort, port }: Port,
-  isClosed: boolean,
-): Omit<ServicePortRecord, 'atMs' | 'by'> {
-  return { network, protocol: PROTOCOL_NUMBERS[protocol], hostPort, port, name, isClosed };
+function isOnPort(record: ServicePortRecord, { protocol, hostPort }: Omit<Port, 'port'>): boolean {
+  return record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort;
 }
 
-function isMapping(record: ServicePortRecord, { protocol, hostPort, port }: Port): boolean {
-  return (
-    record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort && record.port === port
-  );
+function isMapping(record: ServicePortRecord, port: Port): boolean {
+  return isOnPort(record, port) && record.port === port.port;
 }
 
 function isNamed({ name, ids }: MeshNetwork, nameOrId: string): boolean {

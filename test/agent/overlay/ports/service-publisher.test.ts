@@ -57,6 +57,19 @@ void t.test('opened and closed', async (sub) => {
   sub.match(records, [{ isClosed: true }]);
 });
 
+void t.test('a command also replaces the port of a network that has merged into this one', async (sub) => {
+  const { services, records } = setUp([{ ...network('blue', ['web']), ids: new Set(['own', 'alias']) }]);
+  const open = { name: 'web', protocol: 6, hostPort: 8080, port: 80, isClosed: false, atMs: 0, by: 'a' };
+  const shown = (): string[] =>
+    records.map((each) => `${each.network} ${each.isClosed ? 'closed' : each.port}`);
+  records.push({ ...open, network: 'own' }, { ...open, network: 'alias' });
+  await services.unpublish({ name: 'web' }, [http]);
+  sub.strictSame(shown(), ['own closed', 'alias closed']);
+  records.splice(0, Infinity, { ...open, network: 'alias' });
+  await services.publish({ name: 'web' }, [{ ...http, port: 81 }]);
+  sub.strictSame(shown(), ['own 81', 'alias closed']);
+});
+
 void t.test('several ports are published together or not at all', async (sub) => {
   const { services, records } = setUp([network('blue', ['web', 'db'])]);
   const publish = (...ports: [hostPort: number, port: number][]) =>
