@@ -119,7 +119,10 @@ export class NetworkKeeper {
     return this.#uses;
   }
 
-  get registry(): Pick<NetworkRegistry, 'made' | 'gone' | 'isGone' | 'saved' | 'counters' | 'version'> {
+  get registry(): Pick<
+    NetworkRegistry,
+    'made' | 'gone' | 'removalsByName' | 'isGone' | 'saved' | 'counters' | 'version'
+  > {
     return this.#registry;
   }
 
@@ -359,8 +362,7 @@ export class NetworkKeeper {
   #updateSuccessors(versions: readonly MadeNetwork[]): void {
     const registry = this.#registry;
     const { version } = registry;
-    const removals = new Map<string, GoneNetwork[]>();
-    for (const gone of registry.gone.values()) getOrInsert(removals, gone.name, () => []).push(gone);
+    const removals = registry.removalsByName();
     for (const { made: before, aliases } of this.#resolution.networks) {
       if (before === undefined) continue;
       const twins = aliases.flatMap((id) => versions.filter(({ made }) => made.id === id));

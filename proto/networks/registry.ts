@@ -7,6 +7,7 @@
  */
 import { ipToBytes } from '../address.ts';
 import { Counters } from '../counters.ts';
+import { getOrInsert } from '../maps.ts';
 import { parsePrefix } from '../prefix.ts';
 import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
@@ -59,6 +60,12 @@ export class NetworkRegistry {
 
   get gone(): ReadonlyMap<string, GoneNetwork> {
     return this.#gone;
+  }
+
+  removalsByName(): Map<string, GoneNetwork[]> {
+    const removals = new Map<string, GoneNetwork[]>();
+    for (const gone of this.#gone.values()) getOrInsert(removals, gone.name, () => []).push(gone);
+    return removals;
   }
 
   /** Whether the network was removed or set aside, rather than being unknown. */

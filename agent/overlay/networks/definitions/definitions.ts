@@ -4,11 +4,10 @@
  * attaches this host to networks.
  */
 import { randomBytes } from 'node:crypto';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { Survey } from '../../../../proto/networks/admission.ts';
 import { withoutTimes } from '../../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../../proto/networks/change-times.ts';
-import { expectedProtections, inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
+import { expectedProtections } from '../../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
 import { lastProtections } from '../../../../proto/networks/last-protection.ts';
@@ -38,9 +37,9 @@ import { DEFAULT_NETWORK } from '../../../platform/config/networks.ts';
 import type { ProtectionFile } from '../protections/protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from '../schemas.ts';
 import { ConflictReporter } from './conflicts.ts';
-import { checkEncryption, encryptedMtu, withInheritedEncryption } from '../protections/encryption.ts';
+import { checkEncryption, encryptedMtu } from '../protections/encryption.ts';
 import { listSubnets, needsHostGateway } from '../host-gateway.ts';
-import { inherit, inheritTimes } from '../protections/inheritance.ts';
+import { inherit } from '../protections/inheritance.ts';
 import type { OptionChange } from '../protections/inheritance.ts';
 import type { NetworkDefinition, NetworkSpec, Networks } from '../interface.ts';
 import { networkNotFound } from '../not-found.ts';
@@ -384,14 +383,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** The fixed protections that removed networks expect of the existing ones, by name. */
   expectedProtections(): Map<string, FixedProtection[]> {
-    const removals = new Map<string, GoneNetwork[]>();
-    for (const gone of this.#keeper.registry.gone.values())
-      getOrInsert(removals, gone.name, () => []).push(gone);
+    const removals = this.#keeper.registry.removalsByName();
     return new Map(
       this.resolution.networks.flatMap(({ value: { name } }) => {
         // An update can encrypt a network while a host that is cut off removes it and its successors.
-        const all = (removals.get(name) ?? []).map(({ protection }) => protection?.labels ?? {});
-        const expected = expectedProtections([...all, ...this.#lostLabels(name)]);
+        const expected = expectedProtections(this.#predecessorLabels(name, removals).all);
         return expected.length === 0 ? [] : [[name, expected]];
       }),
     );
@@ -504,23 +500,19 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return networks.filter(({ value }) => this.role.mayUse(value.name));
   }
 
-  #inherit(spec: NetworkSpec): { readonly request: NetworkSpec; readonly changes: readonly OptionChange[] } {
-    const removals = [...this.#keeper.registry.gone.values()].filter(({ name }) => name === spec.name);
-    const lost = this.#lostLabels(spec.name);
-    const last = lastProtections(removals, spec.name).map((former) => former.labels);
-    const all = [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost];
-    const largest = this.#options.limits.largestMtu(true);
-    const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largest) : spec;
-    const { labels, changes } = inherit(request, [...last, ...lost]);
-    if (request.encrypted !== spec.encrypted)
-      changes.push({ key: 'encrypted', former: 'true', value: 'true' });
-    return { request: { ...request, labels: inheritTimes(spec, labels, all) }, changes };
+  #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
+    const predecessors = this.#predecessorLabels(spec.name, this.#keeper.registry.removalsByName());
+    return inherit(spec, predecessors, this.#options.limits.largestMtu(true));
   }
 
-  #lostLabels(name: string): Labels[] {
-    return (this.#options.protections?.lost ?? []).flatMap((lost) =>
-      lost.name === name ? [lost.labels] : [],
-    );
+  /** The labels of the removed networks of this name. Those that this host has lost count as removed last. */
+  #predecessorLabels(name: string, byName: Map<string, GoneNetwork[]>): Record<'last' | 'all', Labels[]> {
+    const removals = byName.get(name) ?? [];
+    const lost = this.#options.protections?.lostLabelsOf(name) ?? [];
+    return {
+      last: [...lastProtections(removals, name).map(({ labels }) => labels), ...lost],
+      all: [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost],
+    };
   }
 
   #newNetwork(spec: NetworkSpec): MadeNetwork {

@@ -1,6 +1,6 @@
 /**
- * Gives a new network the policy mode and the strict guard of the last removed network with its name, unless
- * the request names these options.
+ * Gives a new network the inherited options of the last removed network with its name, unless the request
+ * names them, and the encryption that an update has set.
  */
 import {
   rulesMarkOf,
@@ -9,6 +9,7 @@ import {
   withTime,
   withoutLabels,
 } from '../../../../proto/networks/change-times.ts';
+import { inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
 import { INHERITED_OPTIONS, strictness } from '../../../../proto/networks/protections.ts';
 import type { InheritedOption } from '../../../../proto/networks/protections.ts';
 import { labelsFit } from '../../../../proto/state/values/network.ts';
@@ -16,6 +17,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { NetworkSpec } from '../interface.ts';
 import { NETWORK_OPTIONS, optionLabels, optionOf } from '../options.ts';
 import type { GivenOptions, Labels } from '../options.ts';
+import { withInheritedEncryption } from './encryption.ts';
 
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
 export interface OptionChange {
@@ -26,21 +28,29 @@ export interface OptionChange {
   readonly value: string;
 }
 
-/** The labels of the new network. `formers` has the labels of its predecessors. Throws OverlaydError. */
+/**
+ * Completes the request for a new network. `last` has the labels of the predecessors that were removed last,
+ * and `all` those of all known predecessors. Throws OverlaydError.
+ */
 export function inherit(
-  { name, labels: given = {}, isRestored = false }: NetworkSpec,
-  formers: readonly Labels[],
-): { readonly labels: Labels; readonly changes: OptionChange[] } {
+  spec: NetworkSpec,
+  { last, all }: Record<'last' | 'all', readonly Labels[]>,
+  largestEncryptedMtu: number,
+): { readonly request: NetworkSpec; readonly changes: readonly OptionChange[] } {
+  const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largestEncryptedMtu) : spec;
+  const { name, labels: given = {}, isRestored = false } = request;
+  const unnamed = INHERITED_OPTIONS.filter((key) => isRestored || !(NETWORK_OPTIONS[key].label in given));
   const changes: OptionChange[] = [];
   const options: GivenOptions = {};
   for (const key of INHERITED_OPTIONS) {
-    const strictest = formers.reduce((a, b) => (strictness(b, key) > strictness(a, key) ? b : a), given);
+    const strictest = last.reduce((a, b) => (strictness(b, key) > strictness(a, key) ? b : a), given);
     const [former, asked] = [optionOf({ labels: strictest }, key), optionOf({ labels: given }, key)];
-    const value =
-      isRestored || asked === undefined || !(NETWORK_OPTIONS[key].label in given) ? former : asked;
+    const value = unnamed.includes(key) ? former : (asked ?? former);
     Object.assign(options, { [key]: value });
     if (strictest !== given) changes.push({ key, former: former!, value: value! });
   }
+  if (request.encrypted !== spec.encrypted) changes.push({ key: 'encrypted', former: 'true', value: 'true' });
+  // The guard=off of a runtime's copy is older than the inherited mode, and gives way.
   const isUnguarded = options.policy !== 'off' && options.guard === 'off';
   const others = withoutLabels(
     given,
@@ -54,7 +64,8 @@ export function inherit(
       { hint: 'Use the default guard, or also give the option policy=off.', exitCode: 2 },
     );
   }
-  if (labelsFit(labels)) return { labels, changes };
+  if (labelsFit(labels))
+    return { request: { ...request, labels: withInheritedTimes(labels, unnamed, all) }, changes };
   throw new OverlaydError(
     'OVL_NETWORK_INVALID',
     `network "${name}" has too many labels to keep the options of the removed network of that name`,
@@ -63,20 +74,12 @@ export function inherit(
 }
 
 /**
- * Adds the latest mark of stored rules, and a time for each option that the request leaves open. An update of
- * a predecessor with a later time is one that this host has missed (proto/networks/successors.ts). `formers`
- * has the labels of all known predecessors.
+ * Adds the latest mark of stored rules, and a time for each of these options. An update of a predecessor with
+ * a later time is one that this host has missed (proto/networks/successors.ts).
  */
-export function inheritTimes(
-  { labels: given = {}, isRestored }: NetworkSpec,
-  labels: Labels,
-  formers: readonly Labels[],
-): Labels {
+function withInheritedTimes(labels: Labels, options: InheritedOption[], formers: readonly Labels[]): Labels {
   const marked = formers.map(rulesMarkOf).reduce(withRulesMark, labels);
-  const open = INHERITED_OPTIONS.filter(
-    (key) => isRestored === true || !(NETWORK_OPTIONS[key].label in given),
-  );
-  const timed = open.reduce(
+  const timed = options.reduce(
     (all, key) => withTime(all, key, Math.max(0, ...formers.map((former) => timeOf(former, key)))),
     marked,
   );

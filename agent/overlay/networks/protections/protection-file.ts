@@ -41,8 +41,8 @@ export class ProtectionFile {
     this.#lost = this.#file.read();
   }
 
-  get lost(): readonly { readonly name: string; readonly labels: Labels }[] {
-    return this.#lost;
+  lostLabelsOf(name: string): Labels[] {
+    return this.#lost.flatMap((entry) => (entry.name === name ? entry.labels : []));
   }
 
   /** The next `follow` stores the change. */
