@@ -1,13 +1,13 @@
 /**
  * Records in a network's removal which of its protections cannot be turned off, such as encryption. The next
- * network of that name does not inherit them, so every host compares it with this record. Only encryption
- * that an update has set is inherited, because no Compose file or script repeats that.
+ * network of that name does not inherit them, so every host compares that network with the record. Only
+ * encryption that an update has set is inherited, because no Compose file or script repeats that.
  *
  * The record uses labels, because 0.4.0 preserves those. Their names sort after all other labels of a
  * removal. A version that adds them therefore usually supersedes the other versions without a new revision.
  */
 import type { MadeNetwork } from '../state/values/network.ts';
-import { onlyLabels } from './change-times.ts';
+import { onlyLabels, withoutLabels } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { ENCRYPTED_LABEL } from './option-merge.ts';
 import { FIXED_PROTECTIONS, levelOf } from './protections.ts';
@@ -15,55 +15,58 @@ import type { FixedProtection } from './protections.ts';
 
 /** Lists the protections, separated by commas. */
 const WAS_LABEL = 'overlayd.was';
-/** An update had encrypted the network. The host that removed it may have missed that. */
+/** An update had encrypted the network. The host that removed the network may have missed that. */
 const UPDATED_LABEL = 'overlayd.was-updated';
-const KEYS = [WAS_LABEL, UPDATED_LABEL].flatMap((key) => [key, confirmationOf(key)]);
+const LIST_LABELS = [WAS_LABEL, UPDATED_LABEL];
 
-/** The label with which an operator has confirmed that the successor may lack what this one lists. */
-function confirmationOf(key: string): string {
+/** The label with which an operator has confirmed that the successor may lack the listed protections. */
+function confirmationKeyOf(key: string): string {
   return `${key}-confirmed`;
 }
 
-function listedIn(formers: readonly Labels[], key: string): string[] {
-  return formers.flatMap((labels) => (confirmationOf(key) in labels ? [] : (labels[key]?.split(',') ?? [])));
+function unconfirmedIn(removals: readonly Labels[], key: string): string[] {
+  return removals.flatMap((labels) =>
+    confirmationKeyOf(key) in labels ? [] : (labels[key]?.split(',') ?? []),
+  );
 }
 
-export function fixedLabels(protections: readonly FixedProtection[]): Labels {
+export function labelsExpecting(protections: readonly FixedProtection[]): Labels {
   const listed = FIXED_PROTECTIONS.filter((protection) => protections.includes(protection));
   return listed.length === 0 ? {} : { [WAS_LABEL]: listed.join() };
 }
 
-/** The labels for the removal of this network. `expected` has the protections that it has lost itself. */
-export function fixedLabelsOf(network: MadeNetwork, expected: readonly FixedProtection[] = []): Labels {
+/** The labels for the removal of this network. `expected` has the protections that the network has lost. */
+export function fixedProtectionLabels(
+  network: MadeNetwork,
+  expected: readonly FixedProtection[] = [],
+): Labels {
   const isUpdated = network.encrypted && ENCRYPTED_LABEL in network.made.labels;
   const own = FIXED_PROTECTIONS.filter((protection) => levelOf(network, protection) > 0);
   return {
-    ...fixedLabels([...own, ...expected]),
+    ...labelsExpecting([...own, ...expected]),
     ...(isUpdated && { [UPDATED_LABEL]: 'encrypted' }),
   };
 }
 
 /** The protections that these removals expect of a successor. */
-export function expectedProtections(formers: readonly Labels[]): FixedProtection[] {
-  const listed = [...listedIn(formers, WAS_LABEL), ...listedIn(formers, UPDATED_LABEL)];
+export function expectedProtections(removals: readonly Labels[]): FixedProtection[] {
+  const listed = LIST_LABELS.flatMap((key) => unconfirmedIn(removals, key));
   return FIXED_PROTECTIONS.filter((protection) => listed.includes(protection));
 }
 
 /** Whether a successor of these removals inherits encryption. */
-export function inheritsEncryption(formers: readonly Labels[]): boolean {
-  return listedIn(formers, UPDATED_LABEL).includes('encrypted');
+export function inheritsEncryption(removals: readonly Labels[]): boolean {
+  return unconfirmedIn(removals, UPDATED_LABEL).includes('encrypted');
 }
 
 /** The labels that confirm all losses of a removal. */
-export function confirmations(labels: Labels): Labels {
-  const keys = [WAS_LABEL, UPDATED_LABEL].filter((key) => key in labels);
-  return Object.fromEntries(keys.map((key) => [confirmationOf(key), 'true']));
+export function confirmationLabels(labels: Labels): Labels {
+  const keys = LIST_LABELS.filter((key) => key in labels);
+  return Object.fromEntries(keys.map((key) => [confirmationKeyOf(key), 'true']));
 }
 
-/** Those of the labels above that only `other` has. */
+/** The labels of fixed protections, and their confirmations, that only `other` has. */
 export function addedFixedLabels(own: Labels, other: Labels): Labels {
-  return onlyLabels(
-    other,
-    KEYS.filter((key) => !(key in own)),
-  );
+  const keys = LIST_LABELS.flatMap((key) => [key, confirmationKeyOf(key)]);
+  return withoutLabels(onlyLabels(other, keys), Object.keys(own));
 }

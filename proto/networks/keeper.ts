@@ -20,7 +20,7 @@ import type { Survey } from './admission.ts';
 import { TIMES_LABEL, rulesMarkOf, withRulesMark, withoutTimes } from './change-times.ts';
 import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
-import { confirmations, expectedProtections } from './fixed-protections.ts';
+import { confirmationLabels, expectedProtections } from './fixed-protections.ts';
 import { protectionAtRemoval, supersedes, withFixedLabels } from './last-protection.ts';
 import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
@@ -212,7 +212,7 @@ export class NetworkKeeper {
     const removals = this.unconfirmedRemovals(name);
     this.#commit((registry) => {
       for (const [id, gone] of removals) {
-        const protection = withFixedLabels(gone.protection!, confirmations(gone.protection!.labels));
+        const protection = withFixedLabels(gone.protection!, confirmationLabels(gone.protection!.labels));
         registry.reviseRemoval(id, { ...gone, protection });
       }
     });

@@ -1,6 +1,6 @@
 /**
- * Keeps the protective options of a network in the record of its removal, where every host finds them when
- * it creates the next network of that name. `compose down` and `up` would otherwise open a closed network.
+ * Keeps the inherited options of a network in the record of its removal, so that any host can give them to
+ * the next network of that name. `compose down` and `up` would otherwise open a closed network.
  */
 import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
@@ -8,8 +8,8 @@ import { LABELS_MAX, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import { OPTION_LABELS, TIMES_LABEL, onlyLabels, rulesMarkOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { addedFixedLabels, expectedProtections, fixedLabelsOf } from './fixed-protections.ts';
-import { UNTIMED_REVISION, laterOptions } from './option-merge.ts';
+import { addedFixedLabels, expectedProtections, fixedProtectionLabels } from './fixed-protections.ts';
+import { UNTIMED_REVISION, withLaterOptions } from './option-merge.ts';
 import { INHERITED_OPTIONS, strictness } from './protections.ts';
 
 /**
@@ -30,7 +30,7 @@ export function nextProtection(
 ): LastProtection {
   const [last] = lastProtections(removals, name);
   const generation = Math.min((last?.generation ?? 0) + 1, GENERATION_MAX);
-  return { generation, revision, labels: protectiveLabels(labels) };
+  return { generation, revision, labels: inheritedLabels(labels) };
 }
 
 /**
@@ -40,7 +40,7 @@ export function nextProtection(
 export function protectionAtRemoval(removals: readonly GoneNetwork[], network: MadeNetwork): LastProtection {
   const { name, made } = network;
   const expected = expectedProtections(lastProtections(removals, name).map(({ labels }) => labels));
-  return withFixedLabels(nextProtection(removals, name, made), fixedLabelsOf(network, expected));
+  return withFixedLabels(nextProtection(removals, name, made), fixedProtectionLabels(network, expected));
 }
 
 /** Adds the fixed protections that only `other` has. Returns `protection` itself if there are none. */
@@ -52,26 +52,26 @@ export function withFixedLabels(protection: LastProtection, other: Labels): Last
 }
 
 /** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
-export function protectiveLabels(labels: Labels): Labels {
+export function inheritedLabels(labels: Labels): Labels {
   const keys: string[] = INHERITED_OPTIONS.flatMap((option) =>
     strictness(labels, option) > 0 ? OPTION_LABELS[option] : [],
   );
   return onlyLabels(labels, [...keys, TIMES_LABEL]);
 }
 
-/** Merges two versions of one removal, like two versions of a network. Returns one of them if it can. */
+/** Merges two versions of one removal, like those of a network. The result may be either of them. */
 export function mergeProtections(
   known: LastProtection | undefined,
   other: LastProtection | undefined,
 ): LastProtection | undefined {
   if (known === undefined || other === undefined) return known ?? other;
   const [winner, loser] = supersedes(other, known) ? [other, known] : [known, other];
-  return withFixedLabels(withLaterOptions(winner, loser), loser.labels);
+  return withFixedLabels(mergeInheritedOptions(winner, loser), loser.labels);
 }
 
-function withLaterOptions(winner: LastProtection, loser: LastProtection): LastProtection {
+function mergeInheritedOptions(winner: LastProtection, loser: LastProtection): LastProtection {
   if (winner.revision >= UNTIMED_REVISION) return winner;
-  const later = laterOptions(winner.labels, loser.labels, winner.revision === loser.revision);
+  const later = withLaterOptions(winner.labels, loser.labels, winner.revision === loser.revision);
   const labels = withRulesMark(later, rulesMarkOf(loser.labels));
   return labels === winner.labels || !labelsFit(labels)
     ? winner

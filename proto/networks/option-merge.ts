@@ -27,8 +27,8 @@ import type { Labels, TimedOption } from './change-times.ts';
 import { strictness } from './protections.ts';
 
 /**
- * From this revision on, the whole definition wins. A network gets it when it must lose its times, because
- * any old copy would otherwise restore them, together with its old options.
+ * From this revision on, the whole definition wins. A network that must lose its times gets this revision,
+ * because any old copy would otherwise restore the times, together with its old options.
  */
 export const UNTIMED_REVISION = 2 ** 31;
 
@@ -40,8 +40,8 @@ export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
 export const BOTH_FAMILIES = 'true';
 
 /**
- * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs it too,
- * because it rewrites its data path only when a label changes.
+ * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs the label
+ * too, because that version rewrites its data path only when a label changes.
  */
 export const ENCRYPTED_LABEL = 'overlayd.encrypted';
 
@@ -59,11 +59,12 @@ export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwo
 function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
   const lead = other.made.revision - known.made.revision;
   const order = lead || compareBytes(unmarkedBytes(known), unmarkedBytes(other));
+  // Most calls get a copy of the known version.
   if (order === 0 && known.made.labels[TIMES_LABEL] === other.made.labels[TIMES_LABEL]) return known;
   const [winner, loser] = order > 0 ? [other, known] : [known, other];
   const { revision, labels: own } = winner.made;
   if (revision >= UNTIMED_REVISION && lead !== 0) return winner;
-  const labels = laterOptions(own, loser.made.labels, lead === 0);
+  const labels = withLaterOptions(own, loser.made.labels, lead === 0);
   const marked = withRulesMark(labels, rulesMarkOf(loser.made.labels));
   // Hosts of 0.4.0 compare the marks too, so they may have chosen the other version.
   const isTie = lead === 0 && order !== 0 && TIMES_LABEL in marked;
@@ -75,7 +76,7 @@ function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
  * Returns `own` with the options that `other` has changed later, or `own` itself. Between two versions with
  * one revision and equal times, the stricter mode or guard wins.
  */
-export function laterOptions(own: Labels, other: Labels, isSameRevision: boolean): Labels {
+export function withLaterOptions(own: Labels, other: Labels, isSameRevision: boolean): Labels {
   return TIMED_OPTIONS.reduce((labels, option) => {
     const lead = timeOf(other, option) - timeOf(own, option);
     const winsTie = lead === 0 && isSameRevision && strictness(other, option) > strictness(own, option);
@@ -94,8 +95,8 @@ export function withOptionOf(labels: Labels, from: Labels, option: TimedOption):
 }
 
 /**
- * The next revision of a network, with these labels. It loses its times if they have no room. Undefined if
- * the other labels have no room either.
+ * The next revision of a network, with these labels. The times are dropped if they have no room. Undefined
+ * if the other labels have no room either.
  *
  * `mesh` and `routed` make the hosts the gateway, which stays so when these options are turned off. The
  * record then names the gateway addresses, so its subnet cannot be chosen again.

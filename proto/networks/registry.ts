@@ -13,7 +13,7 @@ import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
-import { fixedLabelsOf } from './fixed-protections.ts';
+import { fixedProtectionLabels } from './fixed-protections.ts';
 import { lastProtections, mergeProtections, nextProtection, withFixedLabels } from './last-protection.ts';
 import { UNTIMED_REVISION, mergeVersions } from './option-merge.ts';
 
@@ -114,7 +114,7 @@ export class NetworkRegistry {
       return true;
     }
     if (isOld && !isKnown) return false;
-    const protection = this.#protectionOf(id, gone);
+    const protection = this.#completedProtection(id, gone);
     // The removal of a known network must not be dropped as the oldest one.
     if (isKnown) this.#limitGone(GONE_MAX - 1);
     // A removal by a host whose clock is ahead must expire, too.
@@ -141,11 +141,11 @@ export class NetworkRegistry {
   }
 
   /** The host that removed the network may have missed an update, or run a version that records nothing. */
-  #protectionOf(id: string, gone: GoneNetwork): GoneNetwork['protection'] {
+  #completedProtection(id: string, gone: GoneNetwork): GoneNetwork['protection'] {
     const known = this.#made.get(id);
     if (known === undefined) return gone.protection;
-    const options = this.#optionsOf(known.made, gone);
-    const labels = fixedLabelsOf(known);
+    const options = this.#mergedOptions(known.made, gone);
+    const labels = fixedProtectionLabels(known);
     if (options !== undefined || Object.keys(labels).length === 0)
       return options && withFixedLabels(options, labels);
     // The network may be an alias, so a new generation could displace the options of another removal.
@@ -153,7 +153,7 @@ export class NetworkRegistry {
     return { generation: last?.generation ?? 0, revision: 0, labels };
   }
 
-  #optionsOf(known: MadeNetwork['made'], { name, protection }: GoneNetwork): GoneNetwork['protection'] {
+  #mergedOptions(known: MadeNetwork['made'], { name, protection }: GoneNetwork): GoneNetwork['protection'] {
     const own = nextProtection(this.#gone.values(), name, known);
     // A definition without options or times may be an alias, whose options are those of another definition.
     const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;

@@ -3,7 +3,7 @@
  *
  * Definitions come from the registry (networks created at run time) and from the configurations of live
  * hosts. The earliest one wins, by HLC, then by owner, so that a later mistake can't take over a network in
- * use. A later definition with the same name is merged if the first has everything it asked for, and its id
+ * use. A later definition with the same name is merged if the first has all its requested settings, and its id
  * becomes an alias. Otherwise it stays separate, accessible only by its id, and is reported as a conflict. So
  * are two networks with one VNI, and overlaps of a chosen subnet. This is a pure function that recomputes
  * everything, because networks are few.
@@ -134,8 +134,8 @@ class Resolver {
   readonly #renumberings: Renumbering[] = [];
   /** The definitions that lost their name to an earlier one. Those from configurations have no group. */
   readonly #namesakes: { readonly candidate: Candidate; readonly group: Group | undefined }[] = [];
-  /** The earlier networks whose VNI a network in use has too. */
-  readonly #inTheWay = new Set<Group>();
+  /** The earlier networks whose VNI also belongs to a later network that is in use. */
+  readonly #vniHolders = new Set<Group>();
 
   constructor(uses: readonly HostUse[]) {
     for (const { id, endpoints, isAttached } of uses) {
@@ -146,7 +146,7 @@ class Resolver {
   add(candidate: Candidate): void {
     const { owner, id, value } = candidate;
     const named = this.#byName.get(value.name);
-    if (named !== undefined && this.#isSame(named, candidate)) return join(named, candidate);
+    if (named !== undefined && this.#mayMerge(named, candidate)) return join(named, candidate);
     const made = isMade(value) ? value : undefined;
     const definers = made === undefined ? [owner] : [];
     const group: Group = { id, first: candidate, aliases: [], value, made, definers };
@@ -168,7 +168,7 @@ class Resolver {
     if (sameSubnet !== undefined) this.#reject('same-subnet', candidate, sameSubnet);
     const { ipv4, ipv6 } = subnetsOf(value);
     for (const subnet of [ipv4, ipv6]) if (subnet !== undefined) this.#subnets.add(subnet, group);
-    if (sameVni !== undefined && this.#usedIds.has(id)) this.#inTheWay.add(sameVni);
+    if (sameVni !== undefined && this.#usedIds.has(id)) this.#vniHolders.add(sameVni);
     if (made === undefined || this.#usedIds.has(id)) return;
     const again = { vni: sameVni !== undefined && made.made.chosen.vni, subnet: sameSubnet !== undefined };
     if (again.vni || again.subnet) this.#renumberings.push({ network: made, ...again });
@@ -176,7 +176,7 @@ class Resolver {
 
   finish(): NetworkResolution {
     const apart = this.#settleNames();
-    for (const { id, made, aliases } of this.#inTheWay) {
+    for (const { id, made, aliases } of this.#vniHolders) {
       const isFree = made?.made.chosen.vni === true && aliases.length === 0 && !this.#usedIds.has(id);
       if (isFree && !this.#renumberings.some(({ network }) => network === made))
         this.#renumberings.push({ network: made, vni: true, subnet: false });
@@ -211,7 +211,7 @@ class Resolver {
   }
 
   /** Whether the first definition has everything that the later one asked for. */
-  #isSame({ value: standing, made: first }: Group, { id, value: later }: Candidate): boolean {
+  #mayMerge({ value: standing, made: first }: Group, { id, value: later }: Candidate): boolean {
     if (standing.encrypted !== later.encrypted) return false;
     const { made } = later;
     if (made === undefined && first === undefined) {

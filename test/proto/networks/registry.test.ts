@@ -1,7 +1,7 @@
 import t from 'tap';
 import { array, assert, boolean, nat, property, record } from 'fast-check';
 import { GONE_KEEP_MS, GONE_MAX, NETWORKS_MAX, NetworkRegistry } from '../../../proto/networks/registry.ts';
-import { confirmations, expectedProtections } from '../../../proto/networks/fixed-protections.ts';
+import { confirmationLabels, expectedProtections } from '../../../proto/networks/fixed-protections.ts';
 import { lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
 import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
@@ -170,7 +170,7 @@ void t.test(
 
     const confirmed = {
       ...last()[0]!,
-      labels: { ...last()[0]!.labels, ...confirmations(last()[0]!.labels) },
+      labels: { ...last()[0]!.labels, ...confirmationLabels(last()[0]!.labels) },
     };
     test.ok(supersedes(confirmed, last()[0]), 'a host of 0.4.0 accepts a confirmation too');
     registry.remove(idOf(1), { ...bare, protection: confirmed }, NOW);

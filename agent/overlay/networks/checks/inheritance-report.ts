@@ -30,7 +30,7 @@ const entrySchema = z.object({
 });
 type Entry = z.infer<typeof entrySchema>;
 
-const CAUSES = {
+const MERGE_CAUSES = {
   updates: 'hosts that could not reach each other have both updated it',
   twin: 'it has merged with an older network of that name',
   successor: 'another host has set that on a network of that name during a partition',
@@ -68,11 +68,11 @@ export class InheritanceReport {
         changes.map((change) => ({ ...change, id })),
       ),
     );
-    definitions.merged.watch((merge) => add(merge.after.name, entriesOf(merge)));
+    definitions.merged.watch((merge) => add(merge.after.name, entriesOfMerge(merge)));
     definitions.updated.watch(({ network, update }) => {
-      const isOpen = ({ id, key }: Entry): boolean =>
+      const isStillReported = ({ id, key }: Entry): boolean =>
         update[key] === undefined || definitions.find(id)?.id !== network.id;
-      if (!this.#entries.every(isOpen)) this.#store(this.#entries.filter(isOpen));
+      if (!this.#entries.every(isStillReported)) this.#store(this.#entries.filter(isStillReported));
     });
   }
 
@@ -97,7 +97,7 @@ export class InheritanceReport {
   /** Undefined if the network was removed, or if any host has changed the option since. */
   #nameIfCurrent({ id, key, value, merge }: Entry): string | undefined {
     const network = this.#definitions.resolve(id)?.made;
-    if (network === undefined || textOf(network.made.labels, key) !== value) return undefined;
+    if (network === undefined || valueTextOf(network.made.labels, key) !== value) return undefined;
     if (merge === undefined || key === 'encrypted') return network.name;
     return merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
   }
@@ -108,14 +108,14 @@ export class InheritanceReport {
   }
 }
 
-function textOf(labels: Labels, key: Entry['key']): string {
+function valueTextOf(labels: Labels, key: Entry['key']): string {
   return `${(key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key)) ?? 'default'}`;
 }
 
 /** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
-function entriesOf({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
+function entriesOfMerge({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
   return TIMED_OPTIONS.flatMap((key) => {
-    const [former, value] = [textOf(before.labels, key), textOf(after.labels, key)];
+    const [former, value] = [valueTextOf(before.labels, key), valueTextOf(after.labels, key)];
     const isWeaker = strictness(after.labels, key) < strictness(before.labels, key);
     if (kind === 'updates' ? !isWeaker : former === value) return [];
     return { id: after.id, key, former, value, merge: { kind, atMs: timeOf(after.labels, key) } };
@@ -137,7 +137,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
     return {
       check,
       severity: 'warn',
-      what: `network "${name}" has changed from ${key}=${former} to ${key}=${value}, because ${CAUSES[merge.kind]}`,
+      what: `network "${name}" has changed from ${key}=${former} to ${key}=${value}, because ${MERGE_CAUSES[merge.kind]}`,
       cure: `Run ${update(former)}. If the change is intended, run ${update(value)}.`,
     };
   }

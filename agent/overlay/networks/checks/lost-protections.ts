@@ -1,6 +1,6 @@
 /**
  * Reports the networks that lack a fixed protection of a removed network of their name. The findings follow
- * from the cluster's records, so every host has them, whichever host and runtime has created the network.
+ * from the cluster's records, so every host reports them, whichever host and runtime has created the network.
  */
 import { OPTION_LABELS, withoutLabels } from '../../../../proto/networks/change-times.ts';
 import { RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/option-merge.ts';
@@ -16,7 +16,7 @@ import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
 import { encryptCommand, optionLabels } from '../options.ts';
 import { createCommand } from '../own-role.ts';
 
-/** Docker's driver replaces a new network when it has read the labels, which may turn encryption on. */
+/** Docker's driver replaces a new network after reading Docker's labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
 
 type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'resolved'>;
@@ -94,7 +94,7 @@ function findingOf(
   };
 }
 
-/** The network with the protections that it has lost, and without the options that those rule out. */
+/** The network with its lost protections, and without the options that these protections rule out. */
 function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtection[]): NetworkSpec {
   const { mtu, gateway: _gateway, gateway6: _gateway6, ...kept } = network;
   const [gateway, gateway6] = [userGatewayOf(network, 4), userGatewayOf(network, 6)];

@@ -13,7 +13,7 @@ import { listed } from '../../../platform/base/findings/limits.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import type { NetworkConflictEntry } from '../schemas.ts';
 
-/** Whether a host has containers or a TAP on the network with this ID, or has it in its configuration. */
+/** Whether the network with this ID has containers or a TAP on some host, or is in a host's configuration. */
 export type IsInUse = (id: string) => boolean;
 
 export function describeConflict(conflict: NetworkConflict, isInUse: IsInUse): NetworkConflictEntry {
@@ -30,7 +30,7 @@ function messageOf(conflict: NetworkConflict): string {
     return `${owner} uses VNI ${vni} for network "${name}", and ${other} uses it for "${standing.value.name}": no host can be attached to both`;
   const apart = made === undefined ? '' : `; the network of ${owner} continues separately, as ${rejectedId}`;
   if (!isHalfEncrypted(conflict))
-    return `${owner} and ${other} define network "${name}" differently (${differing(rejected, standing.value)}): the definition of ${other} wins${apart}`;
+    return `${owner} and ${other} define network "${name}" differently (${differencesText(rejected, standing.value)}): the definition of ${other} wins${apart}`;
   const [encrypted, unencrypted] = rejected.encrypted ? [owner, other] : [other, owner];
   return `network "${name}" is encrypted on ${encrypted} and unencrypted on ${unencrypted}: no traffic passes between the two${apart}`;
 }
@@ -42,11 +42,12 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
     if (reason === 'same-name') return `Remove the network that no container uses: ${command}.`;
     return `Remove "${name}", which no container uses, and create it again with the same options, but another ${reason === 'same-vni' ? 'VNI' : 'subnet'}: ${command}.`;
   };
-  const mayGo = (id: string, value: NetworkValue, remaining: NetworkValue): boolean =>
+  const mayRemove = (id: string, value: NetworkValue, remaining: NetworkValue): boolean =>
     !isInUse(id) && (reason !== 'same-name' || lostProtectionText(value, remaining) === undefined);
   const kept = standing.made ?? standing.value;
-  if (rejected.made !== undefined && mayGo(rejectedId, rejected, kept)) return remove(rejected, rejectedId);
-  if (standing.made !== undefined && mayGo(standing.id, kept, rejected)) return remove(kept, standing.id);
+  if (rejected.made !== undefined && mayRemove(rejectedId, rejected, kept))
+    return remove(rejected, rejectedId);
+  if (standing.made !== undefined && mayRemove(standing.id, kept, rejected)) return remove(kept, standing.id);
   if (rejected.made === undefined) {
     const goal =
       reason === 'same-vni'
@@ -58,13 +59,13 @@ function adviceFor(conflict: NetworkConflict, isInUse: IsInUse): string {
   const show = '"overlayd networks ls" shows the IDs, and "overlayd networks inspect ID" the containers';
   if (reason === 'same-vni')
     return `Both networks are in use. Stop the containers of one of them; "overlayd doctor" then shows the next step. ${show}.`;
-  const lacked = lostProtectionText(rejected, kept);
+  const lostText = lostProtectionText(rejected, kept);
   const stop = (which: string): string =>
     `Stop the containers on ${which}; "overlayd doctor" then shows how to remove it. ${show}.`;
-  if (lacked === undefined) return stop(`the network of ${owner}`);
+  if (lostText === undefined) return stop(`the network of ${owner}`);
   if (lostProtectionText(kept, rejected) !== undefined)
     return `Each network has a protection that the other lacks. Move the containers to a network with another name, and then remove both. ${show}.`;
-  const weaker = `the network of ${authorOf(standing)}, which is not ${lacked}`;
+  const weaker = `the network of ${authorOf(standing)}, which is not ${lostText}`;
   if (standing.definers.length === 0) return stop(weaker);
   return `Remove ${weaker}, from the configuration of ${listed(standing.definers)}.`;
 }
@@ -77,7 +78,7 @@ export function isHalfEncrypted({ reason, rejected, standing }: NetworkConflict)
   return reason !== 'same-subnet' && rejected.encrypted !== standing.value.encrypted;
 }
 
-function differing(rejected: NetworkValue, standing: NetworkValue): string {
+function differencesText(rejected: NetworkValue, standing: NetworkValue): string {
   const fields = ['vni', 'subnet', 'subnet6', 'gateway', 'mtu', 'encrypted'] as const;
   const isMtuGiven = [rejected, standing].some(({ made }) => made?.chosen.mtu === false);
   const differ = fields.filter(

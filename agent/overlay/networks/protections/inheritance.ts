@@ -77,11 +77,15 @@ export function inherit(
  * Adds the latest mark of stored rules, and a time for each of these options. An update of a predecessor with
  * a later time is one that this host has missed (proto/networks/successors.ts).
  */
-function withInheritedTimes(labels: Labels, options: InheritedOption[], formers: readonly Labels[]): Labels {
-  const marked = formers.map(rulesMarkOf).reduce(withRulesMark, labels);
+function withInheritedTimes(
+  labels: Labels,
+  options: InheritedOption[],
+  predecessors: readonly Labels[],
+): Labels {
+  const marked = predecessors.map(rulesMarkOf).reduce(withRulesMark, labels);
   const timed = options.reduce(
-    (all, key) => withTime(all, key, Math.max(0, ...formers.map((former) => timeOf(former, key)))),
+    (all, key) => withTime(all, key, Math.max(0, ...predecessors.map((former) => timeOf(former, key)))),
     marked,
   );
-  return formers.length > 0 && labelsFit(timed) ? timed : marked;
+  return predecessors.length > 0 && labelsFit(timed) ? timed : marked;
 }

@@ -1,16 +1,16 @@
 /**
- * Keeps a second copy of each network's protective options. If `networks.json` is lost and no other host
- * restores it, Docker and Podman create their networks again, with the options of their first day. Those
+ * Keeps a second copy of each network's protections. If `networks.json` is lost and no other host restores
+ * that file, Docker and Podman create their networks again, with their original options. Those
  * networks then inherit from this copy, and are compared with its fixed protections.
  */
 import { z } from 'zod';
 import type { Labels } from '../../../../proto/networks/change-times.ts';
 import {
   expectedProtections,
-  fixedLabels,
-  fixedLabelsOf,
+  labelsExpecting,
+  fixedProtectionLabels,
 } from '../../../../proto/networks/fixed-protections.ts';
-import { protectiveLabels } from '../../../../proto/networks/last-protection.ts';
+import { inheritedLabels } from '../../../../proto/networks/last-protection.ts';
 import type { NetworkRegistry } from '../../../../proto/networks/registry.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { StateFile, listUnder } from '../../../platform/store/state-file.ts';
@@ -30,7 +30,7 @@ const FILE: StateFormat<readonly Entry[]> = {
 export class ProtectionFile {
   readonly #file: StateFile<readonly Entry[]>;
   /**
-   * The networks of an earlier run that are neither known nor removed. One that was replaced keeps only its
+   * The networks of an earlier run that are neither known nor removed. A replaced network keeps only its
    * fixed protections, until an operator confirms their loss.
    */
   #lost: readonly Entry[];
@@ -56,14 +56,14 @@ export class ProtectionFile {
     const known = Array.from(registry.made, ([id, network]) => ({
       id,
       name: network.name,
-      labels: { ...protectiveLabels(network.made.labels), ...fixedLabelsOf(network) },
+      labels: { ...inheritedLabels(network.made.labels), ...fixedProtectionLabels(network) },
     }));
     const names = new Set(known.map(({ name }) => name));
     this.#lost = this.#lost
       .filter(({ id }) => !registry.made.has(id) && !registry.isGone(id))
       .map((entry) =>
         names.has(entry.name)
-          ? { ...entry, labels: fixedLabels(expectedProtections([entry.labels])) }
+          ? { ...entry, labels: labelsExpecting(expectedProtections([entry.labels])) }
           : entry,
       );
     const entries = [...known, ...this.#lost].filter(({ labels }) => Object.keys(labels).length > 0);
