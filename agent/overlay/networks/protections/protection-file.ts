@@ -42,7 +42,7 @@ export class ProtectionFile {
   }
 
   lostLabelsOf(name: string): Labels[] {
-    return this.#lost.flatMap((entry) => (entry.name === name ? entry.labels : []));
+    return this.#lost.flatMap((entry) => (entry.name === name ? [entry.labels] : []));
   }
 
   /** The next `follow` stores the change. */

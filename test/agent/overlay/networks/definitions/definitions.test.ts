@@ -234,6 +234,6 @@ void t.test("the copy of the protections follows the cluster's networks after an
   definitions.create({ name: 'blue' });
   // The registry that replaces this host's has seen equally many changes.
   definitions.yieldTo({ networks: cluster.saved().made, removed: [], pools: [] });
-  const { lost } = new ProtectionFile(directory, recordingLog().log);
-  test.match(lost, [{ name: 'blue', labels: { 'overlayd.policy': 'deny' } }]);
+  const lost = new ProtectionFile(directory, recordingLog().log).lostLabelsOf('blue');
+  test.match(lost, [{ 'overlayd.policy': 'deny' }]);
 });
