@@ -3,7 +3,7 @@
  *
  * Definitions come from the registry (networks created at run time) and from the configurations of live
  * hosts. The earliest one wins, by HLC, then by owner, so that a later mistake can't take over a network in
- * use. A later definition with the same name is merged if the first has all its requested settings, and its id
+ * use. A later definition with the same name is merged if the first has all of its settings, and its id
  * becomes an alias. Otherwise it stays separate, accessible only by its id, and is reported as a conflict. So
  * are two networks with one VNI, and overlaps of a chosen subnet. This is a pure function that recomputes
  * everything, because networks are few.
