@@ -97,8 +97,7 @@ export function membershipOf(
   const claims = [...firsts, ...followed];
   const vouched = new Map([...latestOfEachKey(rootNames), ...latestOfEachKey(claims)]);
   const admitted = new Map([...vouched].filter(([keyHex]) => !revoked.has(canonicalHex(keyHex))));
-  const latestGrants = latestGrantsOf([...claims, ...demotions]);
-  const grants = grantsOf([...rootNames, ...claims], latestGrants, demoted);
+  const { grants, latestGrants } = grantsOf([...rootNames, ...claims], demotions, demoted);
 
   const all = [...admissions, ...roots, ...roots.map(({ origin }) => origin)];
   const hasRoles = demoted.size > 0 || all.some(({ grant }) => grant !== undefined);
@@ -196,25 +195,21 @@ function follow(
   return { reached, followed };
 }
 
-function latestGrantsOf(claims: readonly Pick<Claim, 'keyHex' | 'grant'>[]): Map<string, Grant> {
-  const grants = new Map<string, Grant>();
-  for (const { keyHex, grant } of claims)
-    if (grant !== undefined && isLaterGrant(grant, grants.get(keyHex) ?? NO_NETWORKS))
-      grants.set(keyHex, grant);
-  return grants;
-}
-
 function grantsOf(
   claims: readonly Claim[],
-  latest: ReadonlyMap<string, Grant>,
+  demotions: readonly RevocationInForce[],
   demoted: ReadonlySet<string>,
-): Map<string, Grant> {
-  const grants = new Map(latest);
+): Pick<Membership, 'grants' | 'latestGrants'> {
+  const latestGrants = new Map<string, Grant>();
+  for (const { keyHex, grant } of [...claims, ...demotions])
+    if (grant !== undefined && isLaterGrant(grant, latestGrants.get(keyHex) ?? NO_NETWORKS))
+      latestGrants.set(keyHex, grant);
+  const grants = new Map(latestGrants);
   const isPromoted = ({ keyHex, grant }: Claim): boolean =>
     grant === undefined && !demoted.has(canonicalHex(keyHex));
   for (const { keyHex } of claims) if (!grants.has(keyHex)) grants.set(keyHex, NO_NETWORKS);
   for (const { keyHex } of claims.filter(isPromoted)) grants.delete(keyHex);
-  return grants;
+  return { grants, latestGrants };
 }
 
 function firstOfEachKey(admissions: readonly Admission[]): Map<string, Admission> {

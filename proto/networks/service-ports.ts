@@ -23,7 +23,7 @@ export interface ServicePortsOptions extends StampedStoreOptions<ServicePortReco
 /** Closed ports count too. They are remembered so that a host that was down does not open them again. */
 export const SERVICE_PORTS_MAX = 4_096;
 
-const SERVICE_PORT: StampedType<ServicePortRecord, ServicePortRecord, ServicePortRecord> = {
+const SERVICE_PORT: StampedType<ServicePortRecord> = {
   table: TABLE.service,
   decode: (key, value) => [toHex(key), { ...decodeServicePortKey(key), ...decodeServicePort(value) }],
   encode: encodeServicePort,
@@ -37,7 +37,7 @@ const SERVICE_PORT: StampedType<ServicePortRecord, ServicePortRecord, ServicePor
   isLater,
 };
 
-export class ServicePorts extends StampedStore<ServicePortRecord, ServicePortRecord, ServicePortRecord> {
+export class ServicePorts extends StampedStore<ServicePortRecord> {
   readonly #isGone: ServicePortsOptions['isGone'];
 
   constructor(now: number, options: ServicePortsOptions) {

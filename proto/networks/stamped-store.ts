@@ -29,7 +29,7 @@ export interface StampedStoreOptions<Saved> extends SharedRecordsHost {
 }
 
 /** A value has three forms: `Saved` on disk, `Value` in memory, and one or more `Part`s as records. */
-export interface StampedType<Saved, Value, Part> extends RecordType<Part> {
+export interface StampedType<Saved, Value = Saved, Part = Saved> extends RecordType<Part> {
   /** Above this number, the new keys of other hosts are ignored. */
   readonly keysMax?: number;
   readonly keyOf: (value: Unstamped<Saved>) => string;
@@ -40,7 +40,7 @@ export interface StampedType<Saved, Value, Part> extends RecordType<Part> {
   readonly isLater: (value: Value, than: Value) => boolean;
 }
 
-export abstract class StampedStore<Saved extends Stamped, Value extends Saved, Part> {
+export abstract class StampedStore<Saved extends Stamped, Value extends Saved = Saved, Part = Saved> {
   protected readonly records: SharedRecords<Part>;
   protected values: ReadonlyMap<string, Value>;
   readonly #options: StampedStoreOptions<Saved>;

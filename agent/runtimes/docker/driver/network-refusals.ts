@@ -61,8 +61,8 @@ export function refuseDifferences(
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
-  // The network behind the Docker network was removed, and another one has its name now. A host
-  // with its own `host-gateway=false` keeps that protection.
+  // The network behind the Docker network was removed, and another one has its name now. A Docker
+  // network with its own `host-gateway=false` keeps that protection on this host.
   const former = overlay && { ...overlay, ...(options.hostGateway === false && { hostGateway: true }) };
   const lost = former && lostProtectionText({ ...former, labels: optionLabels(former) }, there);
   if (lost !== undefined) differences.push(`it is not ${lost}, unlike the network that had this name before`);
