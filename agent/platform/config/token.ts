@@ -13,7 +13,7 @@ const DAMAGED = [
   // No label of a host name has 64 characters (RFC 1035).
   /[^.]{64}/,
   // A placeholder from the manual, or a token that a message has shortened.
-  /^ovd\d+\.[\w-]*(?:…|\.\.\.)/,
+  /^ovd\d+\.[\w-]*(?:\u2026|\.\.\.)/,
   // Another version, or a dot or colon in the body.
   /^ovd\d+\.[\w-]{24}/,
   // A cut token with other text before it, or with a typo or capitals in its prefix.

@@ -2,6 +2,7 @@
  * A code cache is used only if it is intact and trusted. In every other case the program runs from its
  * source.
  */
+import { isAscii } from 'node:buffer';
 import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
@@ -157,4 +158,9 @@ void tap.test('the daemon and its clients start from their caches', async (t) =>
   t.ok(modules.includes('NativeModule http'));
   for (const name of ['http2', 'worker_threads'])
     t.notOk(modules.includes(`NativeModule ${name}`), `"status" does not load the daemon's ${name}`);
+});
+
+void tap.test('the bundle is ASCII, because one other character doubles its size in memory', async (t) => {
+  // esbuild escapes such characters in strings, but not in regular expressions.
+  t.ok(isAscii(fs.readFileSync(new URL('build/bundle/overlayd.js', PROGRAM_ROOT))));
 });
