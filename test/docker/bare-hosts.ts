@@ -29,9 +29,9 @@ export const IMPORT_NGINX = `cd "$(mktemp -d)" && mkdir -p etc/nginx/conf.d run 
   chmod 755 . && tar -c . | docker import -c 'CMD ["/usr/sbin/nginx"]' - nginx`;
 /**
  * A host's disk begins as a copy of this machine's. A container image forbids packages to start services,
- * which a real host does not. The package lists and the index of manual pages would only cost time.
+ * which a real host does not. The package lists would only cost time.
  */
-const PREPARE_DISK = 'rm -rf /usr/sbin/policy-rc.d /var/lib/apt/lists/*Packages* /var/lib/man-db/auto-update';
+const PREPARE_DISK = 'rm -rf /usr/sbin/policy-rc.d /var/lib/apt/lists/*Packages*';
 /** Debian has Compose as a program of its own. */
 const DOCKER_FUNCTION =
   'docker() { if [ "$1" = compose ]; then shift; docker-compose "$@"; else command docker "$@"; fi; }';

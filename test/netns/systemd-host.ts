@@ -71,6 +71,8 @@ cd "$root"
 # What this machine starts is not for here.
 find etc/systemd/system usr/lib/systemd/system -name '*.wants' -prune -exec rm -r {} +
 rm -rf etc/overlayd var/lib/overlayd
+# Otherwise each installation and removal of a package indexes all manual pages.
+rm -f var/lib/man-db/auto-update
 pivot_root . mnt
 umount -l /mnt
 umount -R /sys/fs/cgroup
