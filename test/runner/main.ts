@@ -7,6 +7,7 @@ import { availableParallelism, getPriority, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Argument, Command } from 'commander';
+import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { bundleLibraries } from './bundle-libraries.ts';
 import { readDurations, writeDurations } from './durations.ts';
@@ -18,11 +19,14 @@ import { openScratch } from './scratch.ts';
 import { fastPathOf, hasSoakCases, jobName, jobsOf, matches, usesRegistry } from './suites.ts';
 import type { Job, Suite } from './suites.ts';
 import { provideTools } from './tools.ts';
+import { warmCaches } from './warm-caches.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const CACHE = join(ROOT, '.cache');
 /** The longest files of the soak suite compute for twenty minutes, and may get only a third of a core. */
 const LIMIT_SECONDS = { quick: 1200, full: 1200, soak: 3600 };
+/** Warm caches pay off from this number of files with real daemons. */
+const WARM_FROM_JOBS = 5;
 
 const command = new Command('npm test --')
   .addArgument(new Argument('<suite>', 'the npm script gives this').choices(['quick', 'full', 'soak']))
@@ -66,6 +70,9 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
   await bundleLibraries(ROOT);
   // A daemon keeps any nice value but 0. Dozens of daemons with a raised priority would starve the tests.
   if (getPriority() === 0) setPriority(1);
+  if (jobs.filter(fastPathOf).length >= WARM_FROM_JOBS && testbedProblem() === undefined)
+    // The tests report a program that does not work.
+    await warmCaches().catch((error: Error) => say(`The code caches were not warmed: ${error.message}`));
   const cores = availableParallelism();
   const results: JobResult[] = [];
   say(`Running ${jobs.length} ${jobs.length === 1 ? 'file' : `files on ${cores} cores`}.`);

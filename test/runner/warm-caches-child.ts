@@ -1,0 +1,25 @@
+/** Runs the program as agent/main.ts does, and adds the functions that have run to its code cache. */
+import { createRequire } from 'node:module';
+import { fileURLToPath } from 'node:url';
+import type * as Bundled from '../../agent/bundled.ts';
+import { compileCached } from '../../agent/platform/base/code-cache.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { keepHeapSmall } from '../../agent/platform/base/small-heap.ts';
+
+const BUNDLE = new URL('build/bundle/overlayd.js', PROGRAM_ROOT);
+const role = process.argv[2] === 'run' ? 'daemon' : 'client';
+
+/** V8 accepts a cache only under the flags of its writer, and the start of a thread changes them. */
+function setFlagsOfStart(): void {
+  if (role === 'daemon') keepHeapSmall();
+  process.removeAllListeners('worker');
+}
+
+setFlagsOfStart();
+const compiled = compileCached(fileURLToPath(BUNDLE), role);
+process.on('exit', () => {
+  setFlagsOfStart();
+  compiled.writeCache();
+});
+const load = compiled.script.runInThisContext() as (require: NodeJS.Require, url: string) => typeof Bundled;
+await load(createRequire(BUNDLE), BUNDLE.href).main(process.argv.slice(2));

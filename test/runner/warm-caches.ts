@@ -1,0 +1,25 @@
+/**
+ * Extends the program's code caches by the functions that a short session of two hosts calls. The build's
+ * caches have only the code that loads the modules, so each of a run's daemons would spend a fifth of its
+ * start on compiling. The next build replaces the caches, and packages have their own.
+ */
+import { fileURLToPath } from 'node:url';
+import { Testbed } from '../../agent/demo/testbed.ts';
+
+const program = fileURLToPath(new URL('warm-caches-child.js', import.meta.url));
+const COMMANDS = ['networks create blue --encrypted', 'networks ranges blue', 'peers', 'status', 'doctor'];
+
+/** Needs a machine that can make a test bed. */
+export async function warmCaches(): Promise<void> {
+  const testbed = new Testbed();
+  try {
+    const first = testbed.addHost().startDaemon({ program, args: ['--open'] });
+    await testbed.addHost().startDaemon().ready(1);
+    await first.ready(1);
+    for (const line of COMMANDS)
+      await first.host.exec([process.execPath, program, ...line.split(' '), '--socket', first.socket]);
+    await first.stop();
+  } finally {
+    testbed.close();
+  }
+}
