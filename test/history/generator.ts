@@ -1,138 +1,277 @@
 /**
- * Generates a history from a seed. Uniform choice seldom lets two hosts touch one object during one mishap.
- * So each round separates hosts, decides about one network on both sides, disturbs a host, and heals.
+ * Generates a history from a seed while the history runs, so that each step goes to a host that can act.
+ * The result is plain text, which runs again without the generator.
+ *
+ * Uniform choice seldom lets two hosts touch one object during one mishap. So each round separates hosts,
+ * decides about one network on both sides, disturbs a host, and heals. The moves are dealt from decks that
+ * consecutive seeds share, so a few seeds play all of them.
  */
-import { SeededRng, below } from '../../proto/rng.ts';
-import { NETWORKS } from './steps.ts';
+import { SeededRng, below, shuffle } from '../../proto/rng.ts';
+import { isPossible } from './conditions.ts';
+import type { World } from './world.ts';
 
-const CLUSTERS = ['a b', 'a b', 'a b c', 'a b c', 'a b c e', 'a w', 'a b w', 'a b w x', 'a b c w'];
-/** Every third history has roles. */
-const WITH_WORKERS = ['a b', 'a b', 'a b c', 'a p', 'a b p', 'a y', 'a y b', 'a y b p'];
-const LISTS = ['red', 'red', 'blue', 'blue,red', '*', '-'];
-const UPDATES = [
-  'policy=deny',
-  'policy=deny',
-  'policy=labels',
-  'policy=off',
-  'mesh=true',
-  'mesh=false',
-  'routed=true',
-  'guard=strict',
-  'guard=default',
-];
+/** Yields steps, and receives whether each was executed. */
+type Steps<Result = void> = Generator<string, Result, boolean>;
+
+/**
+ * Steps with placeholders. H is the acting host and N the network. O is one other host throughout the move,
+ * J a joining one, and ANY any host that can act. BOX and PORT are new in each step, and `(x|y)` is a
+ * random choice.
+ */
+type Move = string;
+
 /** In seconds: five minutes, an hour, 60 days and five years. */
-const CLOCK_ERRORS = [300, 3_600, 5_184_000, 157_680_000].flatMap((seconds) => [seconds, -seconds]);
+const CLOCK_ERROR = `(${[300, 3_600, 5_184_000, 157_680_000].flatMap((each) => [each, -each]).join('|')})`;
+const OPTION =
+  '(policy=deny|policy=deny|policy=labels|policy=off|mesh=true|mesh=false|routed=true|guard=strict|guard=default)';
+const LIST = '(red|red|blue|blue,red|*|-)';
+const CREATE = 'create H N (||policy=labels|policy=labels|mesh=true|host-gateway=false)';
+const RUN = 'run H N BOX (|||||10)';
+const PUBLISH = `update H N mesh=true; ${RUN}; publish H N PORT`;
 
-export function generate(seed: number): string {
-  const rng = new SeededRng(seed).fork('history');
-  const pick = <T>(choices: readonly T[]): T => choices[below(rng, choices.length)]!;
-  const times = (most: number, make: () => string[]): string[] =>
-    Array.from({ length: below(rng, most + 1) }, make).flat();
-  const hasRoles = seed % 3 === 2;
-  const hosts = pick(hasRoles ? WITH_WORKERS : CLUSTERS).split(' ');
-  let count = 0;
+/** The moves on the two sides of a partition. */
+const CONFLICTS: readonly (readonly [Move, Move])[] = [
+  [`update H N ${OPTION}`, `update H N ${OPTION}`],
+  ['update H N guard=strict; update H N guard=default; update H N mesh=false', 'update H N policy=deny'],
+  ['encrypt H N', `update H N ${OPTION}; update H N ${OPTION}`],
+  ['rules H N PORT', '(rules H N PORT|rules H N|project H N|confine H N PORT)'],
+  [`create H blue; run H blue BOX`, 'create H blue (||policy=labels|mesh=true); run H blue BOX (||10)'],
+  [PUBLISH, `${PUBLISH}; unpublish H N`],
+  [RUN, `down H N; rm H N; ${CREATE}; ${RUN}`],
+  [RUN, RUN],
+];
 
-  const create = (on: string): string =>
-    `create ${on} ${pick(['', '', 'policy=labels', 'policy=labels', 'mesh=true', 'host-gateway=false'])}`.trim();
-  const run = (on: string): string => `run ${on} box${++count}${pick(['', '', '', '', '', ' 10'])}`;
-  /** `on` is a host and a network. */
-  const decisions: ((on: string) => string[])[] = [
-    (on) => [run(on)],
-    (on) => [`create ${on}`, run(on)],
-    (on) => [create(on), run(on)],
-    (on) => [`update ${on} ${pick(UPDATES)}`],
-    (on) => [`update ${on} ${pick(UPDATES)}`, `update ${on} ${pick(UPDATES)}`],
-    (on) => [`encrypt ${on}`, ...times(1, () => [`down ${on}`, `rm ${on}`, `create ${on}`])],
-    (on) => [
-      pick([
-        `rules ${on} ${++count}`,
-        `rules ${on} ${++count}`,
-        `rules ${on}`,
-        `project ${on}`,
-        `confine ${on} ${count + 1}`,
-      ]),
+const DECISIONS: readonly Move[] = [
+  RUN,
+  `${CREATE}; ${RUN}`,
+  `update H N ${OPTION}`,
+  'update H N policy=labels; wait 12; clock O -300; update O N policy=deny; clock O 0',
+  'encrypt H N',
+  'encrypt H N; purge H N; create H N (|encrypted=false); confirm H N',
+  'rules H N PORT',
+  'rules H N PORT; wait 12; rules ANY N',
+  'project H N',
+  'confine H N PORT',
+  'create H green; run H green BOX; wait 3; down H green; rm H green',
+  PUBLISH,
+  `${PUBLISH}; wait 12; unpublish ANY N`,
+  `${RUN}; alias H N BOX`,
+  'block H N',
+  'create H green; attach H green; (restart|reboot) H; wait 12; detach H green',
+];
+
+const MISHAPS: readonly Move[] = [
+  'restart H',
+  'stop H; start H',
+  'kill H; start H',
+  'damage H (rules.json|rules.json|network-uses.json)',
+  'reboot H',
+  'rename H H2; wait 5; tidy ANY H',
+  'restore H',
+  'restore H',
+  'join H J; (cut J|wait 0); run J N BOX',
+  'backup H; join H J; run J N BOX; restore H',
+  `clock H ${CLOCK_ERROR}`,
+  `clock H ${CLOCK_ERROR}; (reboot|restore) H; clock H 0`,
+  'cancel H; (restart H|wait 0); knock H',
+  'leave H; wait (1|15); heal; rejoin H ANY',
+];
+
+/** Each seed has one kind of cluster, with the moves that need it. */
+const KINDS: readonly { clusters: readonly string[]; moves: readonly Move[]; movesEach: number }[] = [
+  {
+    clusters: ['a w', 'a b w', 'a b w', 'a b w x', 'a b c w'],
+    moves: ['expel H O', 'replace H', 'expel H O; wait 15; retire ANY O'],
+    movesEach: 2,
+  },
+  {
+    clusters: ['a b', 'a b c', 'a b c', 'a b c', 'a b c e'],
+    moves: [
+      'reinstall H',
+      'reinstall H; cut H',
+      'reset H',
+      'slip H O (1|40)',
+      'retire H O',
+      'reclaim H O',
+      'forget H O',
+      'join H J; heal; wait 72; retire ANY H',
+      'join H J; heal; wait 72; uproot ANY H',
     ],
-    (on) => [`down ${on}`, `rm ${on}`, ...times(1, () => [`create ${on}`, run(on), `confirm ${on}`])],
-  ];
-  const disturb = (host: string): string[] =>
-    pick([
-      [`restart ${host}`],
-      [`restart ${host}`],
-      [`stop ${host}`, `start ${host}`],
-      [`damage ${host} ${pick(['rules.json', 'rules.json', 'network-uses.json'])}`],
-      [`reboot ${host}`],
-      [`rename ${host} ${host}2`, ...times(1, () => ['wait 5', `tidy ${pick(hosts)} ${host}`])],
-      [`restore ${host}`],
-      [`join ${host} d`, ...times(1, () => ['cut d']), ...pick(decisions)('d red')],
-      [`backup ${host}`, `join ${host} d`, ...pick(decisions)('d red'), `restore ${host}`],
-      [`expel ${host} w`],
-      [`reinstall ${host}`],
-      [`reinstall ${host}`, `cut ${host}`],
-      [`clock ${host} ${pick(CLOCK_ERRORS)}`],
-      [`clock ${host} ${pick(CLOCK_ERRORS)}`, `${pick(['reboot', 'restore'])} ${host}`, `clock ${host} 0`],
-      [`slip ${host} ${pick(hosts)} ${pick([1, 40])}`],
-      [`retire ${host} ${pick(hosts)}`],
-    ]);
+    movesEach: 3,
+  },
+  {
+    clusters: ['a b', 'a b c', 'a p', 'a b p', 'a b p', 'a y', 'a y b', 'a y b p'],
+    moves: [
+      `demote H O ${LIST}`,
+      `demote H O ${LIST}; wait 2; demote ANY O ${LIST}`,
+      `demote H O ${LIST}; restore ANY`,
+      `join H J ${LIST}; run J red BOX`,
+      'join H J red; wait 3; promote H J',
+      'promote H O',
+      'checkpoint H',
+      'slip H O (1|40)',
+      'reinstall H',
+    ],
+    movesEach: 3,
+  },
+];
 
-  function changeRoles(): string[] {
-    if (!hasRoles) return [];
-    const other = pick(hosts);
-    const host = pick(hosts.filter((each) => each !== other && each < 'p').concat(hosts[1]!));
-    const demote = `demote ${host} ${other} ${pick(LISTS)}`;
-    return pick([
-      [demote],
-      [demote],
-      [demote, `restore ${pick(hosts)}`],
-      [`promote ${host} ${other}`],
-      [`join ${host} q ${pick(LISTS)}`, run('q red')],
-      [],
-    ]);
+const NEWCOMERS = ['d', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'm', 'n', 'o'];
+const HOSTS_MAX = 5;
+const ROUNDS = 2;
+const DECISIONS_EACH = 2;
+
+/** Deals `count` cards for this turn. Consecutive turns empty the deck before it is shuffled again. */
+function deal<Card>(deck: readonly Card[], turn: number, count: number): Card[] {
+  return Array.from({ length: count }, (_, index) => {
+    const position = (turn >>> 0) * count + index;
+    const cards = [...deck];
+    shuffle(new SeededRng(Math.floor(position / deck.length)).fork('deck'), cards);
+    return cards[position % deck.length]!;
+  });
+}
+
+export class HistoryGenerator {
+  readonly header: string;
+  readonly #rng: SeededRng;
+  /** The number of seeds before this one. */
+  readonly #turn: number;
+  readonly #kind: (typeof KINDS)[number];
+  #world!: World;
+  #count = 0;
+
+  constructor(seed: number) {
+    this.#rng = new SeededRng(seed).fork('history');
+    this.#turn = (seed - 1) >>> 0;
+    this.#kind = KINDS[(this.#turn + 1) % KINDS.length]!;
+    this.header = `cluster ${seed} ${this.#pick(this.#kind.clusters)}`;
   }
 
-  function round(): string[] {
-    const network = pick(['red', 'red', ...NETWORKS]);
-    const apart = [...new Set([pick(hosts), ...times(1, () => [pick(hosts)])])];
-    const other = pick(hosts.filter((host) => host !== apart[0]));
-    const [subject, disturbed] = [pick(decisions), pick([apart[0]!, other])];
-    const decide = (host: string): string[] => pick([subject, pick(decisions)])(`${host} ${network}`);
-    return [
-      pick([
-        `cut ${apart.join(' ')}`,
-        `cut ${apart.join(' ')}`,
-        `cut ${apart[0]}`,
-        `kill ${apart[0]}`,
-        `stop ${apart[0]}`,
-      ]),
-      `wait ${pick([0, 2, 15, 40, 110])}`,
-      ...changeRoles(),
-      ...decide(apart[0]!),
-      ...decide(other),
-      ...changeRoles(),
-      ...times(2, () => [...disturb(disturbed), ...decide(disturbed)]),
-      `wait ${pick([0, 2, 15])}`,
-      'heal',
-      `start ${apart[0]}`,
-      ...times(1, () => [...disturb(disturbed), ...decide(disturbed)]),
-    ];
+  *steps(world: World): Steps {
+    this.#world = world;
+    const [turn, { moves, movesEach }] = [this.#turn, this.#kind];
+    const decisions = deal(DECISIONS, turn, ROUNDS * DECISIONS_EACH);
+    const mishaps = deal(MISHAPS, turn, ROUNDS);
+    const special = deal(moves, Math.floor(turn / KINDS.length), movesEach);
+    yield* this.#prepare();
+    for (const conflict of deal(CONFLICTS, turn, ROUNDS)) {
+      const network = this.#pick(['red', 'red', 'red', 'blue']);
+      const [apart, other] = yield* this.#separate();
+      const sides = this.#shuffled([apart, other]);
+      for (const [index, move] of conflict.entries()) yield* this.#play(move, sides[index], network);
+      for (const hand of this.#shuffled([mishaps, special, decisions]))
+        yield* this.#playOne(hand, this.#pick(sides), network);
+      yield* this.#play(`wait (0|2|15); heal`);
+      if (isPossible(world, `start ${apart}`)) yield `start ${apart}`;
+      for (const hand of this.#shuffled([special, decisions]))
+        yield* this.#playOne(hand, this.#pick(sides), network);
+      yield* this.#play('wait (1|10|10|72)');
+    }
+    // The remaining moves need a quiet cluster.
+    for (const move of [...decisions, ...mishaps, ...special]) {
+      if (!world.isWhole && !this.#canPlay(move)) yield* this.#play('heal; wait 72');
+      yield* this.#play(move);
+    }
   }
 
-  const creator = pick(hosts);
-  const early = pick([undefined, undefined, undefined, pick(hosts)]);
-  return [
-    `cluster ${seed} ${hosts.join(' ')}`,
-    ...(early === undefined ? [] : [`clock ${early} ${pick(CLOCK_ERRORS)}`]),
-    create(`${creator} red`),
-    ...times(1, () => [`rules ${creator} red 80`]),
-    'wait 1',
-    ...hosts.flatMap((host) => [
-      ...times(1, () => [`backup ${host}`]),
-      ...times(2, () => [run(`${host} red`)]),
-    ]),
-    ...(early === undefined ? [] : [`restart ${early}`, `clock ${early} 0`]),
-    'wait 12',
-    ...changeRoles(),
-    ...(hasRoles ? pick([[], [], [], ['wait 12', `checkpoint ${pick(['a', 'b'])}`]]) : []),
-    ...round(),
-    ...times(1, () => [`wait ${pick([1, 10, 75])}`, ...round()]),
-  ].join('; ');
+  *#prepare(): Steps {
+    const names = this.#names();
+    const early = this.#pick([undefined, undefined, undefined, this.#pick(names)]);
+    if (early !== undefined) yield* this.#play(`clock H ${CLOCK_ERROR}`, early);
+    yield* this.#play(`${CREATE}; (rules H N 80|wait 0); wait 1`);
+    for (const [index, name] of names.entries()) {
+      if (index === 0 || below(this.#rng, 2) === 0) yield `backup ${name}`;
+      for (let left = below(this.#rng, 3); left > 0; left--) yield* this.#play(RUN, name);
+    }
+    if (early !== undefined) yield* this.#play('restart H; clock H 0', early);
+    yield 'wait 12';
+  }
+
+  /** Returns a host of each side. */
+  *#separate(): Steps<[string, string]> {
+    if (this.#world.hosts.length === 1) yield* this.#play('join H J; wait 12');
+    const [apart = '', other = apart, third = apart] = this.#names();
+    yield this.#fill(`(cut H|cut H|cut H|cut H ${third}|kill H|stop H)`, { H: apart });
+    yield* this.#play('wait (0|2|15|40|110)');
+    return [apart, other];
+  }
+
+  /** Plays the first move that is possible. If its last step fails, the move returns to the hand. */
+  *#playOne(hand: Move[], host: string, network: string): Steps {
+    const index = hand.findIndex((move) => this.#canPlay(move));
+    if (index < 0) return;
+    const [move = ''] = hand.splice(index, 1);
+    if (!(yield* this.#play(move, host, network))) hand.push(move);
+  }
+
+  #canPlay(move: Move): boolean {
+    return this.#cast(move.split('; ')[0]!, undefined, 'red') !== undefined;
+  }
+
+  /** Prefers the given host and network. Returns whether the last step was executed. */
+  *#play(move: Move, host?: string, network = 'red'): Steps<boolean> {
+    const lines = move.split('; ');
+    const cast = this.#cast(lines[0]!, host, network) ?? this.#cast(lines[0]!, host, 'red');
+    if (cast === undefined) return false;
+    let isExecuted = yield cast.first;
+    for (const line of lines.slice(1)) {
+      const chosen = this.#fill(line, cast.names);
+      const choices = this.#names().map((name) => chosen.replace('ANY', name));
+      isExecuted = yield choices.find((each) => this.#canAct(each)) ?? choices[0]!;
+    }
+    return isExecuted;
+  }
+
+  /** Chooses the hosts of a move so that its first step can succeed. */
+  #cast(
+    line: string,
+    preferred: string | undefined,
+    network: string,
+  ): { first: string; names: Record<string, string> } | undefined {
+    const [chosen, hosts] = [this.#fill(line, {}), this.#names()];
+    const taken = [...this.#world.retired.map(({ name }) => name), ...hosts];
+    const newcomer = NEWCOMERS.find((name) => !taken.includes(name))!;
+    for (const host of preferred === undefined ? hosts : [preferred, ...hosts])
+      for (const other of hosts.length > 1 ? hosts.filter((each) => each !== host) : hosts) {
+        const names = { H: host, J: newcomer, N: network, O: other };
+        const first = this.#fill(chosen, names);
+        if (this.#canAct(first)) return { first, names };
+      }
+    return undefined;
+  }
+
+  /** A worker's commands that change the cluster are refused. Few are drawn, to check just that. */
+  #canAct(line: string): boolean {
+    if (!isPossible(this.#world, line)) return false;
+    const [verb = '', name = ''] = line.split(' ');
+    if (verb === 'join') return this.#world.hosts.length < HOSTS_MAX;
+    const needsAdministrator = /^(create|update|encrypt|rm|purge|rules|project|confine|(un)?publish)$/.test(
+      verb,
+    );
+    return (
+      !needsAdministrator || this.#world.roles.isAdmin(this.#world.host(name)!) || below(this.#rng, 8) === 0
+    );
+  }
+
+  #fill(line: string, names: Readonly<Record<string, string>>): string {
+    return line
+      .replaceAll(/\(([^)]*)\)/g, (_, choices: string) => this.#pick(choices.split('|')))
+      .replaceAll(/\b[HJNO](?=2?\b)/g, (placeholder) => names[placeholder] ?? placeholder)
+      .replace('BOX', () => `box${++this.#count}`)
+      .replace('PORT', () => `${++this.#count}`)
+      .trim();
+  }
+
+  #names(): string[] {
+    return this.#shuffled(this.#world.hosts.map(({ name }) => name));
+  }
+
+  #shuffled<T>(items: T[]): T[] {
+    shuffle(this.#rng, items);
+    return items;
+  }
+
+  #pick<T>(choices: readonly T[]): T {
+    return choices[below(this.#rng, choices.length)]!;
+  }
 }

@@ -18,11 +18,15 @@ import { tmpdir } from 'node:os';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import type { Line } from '../agent/recording-log.ts';
+import { isPossible } from './conditions.ts';
+import type { Verb } from './conditions.ts';
+import { HistoryGenerator } from './generator.ts';
 import { Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
 import type { Program } from './program.ts';
 import { Promises } from './promises.ts';
 import { NETWORKS, STEPS, join, noteWorker, start } from './steps.ts';
+import type { Tally } from './tally.ts';
 import { Refusal, World } from './world.ts';
 
 export interface RunOptions {
@@ -31,7 +35,7 @@ export interface RunOptions {
   /** Gets each step, its result and the daemons' logs. */
   readonly trace?: ((line: string) => void) | undefined;
   /** Further checks at the end. */
-  readonly inspect?: (world: World, step: (line: string) => Promise<void>) => void | Promise<void>;
+  readonly inspect?: (world: World, step: (line: string) => Promise<unknown>) => void | Promise<void>;
 }
 
 /** The user needs this long to type the next command. */
@@ -43,14 +47,44 @@ const WORKERS = ['p', 'y', 'z'];
 const linesOf = (history: string): string[] => history.split(/[;\n]/).flatMap((line) => line.trim() || []);
 
 /** Resolves to the broken promise or the crash, if there is one. */
-export async function runHistory(history: string, options: RunOptions): Promise<Error | undefined> {
+export function runHistory(history: string, options: RunOptions): Promise<Error | undefined> {
   const [header = '', ...lines] = linesOf(history);
+  return runCluster(header, options, async (run) => {
+    for (const line of lines) await run.step(line);
+  });
+}
+
+/** Generates and runs the history of a seed. `runHistory` repeats the returned text exactly. */
+export async function runSeed(
+  seed: number,
+  options: RunOptions,
+  tally?: Tally,
+): Promise<{ history: string; failure: Error | undefined }> {
+  const generator = new HistoryGenerator(seed);
+  const lines = [generator.header];
+  const failure = await runCluster(generator.header, options, async (run) => {
+    const steps = generator.steps(run.world);
+    for (let next = steps.next(); !next.done;) {
+      lines.push(next.value);
+      const isExecuted = await run.step(next.value);
+      tally?.note(next.value, isExecuted);
+      next = steps.next(isExecuted);
+    }
+  });
+  return { history: lines.join('; '), failure };
+}
+
+async function runCluster(
+  header: string,
+  options: RunOptions,
+  takeSteps: (run: Run) => Promise<void>,
+): Promise<Error | undefined> {
   const [, seed, ...names] = header.split(' ');
   const directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
   try {
     const run = new Run(Number(seed), directory, options);
     await run.form(names);
-    for (const line of lines) await run.step(line);
+    await takeSteps(run);
     await run.finish();
     return undefined;
   } catch (error) {
@@ -76,7 +110,7 @@ export async function shrink(history: string, failure: Error, options: RunOption
 }
 
 class Run {
-  readonly #world: World;
+  readonly world: World;
   readonly #promises: Promises;
   readonly #directory: string;
   readonly #options: RunOptions;
@@ -84,13 +118,13 @@ class Run {
   constructor(seed: number, directory: string, options: RunOptions) {
     this.#directory = directory;
     this.#options = options;
-    this.#world = new World(seed);
-    this.#promises = new Promises(this.#world);
-    this.#world.check = () => this.#promises.check();
+    this.world = new World(seed);
+    this.#promises = new Promises(this.world);
+    this.world.check = () => this.#promises.check();
   }
 
   async form(names: readonly string[]): Promise<void> {
-    const world = this.#world;
+    const { world } = this;
     world.hosts = names.map((name) => this.#newHost(name));
     const [founder, ...others] = world.hosts as [Host, ...Host[]];
     founder.environment = { OVERLAYD_INIT: 'true' };
@@ -104,6 +138,7 @@ class Run {
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
       if (invited instanceof Refusal) throw new Error(invited.message);
       await join(world, host, invited.token);
+      world.invitations.push([founder, host]);
       if (request.worker) noteWorker(world, host, 'red');
       await world.wait(1_000);
     }
@@ -111,28 +146,35 @@ class Run {
     world.knowledge.settle();
   }
 
-  async step(line: string): Promise<void> {
-    const world = this.#world;
-    const [verb = '', name, ...words] = line.split(' ');
-    const host = world.hosts.find((each) => each.name === name);
+  /** Resolves to false if the step was impossible or refused. */
+  async step(line: string): Promise<boolean> {
     this.#trace(`> ${line}`);
+    const result = isPossible(this.world, line) ? await this.#take(line) : new Refusal('impossible');
+    if (result !== undefined) this.#trace(`= ${JSON.stringify(result)}`);
+    await this.#promises.checkBlocks();
+    return !(result instanceof Refusal);
+  }
+
+  async #take(line: string): Promise<unknown> {
+    const { world } = this;
+    const [verb, name = '', ...words] = line.split(' ');
     if (verb === 'wait') return world.wait(Number(name) * 1_000);
     if (verb === 'heal') {
       world.sides.clear();
       return world.applySides();
     }
-    const step = STEPS[verb];
-    if (step === undefined) throw new Error(`"${line}" is not a step`);
     const newHost = (other: string): Host => this.#newHost(other);
-    const result = host && (await step({ world, promises: this.#promises, host, newHost }, ...words));
-    if (result !== undefined) this.#trace(`= ${JSON.stringify(result)}`);
+    const context = { world, promises: this.#promises, host: world.host(name)!, newHost };
+    const result = await STEPS[verb as Verb](context, ...words);
     // A newcomer is most vulnerable before its first gossip.
     if (verb !== 'reinstall' && verb !== 'join') await world.wait(PAUSE_MS);
+    return result;
   }
 
   async finish(): Promise<void> {
-    const world = this.#world;
+    const { world } = this;
     await this.step('heal');
+    for (const { name } of world.left) await this.step(`restart ${name}`);
     for (const host of world.hosts) await start(world, host);
     // An ephemeral host that was removed restarts once, to join again.
     for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
@@ -150,7 +192,7 @@ class Run {
 
   /** A removal is lost with the disks of all hosts that knew it. */
   async #repeatLostRemovals(): Promise<void> {
-    const world = this.#world;
+    const { world } = this;
     for (const retired of world.retired) {
       const isMember = (name: string): boolean =>
         world.hosts[0]!.daemon?.cluster.node.members().has(name) === true;
@@ -168,8 +210,8 @@ class Run {
 
   /** A change that no administrator has stays on the workers. They drop it by joining again. */
   async #rejoinStrayWorkers(): Promise<void> {
-    const world = this.#world;
-    if (!world.exceptions.has('roles')) return;
+    const { world } = this;
+    if (!world.roles.hasWorkers || (await this.#promises.disagreement()) === undefined) return;
     await world.wait(STRAY_MS);
     for (const host of world.hosts) {
       if (host.daemon?.networks.open.definitions.role?.isWorker !== true) continue;
@@ -182,7 +224,7 @@ class Run {
   }
 
   #newHost(name: string): Host {
-    const { scheduler } = this.#world;
+    const { scheduler } = this.world;
     const onLog = (line: Line): void => {
       if (this.#options.trace) this.#trace(`  ${name} ${line.level}: ${line.message} ${textOf(line.fields)}`);
       this.#promises.noteLog(host, line);
@@ -197,7 +239,7 @@ class Run {
   }
 
   #trace(text: string): void {
-    this.#options.trace?.(`${(this.#world.scheduler.now / 1_000).toFixed(1).padStart(6)} ${text}`);
+    this.#options.trace?.(`${(this.world.scheduler.now / 1_000).toFixed(1).padStart(6)} ${text}`);
   }
 }
 

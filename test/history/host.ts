@@ -26,7 +26,12 @@ export interface HostOptions {
 
 export interface Daemon extends RuntimesLayer {
   readonly ruleCommands: RuleCommands;
-  api<Answer, Body>(spec: RouteSpec<Answer, Body>, body?: Body, name?: string): Promise<Answer>;
+  api<Answer, Body>(
+    spec: RouteSpec<Answer, Body>,
+    body?: Body,
+    name?: string,
+    query?: Record<string, string>,
+  ): Promise<Answer>;
 }
 
 export class Host {
@@ -148,10 +153,10 @@ export class Host {
     return {
       ...layers,
       ruleCommands,
-      async api({ method, path }, body, name) {
+      async api({ method, path }, body, name, query = {}) {
         const route = routes.find(({ spec }) => spec.method === method && spec.path === path)!;
         const parameters = { name, id: name };
-        return route.handle({ parameters, query: {}, body: route.spec.body?.parse(body) }) as never;
+        return route.handle({ parameters, query, body: route.spec.body?.parse(body) }) as never;
       },
     };
   }

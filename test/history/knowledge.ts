@@ -16,13 +16,16 @@ export class Knowledge {
   #contacts = new Map<string, number>();
   #now = 0;
 
-  /** Each group lists running members that can reach each other. An ephemeral host forwards no fact. */
-  advance(now: number, groups: readonly (readonly string[])[], isEphemeral: (host: string) => boolean): void {
-    const pairs = groups.flatMap((group) => group.flatMap((a) => group.map((b) => [a, b] as const)));
+  /** Each pair is two running members that can reach each other. A worker forwards no fact. */
+  advance(
+    now: number,
+    pairs: readonly (readonly [string, string])[],
+    isWorker: (host: string) => boolean,
+  ): void {
     this.#now = now;
     this.#contacts = new Map(pairs.map((pair) => [pair.join(), this.#contacts.get(pair.join()) ?? now]));
     for (const [from, to] of pairs) {
-      if (!this.areInContact(from, to) || isEphemeral(from)) continue;
+      if (!this.areInContact(from, to) || isWorker(from)) continue;
       for (const [fact, sinceMs] of this.#of(from)) if (now - sinceMs >= SPREAD_MS) this.learn(to, fact);
     }
   }

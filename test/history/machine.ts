@@ -56,6 +56,7 @@ export function dataplaneOf(machine: Machine): never {
   return partly({
     limits: { ports: 256, networks: 64, bindingIps: 4 },
     taps,
+    hostLink: partly({ network: 63 }),
     policy: partly({ setPort, applied: async () => {}, problems: () => [] }),
     openPort({ name, port, mtu, policy, netns }: TapSpec) {
       const existed = machine.interfaces.has(name);

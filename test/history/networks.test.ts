@@ -165,7 +165,9 @@ await t.test(
       'wait 100; join a d; wait 15; rm d red',
       'kill w; wait 100; start w; wait 30; rm w red',
     ])
-      test.match(await outcomeOf(test, `${history}; ${steps}`), { trace: /> rm . red\n.*"refused"/ });
+      test.match(await outcomeOf(test, `${history}; ${steps}`), {
+        trace: /> rm . red\n.*"OVL_NETWORK_IN_USE"/,
+      });
   },
 );
 

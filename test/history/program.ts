@@ -10,6 +10,7 @@ import { compileFunction } from 'node:vm';
 import { build } from 'esbuild';
 import type { Plugin } from 'esbuild';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { ready } from '../../agent/platform/crypto/ed25519.ts';
 import type * as Layers from './layers.ts';
 import { GLOBALS, MODULES } from './substitutes.ts';
 
@@ -44,7 +45,7 @@ export async function loadProgram(root = ROOT): Promise<Program> {
   };
   const source = `'use strict';${outputFiles[0]!.text}`;
   compileFunction(source, Object.keys(scope), { filename: 'daemon' })(...Object.values(scope));
-  await module.exports.ready;
+  await Promise.all([module.exports.ready, ready]);
   return module.exports;
 }
 

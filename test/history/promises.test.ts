@@ -1,16 +1,24 @@
 /** The promises hold in the recorded histories, and in a few random ones. The soak suite has thousands. */
 import t from 'tap';
-import { testSeed } from '../seed.ts';
 import { campaign } from './campaign.ts';
 import { CASES } from './cases.ts';
-import { generate } from './generator.ts';
-import { runHistory, shrink } from './history.ts';
+import { runHistory, runSeed, shrink } from './history.ts';
 import { loadProgram } from './program.ts';
 
 const program = await loadProgram();
 const programOf = () => program;
 
 for (const [title, , history] of CASES)
+  await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
+
+const HISTORIES = {
+  'an update of one option merges with two updates of others':
+    'cluster 1 a b; create a red mesh=true; wait 12; cut b; update b red mesh=false; update b red routed=true; wait 2; update a red policy=deny',
+  'an update by a slow clock replaces the value that its host knew':
+    'cluster 1 a b; create a red; wait 12; update a red policy=labels; wait 12; clock b -300; update b red policy=deny',
+};
+
+for (const [title, history] of Object.entries(HISTORIES))
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 await t.test(
@@ -24,14 +32,13 @@ await t.test(
   },
 );
 
-await t.test('one history always has the same trace', async (test) => {
-  const traces: string[][] = [[], []];
-  for (const lines of traces) {
-    const trace = (line: string) => lines.push(line.replaceAll(/history-\w+/g, ''));
-    await runHistory(generate(3), { programOf, trace });
-  }
-  test.ok(traces[0]!.length > 50);
-  test.strictSame(traces[1], traces[0]);
+await t.test('the text of a generated history repeats its trace', async (test) => {
+  const [generated, repeated]: [string[], string[]] = [[], []];
+  const traceTo = (lines: string[]) => (line: string) => lines.push(line.replaceAll(/history-\w+/g, ''));
+  const { history } = await runSeed(8, { programOf, trace: traceTo(generated) });
+  await runHistory(history, { programOf, trace: traceTo(repeated) });
+  test.ok(generated.length > 50);
+  test.strictSame(repeated, generated);
 });
 
 await t.test('a failure shrinks to the steps and hosts that cause it', async (test) => {
@@ -40,4 +47,5 @@ await t.test('a failure shrinks to the steps and hosts that cause it', async (te
   test.equal((await shrink(history, failure!, { programOf }))[0], 'cluster 1 a; explode a');
 });
 
-campaign(testSeed(), 8);
+// These seeds deal each move of the generator. Eight others may lack one.
+campaign(1, 8);

@@ -4,11 +4,13 @@ import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
+import { cidrContains, cidrsOverlap } from '../../proto/prefix.ts';
 import { includesNetwork } from '../../proto/state/grant.ts';
 import type { Line } from '../agent/recording-log.ts';
+import { mayShareAddresses } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
 import { SPREAD_MS } from './knowledge.ts';
-import type { Container, Network, Refusal, World } from './world.ts';
+import type { Container, Holding, Network, Refusal, World } from './world.ts';
 
 export const PROMISES = {
   unique: 'no address has two holders',
@@ -40,12 +42,19 @@ const CONFLICT_CODES = ['OVL_NETWORK_AMBIGUOUS', 'OVL_VNI_TAKEN'];
 /** So many permanent hosts have a range of a network, even if they do not use it. */
 const HOSTS_WITH_RANGES = 3;
 
+const START_MAX_MS = 25_000;
+
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
 const entryOn = ({ rules }: Daemon, network: string, entry: string) =>
   rules.get(network)?.entries.find(({ name }) => name === entry);
 export const rulesOn = (daemon: Daemon, name: string): string => entryOn(daemon, name, 'db')?.allow ?? '';
 export const outboundOn = (daemon: Daemon, name: string): string =>
   entryOn(daemon, name, '*')?.allowOut ?? '';
+/** The container ports behind the mesh port of a network and its merged twins. Release 0.4.0 shows none. */
+export const portsOn = ({ networks, servicePorts }: Daemon, id: string): string[] =>
+  ((servicePorts as typeof servicePorts | undefined)?.list() ?? []).flatMap(({ network, port }) =>
+    networks.open.definitions.find(network)?.id === id ? `${port}` : [],
+  );
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
   [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
@@ -60,6 +69,8 @@ export class Promises {
   /** Since when each temporary fault has lasted. */
   #faults = new Map<string, number>();
   #faultsBefore = new Map<string, number>();
+  /** Whether two twins owned one block at the last check. */
+  #haveTwinsOverlapped = false;
 
   constructor(world: World) {
     this.#world = world;
@@ -70,7 +81,9 @@ export class Promises {
     for (const host of this.#world.hosts) this.notePolicies(host);
     if (this.#broken !== undefined) throw this.#broken;
     this.checkAddresses();
+    if (this.#haveTwinsOverlapped) await this.checkBlocks();
     for (const container of this.#world.containers) await this.#checkInterface(container);
+    for (const tap of this.#world.taps) this.#checkTap(tap);
     for (const host of this.#world.hosts) {
       this.#checkChanges(host);
       const fault = this.#world.roles.faultOn(host);
@@ -78,12 +91,16 @@ export class Promises {
     }
   }
 
-  noteLog(host: Host, { message }: Line): void {
-    const { exceptions } = this.#world;
-    if (/^remov\w+ .*an ephemeral host/.test(message)) exceptions.add('removal');
+  noteLog(host: Host, { message, fields }: Line): void {
+    const world = this.#world;
+    const removed = world.hosts.find(({ nodeName }) => nodeName === fields.peer);
+    if (removed !== undefined && message.startsWith('removed an ephemeral host')) {
+      world.exceptions.begin('removal', removed);
+      world.dispossess(removed);
+    }
     if (message.startsWith('an audit had to correct'))
       this.#broken ??= new Broken('agreed', `${host.name} has logged "${message}"`);
-    if (message.includes('same address pool separately') && !exceptions.has('restore'))
+    if (message.includes('same address pool separately') && world.exceptions.hostsOf('restore').length === 0)
       this.#broken ??= new Broken('unique', `${host.name} has logged "${message}"`);
   }
 
@@ -106,7 +123,7 @@ export class Promises {
   }
 
   checkAddresses(): void {
-    const { containers, exceptions, isWhole } = this.#world;
+    const { containers, isWhole } = this.#world;
     const holders = containers.filter(
       (each) => each.attachment && interfaceOf(each) && !each.network.removal,
     );
@@ -117,9 +134,10 @@ export class Promises {
         const ids = [a, b].map(({ network }) => this.#idOn(a.host, network));
         // Networks in a conflict are isolated from each other, until an update makes them equal.
         if (!ids.includes(undefined) && ids[0] !== ids[1]) this.#separate.add(fault);
+        // Twins avoid each other's addresses if their creators had the same members.
         const mayCollide =
-          areTwins && (this.#separate.has(fault) || a.isFixed || b.isFixed || exceptions.has('admission'));
-        if (!mayCollide && !exceptions.has('restore') && !exceptions.has('removal'))
+          areTwins && (this.#separate.has(fault) || a.isFixed || b.isFixed || a.exceptions.length > 0);
+        if (!mayCollide && !mayShareAddresses(a.exceptions, a.host, b.host))
           throw new Broken('unique', fault);
         a.mayLoseNetwork = b.mayLoseNetwork = true;
         if (isWhole && ids[0] === ids[1] && this.#hasLasted(fault, SPREAD_MS))
@@ -128,18 +146,51 @@ export class Promises {
     }
   }
 
-  /** Call before a container starts. Returns the check for its refusal. */
-  expectStart(container: Container): (refusal: Refusal) => void {
-    const { exceptions, isWhole, roles } = this.#world;
+  /** Call after each step. A block with two owners is a fault before any of its addresses is allocated. */
+  async checkBlocks(): Promise<void> {
+    const { hosts, containers, blocks, exceptions, isWhole } = this.#world;
+    const owned: Holding[] = [];
+    for (const host of hosts) owned.push(...(await this.#rangesOf(host)));
+    this.#haveTwinsOverlapped = false;
+    for (const [index, a] of owned.entries())
+      for (const b of owned.slice(0, index)) {
+        if (a.host === b.host || a.network !== b.network || !cidrsOverlap(a.name, b.name)) continue;
+        if (mayShareAddresses(exceptions.current, a.host, b.host)) continue;
+        const fault = `${b.host.name} owns ${b.name} of ${a.network.name}, and ${a.host.name} owns ${a.name}`;
+        if (!this.#hasRival(a.network) || (isWhole && this.#hasLasted(fault, SPREAD_MS)))
+          throw new Broken('unique', fault);
+        this.#haveTwinsOverlapped = true;
+      }
+    for (const { host, network, name } of blocks) {
+      const intruder = containers.find(
+        (each) =>
+          each.network === network &&
+          cidrContains(name, each.attachment?.ip ?? '') &&
+          !mayShareAddresses(each.exceptions, host, each.host),
+      );
+      if (intruder !== undefined && !this.#hasRival(network))
+        throw new Broken(
+          'unique',
+          `${describe(intruder)} has an address in the block ${name} of ${host.name}`,
+        );
+    }
+  }
+
+  /** Call before a container starts. Returns the check for the result. */
+  expectStart(container: Container): (refusal: Refusal | undefined) => void {
+    const { isWhole, roles, hosts, scheduler } = this.#world;
     const { host, network, isFixed } = container;
-    const hasTwin = this.#twinsOf(network).length > 1;
-    const hasSameOwners = [...exceptions].every((each) => each === 'damage');
-    const isHealthy = isWhole || (this.#reachesRange(host, network) && hasSameOwners);
-    return ({ code, message }) => {
-      if (code === 'OVL_NOT_ADMIN' && roles.mayLack(host, network.name)) return;
+    const isHealthy = isWhole || this.#reachesRange(host, network);
+    const [startMs, mayLack] = [scheduler.now, roles.mayLack(host, network.name, hosts)];
+    return (refusal) => {
+      if (refusal === undefined) {
+        if (scheduler.now - startMs <= START_MAX_MS) return;
+        throw new Broken('available', `${describe(container)} took ${scheduler.now - startMs} ms to start`);
+      }
+      const { code, message } = refusal;
+      if (code === undefined || network.removal || (code === 'OVL_NOT_ADMIN' && mayLack)) return;
       const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
-      if (mayBeTaken || network.removal || code === undefined || (hasTwin && CONFLICT_CODES.includes(code)))
-        return;
+      if (mayBeTaken || (this.#hasRival(network) && CONFLICT_CODES.includes(code))) return;
       if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);
     };
   }
@@ -164,24 +215,29 @@ export class Promises {
     }
   }
 
-  /** Call when the cluster has been whole for the deadline. */
-  async checkAgreement(): Promise<void> {
-    const { hosts, containers, exceptions } = this.#world;
+  /** Describes a host whose view of the cluster differs. */
+  async disagreement(): Promise<string | undefined> {
+    const { hosts } = this.#world;
     const names = hosts.map(({ nodeName }) => nodeName).sort();
     let first: unknown;
     for (const host of hosts) {
       const view = await this.#world.read(host, viewOf);
       first ??= { ...view, members: names, alive: names };
       if (!isDeepStrictEqual(view, first))
-        throw new Broken(
-          'agreed',
-          `${host.name} has ${JSON.stringify(view)}, and not ${JSON.stringify(first)}`,
-        );
+        return `${host.name} has ${JSON.stringify(view)}, and not ${JSON.stringify(first)}`;
     }
+    return undefined;
+  }
+
+  /** Call when the cluster has been whole for the deadline. */
+  async checkAgreement(): Promise<void> {
+    const { hosts, containers, knowledge } = this.#world;
+    const disagreement = await this.disagreement();
+    if (disagreement !== undefined) throw new Broken('agreed', disagreement);
     for (const host of hosts) await this.#checkLostEncryption(host);
     const connected = containers.filter(interfaceOf);
     for (const container of connected) {
-      const { network, attachment } = container;
+      const { network, attachment, alias } = container;
       if (
         !includesNetwork(
           hosts[0]!.daemon!.cluster.node.members().get(container.host.nodeName)?.grant?.networks,
@@ -189,7 +245,10 @@ export class Promises {
         )
       )
         throw new Broken('limited', `${describe(container)} is still attached to ${network.name}`);
-      const mayHaveLostRules = exceptions.size > 0 && rulesOn(container.host.daemon!, network.name) === '';
+      const [, ...changes] = this.#world.rulesOf(network.name).content.changes;
+      const mayHaveLostRules =
+        changes.some((change) => !knowledge.knows(container.host.name, change)) &&
+        rulesOn(container.host.daemon!, network.name) === '';
       if (interfaceOf(container)!.policy?.isPending && !mayHaveLostRules)
         throw new Broken('connected', `${describe(container)} still waits for its rules`);
       for (const { host, network: other } of connected) {
@@ -197,24 +256,46 @@ export class Promises {
         const rows = await this.#world.read(host, (daemon) => daemon.api(networksApi.fdb));
         if (!rows!.some(({ ips }) => ips.includes(attachment!.ip)))
           throw new Broken('agreed', `${host.name} has no route to ${describe(container)}`);
+        const { forwarding, networks } = host.daemon!;
+        const { vni } = networks.open.definitions.find(network.id)!;
+        if (alias !== undefined && forwarding.reconciler.view.named(vni, alias).length === 0)
+          throw new Broken('durable', `${host.name} lacks the alias of ${describe(container)}`);
       }
     }
   }
 
   /** Whether the host itself, or a permanent host in contact with it, must have a range of the network. */
   #reachesRange(host: Host, network: Network): boolean {
-    const { hosts, containers, knowledge } = this.#world;
+    const { hosts, containers, knowledge, exceptions, roles } = this.#world;
+    const isOwner = (other: Host): boolean => other === network.creator && !network.dispossessed.has(other);
     const permanent = hosts.filter(({ isEphemeral }) => !isEphemeral);
     const reached = permanent.filter(
-      (other) => other === host || knowledge.areInContact(host.name, other.name),
+      (other) =>
+        (other === host || knowledge.areInContact(host.name, other.name)) &&
+        !roles.mayLack(other, network.name, hosts),
     );
-    if (host === network.creator || reached.includes(network.creator)) return true;
-    const informed = reached.filter(({ name }) => knowledge.knows(name, network));
+    if (isOwner(host) || reached.some(isOwner)) return true;
+    // A host that has lost its ranges, or has just joined, gets new ones only from an owner.
+    const informed = reached.filter(
+      (other) => knowledge.knows(other.name, network) && !exceptions.has(other),
+    );
     const users = containers.flatMap((each) =>
       each.network === network && each.attachment ? each.host : [],
     );
-    const mostWithoutRange = Math.max(0, permanent.length - HOSTS_WITH_RANGES);
-    return informed.length > mostWithoutRange || informed.some((other) => users.includes(other));
+    const mostWithoutRange = permanent.length + exceptions.hostsOf('retirement').length - HOSTS_WITH_RANGES;
+    return informed.length > Math.max(0, mostWithoutRange) || informed.some((other) => users.includes(other));
+  }
+
+  async #rangesOf(host: Host): Promise<Holding[]> {
+    const ranges = await this.#world.read(host, ({ networks, addresses }) =>
+      networks.open.definitions.all().flatMap(({ id }) => {
+        const network = this.#world.networks.get(id);
+        if (network === undefined) return [];
+        const own = addresses.ranges(id).filter((range) => range.host === host.nodeName);
+        return own.flatMap(({ cidrs }) => cidrs.map((name) => ({ host, network, name })));
+      }),
+    );
+    return ranges ?? [];
   }
 
   #knowsEncryption(host: Host, { encryptions = [] }: Network): boolean {
@@ -233,18 +314,32 @@ export class Promises {
 
   async #checkInterface(container: Container): Promise<void> {
     const { host, name, attachment, network } = container;
+    const { exceptions, roles, hosts } = this.#world;
+    if (exceptions.has(host, 'removal', 'expulsion')) container.mayBeForgotten = true;
+    if (exceptions.has(host, 'expulsion') || roles.mayLack(host, network.name, hosts))
+      container.mayLoseNetwork = true;
     const link = interfaceOf(container);
     if (attachment === undefined || link?.port !== undefined) return;
     const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
-    const mayLose =
-      container.mayLoseNetwork ??
-      (this.#world.expelled.has(host) || this.#world.roles.mayLack(host, network.name));
-    if (link === undefined && !mayLose) throw new Broken('connected', fault);
+    if (link === undefined && !container.mayLoseNetwork) throw new Broken('connected', fault);
     if (host.daemon === undefined || !this.#hasLasted(fault, SPREAD_MS)) return;
     if (link !== undefined && !network.removal) throw new Broken('connected', fault);
     const findings = await this.#world.read(host, ({ features }) => features.findings());
     if (findings?.some(({ severity, what }) => severity === 'error' && what.includes(name)) === false)
       throw new Broken('connected', `${fault}, and the doctor does not name it`);
+  }
+
+  #checkTap(tap: Holding): void {
+    const world = this.#world;
+    const { host, network, name } = tap;
+    const isReplaced = this.#twinsOf(network).length > 1 && this.#idOn(host, network) !== network.id;
+    const mayLose =
+      world.exceptions.has(host, 'expulsion') || world.roles.mayLack(host, network.name, world.hosts);
+    if (network.removal || isReplaced || mayLose) world.taps = world.taps.filter((each) => each !== tap);
+    else if (host.daemon !== undefined && host.machine.interfaces.get(name)?.port === undefined) {
+      const fault = `${host.name} has lost its TAP of ${network.name}`;
+      if (this.#hasLasted(fault, SPREAD_MS)) throw new Broken('connected', fault);
+    }
   }
 
   #checkChanges(host: Host): void {
@@ -271,6 +366,14 @@ export class Promises {
           ...network.options[key]!.valuesOn(name),
           ...this.#inheritable(network, key),
         ]);
+      const twins = this.#twinsOf(network).filter((each) => this.#idOn(host, each) === network.id);
+      const ports = portsOn(daemon, network.id);
+      for (const port of ports.length > 0 ? ports : [''])
+        expect(
+          `the mesh port of ${network.name}`,
+          port,
+          twins.flatMap((each) => each.port.valuesOn(name)),
+        );
       expect(
         `the rule of ${network.name}`,
         rulesOn(daemon, network.name),
@@ -294,6 +397,14 @@ export class Promises {
   /** The networks that may merge with this one, including itself. */
   #twinsOf(network: Network): Network[] {
     return [...this.#world.networks.values()].filter(({ name }) => name === network.name);
+  }
+
+  /** Whether another network of this name was created while this one existed, or the other way round. */
+  #hasRival(network: Network): boolean {
+    return this.#twinsOf(network).some(
+      (other) =>
+        other !== network && !other.predecessors.includes(network) && !network.predecessors.includes(other),
+    );
   }
 
   #idOn({ daemon }: Host, { id }: Network): string | undefined {
@@ -321,6 +432,7 @@ function viewOf(daemon: Daemon): object {
       labels: withoutTimes(each.labels),
       rules: rulesOn(daemon, each.name),
       outbound: outboundOn(daemon, each.name),
+      ports: portsOn(daemon, each.id).sort(),
     })),
   };
 }

@@ -52,6 +52,10 @@ export class Roles {
     this.#byName.delete(host.name);
   }
 
+  get hasWorkers(): boolean {
+    return this.#byKey.size > 0;
+  }
+
   /** Whether any host may take this one for a worker. */
   wasWorker(name: string): boolean {
     return this.#byName.has(name);
@@ -62,12 +66,18 @@ export class Roles {
     return !this.wasWorker(name);
   }
 
-  /** Whether the host has, or had, a list without this network. */
-  mayLack(host: Host, network: string): boolean {
-    const lists = [...this.#byKey.values()].flatMap((role) =>
-      role.host === host ? role.networks.changes : [],
+  /** Whether one of the observers may still have a list for the host that lacks this network. */
+  mayLack(host: Host, network: string, observers: readonly Host[]): boolean {
+    const keys = [...this.#byKey].flatMap(([keyHex, role]) =>
+      role.host === host && (host.isEphemeral || role === this.#byName.get(host.name)) ? keyHex : [],
     );
-    return lists.some(({ value }) => ![ADMIN, '*'].includes(value) && !namesIn(value).includes(network));
+    const lists = keys.flatMap((key) =>
+      observers.flatMap(({ name }) => this.#allowed(name, host.name, key)!),
+    );
+    // An ephemeral worker that returns with a new key has the list of its token.
+    return [...lists, this.#firstOf(host)].some(
+      (list) => ![ADMIN, '*'].includes(list) && !namesIn(list).includes(network),
+    );
   }
 
   /** Describes a member whose role on this host is wrong. */

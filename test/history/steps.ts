@@ -1,23 +1,29 @@
 /**
  * The steps of a history. A line is a verb, a host and further words, such as `update a red policy=deny`. A
- * step that is impossible or refused changes nothing, so any selection of a history's lines is valid.
+ * step runs only if it is possible (conditions.ts), and a refused one changes nothing. So any selection of
+ * a history's lines is valid.
  */
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { InviteRequest, RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
+import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
+import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
+import { portsApi } from '../../agent/overlay/ports/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';
+import { issuerFor } from './conditions.ts';
+import type { Verb } from './conditions.ts';
 import type { Daemon, Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS, Setting } from './knowledge.ts';
-import { Broken, optionsIn, outboundOn, rulesOn } from './promises.ts';
+import { Broken, optionsIn, outboundOn, portsOn, rulesOn } from './promises.ts';
 import type { Promises } from './promises.ts';
 import { listOf, namesIn } from './roles.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
 
-export const NETWORKS = ['red', 'blue'];
+export const NETWORKS = ['red', 'blue', 'green'];
 
 interface Context {
   readonly world: World;
@@ -26,27 +32,43 @@ interface Context {
   readonly newHost: (name: string) => Host;
 }
 
-/** The result is shown in the trace. */
+type Actor = Pick<Context, 'world' | 'host'>;
+
+/** The result is shown in the trace. A Refusal means that the step was not executed. */
 type Step = (context: Context, ...words: string[]) => unknown;
 
 const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
 
-const COMMANDS: Record<string, Step> = {
+/** Every container has this alias. */
+const SERVICE = 'db';
+
+const COMMANDS = {
   /** `create HOST NETWORK [OPTION=VALUE ...]` */
   async create({ world, promises, host }, name, ...given) {
     const labels = Object.fromEntries(given.map((option) => `overlayd.${option}`.split('=')));
     const request = { name, subnets: [`${prefixOf(name)}.0/24`], labels };
     const inherits = promises.expectsEncryption(host, name) && !given.includes('encrypted=false');
+    const predecessors = [...world.networks.values()].filter(
+      (each) => each.name === name && isGone(host, each),
+    );
     const created = await world.command(host, (daemon) => daemon.api(networksApi.create, request));
     if (created instanceof Refusal) return created;
     if (created.changed && inherits && !created.encrypted)
       throw new Broken('encrypted', `${host.name} has created ${name} without encryption`);
-    if (world.networks.has(created.id!)) return 'exists';
+    if (world.networks.has(created.id!)) return new Refusal('the network exists');
     const settings = Object.entries(optionsIn(created)).map(([key, value]) => [
       key,
       new Setting(world.knowledge, value),
     ]);
-    const network = { id: created.id!, name, creator: host, options: Object.fromEntries(settings) };
+    const network: Network = {
+      id: created.id!,
+      name,
+      creator: host,
+      options: Object.fromEntries(settings),
+      port: new Setting(world.knowledge, ''),
+      predecessors,
+      dispossessed: new Set(),
+    };
     world.networks.set(network.id, network);
     world.knowledge.learn(host.name, network);
     return network.id;
@@ -57,11 +79,8 @@ const COMMANDS: Record<string, Step> = {
     const [key = '', value = ''] = option.split('=');
     const network = networkOn(context, name);
     const update = { [key]: { true: true, false: false }[value] ?? value };
-    return (
-      network &&
-      change(context, [[network.options[key]!, value]], (daemon) =>
-        daemon.api(networksApi.update, update, network.id),
-      )
+    return change(context, [[network.options[key]!, value]], (daemon) =>
+      daemon.api(networksApi.update, update, network.id),
     );
   },
 
@@ -69,7 +88,6 @@ const COMMANDS: Record<string, Step> = {
   async encrypt(context, name) {
     const { world, promises, host } = context;
     const network = networkOn(context, name);
-    if (network === undefined) return 'no network';
     const result = await world.command(host, (daemon) =>
       daemon.api(networksApi.update, { encrypted: true }, network.id),
     );
@@ -84,21 +102,10 @@ const COMMANDS: Record<string, Step> = {
   },
 
   /** `rm HOST NETWORK`, without --force. */
-  async rm({ world, host }, name) {
-    // The command first asks the other hosts, and twins may merge meanwhile.
-    const isGone = ({ id }: Network): boolean => host.daemon?.networks.open.definitions.isGone(id) === true;
-    const before = [...world.networks.values()].filter((each) => each.name === name && !isGone(each));
-    const removed = await world.command(host, (daemon) => daemon.api(networksApi.remove, undefined, name));
-    if (removed instanceof Refusal) return 'refused';
-    for (const network of before.filter(isGone)) {
-      world.knowledge.learn(host.name, (network.removal ??= {}));
-      for (const container of world.containers.filter((each) => each.network.name === name)) {
-        const isForgotten = container.host.isEphemeral && world.exceptions.has('removal');
-        if (isForgotten || !world.knowledge.knows(host.name, container)) container.mayLoseNetwork = true;
-      }
-    }
-    return [removed.id, ...(removed.warnings ?? [])].join(' ');
-  },
+  rm: (context, name) => removeNetwork(context, name, false),
+
+  /** `purge HOST NETWORK` runs `networks rm --force`. */
+  purge: (context, name) => removeNetwork(context, name, true),
 
   /** `confirm HOST NETWORK` accepts that the network lacks a protection of a removed one. */
   async confirm({ world, host }, name) {
@@ -129,7 +136,6 @@ const COMMANDS: Record<string, Step> = {
   /** `confine HOST NETWORK PORT` runs `networks update --allow-out host:PORT`. */
   confine(context, name, port) {
     const network = networkOn(context, name);
-    if (network === undefined) return 'no network';
     const { policy } = optionsIn(context.host.daemon!.networks.open.definitions.find(name)!);
     const values = storedRules(context, name, { list: `*,host:${port}` });
     if (policy === 'off' || policy === 'audit') values.push([network.options['policy']!, 'labels']);
@@ -138,15 +144,28 @@ const COMMANDS: Record<string, Step> = {
     );
   },
 
+  /** `publish HOST NETWORK PORT` leads the network's mesh port to this port of its containers. */
+  publish: (context, name, port) => changePort(context, name, port),
+
+  /** `unpublish HOST NETWORK` */
+  unpublish: (context, name) => changePort(context, name, ''),
+
   /** `run HOST NETWORK CONTAINER [LAST BYTE OF ITS FIXED ADDRESS]` */
   async run(context, networkName, name, fixed) {
     const { world, promises, host } = context;
     const network = networkOn(context, networkName);
-    if (network === undefined) return 'no network';
     const netns = `/run/netns/${name}`;
-    const container: Container = { name, host, network, netns, isFixed: fixed !== undefined };
+    const isFixed = fixed !== undefined;
+    const container: Container = {
+      name,
+      host,
+      network,
+      netns,
+      isFixed,
+      exceptions: world.exceptions.current,
+    };
     if (network.removal) container.mayLoseNetwork = true;
-    const checkRefusal = promises.expectStart(container);
+    const checkStart = promises.expectStart(container);
     world.containers.push(container);
     host.machine.namespaces.add(netns);
     const ips = fixed === undefined ? [] : [`${prefixOf(networkName)}.${fixed}`];
@@ -159,23 +178,33 @@ const COMMANDS: Record<string, Step> = {
       netns,
     };
     const result = await world.command(host, (daemon) =>
-      daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db' }),
+      daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db', aliases: [SERVICE] }),
     );
+    checkStart(result instanceof Refusal ? result : undefined);
     if (result instanceof Refusal) {
-      checkRefusal(result);
       forget(world, container);
       return result;
     }
+    container.exceptions = [...container.exceptions, ...world.exceptions.current];
     container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
     world.knowledge.learn(host.name, container);
     promises.checkAddresses();
     return container.attachment.ip;
   },
 
+  /** `alias HOST NETWORK NAME` gives the host's newest container on the network another name. */
+  async alias({ world, host }, name, alias) {
+    const container = world.containersOn(host, name).at(-1)!;
+    const result = await world.command(host, (daemon) =>
+      daemon.api(attachmentsApi.describe, { aliases: [SERVICE, alias] }, container.attachment!.id),
+    );
+    if (result instanceof Refusal) return result;
+    return (container.alias = alias);
+  },
+
   /** `down HOST NETWORK` ends the host's containers on the network. */
   async down({ world, host }, name) {
-    for (const container of world.containers) {
-      if (container.host !== host || container.network.name !== name || host.daemon === undefined) continue;
+    for (const container of world.containersOn(host, name)) {
       forget(world, container);
       await world.command(host, (daemon) =>
         daemon.api(attachmentsApi.remove, undefined, container.attachment!.id),
@@ -183,12 +212,45 @@ const COMMANDS: Record<string, Step> = {
     }
   },
 
+  /** `block HOST NETWORK` reserves a macvlan block, as `overlayd docker-command` does. */
+  async block(context, name) {
+    const { world, host } = context;
+    const network = networkOn(context, name);
+    const result = await world.command(host, (daemon) =>
+      daemon.api(ipamApi.dockerRange, { size: 8 }, network.id),
+    );
+    if (result instanceof Refusal) return result;
+    // The block of a host under an exception may have another owner.
+    if (!world.exceptions.current.some(({ mistaken }) => mistaken.has(host)))
+      world.blocks.push({ host, network, name: result.ipRange });
+    return result.ipRange;
+  },
+
+  /** `attach HOST NETWORK` */
+  async attach(context, name) {
+    const { world, host } = context;
+    const [network, tap] = [networkOn(context, name), `tap-${name}`];
+    const result = await world.command(host, (daemon) => daemon.api(networksApi.attach, { tap }, network.id));
+    if (result instanceof Refusal) return result;
+    if (world.tapOn(host, name) === undefined) world.taps.push({ host, network, name: tap });
+    return tap;
+  },
+
+  /** `detach HOST NETWORK` */
+  async detach({ world, host }, name) {
+    const tap = world.tapOn(host, name)!;
+    const result = await world.command(host, (daemon) => daemon.api(networksApi.detach, {}, tap.network.id));
+    if (result instanceof Refusal) return result;
+    world.taps = world.taps.filter((each) => each !== tap);
+    if (host.machine.interfaces.has(tap.name))
+      throw new Broken('durable', `${host.name} still has ${tap.name}`);
+    return undefined;
+  },
+
   /**
    * `join HOST NAME [NETWORKS]` adds a permanent host on this side of the partition, with a list as a worker.
    */
   async join({ world, host, newHost }, name, networks) {
-    const isTaken = [...world.hosts, ...world.retired].some((each) => each.name === name);
-    if (isTaken || !world.roles.isAdmin(host)) return 'impossible';
     const invited = await world.command(host, (daemon) =>
       daemon.api(clusterApi.invite, inviteWith(networks)),
     );
@@ -200,17 +262,42 @@ const COMMANDS: Record<string, Step> = {
     return admit(world, newcomer, host, invited.token, networks);
   },
 
+  /** `cancel HOST` creates a token, and runs `invite rm`. */
+  async cancel({ world, host }) {
+    const invited = await world.command(host, (daemon) => daemon.api(clusterApi.invite, {}));
+    if (invited instanceof Refusal) return invited;
+    const result = await world.command(host, (daemon) =>
+      daemon.api(clusterApi.cancel, undefined, invited.id),
+    );
+    if (!(result instanceof Refusal)) world.cancelledTokens.set(host, invited.token);
+    return result;
+  },
+
+  /** `knock HOST` lets a new machine try the token that the host has cancelled. */
+  async knock({ world, host, newHost }) {
+    const [stranger, token] = [newHost('s'), world.cancelledTokens.get(host)!];
+    world.stranger = [stranger, host];
+    world.applySides();
+    await start(world, stranger);
+    const result = await world.command(stranger, (daemon) => daemon.api(clusterApi.join, { token }));
+    stranger.replaceDisk(false);
+    world.stranger = undefined;
+    if (result instanceof Refusal && result.code === 'OVL_TOKEN_REFUSED') return result.message;
+    throw new Broken('durable', `${host.name} has not refused a cancelled token: ${JSON.stringify(result)}`);
+  },
+
   /** `demote HOST OTHER NETWORKS`, with names and commas, "*" or "-" for none. */
   async demote({ world, host }, name, networks) {
-    const other = world.hosts.find((each) => each.name === name);
-    const member = host.daemon?.cluster.node.members().get(other?.nodeName ?? '');
-    if (other === undefined || member === undefined || other === host) return 'impossible';
+    const other = world.host(name)!;
+    const member = host.daemon!.cluster.node.members().get(other.nodeName)!;
     const isFinal = member.grant === undefined;
-    if (!(isFinal ? mayDemote(world, host, other) : world.roles.isAdmin(host))) return 'impossible';
     const role = world.roles.of(other, member.keyHex);
     const request = { name: member.name, role: 'worker', allowedNetworks: namesIn(networks) } as const;
-    world.exceptions.add('roles');
-    if (networks !== '*') world.exceptions.add('removal');
+    const lost = [...world.networks.values()].filter(
+      (each) => networks !== '*' && !namesIn(networks).includes(each.name),
+    );
+    if (lost.length > 0) world.exceptions.begin('demotion', other);
+    world.dispossess(other, lost);
     const facts = [role.networks.begin(host.name, clockOf(world, host), networks)];
     if (isFinal) role.demotions.push(facts[0]!);
     return changeRole({ world, host }, request, facts);
@@ -218,9 +305,8 @@ const COMMANDS: Record<string, Step> = {
 
   /** `promote HOST OTHER` */
   promote({ world, host }, name) {
-    const other = world.hosts.find((each) => each.name === name && !each.isEphemeral);
-    const member = host.daemon?.cluster.node.members().get(other?.nodeName ?? '');
-    if (other === undefined || member?.grant === undefined || !world.roles.isAdmin(host)) return 'impossible';
+    const other = world.host(name)!;
+    const member = host.daemon!.cluster.node.members().get(other.nodeName)!;
     const { promotions, demotions } = world.roles.of(other, member.keyHex);
     if (demotions.length === 0) promotions.push({});
     return changeRole({ world, host }, { name: member.name, role: 'admin' }, promotions.slice(-1));
@@ -228,9 +314,7 @@ const COMMANDS: Record<string, Step> = {
 
   /** `checkpoint HOST` revokes enough unused keys, and lets a day pass for all revocations. */
   async checkpoint({ world, host }) {
-    if (!world.isWhole || !world.roles.isAdmin(host) || world.exceptions.has('checkpoint'))
-      return 'impossible';
-    world.exceptions.add('checkpoint');
+    world.hasCheckpoint = true;
     await world.command(host, ({ state }) => {
       const unused = Array.from(
         { length: 512 },
@@ -259,56 +343,107 @@ const COMMANDS: Record<string, Step> = {
   },
 
   /** `expel HOST OTHER` runs `peers rm` for an ephemeral host that keeps its disk and its token. */
-  async expel({ world, host }, name) {
-    const other = world.hosts.find((each) => each.name === name && each.isEphemeral);
-    if (other === undefined || !mayExclude(world, host, other)) return 'impossible';
-    world.exceptions.add('removal');
-    world.expelled.add(other);
-    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name: other.nodeName }));
+  expel({ world, host }, name) {
+    const other = world.host(name)!;
+    world.exceptions.begin('expulsion', other);
+    world.dispossess(other);
+    return removeHost({ world, host }, other);
   },
 
   /** `tidy HOST NAME` runs `peers rm` for a former name, once the host has learnt the new one. */
-  tidy({ world, host }, name) {
-    if (host.daemon?.cluster.node.members().has(name) !== false || !world.roles.isAdmin(host))
-      return 'impossible';
-    return world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+  async tidy({ world, host }, name) {
+    const result = await world.command(host, (daemon) => daemon.api(removalApi.remove, { name }));
+    return result instanceof Refusal && result.code === 'OVL_HOST_RENAMED' ? result.message : result;
   },
 
   /** `retire HOST OTHER` switches the other host off for ever, and runs `peers rm`. */
-  async retire({ world, host }, name) {
-    const other = world.hosts.find((each) => each.name === name);
-    if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
-    wipe(world, other, false);
-    world.hosts = world.hosts.filter((each) => each !== other);
-    world.exceptions.add('removal');
-    world.retired.push(other);
-    const result = await world.command(host, (daemon) =>
-      daemon.api(removalApi.remove, { name: other.nodeName }),
-    );
-    if (!(result instanceof Refusal)) world.knowledge.learn(host.name, other);
+  retire(context, name) {
+    const other = context.world.host(name)!;
+    return retire(context, [other], () => removeHost(context, other));
+  },
+
+  /** `uproot HOST OTHER` also retires the hosts that the other one has invited, with `--and-invited`. */
+  uproot(context, name) {
+    const other = context.world.host(name)!;
+    const all = [other, ...context.world.invitedBy(other)];
+    return retire(context, all, () => removeHost(context, other, { andInvited: true }));
+  },
+
+  /** `forget HOST OTHER` retires the other host with `identities forget`, and then frees its addresses. */
+  forget(context, name) {
+    const { world, host } = context;
+    const other = world.host(name)!;
+    return retire(context, [other], async () => {
+      const result = await world.command(host, (daemon) =>
+        daemon.api(identityApi.forget, { name: other.nodeName }),
+      );
+      if (!(result instanceof Refusal)) await reclaim(context, other);
+      return result;
+    });
+  },
+
+  /** `reclaim HOST OTHER` retires the other host, and takes over its addresses before `peers rm`. */
+  async reclaim(context, name) {
+    const other = context.world.host(name)!;
+    let result: unknown;
+    await retire(context, [other], async () => {
+      result = await reclaim(context, other);
+      return removeHost(context, other);
+    });
     return result;
   },
 
   /** `slip HOST OTHER SECONDS` revokes a permanent host, and undoes that after the time. */
   async slip({ world, host }, name, seconds) {
-    const other = world.hosts.find((each) => each.name === name && !each.isEphemeral);
-    if (other === undefined || other === host || !mayExclude(world, host, other)) return 'impossible';
+    const other = world.host(name)!;
     const node = other.nodeName;
     world.revoked = other;
-    await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
+    const revoked = await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
     await world.wait(Number(seconds) * 1_000);
     world.revoked = undefined;
+    if (revoked instanceof Refusal) return revoked;
+    if (host.daemon!.cluster.node.members().has(node))
+      throw new Broken('durable', `${name} is a member on ${host.name}, which has revoked it`);
     // The host counts as revoked wherever this decision has not arrived, and for good if it is lost.
-    world.exceptions.add('admission');
     const admission = {};
-    world.admissions.push(admission);
+    world.admissions.set(admission, other);
     world.knowledge.learn(host.name, admission);
     world.backups.delete(host);
     return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, undo: true }));
   },
-};
 
-const MISHAPS: Record<string, Step> = {
+  /** `leave HOST` takes the host out of the cluster, until `rejoin` or its next start. */
+  leave({ world, host }) {
+    world.left.add(host);
+    return world.command(host, (daemon) => daemon.api(gossipApi.leave));
+  },
+
+  /** `rejoin HOST OTHER` runs `overlayd join` with the address of the other host. */
+  async rejoin({ world, host }, name) {
+    const addresses = [world.host(name)!.ip];
+    const result = await world.command(host, (daemon) => daemon.api(gossipApi.join, { addresses }));
+    if (!(result instanceof Refusal)) world.left.delete(host);
+    return result;
+  },
+
+  /** `reset HOST` runs `leave --forget`. The host keeps its containers, and joins as after `reinstall`. */
+  reset({ world, host }) {
+    return readmit(world, host, issuerFor(world, host)!, async () => {
+      const before = host.daemon;
+      world.exceptions.begin('removal', host);
+      world.dispossess(host);
+      world.cancelledTokens.delete(host);
+      world.left.add(host);
+      host.environment = {};
+      const result = await world.command(host, (daemon) => daemon.api(clusterApi.forget));
+      if (result instanceof Refusal && result.code !== undefined) throw new Error(result.message);
+      await world.wait(SPREAD_MS, () => host.daemon !== undefined && host.daemon !== before);
+      world.knowledge.replace(host.name, []);
+    });
+  },
+} satisfies Record<string, Step>;
+
+const MISHAPS = {
   /** `cut HOST...` separates these hosts from all others. */
   cut({ world, host }, ...others) {
     const side = Math.max(0, ...world.sides.values()) + 1;
@@ -320,7 +455,6 @@ const MISHAPS: Record<string, Step> = {
   kill: ({ host }) => host.kill(),
 
   async stop({ world, host }) {
-    if (host.daemon === undefined) return;
     host.stop();
     await world.wait(SPREAD_MS, () => host.process === undefined);
   },
@@ -334,7 +468,6 @@ const MISHAPS: Record<string, Step> = {
 
   /** `rename HOST NAME` restarts the host under another name. */
   rename({ world, host }, name) {
-    if (!world.roles.isAdmin(host)) return 'impossible';
     host.kill();
     host.nodeName = name;
     return start(world, host);
@@ -352,7 +485,6 @@ const MISHAPS: Record<string, Step> = {
   damage({ world, host }, file = 'rules.json') {
     host.kill();
     host.damage(file);
-    world.exceptions.add('damage');
     world.knowledge.replace(host.name, file === 'networks.json' ? [] : world.factsWithoutRules(host));
     return start(world, host);
   },
@@ -366,47 +498,36 @@ const MISHAPS: Record<string, Step> = {
   },
 
   restore({ world, host }) {
-    if (!world.backups.has(host)) return 'impossible';
     wipe(world, host, true);
-    world.exceptions.add('restore');
+    world.exceptions.begin('restore', host);
     world.knowledge.replace(host.name, world.backups.get(host)!);
     return start(world, host);
   },
 
   /** `reinstall HOST` erases a permanent host, which then joins with a token from `invite --replace`. */
-  async reinstall({ world, host }, anyway) {
-    const mayIssue = (each: Host): boolean =>
-      anyway ? world.roles.isAdmin(each) && !each.isEphemeral : mayExclude(world, each, host);
-    const issuer = world.besides(host).find((each) => each !== host && mayIssue(each));
-    if (issuer === undefined || host.isEphemeral) return 'impossible';
-    const networks = listOf(issuer.daemon!.cluster.node.members().get(host.nodeName)?.grant?.networks);
-    const invited = await world.command(issuer, (daemon) =>
-      daemon.api(clusterApi.invite, { replace: host.nodeName, ...inviteWith(networks) }),
-    );
-    if (invited instanceof Refusal) return invited;
-    wipe(world, host, false);
-    world.backups.delete(host);
-    await admit(world, host, issuer, invited.token, networks);
-    return `admitted by ${issuer.name}`;
+  reinstall({ world, host }, anyway) {
+    return readmit(world, host, issuerFor(world, host, anyway)!, () => wipe(world, host, false));
   },
 
   /** `replace HOST` erases an ephemeral host, which then joins with its token as a new instance. */
   async replace({ world, host }) {
-    if (!host.isEphemeral) return 'impossible';
     wipe(world, host, false);
     world.backups.delete(host);
-    world.exceptions.add('removal').add('replacement');
+    world.exceptions.begin('admission', host);
     world.knowledge.replace(host.name, []);
     await start(world, host);
     return world.wait(3 * CONTACT_MS, () => host.daemon?.cluster.control.isMember === true);
   },
-};
+} satisfies Record<string, Step>;
 
-export const STEPS = { ...COMMANDS, ...MISHAPS };
+export const STEPS: Record<Verb, Step> = { ...COMMANDS, ...MISHAPS };
 
 export async function start(world: World, host: Host): Promise<void> {
   world.noteContacts();
-  if (host.process === undefined) host.start();
+  if (host.process === undefined) {
+    world.left.delete(host);
+    host.start();
+  }
   await world.wait(SPREAD_MS, () => host.daemon !== undefined);
 }
 
@@ -432,49 +553,126 @@ async function admit(
 ): Promise<void> {
   const containers = new Set<object>(world.containers);
   const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
-  world.exceptions.add('admission');
+  world.exceptions.begin('admission', host);
+  world.invitations.push([issuer, host]);
   world.knowledge.replace(host.name, []);
   await join(world, host, token);
+  world.left.delete(host);
   world.roles.forget(host);
   if (networks !== undefined) noteWorker(world, host, networks);
   const admission = {};
-  world.admissions.push(admission);
+  world.admissions.set(admission, host);
   world.knowledge.learn(issuer.name, admission);
   world.knowledge.replace(host.name, [...facts, admission]);
 }
 
-/**
- * Excluding a permanent host cancels the group's token. It also excludes the hosts that it has admitted
- * unknown to the others, which then need a new token.
- */
-function mayExclude(world: World, host: Host, other: Host): boolean {
-  const { hosts, roles } = world;
-  if (host.isEphemeral || host.daemon === undefined || !roles.isAdmin(host)) return false;
-  if (other.nodeName !== other.name && !host.daemon.cluster.node.members().has(other.nodeName)) return false;
-  return other.isEphemeral || (areAdmissionsKnown(world) && !hosts.some(({ isEphemeral }) => isEphemeral));
+/** Admits a new key under the host's name, with a token from `invite --replace`. */
+async function readmit(world: World, host: Host, issuer: Host, loseKey: () => unknown): Promise<unknown> {
+  const networks = listOf(issuer.daemon!.cluster.node.members().get(host.nodeName)?.grant?.networks);
+  const invited = await world.command(issuer, (daemon) =>
+    daemon.api(clusterApi.invite, { replace: host.nodeName, ...inviteWith(networks) }),
+  );
+  if (invited instanceof Refusal) return invited;
+  await loseKey();
+  world.backups.delete(host);
+  await admit(world, host, issuer, invited.token, networks);
+  return `admitted by ${issuer.name}`;
 }
 
-const areAdmissionsKnown = ({ hosts, admissions, knowledge }: World): boolean =>
-  admissions.every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
+function removeHost({ world, host }: Actor, other: Host, more: { andInvited?: true } = {}): Promise<unknown> {
+  return world.command(host, (daemon) => daemon.api(removalApi.remove, { name: other.nodeName, ...more }));
+}
 
-/** The same holds for a demotion, but a host that cannot issue the ephemeral token does not cancel it. */
-function mayDemote(world: World, host: Host, other: Host): boolean {
-  const isIssuer = host
-    .daemon!.cluster.node.invitations()
-    .some(({ isEphemeral, issuers }) => isEphemeral && issuers.includes(other.nodeName));
-  const isFit = !other.isEphemeral && !isIssuer && other.nodeName === other.name;
-  return isFit && !host.isEphemeral && world.roles.isAdmin(host) && areAdmissionsKnown(world);
+/** Switches the other hosts off for ever, and then runs the command that removes them. */
+async function retire(
+  { world, host }: Actor,
+  others: readonly Host[],
+  remove: () => Promise<unknown>,
+): Promise<unknown> {
+  for (const other of others) {
+    wipe(world, other, false);
+    world.left.delete(other);
+    world.exceptions.begin('retirement', other);
+  }
+  world.hosts = world.hosts.filter((each) => !others.includes(each));
+  world.retired.push(...others);
+  const result = await remove();
+  if (!(result instanceof Refusal)) for (const other of others) world.knowledge.learn(host.name, other);
+  return result;
+}
+
+/** Runs `networks reclaim` once the host has listed the other one as down for ten seconds. */
+async function reclaim({ world, host }: Actor, { nodeName }: Host): Promise<unknown> {
+  const isUp = (): boolean => ['alive', 'suspect'].includes(host.daemon!.swim.member(nodeName)?.state ?? '');
+  if (!world.isWhole) world.exceptions.begin('reclaim', host);
+  await world.wait(CONTACT_MS, () => !isUp());
+  await world.wait(SPREAD_MS);
+  const result = await world.command(host, (daemon) => daemon.api(ipamApi.reclaim, { host: nodeName }));
+  if (result instanceof Refusal) return result;
+  for (const { network } of result.filter(({ refused }) => refused === undefined)) {
+    const listed = await world.read(host, (daemon) => daemon.api(ipamApi.ranges, undefined, network));
+    if (listed?.ranges.some((range) => range.host === nodeName))
+      throw new Broken('durable', `${nodeName} keeps a range of ${network} that ${host.name} has reclaimed`);
+  }
+  return result;
+}
+
+async function removeNetwork({ world, host }: Actor, name: string, isForced: boolean): Promise<unknown> {
+  // The command first asks the other hosts, and twins may merge meanwhile.
+  const before = [...world.networks.values()].filter((each) => each.name === name && !isGone(host, each));
+  const containers = world.containers.filter((each) => each.network.name === name);
+  // A forced removal disconnects the host's own containers before the command returns.
+  if (isForced && world.roles.isAdmin(host))
+    for (const container of containers) container.mayLoseNetwork = true;
+  const query = isForced ? { force: 'true' } : {};
+  const removed = await world.command(host, (daemon) =>
+    daemon.api(networksApi.remove, undefined, name, query),
+  );
+  if (removed instanceof Refusal) return removed;
+  for (const network of before.filter((each) => isGone(host, each))) {
+    world.knowledge.learn(host.name, (network.removal ??= {}));
+    for (const container of containers)
+      if (isForced || container.mayBeForgotten || !world.knowledge.knows(host.name, container))
+        container.mayLoseNetwork = true;
+  }
+  return [removed.id, ...(removed.warnings ?? [])].join(' ');
+}
+
+const isGone = ({ daemon }: Host, { id }: Network): boolean =>
+  daemon?.networks.open.definitions.isGone(id) === true;
+
+/** Each network has one mesh port. An empty `port` closes it. */
+async function changePort(context: Context, name: string, port: string): Promise<Refusal | undefined> {
+  const { world, host } = context;
+  const network = networkOn(context, name);
+  const twins = [...world.networks.values()].filter(
+    ({ id }) => host.daemon!.networks.open.definitions.find(id)?.id === network.id,
+  );
+  const hostPort = 8_000 + NETWORKS.indexOf(name);
+  const request = {
+    network: network.id,
+    ports: [{ protocol: 'tcp', hostPort, port: Number(port || 1) } as const],
+  };
+  const refusal = await change(
+    context,
+    twins.map((each) => [each.port, port]),
+    (daemon) => daemon.api(port === '' ? portsApi.unpublish : portsApi.publish, request, SERVICE),
+  );
+  const ports = portsOn(host.daemon!, network.id).join();
+  if (refusal === undefined && ports !== port)
+    throw new Broken('durable', `the mesh port of ${name} on ${host.name} is "${ports}", and not "${port}"`);
+  return refusal;
 }
 
 /**
  * A role is signed, so it counts like an admission: it is lost with its signer, unless the others know it.
  */
 async function changeRole(
-  { world, host }: Pick<Context, 'world' | 'host'>,
+  { world, host }: Actor,
   request: RoleRequest,
   facts: readonly object[],
 ): Promise<unknown> {
-  world.admissions.push(...facts);
+  for (const fact of facts) world.admissions.set(fact, undefined);
   const send = (body: RoleRequest) => world.command(host, (daemon) => daemon.api(clusterApi.setRole, body));
   let result = await send(request);
   // Release 0.5.0 never refuses for this reason, and does not know `force`.
@@ -485,7 +683,6 @@ async function changeRole(
 }
 
 export function noteWorker(world: World, host: Host, networks: string): void {
-  world.exceptions.add('roles');
   world.roles.of(host, host.daemon!.identities.keyHex, networks);
 }
 
@@ -496,6 +693,9 @@ const clockOf = ({ scheduler }: World, { machine }: Host): number => scheduler.n
 
 function wipe(world: World, host: Host, isRestored: boolean): void {
   world.containers = world.containers.filter((each) => each.host !== host);
+  world.taps = world.taps.filter((each) => each.host !== host);
+  world.cancelledTokens.delete(host);
+  world.dispossess(host);
   host.replaceDisk(isRestored);
 }
 
@@ -504,15 +704,13 @@ function forget(world: World, container: Container): void {
   container.host.machine.namespaces.delete(container.netns);
 }
 
-function networkOn({ world, host }: Context, name: string): Network | undefined {
-  return world.networks.get(host.daemon?.networks.open.definitions.find(name)?.id ?? '');
-}
+const networkOn = ({ world, host }: Actor, name: string): Network => world.networkOn(host, name)!;
 
 /** A change replaces all stored rules of a network, so it also sets those that it keeps. */
 function storedRules(
   { world, host: { daemon } }: Context,
   name: string,
-  { rule = daemon ? rulesOn(daemon, name) : '', list = daemon ? outboundOn(daemon, name) : '' } = {},
+  { rule = rulesOn(daemon!, name), list = outboundOn(daemon!, name) } = {},
 ): [Setting, string][] {
   const { content, outbound, exist } = world.rulesOf(name);
   return [

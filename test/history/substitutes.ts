@@ -1,9 +1,14 @@
 /**
- * Lists everything that a simulated daemon does not run itself: clocks, randomness, sockets, the kernel, and
- * the features that only move packets. All other code is real, and so are the files of the state directory.
+ * Lists everything that a simulated daemon does not run itself: clocks, randomness, sockets, the kernel, the
+ * ciphers, and the features that only move packets. All other code is real, and so are the signatures and
+ * the files of the state directory.
  */
 import type { Endpoint } from '../../agent/overlay/endpoints/endpoint.ts';
+import { signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { below } from '../../proto/rng.ts';
+import { cheapAead } from '../sim/cheap-aead.ts';
+import { cheapIdentity } from '../sim/cheap-identity.ts';
 import { inert, partly } from './machine.ts';
 import { Timeout, current } from './process.ts';
 import { openGossipTransport } from './transport.ts';
@@ -42,6 +47,15 @@ function refuse(what: string): () => never {
   };
 }
 
+/** All hosts verify the same signatures, and do so again after each start. */
+const verdicts = new Map<string, boolean>();
+
+function verify(publicKey: Uint8Array, bytes: Uint8Array, signature: Uint8Array): boolean {
+  if (verdicts.size > 10_000) verdicts.clear();
+  const key = `${publicKey.length} ${signature.length} ${Buffer.concat([publicKey, signature, bytes]).toString('latin1')}`;
+  return getOrInsert(verdicts, key, () => verifier.verify(publicKey, bytes, signature));
+}
+
 class NoNamespace extends Error {}
 
 class Namespaces {
@@ -78,10 +92,27 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'platform/base/clock': { monotonicMs: () => current.monotonicMs(), wallMs: () => current.wallMs() },
   'platform/base/entropy': { systemRng: () => current.rng },
   'platform/config/underlay': { thisMachine: { addresses: () => [], mtu: async () => undefined } },
-  'platform/crypto/ed25519': { newSeed: () => randomBytes(32) },
+  'platform/crypto/aes-gcm': { aesGcm: cheapAead },
+  'platform/crypto/ed25519': { newSeed: () => randomBytes(32), verifier: { ...verifier, verify } },
+  'platform/crypto/tunnel-crypto': {
+    tunnelCrypto: cheapIdentity('').crypto,
+    tunnelKeyOfIdentity: (publicKey: Uint8Array) => publicKey,
+    tunnelKeysOfIdentity(seed: Uint8Array) {
+      const { publicKey } = signerOf(seed);
+      return { publicKey, secretKey: publicKey.slice() };
+    },
+  },
   'platform/io/tap/endpoint-veth': { findHostEnd: nothing },
   'platform/io/ffi': { koffi: partly({ load: () => ({ func: refuse }) }) },
-  'platform/io/ifreq': { interfaceIndex: nothing },
+  'platform/io/sockets/foreign-listeners': {
+    ForeignListeners: function () {
+      return { list: () => [] };
+    },
+  },
+  'platform/io/ifreq': {
+    interfaceIndex: nothing,
+    interfaceMac: () => `02:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`,
+  },
   'platform/io/netlink/netlink-monitor': { monitorNetlink: inert },
   'platform/io/netns': { namespaceExists: (path: string) => current.machine.namespaces.has(path) },
   'platform/io/netlink/rtnetlink': { rtnetlink: partly({ localIps: () => [] }) },
@@ -121,7 +152,18 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   },
   'overlay/networks/subnets/remote-addresses': { remoteAddresses: () => [] },
   'overlay/ports/mesh-targets': { hasMeshRoute: () => false },
-  'overlay/ports/open-ports': { openPorts: () => partly({ ports: partly({ lossesOn: () => [] }) }) },
+  'overlay/ports/proxy/proxy-thread': {
+    ProxyThread: function () {
+      return partly({
+        slots: { refused: 0 },
+        listen: async (_: string, { port }: { port: number }) => ({
+          port,
+          isOpen: () => true,
+          close: nothing,
+        }),
+      });
+    },
+  },
   'overlay/services/feature': { ServicesFeature: inert },
   'runtimes/attachments/container-interface': {
     checkNameIsFree: nothing,

@@ -1,5 +1,7 @@
 /** The simulated cluster of one history, and what its user remembers of the commands that succeeded. */
 import { getOrInsert } from '../../proto/maps.ts';
+import { Exceptions } from './exceptions.ts';
+import type { Exception } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
 import { Knowledge, Setting } from './knowledge.ts';
 import { Scheduler } from './process.ts';
@@ -10,6 +12,12 @@ export interface Network {
   readonly name: string;
   readonly creator: Host;
   readonly options: Record<string, Setting>;
+  /** The container port behind the network's mesh port, or '' while that is closed. */
+  readonly port: Setting;
+  /** The networks of this name whose removal the creator knew. */
+  readonly predecessors: readonly Network[];
+  /** The hosts that may have lost their addresses of this network, or had them taken away. */
+  readonly dispossessed: Set<Host>;
   /** The fact of its removal. */
   removal?: object;
   /** The facts of the updates that have encrypted it. */
@@ -22,10 +30,23 @@ export interface Container {
   readonly network: Network;
   readonly netns: string;
   readonly isFixed: boolean;
+  /** The exceptions that applied while it started. */
+  exceptions: readonly Exception[];
+  alias?: string;
   /** Undefined until it has started. */
   attachment?: { readonly id: string; readonly ip: string };
   /** An exception in the manual allows it to lose its interface. */
   mayLoseNetwork?: true;
+  /** Its host was removed while it ran, so the other hosts may not know it. */
+  mayBeForgotten?: true;
+}
+
+/** A TAP from `networks attach`, or a macvlan block from `docker-command`. */
+export interface Holding {
+  readonly host: Host;
+  readonly network: Network;
+  /** The name of the TAP, or the block as a CIDR. */
+  readonly name: string;
 }
 
 /** A command's error. It has no code if the daemon has ended first, and the command may then have worked. */
@@ -38,8 +59,6 @@ export class Refusal {
     this.code = code;
   }
 }
-
-type Exception = 'restore' | 'replacement' | 'removal' | 'admission' | 'damage' | 'roles' | 'checkpoint';
 
 const CHECK_EVERY_MS = 2_000;
 const COMMAND_MAX_MS = 60_000;
@@ -56,23 +75,56 @@ export class World {
   /** The names whose encryption an operator may have given up with `--confirm`. */
   readonly confirmed = new Set<string>();
   containers: Container[] = [];
-  /** The ephemeral hosts that an operator has removed, and that join again as newcomers. */
-  readonly expelled = new Set<Host>();
-  /** The facts of later admissions, and of undone revocations. */
-  readonly admissions: object[] = [];
+  taps: Holding[] = [];
+  blocks: Holding[] = [];
+  /** The facts of later admissions, changed roles and undone revocations, with the host that each admits. */
+  readonly admissions = new Map<object, Host | undefined>();
+  readonly invitations: (readonly [inviter: Host, invited: Host])[] = [];
+  /** The last token that each host has cancelled. */
+  readonly cancelledTokens = new Map<Host, string>();
+  /** The hosts that are out of the cluster after `overlayd leave`. */
+  readonly left = new Set<Host>();
+  /** A machine that is no member, and the host on whose side it is. */
+  stranger: readonly [stranger: Host, beside: Host] | undefined;
+  hasCheckpoint = false;
   /** The hosts that an operator has removed for good. Each is also the fact of its removal. */
   readonly retired: Host[] = [];
   /** The host that is revoked by mistake at the moment. */
   revoked: Host | undefined;
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
-  /** The kinds of events so far that the manual lists as exceptions to a promise. */
-  readonly exceptions = new Set<Exception>();
+  readonly exceptions = new Exceptions(this.knowledge);
   check = async (): Promise<void> => {};
   readonly #rules = new Map<string, Record<'content' | 'outbound' | 'exist', Setting>>();
 
   constructor(seed: number) {
     this.scheduler = new Scheduler(seed);
+  }
+
+  host(name: string): Host | undefined {
+    return this.hosts.find((each) => each.name === name);
+  }
+
+  networkOn({ daemon }: Host, name: string): Network | undefined {
+    return this.networks.get(daemon?.networks.open.definitions.find(name)?.id ?? '');
+  }
+
+  containersOn(host: Host, name: string): Container[] {
+    return this.containers.filter((each) => each.host === host && each.network.name === name);
+  }
+
+  tapOn(host: Host, name: string): Holding | undefined {
+    return this.taps.find((each) => each.host === host && each.network.name === name);
+  }
+
+  invitedBy(host: Host): Host[] {
+    return this.invitations.flatMap(([inviter, invited]) => (inviter === host ? invited : []));
+  }
+
+  /** Call when a host may have lost its ranges, with its disk or by its removal. */
+  dispossess(host: Host, networks = [...this.networks.values()]): void {
+    for (const { dispossessed } of networks) dispossessed.add(host);
+    this.blocks = this.blocks.filter((each) => each.host !== host || !networks.includes(each.network));
   }
 
   /**
@@ -96,10 +148,14 @@ export class World {
   }
 
   applySides(): void {
+    const places = [
+      ...this.hosts.map((host) => [host, host] as const),
+      ...(this.stranger ? [this.stranger] : []),
+    ];
     const sides = [...new Set(this.hosts.map((host) => this.sides.get(host)))];
     this.scheduler.network.heal();
     this.scheduler.network.partition(
-      sides.map((side) => this.hosts.flatMap((host) => (this.sides.get(host) === side ? host.ip : []))),
+      sides.map((side) => places.flatMap(([{ ip }, beside]) => (this.sides.get(beside) === side ? ip : []))),
     );
   }
 
@@ -136,25 +192,38 @@ export class World {
   }
 
   noteContacts(): void {
-    // Hosts on one side may be unable to meet if one was removed, or has a key that the other has never seen.
-    const isSplit = this.hosts.some((host) => host.process === undefined || this.sides.has(host));
-    const hasNewKeys = this.exceptions.has('removal') || this.exceptions.has('admission');
-    // After a restore or a replacement, an ephemeral host may wait until its name is free.
-    const isWaiting = ({ daemon, isEphemeral }: Host): boolean =>
-      isEphemeral &&
-      (this.exceptions.has('restore') || this.exceptions.has('replacement')) &&
-      (!daemon!.cluster.control.isMember || daemon!.cluster.node.joining !== undefined);
-    const isOut = (host: Host): boolean => host === this.revoked || isWaiting(host);
-    const groups = this.hosts.map((host) =>
-      this.besides(host).filter((other) => !isOut(other) && (other === host || !(isSplit && hasNewKeys))),
+    const { hosts, knowledge, exceptions, scheduler } = this;
+    const isSplit = hosts.some(
+      (host) => host.process === undefined || this.sides.has(host) || this.left.has(host),
     );
-    this.knowledge.advance(
-      this.scheduler.now,
-      groups.map((group) => group.map(({ name }) => name)),
-      (name) => this.roles.wasWorker(name),
+    const pairs = hosts.flatMap((a) =>
+      (a.daemon === undefined ? [] : this.besides(a)).flatMap((b) => {
+        const isApart = this.#isOut(a) || this.#isOut(b) || (isSplit && a !== b && this.#mayBeStranger(a, b));
+        return isApart ? [] : [[a.name, b.name] as const];
+      }),
     );
+    knowledge.advance(scheduler.now, pairs, (name) => this.roles.wasWorker(name));
+    exceptions.advance(scheduler.now, hosts, (host) => this.besides(host));
     // Such a host discards its own changes when it joins again.
-    for (const { name } of this.expelled) this.knowledge.replace(name, []);
+    for (const { name } of exceptions.hostsOf('expulsion')) knowledge.replace(name, []);
+  }
+
+  #isOut(host: Host): boolean {
+    const { isMember } = host.daemon!.cluster.control;
+    // An ephemeral host with a new key waits until its name is free.
+    const mayWait = host.isEphemeral && this.exceptions.has(host, 'restore', 'admission');
+    const isWaiting = mayWait && (!isMember || host.daemon!.cluster.node.joining !== undefined);
+    return host === this.revoked || this.left.has(host) || isWaiting;
+  }
+
+  /** Whether one of the two hosts needs a third one to admit it, or to introduce it to the other. */
+  #mayBeStranger(a: Host, b: Host): boolean {
+    const isUnknown = (host: Host, to: Host): boolean =>
+      (host.isEphemeral && this.exceptions.has(host)) ||
+      [...this.admissions].some(
+        ([fact, admitted]) => admitted === host && !this.knowledge.knows(to.name, fact),
+      );
+    return isUnknown(a, b) || isUnknown(b, a);
   }
 
   async #call<T>(
