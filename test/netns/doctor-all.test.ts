@@ -19,7 +19,7 @@ netnsTest('one host checks the whole cluster', HOME_PROGRAMS, async (t) => {
   const { testbed, start } = cloudTestbed(t);
   const homes = [await Home.create(testbed), await Home.create(testbed)];
   const hosts = [await addServer(testbed), await homes[0]!.addHost(10), await homes[1]!.addHost(10)];
-  const daemons = await Promise.all(hosts.map((host) => start({ host }, ['--remove-taps-on-exit'])));
+  const daemons = await Promise.all(hosts.map((host) => start({ host })));
   const [server, a, b] = daemons as [Daemon, Daemon, Daemon];
   await server.client('init');
   await Promise.all([a, b].map((each) => joinThrough(server, each)));
@@ -36,7 +36,7 @@ netnsTest('one host checks the whole cluster', HOME_PROGRAMS, async (t) => {
   }
   t.match((await a.client('peers')).stdout, new RegExp(`VERSION.*\\n${names[0]} .* ${VERSION} `));
 
-  // A daemon that removes its TAPs leaves the gossip, and no other check misses it.
+  // Without containers, the daemon leaves the gossip, and no other check misses it.
   await b.stop();
   await until('the host has left', WAIT_MS, async () =>
     (await a.peers()).every(({ name, state }) => name !== b.host.name || state === 'left'),

@@ -36,10 +36,11 @@ import { RemovalFeature } from '../../overlay/removal/feature.ts';
 import { ServicesFeature } from '../../overlay/services/feature.ts';
 import { NamesCache } from '../../overlay/services/names-cache.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
+import { mayHaveChildren } from '../../platform/io/tap/tap-macs.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
-import type { JoinedNetworks } from '../../overlay/networks/local/joined.ts';
+import type { JoinedNetwork, JoinedNetworks } from '../../overlay/networks/local/joined.ts';
 import { hasFirstSync, waitForNetwork, waitForRules } from '../first-sync.ts';
 import type { ClusterLayer } from './cluster.ts';
 import { besideSocket } from './datapath.ts';
@@ -117,6 +118,7 @@ export async function openOverlay(
       gossip,
       joined,
       reconciler,
+      mayHaveChildren,
       hasMeshPorts: isIngressHost,
       isCopy: () => clone.isCopy,
     }),
@@ -343,27 +345,26 @@ async function openTraffic(
 
 interface DepartureParts {
   readonly gossip: Pick<Gossip, 'leave' | 'announceStop'>;
-  readonly joined: Pick<JoinedNetworks, 'list'>;
+  readonly joined: Pick<JoinedNetworks, 'list' | 'endpointCount'>;
   readonly reconciler: Pick<Reconciler, 'locals'>;
+  readonly mayHaveChildren: (tap: string) => boolean;
   /** Whether connections can enter the cluster through a mesh port of this host. */
   readonly hasMeshPorts: () => boolean;
   /** Whether this host is a clone of another one, whose records it must not withdraw. */
   readonly isCopy: () => boolean;
 }
 
-export function announceDeparture({
-  gossip,
-  joined,
-  reconciler,
-  hasMeshPorts,
-  isCopy,
-}: DepartureParts): Feature {
-  const hasEndpoints = (): boolean =>
-    joined.list().some(({ vni, tapMac }) => reconciler.locals(vni, 0, tapMac).count > 0);
+export function announceDeparture(parts: DepartureParts): Feature {
+  const { gossip, joined, reconciler, hasMeshPorts, isCopy } = parts;
+  // A TAP's own MAC counts only with an IP address, which is the host's or that of an ipvlan child.
+  const isUsed = ({ vni, tap }: JoinedNetwork): boolean =>
+    joined.endpointCount(vni) > 0 ||
+    reconciler.locals(vni, 1).first.some(({ ips }) => ips.length > 0) ||
+    (tap !== undefined && parts.mayHaveChildren(tap));
   return {
     async close(closing) {
       if (closing === undefined) return;
-      const isInUse = !closing.removeTaps && !isCopy() && (hasEndpoints() || hasMeshPorts());
+      const isInUse = !closing.removeTaps && !isCopy() && (joined.list().some(isUsed) || hasMeshPorts());
       await (isInUse ? gossip.announceStop() : gossip.leave(isCopy()));
     },
   };

@@ -1,36 +1,44 @@
 /** A daemon that stops leaves the cluster only if nothing depends on its return. */
 import t from 'tap';
-import type { JoinedNetwork } from '../../../agent/overlay/networks/local/joined.ts';
 import { announceDeparture } from '../../../agent/run/layers/overlay.ts';
-
-const TAP_MAC = 1;
-
-async function stop({
-  macs = [TAP_MAC],
-  hasMeshPorts = false,
-  isCopy = false,
-  removeTaps = false,
-}): Promise<string | undefined> {
-  let announced: string | undefined;
-  await announceDeparture({
-    gossip: {
-      leave: async (keepsRecords) => void (announced = keepsRecords ? 'leave, keep records' : 'leave'),
-      announceStop: async () => void (announced = 'stop'),
-    },
-    joined: { list: () => [{ vni: 7, tapMac: TAP_MAC } as JoinedNetwork] },
-    reconciler: {
-      locals: (_vni, _most, except) => ({ count: macs.filter((mac) => mac !== except).length, first: [] }),
-    },
-    hasMeshPorts: () => hasMeshPorts,
-    isCopy: () => isCopy,
-  }).close?.({ removeTaps });
-  return announced;
-}
+import { CONFIGURED, CONFIGURED_TAP_MAC, directoryOf, localHost } from '../overlay/networks/local-host.ts';
 
 void t.test('what a daemon announces when it stops', async (test) => {
-  const macs = [TAP_MAC, 2];
+  const stop = async ({
+    macs = [CONFIGURED_TAP_MAC],
+    tapIps = [] as string[],
+    hasChildren = false,
+    hasMeshPorts = false,
+    isCopy = false,
+    removeTaps = false,
+  }): Promise<string | undefined> => {
+    const { dataplane, joined, reconciler } = await localHost(test, directoryOf(test));
+    for (const mac of macs)
+      dataplane.emit({ type: 'mac-learned', network: 0, port: 0, mac, from: undefined });
+    for (const ip of tapIps) reconciler.takeIp(CONFIGURED.vni, CONFIGURED_TAP_MAC, ip);
+    let announced: string | undefined;
+    await announceDeparture({
+      gossip: {
+        leave: async (keepsRecords) => void (announced = keepsRecords ? 'leave, keep records' : 'leave'),
+        announceStop: async () => void (announced = 'stop'),
+      },
+      joined,
+      reconciler,
+      mayHaveChildren: (tap) => hasChildren && tap === CONFIGURED.tap,
+      hasMeshPorts: () => hasMeshPorts,
+      isCopy: () => isCopy,
+    }).close?.({ removeTaps });
+    return announced;
+  };
+  const macs = [CONFIGURED_TAP_MAC, CONFIGURED_TAP_MAC + 1];
   test.equal(await stop({}), 'leave', "the host's own MAC is no container");
   test.equal(await stop({ macs }), 'stop');
+  test.equal(await stop({ tapIps: ['10.42.0.1'] }), 'stop', 'the host has an address on the TAP');
+  test.equal(
+    await stop({ macs: [], hasChildren: true }),
+    'stop',
+    'a macvlan container that has sent nothing',
+  );
   test.equal(await stop({ hasMeshPorts: true }), 'stop', 'an ingress host without containers');
   test.equal(await stop({ macs, removeTaps: true }), 'leave', 'the containers lose their interfaces');
   test.equal(await stop({ macs, isCopy: true }), 'leave, keep records');

@@ -4,6 +4,7 @@
  * a frame. rtnetlink(7), RTM_GETNEIGH with AF_BRIDGE, like `bridge fdb show dev`.
  */
 import { viewOf } from '../../../../proto/bytes.ts';
+import { interfaceIndex } from '../ifreq.ts';
 import { readMac } from '../mac.ts';
 import { NLM_F_DUMP, bytesAttribute } from '../netlink/netlink.ts';
 import { rtnetlink } from '../netlink/rtnetlink.ts';
@@ -16,17 +17,23 @@ const NDA_LLADDR = 2;
 const MAC_SIZE = 6;
 
 /** Returns undefined if the kernel cannot be asked. */
-export function childMacs(interfaceIndex: number): number[] | undefined {
-  const header = new Uint8Array(Int32Array.of(AF_BRIDGE, interfaceIndex, 0, 0).buffer);
+export function childMacs(index: number): number[] | undefined {
+  const header = new Uint8Array(Int32Array.of(AF_BRIDGE, index, 0, 0).buffer);
   const response = rtnetlink.query(RTM_GETNEIGH, NLM_F_DUMP, [header]);
-  if (typeof response !== 'string') return macsIn(response, interfaceIndex);
+  if (typeof response !== 'string') return macsIn(response, index);
   return response === 'ENODEV' ? [] : undefined;
 }
 
+/** False if the interface is known to have no macvlan child that is up. */
+export function mayHaveChildren(name: string): boolean {
+  const index = interfaceIndex(name);
+  return index !== undefined && childMacs(index)?.length !== 0;
+}
+
 /** The unicast MACs of one interface among the entries of a neighbour dump. */
-export function macsIn(entries: readonly Uint8Array[], interfaceIndex: number): number[] {
+export function macsIn(entries: readonly Uint8Array[], index: number): number[] {
   return entries.flatMap((body) => {
-    if (body.length < NDMSG_SIZE || viewOf(body).getInt32(NDM_IFINDEX, true) !== interfaceIndex) return [];
+    if (body.length < NDMSG_SIZE || viewOf(body).getInt32(NDM_IFINDEX, true) !== index) return [];
     const mac = bytesAttribute(body.subarray(NDMSG_SIZE), NDA_LLADDR);
     return mac?.length === MAC_SIZE && (mac[0]! & 1) === 0 ? readMac(viewOf(mac), 0) : [];
   });
