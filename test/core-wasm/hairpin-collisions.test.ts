@@ -1,9 +1,9 @@
 /** A direct connection and a hairpin flow with the same ports, in the packet core and its flow cache. */
 import t from 'tap';
-import type { PolicyRule } from '../../proto/policy/rows.ts';
-import { SYN, endsOf, fragments } from '../model/balanced.ts';
+import type { PortPolicy } from '../../proto/policy/rows.ts';
+import { endsOf, fragments } from '../model/balanced.ts';
 import { CollisionBed, receiverOf } from '../model/collisions.ts';
-import type { Connection, Layout, Way } from '../model/collisions.ts';
+import type { Connection, Layout } from '../model/collisions.ts';
 import { Dice } from '../model/dice.ts';
 import { tcpFrame, udpFrame } from '../model/flow-cache.ts';
 import type { Fields } from '../model/flow-cache.ts';
@@ -27,7 +27,11 @@ const ALL_LAYOUTS: Layout[] = FAMILIES.flatMap(({ version }) =>
 );
 
 /** The gating layouts have each pair of values for the last three options, and both families. */
-const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i));
+const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i)).flatMap((layout) => {
+  // Connections to a high port get their aliases from the client's own range.
+  const high = { ...layout, serverPort: 50_051 };
+  return IS_SOAK ? [layout, high] : layout.usesCache && layout.version === 6 ? high : layout;
+});
 
 function use(bed: CollisionBed, connections: Iterable<Connection>): void {
   for (const connection of connections) {
@@ -126,39 +130,42 @@ for (const { version, unreachable } of FAMILIES) {
     }
   });
 
-  void t.test(`IPv${version}: a new policy judges an older connection by its alias`, async (sub) => {
-    const outcomeFor = (serverPort: number, port: number, ingress: 'open' | PolicyRule[]): string => {
-      const bed = new CollisionBed({ version, isLocal: true, hasPolicy: false, usesCache: false });
-      const { core } = bed;
-      const open = (way: Way, sourcePort: number): Fields => {
-        const [origin, ends] = bed.requestOf(way, sourcePort);
-        const request = { ...ends, destinationPort: serverPort };
-        core.outcome(origin, tcpFrame({ ...request, flags: SYN }));
-        const [backend, reply] = bed.replyOf(endsOf(bed.forwarded()).sourcePort);
-        core.outcome(backend, tcpFrame({ ...reply, sourcePort: serverPort, flags: SYN | ACK }));
-        return request;
-      };
-      open('hairpin', 40_000);
-      const direct = open('direct', port);
-      core.setPort(0, { ingress: 'open', egress: [] });
-      core.setPort(1, { ingress, egress: 'open' });
-      return core.outcome(0, tcpFrame({ ...direct, flags: ACK }));
+  void t.test(`IPv${version}: an alias does not hide the direction of an older connection`, async (sub) => {
+    const closed: Record<string, [number, PortPolicy]> = {
+      'policy-out': [0, { ingress: 'open', egress: [] }],
+      'policy-in': [1, { ingress: [], egress: 'open' }],
     };
-    const named: PolicyRule = {
-      id: 1,
-      peer: { prefix: '192.0.2.1' },
-      protocol: 'tcp',
-      ports: [50_051, 50_051],
-    };
-    sub.equal(
-      outcomeFor(8_080, 40_000, 'open'),
-      'policy-out',
-      'an alias is more typical of a client than 8080',
-    );
-    sub.equal(outcomeFor(50_051, 40_002, 'open'), 'policy-out', "and the client's own port more than 50051");
-    // An alias and 50051 are equally typical, so the client's host takes the segment for a server's.
-    sub.equal(outcomeFor(50_051, 40_000, [named]), 'policy-in', "the server's rule decides a tie");
+    for (const serverPort of [8_080, 50_051, 61_616])
+      for (const [first, second] of ORDERS)
+        for (const [reason, [port, policy]] of Object.entries(closed)) {
+          const bed = new CollisionBed({
+            version,
+            isLocal: true,
+            hasPolicy: false,
+            usesCache: false,
+            serverPort,
+          });
+          bed.connect('tcp', first, 40_000);
+          const { seenPort } = bed.connect('tcp', second, 40_000);
+          bed.core.setPort(port, policy);
+          // The backend judges only the alias, as it would on another host.
+          const outcomes = [bed.replyOf(seenPort), bed.requestOf(second, 40_000)].map(([origin, ends]) =>
+            bed.core.outcome(origin, tcpFrame({ ...ends, flags: ACK })),
+          );
+          sub.same(outcomes, [reason, reason], `a ${second} connection to port ${serverPort}`);
+        }
   });
+
+  void t.test(
+    `IPv${version}: a connection opens while unseen ones have all typical ports of a client`,
+    async (sub) => {
+      const layout = { version, isLocal: false, hasPolicy: false, usesCache: false, serverPort: 50_051 };
+      const bed = new CollisionBed(layout);
+      for (let port = 32_768; port < 61_000; port += 2)
+        bed.open.add({ protocol: 'tcp', way: 'direct', port, seenPort: port });
+      sub.ok(bed.connect('tcp', 'hairpin', 40_000).seenPort >= 61_000);
+    },
+  );
 
   void t.test(`IPv${version}: two UDP servers use each other's Services with the same ports`, async (sub) => {
     for (const isLocal of BOTH) {

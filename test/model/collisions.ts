@@ -21,6 +21,7 @@ export interface Layout {
   readonly isLocal: boolean;
   readonly hasPolicy: boolean;
   readonly usesCache: boolean;
+  readonly serverPort?: number;
 }
 
 export interface Connection {
@@ -111,8 +112,8 @@ export class CollisionBed {
 
   /** The client's packets as they enter the core. */
   requestOf(way: Way, sourcePort: number): [Origin, Fields] {
-    const { version, isLocal } = this.#layout;
-    const ends = { ...(isLocal ? toNeighbour(version) : toRemote(version)), sourcePort };
+    const { version, isLocal, serverPort: destinationPort = 5201 } = this.#layout;
+    const ends = { ...(isLocal ? toNeighbour(version) : toRemote(version)), sourcePort, destinationPort };
     return way === 'direct' ? [0, ends] : [this.core.hostPort, { ...ends, from: HOST, to: ROUTER }];
   }
 

@@ -27,8 +27,9 @@ const ROUND_STEPS = 8_000;
 const GRPC = 50051;
 const PASSED = /^(kernel|port \d|host|peer)(,(port \d|host|peer))*$/;
 const DENIED = /^policy-(in|out|pending)$/;
-/** No connection closes, so each needs its own even port below 61,000. */
-const CONNECTIONS = IS_SOAK ? 14_000 : 800;
+const CONNECTIONS = IS_SOAK ? 20_000 : 800;
+/** No connection closes, so a client that uses one of these ports again may get an alias. */
+const CLIENT_PORTS = IS_SOAK ? 14_000 : 40;
 
 interface Station {
   readonly origin: Origin;
@@ -336,7 +337,7 @@ for (const family of FAMILIES) {
       const seen = new Set<string>();
       for (let step = 0; step < CONNECTIONS; step++) {
         const [name, path] = dice.pick(paths);
-        const ports: Ports = [32768 + 2 * step, path[3] || dice.oneIn(2) ? PORT : GRPC];
+        const ports: Ports = [32768 + 2 * (step % CLIENT_PORTS), path[3] || dice.oneIn(2) ? PORT : GRPC];
         const send = (isReply: boolean, flags: number): string => {
           const { packet, frame } = packetOf(family, path, ports, isReply, flags);
           return core.outcome(path[0].isHairpin && !isReply ? HOST_PORT : packet.from.origin, frame);

@@ -22,7 +22,7 @@ import {
   connectionIsClosed,
   connectionMayBegin,
 } from '../../tables/connection';
-import { connectionHas, connectionProtocol } from '../../tables/connection-state';
+import { connectionHas, connectionIsTcp, connectionProtocol } from '../../tables/connection-state';
 import {
   HAIRPIN_SHARED,
   WAY_HAIRPIN,
@@ -48,14 +48,10 @@ import {
 } from '../action';
 import { NO_PORT, Packet, Tuple } from '../parse/packet';
 import { keyByDestination, opensConnection, parseQuote, tcpFlagsOf, tcpPayloadLength } from '../parse/tuple';
+import { FIRST_EPHEMERAL_PORT, LAST_EPHEMERAL_PORT } from '../policy/mid-stream';
+import { serverPortOf } from '../policy/rules';
 
-/**
- * The first attempts take a port above Linux's default ip_local_port_range, and later ones any port that
- * policy takes for a client's (policy/mid-stream.ts). The last ones may replace a closed connection.
- */
-const UNUSED_PORTS: u32 = 61000;
-const CLIENT_PORTS: u32 = 32768;
-const ATTEMPTS_PER_STEP: u32 = 8;
+const ATTEMPTS_PER_STEP: i32 = 8;
 
 /** True if the request opens a connection whose port another one has. `row` is the key's row, or 0. */
 export function collides(packet: Packet, row: usize, way: u32, client: u32): bool {
@@ -77,14 +73,33 @@ function policyHasDirectUdp(client: u32): bool {
   return connectionHas(row, CONNECTION_INBOUND) || !connectionHas(row, CONNECTION_ROUTED);
 }
 
-/** Adds an alias for the connection in the lookup key, which it changes. Returns the alias's row, or 0. */
-export function addAlias(way: u32, client: u32): usize {
+/**
+ * Negative attempts take a port that is most typical of a client (policy/mid-stream.ts). The next ones take a
+ * port that Linux gives to no client by default, and later ones any port that policy takes for a client's.
+ */
+function aliasFor(original: u32, attempt: i32): u32 {
+  const first = attempt >= 0 && attempt < ATTEMPTS_PER_STEP ? LAST_EPHEMERAL_PORT + 1 : FIRST_EPHEMERAL_PORT;
+  const last: u32 = attempt < 0 ? LAST_EPHEMERAL_PORT : 0xffff;
+  const port = first + (((hash(original | ((attempt as u32) << 16)) >> 40) as u32) % (last + 1 - first));
+  return bswap<u16>((attempt < 0 ? port & ~1 : port) as u16);
+}
+
+/**
+ * Adds an alias for the connection in the lookup key, which it changes. Returns the alias's row, or 0. The
+ * last attempts may replace a closed connection.
+ *
+ * If the server has a high TCP port, only a typical alias shows both hosts the connection's direction. Such
+ * an alias may meet a connection without a row, and Linux repeats only one SYN at once. The alias that
+ * replaces it (`isReplacement`) therefore avoids the typical ports.
+ */
+export function addAlias(way: u32, client: u32, isReplacement: bool = false): usize {
   if (!connectionMayBegin()) return 0;
-  const original = hairpinRowPort(STATE_CONNECTION_KEY);
-  for (let attempt: u32 = 0; attempt < 4 * ATTEMPTS_PER_STEP; attempt++) {
-    const first = attempt < ATTEMPTS_PER_STEP ? UNUSED_PORTS : CLIENT_PORTS;
-    const random = (hash(original | (attempt << 16)) >> 40) as u32;
-    const alias: u32 = bswap<u16>((first + (random % (0x10000 - first))) as u16);
+  const key: usize = STATE_CONNECTION_KEY;
+  const original = hairpinRowPort(key);
+  const hasHighPort = connectionIsTcp(key) && serverPortOf(key, false) >= FIRST_EPHEMERAL_PORT;
+  const firstAttempt = hasHighPort && !isReplacement ? -ATTEMPTS_PER_STEP : 0;
+  for (let attempt = firstAttempt; attempt < 4 * ATTEMPTS_PER_STEP; attempt++) {
+    const alias = aliasFor(original, attempt);
     hairpinKeySetPort(alias);
     const row = connectionFind();
     if (row && (attempt < 3 * ATTEMPTS_PER_STEP || !connectionIsClosed(row))) continue;
@@ -108,7 +123,7 @@ export function meetOlderConnection(packet: Packet, action: Action, row: usize):
   if (!isBareAck || connectionIsClosed(row)) return olderWay;
   hairpinHandOver(row, olderWay);
   if (original) hairpinKeySetPort(original);
-  if (!addAlias(way, NO_PORT)) return olderWay;
+  if (!addAlias(way, NO_PORT, original != 0)) return olderWay;
   if (original) setDestinationPort(beginNat(packet, action), original);
   action.rewrites |= REWRITE_WRONG_ACK;
   return way;

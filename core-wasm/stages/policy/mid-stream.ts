@@ -16,8 +16,8 @@ import { verdictOf } from '../../tables/verdict-sums';
 import { ORIGIN_UNKNOWN, judge, namesServerPort, outcomeIn, serverPortOf } from './rules';
 
 /** The default of net.ipv4.ip_local_port_range. */
-const FIRST_EPHEMERAL_PORT: u32 = 32768;
-const LAST_EPHEMERAL_PORT: u32 = 60999;
+export const FIRST_EPHEMERAL_PORT: u32 = 32768;
+export const LAST_EPHEMERAL_PORT: u32 = 60999;
 
 /** `isIncoming` is true if the port receives the segment. */
 export function seemsFromServer(key: usize, port: u32, isIncoming: bool, origin: u32): bool {
