@@ -22,7 +22,7 @@ import {
 } from '../memory/layout';
 import { noteSent } from '../rings/transmit';
 import { UNUSED_SECONDS } from '../stages/cache/draft';
-import { noteWaiting } from '../stages/nat/failover';
+import { hasWaitedLong, noteWaiting } from '../stages/nat/failover';
 import { isReportDue, reportPeriodically } from '../stages/policy/activity';
 import { reviewAudited } from '../stages/policy/rows';
 import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN } from '../stages/policy/rules';
@@ -41,6 +41,7 @@ import {
   RECORD_CHECKS_GATEWAY,
   RECORD_ENDING,
   RECORD_FROM_PEER,
+  RECORD_NEEDS_REPLIES,
   RECORD_PROBE,
   RECORD_REPLY,
   cacheCollect,
@@ -139,7 +140,8 @@ function walk(isReply: bool): void {
     const record = recordOf(entry);
     if (recordHas(record, RECORD_REPLY) != isReply) continue;
     if (!isReply && load<u64>(entry, ENTRY_OPENINGS)) reviewVerdicts(record);
-    if (cacheCollect(entry)) noteUse(entry, record);
+    if (recordHas(record, RECORD_NEEDS_REPLIES) && hasWaitedLong(record.connection)) cacheRemove(entry);
+    else if (cacheCollect(entry)) noteUse(entry, record);
     else if (isObsolete(entry, record)) cacheRemove(entry);
   }
 }

@@ -14,6 +14,7 @@ import {
   STATE_BACKENDS,
   STATE_BACKEND_FREE,
 } from '../memory/layout';
+import { backendsTag, invalidate } from './flow-cache/tags';
 import { SERVICE_BACKENDS, serviceAt } from './service';
 import { nowSeconds } from '../memory/config';
 
@@ -116,6 +117,7 @@ export function backendPut(service: u32, backend: u32, network: u32, ip: usize, 
   store<u16>(row, port as u16, PORT);
   store<u8>(row, (flags & BACKEND_DRAINING) as u8, FLAGS);
   store<u32>(row, 0, REFUSED);
+  invalidate(backendsTag(serviceAt(service)));
   return true;
 }
 
@@ -135,6 +137,7 @@ function dropRow(service: u32, row: usize): void {
   memory.fill(row, 0, BACKEND_SIZE);
   store<u32>(row, load<u32>(STATE_BACKEND_FREE), NEXT);
   store<u32>(STATE_BACKEND_FREE, place);
+  invalidate(backendsTag(serviceAt(service)));
 }
 
 /** Removes the service's backends in one network, or all of them if `network` is ANY_NETWORK. */

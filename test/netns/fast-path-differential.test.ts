@@ -13,7 +13,7 @@ import { Dice } from '../model/dice.ts';
 import { Comparison } from '../model/fast-path/comparison.ts';
 import type { ComparisonOptions } from '../model/fast-path/comparison.ts';
 import { SizeSweep } from '../model/fast-path/size-sweep.ts';
-import { VERSIONS } from '../model/fast-path/topology.ts';
+import { BACKENDS, VERSIONS, putServices } from '../model/fast-path/topology.ts';
 import { ROUTE_NAMES, newConnection, replyTo } from '../model/fast-path/traffic.ts';
 import { GSO, readVnet, vnet } from '../model/frame.ts';
 import { testSeed } from '../seed.ts';
@@ -82,6 +82,20 @@ void t.test('the programs obey network policy while its rules and sets change', 
     const count = (hits.get(`policed, ${route}`) ?? 0) + (hits.get(`policed, ${route} reply`) ?? 0);
     test.ok(count > 0, `${count} hits at a port with a policy: ${route}`);
   }
+});
+
+void t.test('the programs and the core agree when UDP leaves a silent backend', { skip }, async (test) => {
+  test.setTimeout(0);
+  const comparison = new Comparison({ ...RUNS[0]!, seed: SEED, routes: ['service', 'published port'] });
+  test.teardown(() => comparison.kernel.close());
+  const h = comparison.cachingCore.harness;
+  let difference = comparison.run(500);
+  for (let round = 0; round < 60 && difference === undefined; round++) {
+    h.pass(20_000, 1_000);
+    for (const version of VERSIONS) putServices(h, version, round % BACKENDS.length);
+    difference = comparison.run(50);
+  }
+  test.equal(difference, undefined);
 });
 
 // Two addresses with a tracked connection have no pair entries. A long run therefore has few of them.

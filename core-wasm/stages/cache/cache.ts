@@ -22,6 +22,7 @@ import { connectionIsInUse } from '../../tables/connection';
 import {
   RECORD_CHECKS_GATEWAY,
   RECORD_ENDING,
+  RECORD_NEEDS_REPLIES,
   RECORD_REPLY,
   cacheCount,
   cacheRemove,
@@ -67,12 +68,13 @@ import {
   REWRITE_TTL,
   hasNat,
 } from '../action';
+import { hasWaitedLong, mayLeaveBackend } from '../nat/failover';
 import { maxFrameTo, maxMss } from '../output/path-mtu';
 import { enforcesMtu } from '../output/port-mtu';
 import { parseForTracking, tcpFlagsOf } from '../parse/tuple';
 import { largestSegment } from '../parse/offload';
 import { Packet, READ_CONNECTIONS, READ_HAIRPIN, Tuple, isFromPeer } from '../parse/packet';
-import { addDependencies } from './dependencies';
+import { addDependencies, isBalancedUdpRequest } from './dependencies';
 import {
   DRAFT,
   draftFlag,
@@ -120,6 +122,10 @@ export function cacheDecision(packet: Packet, action: Action): void {
   }
   if (existing) cacheRemove(existing);
   if (maxFrame != ANY_FRAME && pairIsHeld(pair)) return;
+  if (isBalancedUdpRequest(packet, action)) {
+    if (!hasWaitedLong(action.connection)) draftFlag(RECORD_NEEDS_REPLIES);
+    else if (mayLeaveBackend(packet.network, action.connection)) return;
+  }
   const isAllowed = quotaAllows(draftRecord().owner, pair);
   const entry = isAllowed ? publishDraft() : 0;
   if (entry) addDependencies(cacheSlot(entry), packet, action, scope);

@@ -3,10 +3,11 @@
  * derived from the Packet and Action records, so the other stages pay nothing for it. An entry has at most
  * CACHE_LINKS dependencies.
  *
- * Backends are not listed, because a connection keeps its backend until its row in the connection tracking
- * table changes. Rules and sets are not listed either, because a change that may forbid a packet renews the
- * policies of the ports concerned.
+ * Backends are listed only for UDP requests to a silent backend. Any other connection keeps its backend until
+ * its row in the connection tracking table changes. Rules and sets are not listed, because a change that may
+ * forbid a packet renews the policies of the ports concerned.
  */
+import { PROTOCOL_UDP } from '../../formats/udp';
 import { loadMac } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
 import { fdbKey } from '../../tables/fdb';
@@ -15,6 +16,7 @@ import { indexAdd } from '../../tables/flow-cache/tag-index';
 import { SCOPE_EXACT } from '../../tables/flow-cache/layout';
 import {
   addressTag,
+  backendsTag,
   connectionTag,
   endpointHash,
   fromPeerTag,
@@ -25,10 +27,11 @@ import {
   subnetsTag,
   toPeerTag,
 } from '../../tables/flow-cache/tags';
-import { connectionIsPort } from '../../tables/connection-state';
+import { CONNECTION_BALANCED, connectionHas, connectionIsPort } from '../../tables/connection-state';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted } from '../../tables/network';
 import { Action, OUTPUT_PEER, REWRITE_DESTINATION_MAC, hasNat, outgoingTuple } from '../action';
+import { hasWaitedLong, serviceOf } from '../nat/failover';
 import {
   Packet,
   READ_DIRECT_IN,
@@ -49,6 +52,12 @@ function involvesRouter(packet: Packet): bool {
   return loadMac(packet.frame) == ROUTER_MAC || sourceMac(packet) == ROUTER_MAC;
 }
 
+/** True for a client's datagram to a virtual IP. */
+export function isBalancedUdpRequest(packet: Packet, action: Action): bool {
+  if (packet.protocol != PROTOCOL_UDP || !action.connections || action.isReply) return false;
+  return connectionHas(action.connection, CONNECTION_BALANCED);
+}
+
 export function addDependencies(slot: u32, packet: Packet, action: Action, scope: u32): void {
   const isToPeer = action.output == OUTPUT_PEER;
   const isToHost = !isToPeer && action.target == HOST_PORT;
@@ -63,6 +72,8 @@ export function addDependencies(slot: u32, packet: Packet, action: Action, scope
   }
   if (involvesRouter(packet)) addRouting(slot, packet, action, isToHost);
   if (packet.reads & READ_HAIRPIN) addHairpin(slot, packet, action, isToHost);
+  if (isBalancedUdpRequest(packet, action) && hasWaitedLong(action.connection))
+    indexAdd(slot, backendsTag(serviceOf(packet.network, action.connection)));
   // A connection without a row depends on that absence: a new row may start NAT or a return path.
   if (scope == SCOPE_EXACT) {
     indexAdd(slot, tupleTag(packet.tuple, BOTH_PORTS));

@@ -13,6 +13,10 @@
  * survive a restart of the daemon on the backend's host. No connection leaves unless another backend accepts
  * new connections.
  *
+ * The core must see the datagram with which a connection leaves a silent backend. The cache entry for the
+ * requests therefore ends one waiting period earlier (`hasWaitedLong`). The connection gets another entry only
+ * if it would stay, and a change of the service's backends invalidates that entry.
+ *
  * In all functions, `row` is the connection, and `clients` is the client's network or HOST_NETWORK.
  */
 import { word } from '../../formats/checksum';
@@ -50,13 +54,18 @@ import { serviceFind } from '../../tables/service';
 const WAITING_PERIOD_SECONDS: u32 = 4;
 const WAITING_MAX: u32 = 3;
 
+/** Returns the connection's service, or 0. */
+export function serviceOf(clients: u32, row: usize): usize {
+  const port = word(servicePort(row));
+  return serviceFind(clients, serviceHigh(row), serviceLow(row), connectionProtocol(row), port);
+}
+
 /**
  * Returns a backend of the connection's service that accepts new connections, or 0: the connection's own
  * backend if `isOwn`, otherwise any other one.
  */
 function activeBackend(clients: u32, row: usize, isOwn: bool): usize {
-  const port = word(servicePort(row));
-  const service = serviceFind(clients, serviceHigh(row), serviceLow(row), connectionProtocol(row), port);
+  const service = serviceOf(clients, row);
   let found: usize = 0;
   for (let backend = service ? firstBackend(service) : 0; backend; backend = nextBackend(backend)) {
     if (backendIsDraining(backend)) continue;
@@ -87,12 +96,28 @@ export function hidesRefusal(clients: u32, row: usize): bool {
   return isHidden;
 }
 
-/**
- * Marks the connection to leave its backend if that backend accepts no new connections and another one does.
- */
+/** True if the connection's backend accepts no new connections, and another one does. */
+export function mayLeaveBackend(clients: u32, row: usize): bool {
+  return !activeBackend(clients, row, true) && activeBackend(clients, row, false) != 0;
+}
+
 export function leaveInactiveBackend(clients: u32, row: usize): void {
-  if (!activeBackend(clients, row, true) && activeBackend(clients, row, false))
-    balancedMark(row, BALANCED_REFUSED);
+  if (mayLeaveBackend(clients, row)) balancedMark(row, BALANCED_REFUSED);
+}
+
+function waitingCounter(row: usize): u32 {
+  return (load<u32>(row, CONNECTION_STATE) & BALANCED_WAITING_MASK) / BALANCED_WAITING;
+}
+
+/** The value that the waiting counter would have after a datagram of the client, without its limit. */
+function waitingPeriods(row: usize): u32 {
+  const before = waitingCounter(row);
+  return before ? before + connectionIdlePeriods(row, WAITING_PERIOD_SECONDS) : 1;
+}
+
+/** True from the last waiting period before a datagram can make the UDP connection leave its backend. */
+export function hasWaitedLong(row: usize): bool {
+  return waitingPeriods(row) >= WAITING_MAX;
 }
 
 /**
@@ -100,9 +125,8 @@ export function leaveInactiveBackend(clients: u32, row: usize): void {
  * second, before `connectionTouch`.
  */
 export function noteWaiting(clients: u32, row: usize): void {
-  const before = (load<u32>(row, CONNECTION_STATE) & BALANCED_WAITING_MASK) / BALANCED_WAITING;
-  const periods = before ? before + connectionIdlePeriods(row, WAITING_PERIOD_SECONDS) : 1;
-  if (periods == before) return;
+  const periods = waitingPeriods(row);
+  if (periods == waitingCounter(row)) return;
   balancedUnmark(row, BALANCED_WAITING_MASK);
   balancedMark(row, min(periods, WAITING_MAX) * BALANCED_WAITING);
   if (periods > WAITING_MAX) leaveInactiveBackend(clients, row);

@@ -68,6 +68,8 @@ export const RECORD_ENDING: u32 = 8;
 export const RECORD_CHECKS_GATEWAY: u32 = 16;
 /** The entry answers a peer's probes. Its frames are not counted, and it belongs to no port's quota. */
 export const RECORD_PROBE: u32 = 32;
+/** The frames are UDP requests, and the entry ends if their backend is silent (stages/nat/failover.ts). */
+export const RECORD_NEEDS_REPLIES: u32 = 64;
 
 @unmanaged
 export class CacheRecord {

@@ -23,6 +23,7 @@ const GATEWAYS: u64 = 7;
 const SUBNETS: u64 = 8;
 const PROBE: u64 = 9;
 const MARK: u64 = 10;
+const BACKENDS: u64 = 11;
 /**
  * Connections have their own hash chains, so that a new connection never scans the long chain of a port or
  * network.
@@ -78,6 +79,11 @@ export function probeTag(peer: u32): u32 {
 /** A mark of marks.ts. */
 export function markTag(mark: u32): u32 {
   return tagOf(MARK, mark);
+}
+
+/** The backends of the service in this row. */
+export function backendsTag(service: usize): u32 {
+  return tagOf(BACKENDS, service);
 }
 
 /** The whole gateway table, because a route lookup reads all its rows. */

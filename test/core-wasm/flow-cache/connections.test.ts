@@ -10,7 +10,17 @@ import {
   TO_PEER,
   TO_TAP,
 } from '../../../agent/datapath/fast-path/layout.ts';
-import { CLIENT, PORT, REMOTES, RST, SYN, asks, endsOf, putMember } from '../../model/balanced.ts';
+import {
+  CLIENT,
+  PORT,
+  REMOTES,
+  RST,
+  SYN,
+  asks,
+  dropMember,
+  endsOf,
+  putMember,
+} from '../../model/balanced.ts';
 import type { Version } from '../../model/balanced.ts';
 import { ACK, FIN, MAC_A } from '../../model/frame.ts';
 import { CachedCore, reversed, tcpFrame, toRemote, udpFrame } from '../../model/flow-cache.ts';
@@ -143,13 +153,37 @@ void t.test('a cached UDP connection leaves a draining backend that has stopped 
   putMember(c.h, 0, REMOTES[4][0], { port: PORT, isDraining: true });
   putMember(c.h, 1, REMOTES[4][1], { port: PORT });
   let seconds = 0;
-  for (; seconds < 60 && c.send(0, request) === 'kernel'; seconds++) c.h.pass(1000);
+  const stays = (): boolean => c.send(0, request) === 'kernel' || c.h.counter('balanced') === 1;
+  for (; seconds < 60 && stays(); seconds++) c.h.pass(1000);
   sub.ok(seconds >= 8 && seconds <= 14, `after ${seconds} s`);
   const sent = c.h.datagrams()[0]?.bytes.subarray(8) ?? new Uint8Array();
   sub.equal(
     endsOf(sent).destination,
     endsOf(udpFrame({ ...toRemote(4), destination: REMOTES[4][1] })).destination,
   );
+});
+
+void t.test('the core sees the datagram with which a connection leaves its backend', async (sub) => {
+  const drain = ({ h }: CachedCore): unknown =>
+    putMember(h, 0, REMOTES[4][0], { port: PORT, isDraining: true });
+  const remove = ({ h }: CachedCore): unknown => dropMember(h, 0);
+  const addOther = ({ h }: CachedCore): unknown => putMember(h, 1, REMOTES[4][1], { port: PORT });
+  const send = (c: CachedCore): unknown => c.send(0, udpFrame(asks(4)));
+  const pause = ({ h }: CachedCore): void => h.pass(20_000, 1000);
+  const outcomeAfter = (...steps: ((c: CachedCore) => unknown)[]): unknown[] => {
+    const c = new CachedCore();
+    exchange(c);
+    for (const step of [pause, ...steps]) step(c);
+    return [send(c), c.h.counter('balanced') > 1 ? 'leaves' : 'stays'];
+  };
+  const moved = ['core', 'leaves'];
+  sub.same(outcomeAfter(drain, addOther, send, pause), moved, 'the backend drains before a pause');
+  sub.same(outcomeAfter(addOther, send, pause, drain), moved, 'the backend drains after a pause');
+  const silence = [send, pause, send, pause];
+  sub.same(outcomeAfter(addOther, ...silence), ['kernel', 'stays'], 'silence alone changes nothing');
+  sub.same(outcomeAfter(addOther, ...silence, drain), moved, 'a silent backend drains');
+  sub.same(outcomeAfter(addOther, ...silence, remove), moved, 'a silent backend is removed');
+  sub.same(outcomeAfter(drain, ...silence, addOther), moved, 'another backend appears');
 });
 
 void t.test('replies have the source that a UDP socket last sent to', async (sub) => {

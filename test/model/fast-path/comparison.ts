@@ -12,7 +12,7 @@
  *                kernel's frames a little later, so the two would disagree about a timeout that is just
  *                ending.
  */
-import { RST, SYN, endsOf } from '../balanced.ts';
+import { RST, SYN } from '../balanced.ts';
 import { Dice } from '../dice.ts';
 import { FIN, readVnet } from '../frame.ts';
 import { CorePath, segmentsOf } from './core-path.ts';
@@ -37,11 +37,6 @@ export interface ComparisonOptions extends Variant {
 
 type Sent = Pick<Departure, 'destination' | 'frame'>;
 
-/** An idle UDP connection keeps its row for at most this long. */
-const UDP_TIMEOUT_MS = 180_000;
-/** A UDP connection waits at least this long before it leaves a silent backend. */
-const FAILOVER_MS = 8_000;
-
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const textOf = (sent: readonly Sent[]): string =>
   sent.map(({ destination, frame }) => `${destination}: ${hex(frame)}`).join(', ') || 'nothing';
@@ -57,9 +52,6 @@ export class Comparison {
   readonly #topology: Topology;
   readonly #dice: Dice;
   readonly policies: Policies | undefined;
-  #nowMs = 0;
-  /** When the core forwarded the first and the last datagram to a virtual IP, by its addresses and ports. */
-  readonly #sentMs = new Map<string, { readonly first: number; readonly last: number }>();
 
   constructor(options: ComparisonOptions) {
     this.kernel = new KernelPath(options);
@@ -107,7 +99,6 @@ export class Comparison {
     if (this.cachingCore !== this.#referenceCore || !dice.oneIn(400)) return undefined;
     // The long pauses let closed connections, UDP connections and learnt MACs expire.
     const milliseconds = dice.oneIn(20) ? dice.pick([70_000, 400_000]) : dice.pick([10, 300, 1500, 5000]);
-    this.#nowMs += milliseconds;
     return (h) => {
       h.pass(milliseconds);
       h.events();
@@ -118,34 +109,13 @@ export class Comparison {
     const verdict = this.kernel.handle(arrival);
     const expected = this.#referenceCore.handle(arrival);
     noteReply(connection, arrival, expected);
-    const mayMove = this.#mayMove(connection, arrival, expected);
     if (verdict.kind !== 'forwarded') return this.#compareMiss(connection, arrival, verdict, expected);
     this.#countHit(connection, arrival, verdict.destination);
     const sent = segmentsOf(arrival.vnet, verdict.frame).map((frame) => ({
       destination: verdict.destination,
       frame,
     }));
-    const difference = differenceOf('the program', sent, expected);
-    // Such a datagram may move its connection away from a silent backend (nat/failover.ts). If a program has
-    // forwarded it, the daemon's core does that at its next tick, so this datagram still takes the old way.
-    const hasMoved = (): boolean =>
-      endsOf(verdict.frame).destination !== endsOf(expected[0]!.frame).destination;
-    return difference !== undefined && mayMove && hasMoved() ? undefined : difference;
-  }
-
-  /** Notes a datagram to a virtual IP. Returns true if it ends a pause of a connection that may fail over. */
-  #mayMove(connection: Connection, { frame }: Arrival, [expected]: readonly Sent[]): boolean {
-    if (this.cachingCore !== this.#referenceCore || connection.isTcp || expected === undefined) return false;
-    const ports = transportOffsetOf(connection);
-    const addressSize = connection.ends.version === 4 ? 4 : 16;
-    const destinationOf = (bytes: Uint8Array): string => hex(bytes.subarray(ports - addressSize, ports));
-    if (destinationOf(frame) === destinationOf(expected.frame)) return false;
-    const key = hex(frame.subarray(ports - 2 * addressSize, ports + 4));
-    const now = this.#nowMs;
-    const known = this.#sentMs.get(key);
-    const { first, last } = known && now - known.last < UDP_TIMEOUT_MS ? known : { first: now, last: now };
-    this.#sentMs.set(key, { first, last: now });
-    return now > last && now - first >= FAILOVER_MS;
+    return differenceOf('the program', sent, expected);
   }
 
   #compareMiss(

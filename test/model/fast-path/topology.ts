@@ -226,8 +226,11 @@ function putMac(h: Harness, network: number, address: string, place: Place): voi
   else h.fdb(network, mac(address), portNumberOf(h, place.port), h.flags('FDB_LOCAL'));
 }
 
-/** The service of the network has the index 4 or 6. The published port has one service for each protocol. */
-function putServices(h: Harness, version: Version): void {
+/**
+ * The service of the network has the index 4 or 6. The published port has one service for each protocol.
+ * `draining` is the index of a backend.
+ */
+export function putServices(h: Harness, version: Version, draining?: number): void {
   const published = { network: h.constant('HOST_NETWORK'), address: PUBLISHED[version], port: SERVICE_PORT };
   const services = [
     { service: version, network: MAIN, address: SERVICE[version] },
@@ -237,7 +240,12 @@ function putServices(h: Harness, version: Version): void {
   for (const spec of services) {
     putService(h, spec);
     for (const [index, backend] of BACKENDS.entries())
-      putMember(h, index, backend[version], { service: spec.service, network: MAIN, port: BACKEND_PORT });
+      putMember(h, index, backend[version], {
+        service: spec.service,
+        network: MAIN,
+        port: BACKEND_PORT,
+        isDraining: index === draining,
+      });
   }
 }
 
