@@ -6,18 +6,17 @@ import { reasonOf } from '../platform/base/reason.ts';
 import { removeCacheFilter } from '../datapath/fast-path/cache-filters.ts';
 import { isTrialLink } from '../datapath/fast-path/trial.ts';
 import { DEVICE, deleteDevice } from '../datapath/fast-path/tunnel/device.ts';
-import { FastPathTable } from '../cluster/underlay/path-tables.ts';
+import { fastPathTable } from '../cluster/underlay/path-tables.ts';
 import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
 import { Firewall } from '../overlay/gateway/firewall.ts';
 import { IpForwarding } from '../overlay/gateway/isolation/forwarding.ts';
-import { IsolationTable } from '../overlay/gateway/isolation/table.ts';
-import { MeshTable } from '../overlay/gateway/mesh-table.ts';
+import { isolationTable } from '../overlay/gateway/isolation/table.ts';
+import { meshTable } from '../overlay/gateway/mesh-table.ts';
 import { variantsWithOwnChains } from '../overlay/gateway/variants.ts';
 import { isHostEnd } from '../platform/io/tap/endpoint-veth.ts';
 import { describeHolders, tapHolders } from '../platform/io/holders.ts';
 import { deleteLink, listLinks } from '../platform/io/netlink/links.ts';
 import type { Link } from '../platform/io/netlink/links.ts';
-import { nftGeneration } from '../platform/io/netfilter/nft-ruleset.ts';
 import { removeLeftoverTap } from '../platform/io/tap/tap.ts';
 import { childMacs } from '../platform/io/tap/tap-macs.ts';
 import { isOwnTap } from '../platform/io/tap/tap-ownership.ts';
@@ -73,14 +72,12 @@ export async function clearKernel(stateDir?: string): Promise<string[]> {
       () => void syncBypassRules(undefined, family, []),
     );
     await attempt(`the IPv${family} firewall of overlayd`, () => removeChains(family));
-    await attempt(`the IPv${family} nftables table "overlayd-mesh"`, () => new MeshTable(family).remove());
+    await attempt(`the IPv${family} nftables table "overlayd-mesh"`, () => meshTable(family).remove());
   }
   if (stateDir !== undefined)
     await attempt('IP forwarding', () => new IpForwarding(stateDir).release(listLinks()));
-  if (nftGeneration() !== undefined) {
-    await attempt('the nftables table "inet overlayd"', () => new IsolationTable().remove());
-    await attempt('the nftables table "inet overlayd-vx"', () => new FastPathTable().remove());
-  }
+  await attempt('the nftables table "inet overlayd"', () => isolationTable().remove());
+  await attempt('the nftables table "inet overlayd-vx"', () => fastPathTable().remove());
   return problems;
 }
 

@@ -6,7 +6,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { ip, until } from '../../agent/demo/process.ts';
 import { clusterPorts } from '../../agent/overlay/gateway/isolation/cluster-ports.ts';
-import { IsolationTable } from '../../agent/overlay/gateway/isolation/table.ts';
+import {
+  closedPorts,
+  isolationContent,
+  isolationTable,
+} from '../../agent/overlay/gateway/isolation/table.ts';
 import { startHost } from './attached.ts';
 import { RIGHTS, allKnown, testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';
@@ -210,8 +214,8 @@ netnsTest('the number of rules does not grow with the number of hosts', ['nft'],
   const host = testbedFor(t).testbed.addHost();
   enter(t, host);
   const facts = { dataPort: 4789, fastPathPort: 4799, gossipPort: 7946, hasHostLink: true };
-  const table = new IsolationTable();
-  const sync = (first: number, count: number): { isRewritten: boolean; wanted: string[] } => {
+  const table = isolationTable();
+  const sync = (first: number, count: number): string[] => {
     const hosts = Array.from({ length: count }, (_, i) => ({
       ip: `10.1.${(first + i) >> 8}.${(first + i) & 0xff}`,
       port: 7946,
@@ -224,15 +228,18 @@ netnsTest('the number of rules does not grow with the number of hosts', ['nft'],
       cluster_ports4: ports,
       cluster_ports6: none,
     };
-    return { isRewritten: table.sync(facts, elements), wanted: [...ports].sort() };
+    table.sync(isolationContent(facts, elements));
+    return [...ports].sort();
   };
-  const rules = (): Promise<string> => nft(host.namespace, 'list chain inet overlayd cluster_ports');
-  t.ok(sync(0, 1).isRewritten);
+  // A new table would have another handle.
+  const rules = async (): Promise<string> =>
+    (await host.exec(['nft', '--handle', '--terse', 'list', 'table', 'inet', 'overlayd'])).stdout;
+  sync(0, 1);
   const before = await rules();
+  t.match(before, /table inet overlayd { # handle \d.*chain cluster_ports/s);
   for (const first of [0, 2_000]) {
-    const { isRewritten, wanted } = sync(first, 5_000);
-    t.notOk(isRewritten, 'only elements are added and removed');
-    t.equal(table.closedPorts().sort().join(), wanted.join());
+    const wanted = sync(first, 5_000);
+    t.equal(closedPorts().sort().join(), wanted.join());
   }
-  t.equal(await rules(), before);
+  t.equal(await rules(), before, 'only elements are added and removed');
 });

@@ -69,7 +69,11 @@ netnsTest('TAPs', PROGRAMS, async (t) => {
       what: /IPv6 route through tap0/,
       async mishap() {
         await a.daemon.stop();
-        await a.type('nft add table inet overlayd-taps-4789');
+        const own = 'add table inet overlayd-taps-4789 { flags owner; }';
+        a.host.spawn(['bash', '-c', `exec nft -i < <(echo '${own}'; exec sleep 600)`]);
+        await until('another program owns the table', WAIT_MS, async () =>
+          (await a.attempt('nft list tables')).stdout.includes('overlayd-taps-4789'),
+        );
         await a.start();
         await a.type('sysctl -qw net.ipv6.conf.all.forwarding=0');
       },

@@ -32,7 +32,8 @@ import { repairMessage } from '../../datapath/repair/messages.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers } from '../gossip/members.ts';
 import type { EchoDriver } from '../peers/echo-driver.ts';
-import { DataPortTable, FastPathTable } from './path-tables.ts';
+import { dataPortRules, fastPathRules } from './path-rules.ts';
+import { DataPortTable, fastPathTable } from './path-tables.ts';
 import { LOOPBACK, PeerPaths } from './peer-paths.ts';
 import type { PathPeer, PeerRoute } from './peer-paths.ts';
 
@@ -60,7 +61,7 @@ export class PathGuard implements Feature {
   readonly #options: PathGuardOptions;
   readonly #paths: PeerPaths;
   readonly #dataPortTable: DataPortTable;
-  readonly #fastPathTable = new FastPathTable();
+  readonly #fastPathTable = fastPathTable();
   readonly #task = new CoalescedTask(() => this.#refresh(), { delayMs: SETTLE_MS });
   /** Undefined after `close`. */
   #unwatch: Unwatch | undefined;
@@ -188,16 +189,13 @@ export class PathGuard implements Feature {
     const { running, fastPath, log } = this.#options;
     const { dataPort, fastPathPort } = running.now;
     const facts = { ip: this.#ip, home: this.home, paths: this.paths };
-    const ports = members.flatMap(({ meta }) => decodeMeta(meta)?.vtep?.port ?? []);
+    const peerPorts = members.flatMap(({ meta }) => decodeMeta(meta)?.vtep?.port ?? []);
+    const ports = [...new Set([dataPort, ...peerPorts])].sort((a, b) => a - b);
     const passesEchoes = this.#paths.diverted().some((peer) => this.#probeFor(peer) === 'echo');
-    this.#dataPortTable.sync({
-      ...facts,
-      sources: [...new Set([this.#ip, this.#formerIp])],
-      ports: [...new Set([dataPort, ...ports])].sort((a, b) => a - b),
-      passesEchoes,
-    });
+    const sources = [...new Set([this.#ip, this.#formerIp])];
+    this.#dataPortTable.sync(dataPortRules({ ...facts, sources, ports, passesEchoes }));
     if (fastPath.mode === 'on') {
-      if (this.#fastPathTable.sync({ ...facts, port: fastPathPort }))
+      if (this.#fastPathTable.sync(fastPathRules({ ...facts, port: fastPathPort })))
         log.warn({}, repairMessage(['the nftables table inet overlayd-vx']));
     }
     // A device that exists belongs to another daemon, or is about to be deleted.

@@ -20,7 +20,9 @@
 import { ECHO_TYPE } from '../../../proto/tunnel/echo.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import type { TableContent } from '../../platform/io/netfilter/nft-keeper.ts';
 import {
+  ADDRESS_KEYS,
   DESTINATION_PORT,
   KEY_TYPES,
   META,
@@ -31,12 +33,9 @@ import {
   expression,
   hasFamily,
   hasPort,
-  keyChanges,
   loadAddress,
   lookup,
   meta,
-  newChain,
-  newSet,
   payload,
   portBytes,
   registerAfterAddress,
@@ -44,7 +43,7 @@ import {
 } from '../../platform/io/netfilter/nft-rules.ts';
 import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
 import { NFT_HOOK, NFT_NAME_BYTES, NFT_VERDICT, nftName } from '../../platform/io/netfilter/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NftElement } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { ipBytes } from '../../platform/io/sockaddr.ts';
 import type { PeerPath } from '../../platform/store/underlay-file.ts';
 import { SOURCE_PORTS } from '../../datapath/fast-path/tunnel/device.ts';
@@ -79,9 +78,12 @@ const ACCEPT = verdict(NFT_VERDICT.accept);
 const DROP = [expression('counter', []), verdict(NFT_VERDICT.drop)];
 const TO_PATHS = verdict(NFT_VERDICT.goto, 'paths');
 
-/** The changes that fill an empty table with the rules for the daemon's sockets. */
-export function dataPortRules(table: NftTable, facts: DataPortFacts): Uint8Array[] {
-  const { sources, ports, passesEchoes } = facts;
+/** The table for the daemon's sockets. */
+export const dataPortRules = (facts: DataPortFacts): TableContent => contentOf(facts, dataPortChains);
+/** The table for the vxlan device. */
+export const fastPathRules = (facts: FastPathFacts): TableContent => contentOf(facts, fastPathChains);
+
+function dataPortChains({ sources, ports, passesEchoes }: DataPortFacts): NewChain[] {
   const guarded = sources.flatMap((source) =>
     ports.map((port) => [...hasPort(udp, DESTINATION_PORT, port), ...hasAddress('source', source), TO_PATHS]),
   );
@@ -93,11 +95,10 @@ export function dataPortRules(table: NftTable, facts: DataPortFacts): Uint8Array
       ACCEPT,
     ]),
   );
-  return [...pathsChain(table, facts), ...newChain(table, baseChain('output', [...probes, ...guarded]))];
+  return [baseChain('output', [...probes, ...guarded])];
 }
 
-/** The changes that fill an empty table with the rules for the vxlan device. */
-export function fastPathRules(table: NftTable, facts: FastPathFacts): Uint8Array[] {
+function fastPathChains(facts: FastPathFacts): NewChain[] {
   const toPort = hasPort(udp, DESTINATION_PORT, facts.port);
   // Older kernels choose the source address of the device's packets themselves, so the rule matches the
   // source port.
@@ -107,28 +108,15 @@ export function fastPathRules(table: NftTable, facts: FastPathFacts): Uint8Array
     [...toPort, ...hasAddress('destination', facts.ip), ACCEPT],
     [...toPort, ...DROP],
   ];
-  return [
-    ...pathsChain(table, facts),
-    ...newChain(table, baseChain('output', output)),
-    ...newChain(table, baseChain('input', input)),
-  ];
+  return [baseChain('output', output), baseChain('input', input)];
 }
 
 function baseChain(name: 'input' | 'output', rules: readonly NewNftRule[]): NewChain {
   return { name, base: { type: 'filter', hook: NFT_HOOK[name], priority: PRIORITY }, rules };
 }
 
-function pathsChain(table: NftTable, { ip, home, paths }: PathFacts): Uint8Array[] {
+function pathsChain({ ip, home }: PathFacts): NewChain {
   const family = ipFamily(ip);
-  const address = { type: KEY_TYPES[`ipv${family}`], length: bytesOf(ip).length };
-  const pair = {
-    type: (address.type << 6) | KEY_TYPES.interfaceName,
-    length: address.length + NFT_NAME_BYTES,
-  };
-  const routed = paths.filter((path) => ipFamily(path.ip) === family);
-  const pairs = routed.flatMap((path) =>
-    path.interfaces.map((name) => Buffer.concat([bytesOf(path.ip), nftName(name)])),
-  );
   const destination = loadAddress(family, 'destination');
   const leavesThrough = (name: string): NewNftRule => [meta(META.oifname), equals(nftName(name))];
   const rules = [
@@ -137,18 +125,32 @@ function pathsChain(table: NftTable, { ip, home, paths }: PathFacts): Uint8Array
     [...destination, lookup('routed_peers', true), ...leavesThrough(home), ACCEPT],
     DROP,
   ];
-  return [
-    newSet(table, 'routed_peers', 0, address),
-    newSet(table, 'peer_interfaces', 1, pair),
-    ...keyChanges(
-      'newElements',
-      table,
-      'routed_peers',
-      routed.map((path) => bytesOf(path.ip)),
-    ),
-    ...keyChanges('newElements', table, 'peer_interfaces', pairs),
-    ...newChain(table, { name: 'paths', rules }),
+  return { name: 'paths', rules };
+}
+
+function contentOf<Facts extends PathFacts>(
+  facts: Facts,
+  chainsOf: (facts: Facts) => NewChain[],
+): TableContent {
+  const family = ipFamily(facts.ip);
+  const address = ADDRESS_KEYS[family];
+  const pair = {
+    type: (address.type << 6) | KEY_TYPES.interfaceName,
+    length: address.length + NFT_NAME_BYTES,
+  };
+  const routed = facts.paths.filter(({ ip }) => ipFamily(ip) === family);
+  const pairs = routed.flatMap(({ ip, interfaces }) => interfaces.map((name) => `${ip} ${name}`));
+  const sets = [
+    { name: 'routed_peers', key: address, elements: new Set(routed.map(({ ip }) => ip)), encode },
+    { name: 'peer_interfaces', key: pair, elements: new Set(pairs), encode },
   ];
+  return { sets, facts: { ...facts, paths: [] }, chains: () => [pathsChain(facts), ...chainsOf(facts)] };
+}
+
+/** Encodes `IP` or `IP INTERFACE`. */
+function encode(element: string): NftElement {
+  const [ip = '', ...name] = element.split(' ');
+  return [Buffer.concat([bytesOf(ip), ...name.map(nftName)])];
 }
 
 function hasAddress(which: 'source' | 'destination', ip: string): NewNftRule {

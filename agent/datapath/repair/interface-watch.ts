@@ -21,12 +21,6 @@ import { repairMessage } from './messages.ts';
 import { restore, tcxLabels } from './restore.ts';
 import type { ForeignFilter, OwnInterface, Restoration } from './restore.ts';
 
-export interface InterfaceWatchOptions {
-  /** Called after each nftables transaction. */
-  readonly onCommit: () => void;
-  readonly log: Pick<Log, 'warn' | 'info'>;
-}
-
 /** The ways in which an interface still differs from its set-up. */
 export interface Trouble {
   readonly name: string;
@@ -55,8 +49,8 @@ const [POLLS_PER_SECOND, NEWEST_POLLED] = [16, 8];
 const AUDIT_SECONDS = 5;
 
 export class InterfaceWatch implements Feature {
-  readonly #log: InterfaceWatchOptions['log'];
-  readonly #fallbacks: Fallbacks;
+  readonly #log: Pick<Log, 'warn' | 'info'>;
+  readonly #fallbacks = new Fallbacks();
   /** All collections have the interface index as their key. */
   readonly #watched = new Map<number, Watched>();
   readonly #cacheFilters = new Map<number, OwnFilter>();
@@ -73,9 +67,8 @@ export class InterfaceWatch implements Feature {
   readonly #task = new CoalescedTask(() => this.#checkChanged(), { delayMs: SETTLE_MS });
   readonly #unwatch: Unwatch;
 
-  constructor({ onCommit, log }: InterfaceWatchOptions) {
+  constructor(log: Pick<Log, 'warn' | 'info'>) {
     this.#log = log;
-    this.#fallbacks = new Fallbacks(onCommit);
     this.#unwatch = unwatchAll(
       monitorNetlink(['links', 'tc'], (messages) =>
         this.#markChanged(messages === undefined ? this.#watched.keys() : indexesIn(messages)),

@@ -11,6 +11,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { setAndRestart, setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
+import type { TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
 import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/subnets/local-routes.ts';
@@ -23,7 +24,7 @@ import type { HostLink } from './host-link.ts';
 import { IPTABLES_MISSING, IPTABLES_UNUSABLE, iptablesProgram } from './iptables.ts';
 import type { IsolationFeature } from './isolation/feature.ts';
 import { forwardingFix, isIpv6Off } from './kernel-settings.ts';
-import { MeshTable } from './mesh-table.ts';
+import { meshContent, meshTable } from './mesh-table.ts';
 import type { ShownPorts } from './mesh-table.ts';
 import { overruledBanFindings } from './overruled.ts';
 import { chainsFor } from './rules.ts';
@@ -54,7 +55,7 @@ export class Egress {
   readonly #options: EgressOptions;
   readonly #firewall: Firewall;
   readonly #failure: LastFailure;
-  readonly #meshTable: MeshTable;
+  readonly #meshTable: TableKeeper;
   readonly #meshFailure: LastFailure;
   /** Why the kernel refused rules of published ports. */
   #refused: Error | undefined;
@@ -72,7 +73,7 @@ export class Egress {
     this.#firewall = new Firewall(options.family, options.conntrack, (rule) =>
       options.log.warn({}, overruledMessage(options.family, rule)),
     );
-    this.#meshTable = new MeshTable(options.family);
+    this.#meshTable = meshTable(options.family);
     this.#meshFailure = new LastFailure(options.log, meshFailure(options.family));
   }
 
@@ -167,7 +168,7 @@ export class Egress {
     const { family, log } = this.#options;
     try {
       if (shown === undefined) this.#meshTable.remove();
-      else if (this.#meshTable.sync(shown))
+      else if (this.#meshTable.sync(meshContent(shown)))
         log.warn({}, repairMessage([`the nftables table overlayd-mesh for IPv${family}`]));
       this.#meshFailure.clear();
     } catch (error) {

@@ -119,10 +119,8 @@ export class GatewayDns {
 
   /** Returns false if the kernel has refused the change. */
   #changeTable(family: 4 | 6, added: readonly DnsClient[], removed: readonly DnsClient[]): boolean {
-    const table = this.#redirects.get(family)?.table;
     try {
-      table?.delete(removed);
-      table?.add(added);
+      this.#redirects.get(family)?.table.change(added, removed);
       return true;
     } catch (err) {
       this.#options.log.debug(

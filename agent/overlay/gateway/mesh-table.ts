@@ -12,7 +12,10 @@
 import { ipToBytes } from '../../../proto/address.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import { TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
+import type { KeptSet, TableContent } from '../../platform/io/netfilter/nft-keeper.ts';
 import {
+  ADDRESS_KEYS,
   DESTINATION_PORT,
   KEY_TYPES,
   META,
@@ -22,28 +25,16 @@ import {
   constant,
   equals,
   loadFromReplyTuple,
-  mapChanges,
   mapped,
   meta,
-  newChain,
-  newSet,
   payload,
   portBytes,
-  tableRemoval,
   writeAddress,
   writePort,
 } from '../../platform/io/netfilter/nft-rules.ts';
-import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
-import {
-  NFT_HOOK,
-  nftChange,
-  nftCommit,
-  nftSetKeys,
-  nftStructure,
-} from '../../platform/io/netfilter/nft-ruleset.ts';
-import type { NftTable } from '../../platform/io/netfilter/nft-ruleset.ts';
+import type { NewChain, SetKey } from '../../platform/io/netfilter/nft-rules.ts';
+import { NFT_HOOK } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { nftTableOf } from './iptables.ts';
-import { nftVersion, noteOwnCommits } from './variants.ts';
 
 /** The mesh ports of one address family, each with the backend that the firewall sees. */
 export interface ShownPorts {
@@ -56,13 +47,6 @@ export interface ShownPort {
   readonly hostPort: number;
   readonly ip: string;
   readonly port: number;
-}
-
-interface Written {
-  readonly ports: string;
-  readonly state: string;
-  /** The version of the rule set at which the kernel had this state. */
-  readonly version: string | undefined;
 }
 
 type Protocol = (typeof PROTOCOLS)[number];
@@ -79,85 +63,37 @@ const [BEFORE_FILTERS, AFTER_FILTERS] = [-99, 1_000];
  */
 const HOOKS = { forward: ['original', 'reply'], output: ['original'] } as const;
 const PORT_KEY = { type: KEY_TYPES.port, length: 2 } as const;
-const ADDRESS_KEYS = {
-  4: { type: KEY_TYPES.ipv4, length: 4 },
-  6: { type: KEY_TYPES.ipv6, length: 16 },
-} as const;
 
 const addressMap = (protocol: Protocol): string => `${protocol}_addresses`;
 const portMap = (protocol: Protocol): string => `${protocol}_ports`;
-const MAPS = PROTOCOLS.flatMap((protocol) => [addressMap(protocol), portMap(protocol)]);
 
-/** All methods throw OverlaydError. */
-export class MeshTable {
-  readonly #table: NftTable;
-  /** Undefined until the first change, because an earlier run may have left the table. */
-  #written: Written | 'absent' | undefined;
+export function meshTable(family: 4 | 6): TableKeeper {
+  return new TableKeeper(nftTableOf(family, 'overlayd-mesh'), 'persistent');
+}
 
-  constructor(family: 4 | 6) {
-    this.#table = nftTableOf(family, 'overlayd-mesh');
-  }
-
-  /** Makes the table show these ports. Returns true if that has undone the change of another program. */
-  sync(shown: ShownPorts): boolean {
-    const [ports, version] = [JSON.stringify(shown.ports), nftVersion()];
-    const before = this.#written === 'absent' ? undefined : this.#written;
-    const isIntact = before !== undefined && (before.version === version || before.state === this.#state());
-    if (isIntact && before.ports === ports) {
-      this.#written = { ...before, version };
-      return false;
-    }
-    // Only the maps change, because new chains would let a packet that is between the old ones leave without
-    // being restored.
-    this.#commit([...(isIntact ? [] : this.#creation(shown.virtualIp)), ...this.#elements(shown.ports)]);
-    this.#written = { ports, state: this.#state(), version };
-    return before !== undefined && !isIntact;
-  }
-
-  remove(): void {
-    if (this.#written === 'absent') return;
-    if (nftSetKeys(this.#table, MAPS[0]!) !== undefined) this.#commit(tableRemoval(this.#table));
-    this.#written = 'absent';
-  }
-
-  #commit(changes: readonly Uint8Array[]): void {
-    this.#written = undefined;
-    nftCommit(changes);
-    noteOwnCommits(1);
-  }
-
-  #state(): string {
-    return JSON.stringify([
-      nftStructure(this.#table),
-      MAPS.map((map) => nftSetKeys(this.#table, map)?.length),
-    ]);
-  }
-
-  #creation(virtualIp: string): Uint8Array[] {
-    const table = this.#table;
-    const maps = PROTOCOLS.flatMap((protocol, i) => [
-      newSet(table, addressMap(protocol), 2 * i, PORT_KEY, ADDRESS_KEYS[ipFamily(virtualIp)]),
-      newSet(table, portMap(protocol), 2 * i + 1, PORT_KEY, PORT_KEY),
-    ]);
-    const chains = meshChains(virtualIp).flatMap((chain) => newChain(table, chain));
-    return [...tableRemoval(table), nftChange('newTable', table), ...maps, ...chains];
-  }
-
-  #elements(ports: readonly ShownPort[]): Uint8Array[] {
-    return PROTOCOLS.flatMap((protocol) => {
-      const own = ports.filter((each) => each.protocol === protocol);
-      const changes = (map: string, valueOf: (port: ShownPort) => Uint8Array): Uint8Array[] =>
-        mapChanges(
-          this.#table,
-          map,
-          own.map((each) => [portBytes(each.hostPort), valueOf(each)]),
-        );
-      return [
-        ...changes(addressMap(protocol), ({ ip }) => ipToBytes(ip)!),
-        ...changes(portMap(protocol), ({ port }) => portBytes(port)),
-      ];
+/**
+ * Only the maps depend on the ports, because new chains would let a packet that is between the old ones leave
+ * without being restored.
+ */
+export function meshContent({ virtualIp, ports }: ShownPorts): TableContent {
+  const sets = PROTOCOLS.flatMap((protocol) => {
+    const own = ports.filter((each) => each.protocol === protocol);
+    const map = (name: string, field: 'ip' | 'port', value: SetKey): KeptSet => ({
+      name,
+      key: PORT_KEY,
+      value,
+      elements: new Set(own.map((each) => `${each.hostPort} ${each[field]}`)),
+      encode: (element) => {
+        const [hostPort, shown = ''] = element.split(' ');
+        return [portBytes(Number(hostPort)), field === 'ip' ? ipToBytes(shown)! : portBytes(Number(shown))];
+      },
     });
-  }
+    return [
+      map(addressMap(protocol), 'ip', ADDRESS_KEYS[ipFamily(virtualIp)]),
+      map(portMap(protocol), 'port', PORT_KEY),
+    ];
+  });
+  return { sets, facts: virtualIp, chains: () => meshChains(virtualIp) };
 }
 
 function meshChains(virtualIp: string): NewChain[] {

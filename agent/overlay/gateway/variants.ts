@@ -1,5 +1,6 @@
 /** Inspects the kernel's two iptables rule sets, nf_tables and legacy, without running a program. */
 import { createHash } from 'node:crypto';
+import { foreignGeneration } from '../../platform/io/netfilter/nft-keeper.ts';
 import { nftChains, nftGeneration } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { legacyTables } from '../../platform/io/netfilter/xtables.ts';
 import { isOwnChain } from './chains.ts';
@@ -17,17 +18,11 @@ let ownCommits = 0;
 let committing = Promise.resolve();
 
 /**
- * Call after successful transactions that changed something. They then do not count as a change of the rules.
- */
-export function noteOwnCommits(count: number): void {
-  ownCommits += count;
-}
-
-/**
- * Like `noteOwnCommits`, for another program that makes the transactions. Nothing is noted if `work` rejects.
+ * Notes the transactions that another program makes for this process, unless `work` rejects. They then do not
+ * count as a change of the rules.
  */
 export async function commitThrough(count: number, work: Promise<void>): Promise<void> {
-  const noted = work.then(() => noteOwnCommits(count));
+  const noted = work.then(() => void (ownCommits += count));
   committing = Promise.allSettled([committing, noted]).then(() => undefined);
   await noted;
 }
@@ -39,11 +34,11 @@ export async function settledNftVersion(): Promise<string | undefined> {
 }
 
 /**
- * Changes with every nftables transaction, except those given to `noteOwnCommits`. Undefined without
- * nf_tables.
+ * Changes with every nftables transaction, except those of table keepers and of `commitThrough`. Undefined
+ * without nf_tables.
  */
 export function nftVersion(): string | undefined {
-  const generation = nftGeneration();
+  const generation = foreignGeneration();
   return generation === undefined ? undefined : String(generation - ownCommits);
 }
 

@@ -10,7 +10,6 @@ import { VxlanTunnel } from '../../datapath/fast-path/tunnel/vxlan-tunnel.ts';
 import { InterfaceWatch } from '../../datapath/repair/interface-watch.ts';
 import { reportRecreatedTaps } from '../../datapath/repair/network-taps.ts';
 import { watchPorts } from '../../datapath/repair/ports.ts';
-import { noteOwnCommits } from '../../overlay/gateway/variants.ts';
 import { MAC_QUOTA } from '../../overlay/networks/open-networks.ts';
 import { TapFilter } from '../../overlay/networks/local/tap-filter.ts';
 import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
@@ -39,7 +38,7 @@ export async function openDatapath(below: PlatformLayer, isClosedCluster: boolea
   opening.catch(() => undefined);
   const trial = features.add(await tryFastPath(config));
   const { dataplane } = features.add(await opening);
-  const interfaces = features.add(new InterfaceWatch({ onCommit: () => noteOwnCommits(1), log }));
+  const interfaces = features.add(new InterfaceWatch(log));
   features.add({ close: watchPorts(dataplane, interfaces) });
   features.add({ close: reportRecreatedTaps(dataplane, below.notices, log) });
   const kernelTunnel = new VxlanTunnel({ config, dataplane, interfaces, log });

@@ -37,7 +37,7 @@ import { Bridges, internalBridges } from './bridges.ts';
 import { HeldPorts, clusterPorts } from './cluster-ports.ts';
 import { IpForwarding } from './forwarding.ts';
 import type { RuleFacts } from './rules.ts';
-import { IsolationTable } from './table.ts';
+import { closedPorts, isolationContent, isolationTable } from './table.ts';
 
 export interface IsolationOptions {
   readonly running: RunningConfig;
@@ -56,11 +56,9 @@ const DELAY_MS = 50;
 
 export class IsolationFeature implements Feature {
   readonly #options: IsolationOptions;
-  readonly #table = new IsolationTable(() =>
-    this.#options.log.warn({}, repairMessage(['the nftables table inet overlayd'])),
-  );
+  readonly #table = isolationTable();
   readonly #bridges = new Bridges();
-  readonly #held = new HeldPorts(this.#table.closedPorts());
+  readonly #held = new HeldPorts(closedPorts());
   readonly #forwarding: IpForwarding;
   /** For each family whose forwarding is needed and was not turned on, the reason. */
   readonly #notForwarding = new Map<4 | 6, string>();
@@ -182,7 +180,7 @@ export class IsolationFeature implements Feature {
     const ports = [...this.#held.update(monotonicMs(), clusterPorts(members, absent, running.now))];
     const underlay = this.#underlay(links);
     const hasHostLink = links.some(({ name }) => name === HOST_LINK);
-    const isWritten = this.#table.sync(
+    const content = isolationContent(
       { dataPort, fastPathPort, gossipPort, hasHostLink, ...this.#routingFacts(links, underlay) },
       {
         overlay_interfaces: new Set([HOST_LINK, ...joined.list().flatMap(({ tap }) => tap ?? [])]),
@@ -191,7 +189,7 @@ export class IsolationFeature implements Feature {
         cluster_ports6: new Set(ports.filter((key) => key.includes(':'))),
       },
     );
-    if (isWritten) log.debug({ count: ports.length }, 'the nftables table "inet overlayd" was written');
+    if (this.#table.sync(content)) log.warn({}, repairMessage(['the nftables table inet overlayd']));
   }
 
   #routingFacts(links: readonly Link[], underlay: ReadonlySet<string>): Pick<RuleFacts, 'routing'> {

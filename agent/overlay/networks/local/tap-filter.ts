@@ -5,10 +5,11 @@
  *
  * The rules exist only while the daemon runs. That is enough, because only the daemon writes frames to a TAP.
  */
+import type { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import type { Feature } from '../../../platform/feature/feature.ts';
-import { SOCK_CLOEXEC, SOCK_RAW, close, errno, errnoName, socket } from '../../../platform/io/libc.ts';
+import { TableKeeper } from '../../../platform/io/netfilter/nft-keeper.ts';
 import {
   META,
   REGISTER,
@@ -17,13 +18,12 @@ import {
   equals,
   expression,
   meta,
-  newOwnedTable,
   payload,
   verdict,
 } from '../../../platform/io/netfilter/nft-rules.ts';
 import type { NewChain } from '../../../platform/io/netfilter/nft-rules.ts';
-import { NFT_HOOK, NFT_VERDICT, nftCommitOn, nftU32 } from '../../../platform/io/netfilter/nft-ruleset.ts';
-import { AF_NETLINK, NETLINK_NETFILTER, u32Bytes } from '../../../platform/io/netlink/netlink.ts';
+import { NFT_HOOK, NFT_VERDICT, nftU32 } from '../../../platform/io/netfilter/nft-ruleset.ts';
+import { u32Bytes } from '../../../platform/io/netlink/netlink.ts';
 import { ISOLATED_GROUP, acceptRaSetting } from '../../../platform/io/tap/tap-isolation.ts';
 
 /** The chain runs after the mangle table, where policy routing sets marks, and before NAT. */
@@ -34,17 +34,19 @@ const FIB_RESULT_OIF = 1;
 const [FIB_SADDR, FIB_MARK, FIB_IIF] = [1, 4, 8];
 
 export class TapFilter implements Feature {
-  readonly #netlink: number;
+  readonly #keeper: TableKeeper;
   /** The kernel's error, if the rules could not be installed. */
   readonly #failure: string | undefined;
 
   /** The data port is part of the table's name, because several daemons may share a host. */
   constructor(dataPort: number, log: Log) {
-    this.#netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
-    const changes = newOwnedTable({ family: 'inet', table: `overlayd-taps-${dataPort}` }, [filterChain()]);
-    this.#failure = this.#netlink < 0 ? errnoName(errno()) : nftCommitOn(this.#netlink, changes);
-    if (this.#failure !== undefined)
-      log.debug({ reason: this.#failure }, 'the kernel refused the nftables filter for TAPs');
+    this.#keeper = new TableKeeper({ family: 'inet', table: `overlayd-taps-${dataPort}` }, 'owned');
+    try {
+      this.#keeper.sync({ sets: [], chains: () => [filterChain()] });
+    } catch (error) {
+      this.#failure = String((error as OverlaydError).details['errno'] ?? error);
+      log.debug({ err: error }, 'the kernel refused the nftables filter for TAPs');
+    }
   }
 
   /** Returns findings for those TAPs of whole networks that are unprotected because the filter is missing. */
@@ -61,7 +63,7 @@ export class TapFilter implements Feature {
   }
 
   close(): void {
-    if (this.#netlink >= 0) close(this.#netlink);
+    this.#keeper.close();
   }
 }
 

@@ -2,7 +2,7 @@
 import { PROTOCOL_NUMBERS } from '../../base/ip-protocols.ts';
 import { attributeOf } from '../netlink/netlink.ts';
 import { nftChange, nftNested, nftText, nftU32, nftValue } from './nft-ruleset.ts';
-import type { NftTable } from './nft-ruleset.ts';
+import type { NftElement, NftTable } from './nft-ruleset.ts';
 
 /** Expressions load a value into this register and compare it there. */
 export const REGISTER = 1;
@@ -43,6 +43,10 @@ const LIMIT = { rate: 1, seconds: 2, burst: 3, type: 4, flags: 5 } as const;
 const [NFT_LIMIT_PKTS, NFT_LIMIT_F_INV] = [0, 1];
 /** The type of a key that concatenates several parts has the type of each part in six bits. */
 export const KEY_TYPES = { ipv4: 7, ipv6: 8, protocol: 12, port: 13, interfaceName: 41 } as const;
+export const ADDRESS_KEYS = {
+  4: { type: KEY_TYPES.ipv4, length: 4 },
+  6: { type: KEY_TYPES.ipv6, length: 16 },
+} as const;
 /** A list of keys is one netlink attribute, which holds at most 64 KiB. */
 const KEYS_PER_MESSAGE = 1_000;
 /** User data that tells nft to print a key in the byte order of this machine, as names need. */
@@ -52,6 +56,15 @@ export interface SetKey {
   /** The number by which the program nft knows the type of the key. The kernel only stores it. */
   readonly type: number;
   readonly length: number;
+}
+
+export interface NewSet {
+  readonly name: string;
+  readonly key: SetKey;
+  /** A set with values is a map. */
+  readonly value?: SetKey;
+  /** Each element gets its own limit, and a lookup matches only within it. */
+  readonly packetsPerSecond?: number;
 }
 
 export interface NewChain {
@@ -97,63 +110,34 @@ export function tableRemoval(table: NftTable): Uint8Array[] {
   return [nftChange('newTable', table), nftChange('deleteTable', table)];
 }
 
-/** The change that adds an empty set, or a map if it has a `value`. `id` must be unique within the commit. */
+/** The change that adds an empty set. `id` must be unique within the commit. */
 export function newSet(
   table: NftTable,
-  name: string,
+  { name, key, value, packetsPerSecond }: NewSet,
   id: number,
-  { type, length }: SetKey,
-  value?: SetKey,
 ): Uint8Array {
   const map =
     value === undefined ? [] : [nftU32(3, NFT_SET_MAP), nftU32(6, value.type), nftU32(7, value.length)];
-  const order = type === KEY_TYPES.interfaceName ? [attributeOf(13, HOST_BYTE_ORDER)] : [];
-  return nftChange('newSet', table, [
-    nftText(2, name),
-    nftU32(4, type),
-    nftU32(5, length),
-    nftU32(10, id),
-    ...order,
-    ...map,
-  ]);
+  const order = key.type === KEY_TYPES.interfaceName ? [attributeOf(13, HOST_BYTE_ORDER)] : [];
+  const limit =
+    packetsPerSecond === undefined
+      ? []
+      : [nftNested(17, [nftText(1, 'limit'), nftNested(2, rateLimit(packetsPerSecond, 'within'))])];
+  const declaration = [nftText(2, name), nftU32(4, key.type), nftU32(5, key.length), nftU32(10, id)];
+  return nftChange('newSet', table, [...declaration, ...order, ...map, ...limit]);
 }
 
-/** The changes that add keys to a set, or delete them. */
-export function keyChanges(
+/** The changes that add elements to a set, or delete them. */
+export function elementChanges(
   kind: 'newElements' | 'deleteElements',
   table: NftTable,
   set: string,
-  keys: readonly Uint8Array[],
-): Uint8Array[] {
-  return elementChanges(
-    kind,
-    table,
-    set,
-    keys.map((key) => [nftValue(1, key)]),
-  );
-}
-
-/** The changes that replace all entries of a map. */
-export function mapChanges(
-  table: NftTable,
-  map: string,
-  entries: readonly (readonly [key: Uint8Array, value: Uint8Array])[],
-): Uint8Array[] {
-  const elements = entries.map(([key, value]) => [nftValue(1, key), nftValue(2, value)]);
-  const flush = nftChange('deleteElements', table, [nftText(2, map)]);
-  return [flush, ...elementChanges('newElements', table, map, elements)];
-}
-
-function elementChanges(
-  kind: 'newElements' | 'deleteElements',
-  table: NftTable,
-  set: string,
-  elements: readonly (readonly Uint8Array[])[],
+  elements: readonly NftElement[],
 ): Uint8Array[] {
   return Array.from({ length: Math.ceil(elements.length / KEYS_PER_MESSAGE) }, (_, part) => {
     const list = elements
       .slice(part * KEYS_PER_MESSAGE, (part + 1) * KEYS_PER_MESSAGE)
-      .map((element) => nftNested(1, element));
+      .map(([key, value]) => nftNested(1, [nftValue(1, key), ...(value ? [nftValue(2, value)] : [])]));
     return nftChange(kind, table, [nftText(2, set), nftNested(3, list)]);
   });
 }

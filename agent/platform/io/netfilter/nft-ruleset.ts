@@ -2,6 +2,7 @@
  * Reads and changes this host's nf_tables rule set through netlink (linux/netfilter/nf_tables.h). It needs no
  * `nft` program.
  */
+import { toHex } from '../../../../proto/bytes.ts';
 import {
   NETLINK_NETFILTER,
   NLM_F_APPEND,
@@ -70,6 +71,9 @@ export interface NftRule {
   readonly expressions: readonly { readonly name: string; readonly data: Attributes }[];
 }
 
+/** Only the element of a map has a value. */
+export type NftElement = readonly [key: Uint8Array, value?: Uint8Array | undefined];
+
 export interface NftVerdict {
   readonly code: number;
   /** The target of a jump or goto. */
@@ -80,6 +84,12 @@ export interface NftVerdict {
 export function nftGeneration(): number | undefined {
   const response = queryNetlink(NETLINK_NETFILTER, message('getGeneration', 0, 'inet', []));
   return typeof response === 'string' ? undefined : networkU32(attributesOf(response[0]).get(1));
+}
+
+export function nftHasTable({ family, table }: NftTable): boolean {
+  return (
+    typeof queryNetlink(NETLINK_NETFILTER, message('getTable', 0, family, [nftText(1, table)])) !== 'string'
+  );
 }
 
 /** The chains of all tables that are not dormant. Throws OverlaydError. */
@@ -120,7 +130,10 @@ export function nftStructure(table: NftTable): string {
   const rules = nftRules(table).map(({ chain, handle, expressions }) => [
     chain,
     [...handle],
-    expressions.map(({ name }) => name),
+    // Only the data of a counter changes by itself.
+    expressions.map(({ name, data }) =>
+      name === 'counter' ? name : [name, Array.from(data.values(), toHex)],
+    ),
   ]);
   const chains = nftChains(table.family).filter((chain) => chain.table === table.table);
   return rules.length === 0 ? '' : JSON.stringify([chains, rules]);
@@ -133,12 +146,15 @@ export function nftVerdict(data: Uint8Array | undefined): NftVerdict | undefined
   return code === undefined ? undefined : { code: code | 0, chain: textOf(verdict.get(2)) };
 }
 
-/** The keys of a set; undefined if the set does not exist. */
-export function nftSetKeys({ family, table }: NftTable, set: string): Uint8Array[] | undefined {
+/** Undefined if the set does not exist. The key of a catch-all element is empty. */
+export function nftElements({ family, table }: NftTable, set: string): NftElement[] | undefined {
   const request = message('getElements', NLM_F_DUMP, family, [nftText(1, table), nftText(2, set)]);
   const response = queryNetlink(NETLINK_NETFILTER, request);
   if (typeof response === 'string') return undefined;
-  return response.flatMap(elementsOf).flatMap((element) => attributeMap(element.get(1)).get(1) ?? []);
+  const valueOf = (data: Uint8Array | undefined): Uint8Array | undefined => data && attributeMap(data).get(1);
+  return response
+    .flatMap(elementsOf)
+    .map((element) => [valueOf(element.get(1)) ?? new Uint8Array(), valueOf(element.get(2))]);
 }
 
 /**

@@ -1,0 +1,106 @@
+/** The keeper of nftables tables on a real kernel: repairs, takeovers, and the cost of large sets. */
+import type { Test } from 'tap';
+import { dataPortRules, fastPathRules } from '../../agent/cluster/underlay/path-rules.ts';
+import { DataPortTable, fastPathTable } from '../../agent/cluster/underlay/path-tables.ts';
+import { meshContent, meshTable } from '../../agent/overlay/gateway/mesh-table.ts';
+import type { TableContent } from '../../agent/platform/io/netfilter/nft-keeper.ts';
+import { nftGeneration } from '../../agent/platform/io/netfilter/nft-ruleset.ts';
+import { testbedFor } from './cluster.ts';
+import { enter } from './entered.ts';
+import { netnsTest } from './guard.ts';
+
+const FACTS = { ip: '192.0.2.1', home: 'eth0', paths: [{ name: 'b', ip: '192.0.2.2', interfaces: ['wg0'] }] };
+const PATHS = fastPathRules({ ...FACTS, port: 4799 });
+
+const meshPorts = (count: number, ip = '10.0.0.2'): TableContent =>
+  meshContent({
+    virtualIp: '169.254.77.3',
+    ports: Array.from({ length: count }, (_, i) => ({ protocol: 'tcp', hostPort: 8080 + i, ip, port: 80 })),
+  });
+
+/** Enters a new host, and returns a function that runs nft there. */
+function start(t: Test): (...words: string[]) => Promise<string> {
+  const host = testbedFor(t).testbed.addHost();
+  enter(t, host);
+  return async (...words) => {
+    const { status, stdout, stderr } = await host.exec(['nft', ...words]);
+    if (status !== 0) throw new Error(stderr);
+    return stdout;
+  };
+}
+
+netnsTest('every change of another program is undone and reported', ['nft'], async (t) => {
+  const nft = start(t);
+  const [paths, mesh] = [fastPathTable(), meshTable(4)];
+  const sync = (): boolean[] => [paths.sync(PATHS), mesh.sync(meshPorts(1))];
+  const listing = async (): Promise<string> =>
+    (await nft('list table inet overlayd-vx')) + (await nft('list table ip overlayd-mesh'));
+  t.same(sync(), [false, false]);
+  const intact = await listing();
+  const repairs = async (damage: string): Promise<void> => {
+    await nft(damage);
+    t.same(sync(), [damage.includes('overlayd-vx'), damage.includes('overlayd-mesh')], damage);
+    t.equal(await listing(), intact);
+  };
+
+  const handles = await nft('--handle', 'list ruleset');
+  const map = 'element ip overlayd-mesh tcp_addresses';
+  await repairs('flush set inet overlayd-vx routed_peers');
+  await repairs('add element inet overlayd-vx peer_interfaces { 192.0.2.2 . eth0 }');
+  await repairs(`delete ${map} { 8080 }; add ${map} { 8080 : 10.0.0.9 }`);
+  await repairs(`delete ${map} { 8080 }; add ${map} { 8081 : 10.0.0.2 }`);
+  t.equal(await nft('--handle', 'list ruleset'), handles, 'the repair of elements keeps the chains');
+
+  const handle = /oifname "lo" accept # handle (\d+)/.exec(handles)![1];
+  await repairs(`replace rule inet overlayd-vx paths handle ${handle} oifname eth9 accept`);
+  await repairs('add table inet overlayd-vx { flags dormant; }');
+  await repairs('flush chain ip overlayd-mesh show_forward');
+  await repairs('delete table ip overlayd-mesh');
+  await repairs('add table inet other');
+});
+
+netnsTest("one transaction replaces an earlier run's table", ['nft'], async (t) => {
+  const nft = start(t);
+  const dataPort = new DataPortTable(4789);
+  const content = dataPortRules({ ...FACTS, sources: [FACTS.ip], ports: [4789], passesEchoes: false });
+  for (const [name, sync] of [
+    ['overlayd-vx', () => void fastPathTable().sync(PATHS)],
+    ['overlayd-data-4789', () => dataPort.sync(content)],
+  ] as const) {
+    await nft(`add table inet ${name}; add chain inet ${name} former`);
+    const before = nftGeneration()!;
+    sync();
+    t.equal(nftGeneration(), before + 1, name);
+  }
+  const second = new DataPortTable(4789);
+  second.sync(content);
+  const rules = await nft('list ruleset');
+  t.notMatch(rules, 'former');
+  t.equal(rules.match(/192\.0\.2\.2 \. "wg0"/g)?.length, 3, 'a daemon with the same port has its own table');
+  for (const table of [dataPort, second]) table.close();
+  fastPathTable().remove();
+  t.equal(await nft('list tables'), '');
+});
+
+netnsTest('a change of a large set encodes only the elements that differ', ['nft'], async (t) => {
+  const nft = start(t);
+  const mesh = meshTable(4);
+  let encoded = 0;
+  const encodedBy = (content: TableContent): number => {
+    encoded = 0;
+    const counting = content.sets.map((set) => ({
+      ...set,
+      encode: (text: string) => (encoded++, set.encode(text)),
+    }));
+    mesh.sync({ ...content, sets: counting });
+    return encoded;
+  };
+  t.equal(encodedBy(meshPorts(1_500)), 3_000);
+  t.equal(encodedBy(meshPorts(1_501)), 2, 'a new port costs its two elements');
+  await nft('add table inet other');
+  t.equal(encodedBy(meshPorts(1_501)), 0, 'a comparison with the kernel encodes none');
+  encodedBy(meshPorts(1, '10.0.0.3'));
+  await nft('delete table inet other');
+  t.equal(mesh.sync(meshPorts(1, '10.0.0.3')), false, 'changed elements are not taken for damage');
+  t.match(await nft('list map ip overlayd-mesh tcp_addresses'), 'elements = { 8080 : 10.0.0.3 }');
+});
