@@ -68,6 +68,20 @@ void t.test('a host that knows the cluster id but is no member learns only that 
   t.equal(failures.length, 1, "a handshake that claims a member's identity without its key gets no answer");
 });
 
+void t.test('a channel that has ended encrypts nothing with its overwritten keys', async (t) => {
+  const { cluster, b, dial } = setUp();
+  const encrypt = t.captureFn((...values: Parameters<TunnelCrypto['encrypt']>) => crypto.encrypt(...values));
+  const counts: number[] = [];
+  dial(b, { ...cheapIdentity(b.name), crypto: { ...crypto, encrypt } }, (channel) => {
+    channel.end();
+    const before = encrypt.calls.length;
+    channel.send([SYNC]);
+    counts.push(encrypt.calls.length - before);
+  });
+  cluster.sim.run(1_000);
+  t.same(counts, [0]);
+});
+
 void t.test('an admission proves a membership only with the signature of a member', async (t) => {
   const repliesTo = (signer: Identity['signer'], changes = {}): string[] => {
     const { cluster, a, outside, dial } = setUp();

@@ -97,6 +97,12 @@ void t.test('among configurations the earlier wins; the later is a conflict', as
   test.same(reasons(found), ['a same-name blue', 'b same-vni blue']);
 });
 
+void t.test('of two networks of the same age, that of the first host by name wins', async (test) => {
+  const [ofZ, ofY] = [made(A, 1n, {}, { creator: 'z' }), made(B, 1n, {}, { creator: 'y' })];
+  test.same(ids(resolve([ofZ, ofY])), [B]);
+  test.same(ids(resolve([ofY, ofZ])), [B]);
+});
+
 void t.test('equal networks with one name are merged, whichever comes first', async (test) => {
   const [early, late] = [made(A, 1n), made(B, 2n)];
   for (const order of [

@@ -7,9 +7,12 @@ import { PolicyNetworks } from '../../../../agent/overlay/policy/networks.ts';
 import { Sets } from '../../../../agent/overlay/policy/sets.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { setKey } from '../../../../proto/policy/compile.ts';
+import { encodeNames } from '../../../../proto/policy/names-record.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../../proto/policy/rows.ts';
 import { NO_STORED_RULES, StoredRules } from '../../../../proto/policy/stored-rules.ts';
+import { TABLE } from '../../../../proto/state/interface.ts';
+import { macKey } from '../../../../proto/state/values/mac.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { directoryOf, localHost } from '../networks/local-host.ts';
@@ -58,7 +61,7 @@ async function start(test: Test) {
     log: recordingLog().log,
   } as unknown as PolicyOptions);
   test.teardown(() => feature.close());
-  return { definitions, shop, policyNetworks, policy, members, feature, b, stored };
+  return { host, definitions, shop, policyNetworks, policy, members, feature, b, stored };
 }
 
 void t.test('the host link may not use the addresses of a network that enforces policy', async (test) => {
@@ -108,6 +111,25 @@ void t.test('a member of a named set counts only from the host that owns it', as
   sets.markAll('names');
   sets.flush();
   test.strictSame(members.get(web), [local, { prefix: '10.43.0.3', owner: 7 }], 'its peer index has changed');
+});
+
+void t.test('a Compose project has a name only if one of its services is called so', async (test) => {
+  const { host, definitions, shop, feature } = await start(test);
+  const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
+  definitions.update('shop', { policy: 'labels' });
+  await changed;
+  const { view } = host.reconciler;
+  const containers = [
+    { project: 'shop', compose: 'api' },
+    { project: 'blog', compose: 'api' },
+    { project: 'wiki', compose: 'web', groups: ['api'] },
+  ];
+  for (const [mac, names] of containers.entries()) {
+    host.state.put(0, shop.vni, TABLE.policyNames, macKey(mac), encodeNames(names)!);
+    view.ipOwner = () => ({ owner: 'a', mac }) as never;
+    view.onAddress!(shop.vni, `10.43.0.${mac + 2}`);
+  }
+  test.strictSame(feature.projectsWith('shop', 'api'), ['blog', 'shop']);
 });
 
 void t.test('a network gets no mode while an attached host enforces no policy', async (test) => {
