@@ -18,14 +18,15 @@ export const GROUP = { reusable: true, ephemeral: true };
 const program = await loadProgram();
 
 export class Operator {
-  readonly world = new World(1);
+  readonly world: World;
   /** The messages that all hosts have logged. */
   log = '';
   readonly #access: Access;
   readonly #directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
   #containers = 0;
 
-  constructor(test: Test, access: Access = 'closed') {
+  constructor(test: Test, access: Access = 'closed', seed = 1) {
+    this.world = new World(seed);
     this.#access = access;
     test.teardown(() => rmSync(this.#directory, { recursive: true }));
     writeFileSync(`${this.#directory}/keys`, Buffer.alloc(32, 7).toString('base64'), { mode: 0o600 });
@@ -54,20 +55,23 @@ export class Operator {
   /** Adds a host via this member. Without one, the host starts a new cluster. */
   async add(name: string, via?: Host): Promise<Host> {
     const host = this.machine(name);
-    host.environment =
-      this.#access === 'closed'
-        ? { OVERLAYD_INIT: 'true' }
-        : {
-            OVERLAYD_RANGE_LEASE: '2m',
-            ...(via && { OVERLAYD_JOIN: via.ip }),
-            ...(this.#access === 'keyring' && { OVERLAYD_KEYRING: `${this.#directory}/keys` }),
-          };
+    host.environment = this.environmentOf(via);
     if (this.#access === 'closed' && via !== undefined) {
       const { token } = await this.ask(via, clusterApi.invite, host.isEphemeral ? GROUP : {});
       await join(this.world, host, token);
     } else await start(this.world, host);
     await this.wait(3);
     return host;
+  }
+
+  /** The settings of a new host. In a cluster that is not closed, the host joins via this member. */
+  environmentOf(via?: Host): Record<string, string> {
+    if (this.#access === 'closed') return { OVERLAYD_INIT: 'true' };
+    return {
+      OVERLAYD_RANGE_LEASE: '2m',
+      ...(via && { OVERLAYD_JOIN: via.ip }),
+      ...(this.#access === 'keyring' && { OVERLAYD_KEYRING: `${this.#directory}/keys` }),
+    };
   }
 
   wait(seconds: number): Promise<void> {
@@ -99,12 +103,12 @@ export class Operator {
     return this.on(host, (daemon) => daemon.api(spec, body, name));
   }
 
-  /** Starts a container on the network "red", and returns its address. */
-  async run(host: Host): Promise<string> {
+  /** Starts a container, and returns its address. */
+  async run(host: Host, network = 'red'): Promise<string> {
     const container = `box${++this.#containers}`;
     const netns = `/run/netns/${container}`;
     host.machine.namespaces.add(netns);
-    const request = { runtime: 'test', network: 'red', container, interface: 'eth0', netns };
+    const request = { runtime: 'test', network, container, interface: 'eth0', netns };
     return (await this.ask(host, attachmentsApi.add, request)).addresses[0]!.cidr;
   }
 
