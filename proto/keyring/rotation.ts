@@ -58,7 +58,7 @@ export interface KeyStatus {
   readonly origin: KeyOrigin;
   /** primary: encrypts; next: will become primary; held: only decrypts; leaving: will be deleted. */
   readonly state: 'primary' | 'next' | 'held' | 'leaving';
-  /** Live members that don't announce it, sorted. */
+  /** The live members that lack this key, sorted by name. */
   readonly missing: readonly string[];
   /** Members that encrypt with it, alive or gone for less than a day, sorted. */
   readonly primaryOf: readonly string[];

@@ -16,7 +16,7 @@ import { ByteWriter, encodeText, toHex } from '../bytes.ts';
 import { Hash64 } from '../state/records/hash.ts';
 import type { InterestValue } from '../state/values/interest.ts';
 import { isMade } from '../state/values/network.ts';
-import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
+import type { MadeNetwork, NetworkOrigin, NetworkValue } from '../state/values/network.ts';
 import { withoutTimes } from './change-times.ts';
 import { nameRankOf } from './protections.ts';
 import { SubnetTree } from './subnet-tree.ts';
@@ -43,6 +43,11 @@ export interface ResolvedNetwork {
   readonly made: MadeNetwork | undefined;
   /** Hosts that have it in their configuration, sorted. */
   readonly definers: readonly string[];
+}
+
+/** The creator, the date and the options of a network. Undefined if the network is only in configurations. */
+export function originOf({ made: record }: ResolvedNetwork): NetworkOrigin | undefined {
+  return record?.made;
 }
 
 export type ConflictReason = 'same-name' | 'same-vni' | 'same-subnet';

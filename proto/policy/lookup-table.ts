@@ -70,7 +70,7 @@ export class LookupTable {
   }
 
   /** The room that these new lookups would take. */
-  roomFor(lookups: readonly Lookup[]): number {
+  slotsNeededBy(lookups: readonly Lookup[]): number {
     return lookups.reduce((sum, lookup) => sum + weightOf({ patterns: this.#patternsOf(lookup) }), 0);
   }
 

@@ -14,7 +14,7 @@ const ROOT = fileURLToPath(PROGRAM_ROOT);
 const MAY_PRINT =
   /^(?!\s*(?:\/?\*|\/\/|import )).*(?:--[a-z]|overlayd |OVERLAYD_|setting\(|setAndRestart\(|cure|hint|fix\b|["'`](?:docker|systemctl|ip) )/m;
 /** These are sources of generated pages, which are checked as pages. */
-const MARKDOWN_SOURCES = /^agent\/(reference\/|platform\/base\/(checks|drop-reasons)\.ts)/;
+const MARKDOWN_SOURCES = /^agent\/(reference\/|platform\/base\/findings\/(checks|drop-reasons)\.ts)/;
 /** This page is the help, which is checked in its source. */
 const HELP_PAGE = 'docs/reference/cli.md';
 

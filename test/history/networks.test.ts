@@ -199,7 +199,7 @@ await t.test('a network is confined by one request, or stays as it was', async (
 
   const marks: unknown[] = [];
   const { definitions } = b.daemon!.networks.open;
-  definitions.changed.watch(() => marks.push(rulesMarkOf(definitions.known('red').made!.made.labels)));
+  definitions.changed.watch(() => marks.push(rulesMarkOf(definitions.mustResolve('red').made!.made.labels)));
   test.match(await create({ allowOut }), { policy: 'labels', allowOut: ['*', 'host:80'], changed: true });
   await user.wait(3);
   test.match(marks, [{ hasRules: true }], 'another host never knows the network without its rules');

@@ -7,7 +7,7 @@ import { configuredId } from '../../../proto/networks/resolve.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { hasEgress } from '../../runtimes/docker/driver/idle-gateway.ts';
 import { RangeFile } from '../../overlay/ipam/range-file.ts';
-import { ATTACHMENT_FILE } from '../../overlay/networks/local/attached-file.ts';
+import { ATTACHED_FILE } from '../../overlay/networks/local/attached-file.ts';
 import { NETWORK_FILE } from '../../overlay/networks/definitions/network-file.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import type { OwnNetwork, OwnRange } from './own-networks.ts';
@@ -21,7 +21,7 @@ export function keptNetworks({
 }: Pick<RunConfig, 'networks' | 'stateDir'>): KeptNetwork[] {
   const made = new StateFile(stateDir, NETWORK_FILE).peek()?.made ?? [];
   const attached = new Map(
-    new StateFile(stateDir, ATTACHMENT_FILE).peek().map(({ network, tap }) => [network, tap]),
+    new StateFile(stateDir, ATTACHED_FILE).peek().map(({ network, tap }) => [network, tap]),
   );
   const configured = networks.map((network) => {
     // A network that was created at run time may have replaced the configured one of the same name.

@@ -38,7 +38,7 @@ export interface Evidence extends Pick<RulesChange, 'missing'> {
 }
 
 export interface RuleCommandsOptions {
-  readonly definitions: Pick<NetworkDefinitions, 'known' | 'resolve' | 'refresh' | 'role'>;
+  readonly definitions: Pick<NetworkDefinitions, 'mustResolve' | 'resolve' | 'refresh' | 'role'>;
   readonly rules: Pick<
     KeptRules,
     'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing' | 'refuseGap' | 'previous'
@@ -102,7 +102,7 @@ export class RuleCommands implements OutboundLists {
     const { definitions, modeChanges, evidenceOf } = this.#options;
     const entries = validEntries(request.entries);
     definitions.refresh();
-    const network = definitions.known(nameOrId);
+    const network = definitions.mustResolve(nameOrId);
     refuseConfigured(network);
     if (entries.length > 0) modeChanges.checkStoredRules(network, new StoredRules(entries));
     const { name } = network.value;
@@ -146,7 +146,7 @@ export class RuleCommands implements OutboundLists {
       confirm: async () => {
         // A new network gets the mark of its rules before other hosts learn of it.
         rules.refresh();
-        const unconfirmed = await modeChanges.confirmRules(definitions.known(name));
+        const unconfirmed = await modeChanges.confirmRules(definitions.mustResolve(name));
         const warnings = [
           ...listWarnings(this.#storedOf(name), containers),
           ...this.#storageWarnings(name, written.revision, unconfirmed),
@@ -162,7 +162,7 @@ export class RuleCommands implements OutboundLists {
   #find(nameOrId: string): Target {
     const { definitions, rules } = this.#options;
     const isRemoved = definitions.resolve(nameOrId) === undefined && rules.get(nameOrId) !== undefined;
-    const network = isRemoved ? undefined : definitions.known(nameOrId);
+    const network = isRemoved ? undefined : definitions.mustResolve(nameOrId);
     return { name: network?.value.name ?? nameOrId, network };
   }
 

@@ -47,7 +47,7 @@ export function* judgeFlows(
   const rules = new PresentRules(policies, stored);
   for (const logged of withoutOutdated(flows, policies)) {
     const flow = rules.apply(logged);
-    if (!rules.hasCeased(logged, flow)) yield { flow, logged: logged.verdict };
+    if (!rules.isObsoleteDnsFlow(logged, flow)) yield { flow, logged: logged.verdict };
   }
 }
 
@@ -87,7 +87,7 @@ class PresentRules {
   }
 
   /** True for the DNS queries that would be no flow under the present rules. */
-  hasCeased(logged: Flow, present: Flow): boolean {
+  isObsoleteDnsFlow(logged: Flow, present: Flow): boolean {
     if (present.verdict === 'allowed') return isDeniedQuery(logged.to);
     return isDockerQuery(logged) && filtersByDnsRules(this.#judge.listsOf(present.from).out ?? []);
   }

@@ -253,7 +253,7 @@ export class Links {
     if (link.port === undefined) await link.released;
     const port = this.#releasePort(link);
     if (port !== undefined) await ports.close(port);
-    else if (!(await ports.sweep(tap))) {
+    else if (!(await ports.removeLeftover(tap))) {
       throw new OverlaydError('OVL_TAP_BUSY', `TAP ${tap} cannot be removed: it is in use`, {
         hint: 'Stop the process that uses it, or wait until it ends.',
       });
@@ -310,7 +310,9 @@ export class Links {
       const tap = tapOf(link.endpoint)!;
       if (local.isGone(networkId)) {
         log.warn({ tap }, 'removing an interface, because its network was removed while this host was down');
-        ports.sweep(tap).catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
+        ports
+          .removeLeftover(tap)
+          .catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
         this.#forget(link);
       }
       if (local.find(networkId) === undefined || !this.#waiting.has(link)) continue;
@@ -335,7 +337,7 @@ export class Links {
         ? findHostEnd(tap) !== undefined
         : ports.isHeld(tap) || netns !== undefined || interfaceIndex(tap) !== undefined;
     if (mayExist) this.#openTap(link, network, netns);
-    else if (hasVeth === true) link.released = ports.sweep(tap).then(() => undefined);
+    else if (hasVeth === true) link.released = ports.removeLeftover(tap).then(() => undefined);
   }
 
   /** Announces endpoints again after the host has joined their network, or after its VNI has changed. */

@@ -63,7 +63,7 @@ export class AddressesFeature implements Feature {
         (!state.rights.isWorker(host) &&
           definitions.configured().some(({ owner, value }) => owner === host && value.name === name)),
       checkDefined(id) {
-        const { made, definers } = definitions.known(id);
+        const { made, definers } = definitions.mustResolve(id);
         const isKnown = state.hasRecordsOfAdministrators();
         if (isKnown && made === undefined && definers.every((host) => host === config.nodeName))
           definitions.role.checkCreate(definitions.find(id)!);

@@ -70,7 +70,7 @@ export class NetworkAdmission implements NetworkPort {
       isExposed: !encrypted && (createdBy !== '' || used.includes(id)),
       isMesh: optionOf({ labels }, 'mesh'),
       useBy(host) {
-        const use = definitions.usersOf(definitions.known(id)).find((each) => each.host === host);
+        const use = definitions.usersOf(definitions.mustResolve(id)).find((each) => each.host === host);
         return use && describeUse(use);
       },
       portLosses: portLossesOn(name),

@@ -21,7 +21,7 @@ import {
   checkDuplicates,
   checkRoutes,
   checkRouting,
-  checkUnread,
+  checkUntracked,
 } from './checks/checks.ts';
 import { FdbView } from './commands/fdb-view.ts';
 import type { DockerState, NetworkDefinition } from './interface.ts';
@@ -121,7 +121,7 @@ export class NetworksFeature implements Feature {
       },
       remove: async (nameOrId, force) => {
         definitions.refresh();
-        const network = definitions.known(nameOrId);
+        const network = definitions.mustResolve(nameOrId);
         definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
         const stranded = await findStranded(network);
         const warnings = strandedWarnings(network.value.name, stranded);
@@ -187,8 +187,8 @@ export class NetworksFeature implements Feature {
   }
 
   limits(): Finding[] {
-    return checkUnread(
-      this.open.joined.unread.filter((network) => optionOf(network, 'routed')).map(({ name }) => name),
+    return checkUntracked(
+      this.open.joined.untracked.filter((network) => optionOf(network, 'routed')).map(({ name }) => name),
     );
   }
 

@@ -20,11 +20,11 @@ import { interfaceMac } from '../../platform/io/ifreq.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
-import { ATTACHMENT_FILE } from './local/attached-file.ts';
+import { ATTACHED_FILE } from './local/attached-file.ts';
 import { ConfiguredNetworks } from './local/configured-networks.ts';
 import { NetworkDefinitions } from './definitions/definitions.ts';
 import { EgressTable } from './local/egress.ts';
-import { HostPorts } from './local/tap-ports.ts';
+import { TapPorts } from './local/tap-ports.ts';
 import { InheritanceReport } from './checks/inheritance-report.ts';
 import { JoinedNetworks } from './local/joined.ts';
 import { LocalNetworks } from './local/local-networks.ts';
@@ -65,7 +65,7 @@ export interface OpenNetworks {
   readonly storedUses: StoredUses;
   readonly egress: EgressTable;
   readonly networkd: Networkd;
-  readonly ports: HostPorts;
+  readonly ports: TapPorts;
   /** Closes all parts except `networkd`, which closes asynchronously. */
   close(): void;
 }
@@ -110,10 +110,10 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     largestMtu,
     prepareEncryption: (network) => prepareEncryption(network, parts),
     networksMax: dataplane.limits.networks,
-    toRead: (...host) => definitions.toRead(...host),
+    selectTracked: (...host) => definitions.selectTracked(...host),
   });
   followVnis(state, definitions, joined);
-  const ports = new HostPorts({
+  const ports = new TapPorts({
     dataplane,
     firstPort: config.networks.length,
     descriptors,
@@ -123,7 +123,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   const local = new LocalNetworks({
     definitions,
     joined,
-    attachmentFile: new StateFile(config.stateDir, ATTACHMENT_FILE, log),
+    attachedFile: new StateFile(config.stateDir, ATTACHED_FILE, log),
     ports,
     dataplane,
     reconciler,

@@ -147,7 +147,7 @@ export class Lookups implements ContainerLookups {
 
   #hasRoom(table: LookupTable, lookups: readonly Lookup[]): boolean {
     if (lookups.length === 0) return true;
-    const needed = table.roomFor(lookups);
+    const needed = table.slotsNeededBy(lookups);
     const all = this.#size() + needed - 1;
     return table.size + needed <= LOOKUPS_MAX && hasFreeSlot(table.size, all, HOST_LOOKUPS_MAX);
   }
@@ -161,7 +161,7 @@ export class Lookups implements ContainerLookups {
     const isNamed = lookups.some((lookup) => own.setCount(lookup) > 0);
     const retry = this.#retries.get(own);
     if (retry !== undefined && nowMs < retry.atMs && (retry.isNamed || !isNamed)) return;
-    const isOwnFull = own.size + own.roomFor(lookups) > LOOKUPS_MAX;
+    const isOwnFull = own.size + own.slotsNeededBy(lookups) > LOOKUPS_MAX;
     const payers = this.#containers()
       .filter(({ table }) => table === own || (!isOwnFull && table.size > own.size))
       .sort((a, b) => b.table.size - a.table.size);

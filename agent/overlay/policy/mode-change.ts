@@ -34,7 +34,10 @@ import type { KeptRules } from './rule-store.ts';
 
 export interface ModeChangeOptions {
   readonly self: string;
-  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'known' | 'usesOf' | 'strangersTo' | 'role'>;
+  readonly definitions: Pick<
+    NetworkDefinitions,
+    'resolve' | 'mustResolve' | 'usesOf' | 'otherUsersOfVni' | 'role'
+  >;
   readonly state: Pick<StateNode, 'interested'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** Returns the test of whether a host is known to lack the capability. It may first read all members. */
@@ -96,14 +99,14 @@ export class ModeChange implements ModeChanges {
    */
   attachedHosts(network: ResolvedNetwork): string[] {
     const { definitions, state } = this.#options;
-    const strangers = definitions.strangersTo(network);
+    const strangers = definitions.otherUsersOfVni(network);
     const byVni = state.interested(network.value.vni).filter((host) => !strangers.has(host));
     return [...new Set([...definitions.usesOf(network).map(({ host }) => host), ...byVni])].sort();
   }
 
   async check(nameOrId: string, mode: PolicyMode): Promise<void> {
     const { definitions, lacking, rules } = this.#options;
-    const resolved = definitions.known(nameOrId);
+    const resolved = definitions.mustResolve(nameOrId);
     const network = definitionOf(resolved);
     // `NetworkDefinitions.update` refuses a configured network, and only such a network has static peers.
     if (!isStricter(mode, optionOf(network, 'policy')) || resolved.definers.length > 0) return;
@@ -171,7 +174,7 @@ export class ModeChange implements ModeChanges {
   }
 
   confirm(id: string): Promise<string[]> {
-    const network = this.#options.definitions.known(id);
+    const network = this.#options.definitions.mustResolve(id);
     const mode = optionOf(definitionOf(network), 'policy');
     const isOld = this.#options.lacking('policy');
     const hosts = this.#users(network).filter((host) => mode !== 'off' || !isOld(host));
@@ -209,7 +212,7 @@ export class ModeChange implements ModeChanges {
   /** Every host must confirm, because one that is cut off can start its first container on the network. */
   async confirmEncryption(id: string): Promise<string[]> {
     const { self, definitions, lacking } = this.#options;
-    const hosts = [self, ...this.#othersOn(definitions.known(id).value.name)];
+    const hosts = [self, ...this.#othersOn(definitions.mustResolve(id).value.name)];
     return this.#unconfirmed(hosts, id, (report) => report.encrypted === true, lacking('encryptsInPlace'));
   }
 

@@ -4,7 +4,7 @@ import { describeConflict, isHalfEncrypted } from '../definitions/conflicts.ts';
 import type { IsInUse } from '../definitions/conflicts.ts';
 import { routeOverlaps } from '../subnets/route-overlaps.ts';
 import type { AddressedNetwork } from '../subnets/route-overlaps.ts';
-import { READ_ENDPOINTS_MAX, describeRefused } from '../subnets/routing.ts';
+import { TRACKED_ENDPOINTS_MAX, describeRefused } from '../subnets/routing.ts';
 import type { RefusedRouting } from '../subnets/routing.ts';
 import type { FdbEntry, NetworkSummary } from '../schemas.ts';
 import { duplicateIp } from '../../../platform/base/findings/causes.ts';
@@ -28,7 +28,7 @@ export function checkRouting(refused: readonly RefusedRouting[]): Finding[] {
 }
 
 /** Reports the routed networks whose endpoints this host does not track, because it has reached a limit. */
-export function checkUnread(unread: readonly string[]): Finding[] {
+export function checkUntracked(unread: readonly string[]): Finding[] {
   const [first] = unread;
   if (first === undefined) return [];
   return [
@@ -37,7 +37,7 @@ export function checkUnread(unread: readonly string[]): Finding[] {
       severity: 'warn',
       what:
         `containers on this host cannot reach ${unread.length} routed networks, such as "${first}": ` +
-        `a host tracks at most ${READ_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
+        `a host tracks at most ${TRACKED_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
       cure: 'Remove unused routed networks, or run "overlayd networks update NETWORK --opt routed=false" for some.',
     },
   ];

@@ -44,7 +44,7 @@ const FILE: StateFormat<readonly Entry[]> = {
   ifDamaged: 'ignore',
 };
 
-type Definitions = Pick<NetworkDefinitions, 'find' | 'resolve' | 'merged' | 'succeeded' | 'updated'>;
+type Definitions = Pick<NetworkDefinitions, 'find' | 'resolve' | 'merged' | 'inherited' | 'updated'>;
 
 export class InheritanceReport {
   readonly #definitions: Definitions;
@@ -62,7 +62,7 @@ export class InheritanceReport {
       for (const { severity, what, cure } of added.map((entry) => findingOf(name, entry)))
         log[severity]({ network: name }, `${what}. ${cure}`);
     };
-    definitions.succeeded.watch(({ network: { id, name }, changes }) =>
+    definitions.inherited.watch(({ network: { id, name }, changes }) =>
       add(
         name,
         changes.map((change) => ({ ...change, id })),

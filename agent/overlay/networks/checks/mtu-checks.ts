@@ -1,4 +1,4 @@
-/** Doctor check: does a full-size container packet fit the underlay's MTU? */
+/** The doctor's check that a full-size packet of a container fits the underlay's MTU. */
 import { ipFamily } from '../../../platform/config/address.ts';
 import { ENCRYPTION_BYTES, defaultTapMtu } from '../../../platform/config/underlay.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
@@ -29,24 +29,24 @@ export function checkMtu({ dataPathAddr, underlayMtu, taps }: MtuFacts): Finding
       ];
     }
     if (underlayMtu === undefined) return [];
-    const most = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), encrypted);
-    const around = `${encrypted ? `encrypted (${ENCRYPTION_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
-    if (mtu > most) {
+    const largestMtu = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), encrypted);
+    const encapsulation = `${encrypted ? `encrypted (${ENCRYPTION_BYTES} more bytes), ` : ''}over IPv${ipFamily(dataPathAddr)}`;
+    if (mtu > largestMtu) {
       return [
         {
           check: 'tap-mtu',
           severity: 'error',
-          what: `${tap} has MTU ${mtu}; ${around} an underlay of ${underlayMtu} carries ${most}: large packets are lost, small ones pass`,
-          cure: `Restart overlayd (it lowers ${tap} and the containers on it to ${most}), or raise the underlay's MTU.`,
+          what: `${tap} has MTU ${mtu}; ${encapsulation} an underlay of ${underlayMtu} carries ${largestMtu}: large packets are lost, small ones pass`,
+          cure: `Restart overlayd (it lowers ${tap} and the containers on it to ${largestMtu}), or raise the underlay's MTU.`,
         },
       ];
     }
-    if (mtu < most && mtu < most - MTU_WASTE_BYTES) {
+    if (mtu < largestMtu && mtu < largestMtu - MTU_WASTE_BYTES) {
       return [
         {
           check: 'tap-mtu',
           severity: 'info',
-          what: `${tap} has MTU ${mtu}; ${around} an underlay of ${underlayMtu} would carry ${most}`,
+          what: `${tap} has MTU ${mtu}; ${encapsulation} an underlay of ${underlayMtu} would carry ${largestMtu}`,
           cure: 'If all hosts have such an underlay, omit or raise mtu= for this network, and restart the containers.',
         },
       ];

@@ -22,7 +22,7 @@ const KEY = Uint8Array.of(0);
 const UPDATES_MAX = 6;
 
 const reportSchema = z.object({
-  /** Each with the ID of its network. */
+  /** The updates, each with the ID of its network. */
   updates: z.array(z.tuple([z.string(), networkUpdateSchema.strip()])),
   /** The worker's own doctor reports changes, which may be of any kind. */
   isLasting: z.boolean(),
@@ -41,7 +41,7 @@ export function announceReport(
   else state.put(monotonicMs(), 0, TABLE.unshared, KEY, Buffer.from(text));
 }
 
-/** For the doctor of an administrator. */
+/** Returns an administrator's findings about the reports of workers. */
 export function checkReports(state: Pick<StateNode, 'records'>, definitions: Definitions): Finding[] {
   const findings = new Map<string, Finding>();
   const others: string[] = [];

@@ -37,7 +37,7 @@ export interface UnsharedOptions {
   readonly touch: () => void;
 }
 
-interface Change {
+interface UnsharedChange {
   readonly what: string;
   /** The sentences that tell how an administrator repeats the change. */
   readonly repeat?: string;
@@ -60,8 +60,8 @@ export class UnsharedRecords implements Feature {
   constructor(options: UnsharedOptions) {
     this.#options = options;
     this.close = unwatchAll(
-      everySeconds(CHECK_SECONDS, () => void this.#check()),
-      options.definitions.changed.watch(() => void (this.#sinceMs.size > 0 && this.#check())),
+      everySeconds(CHECK_SECONDS, () => void this.#lastingChanges()),
+      options.definitions.changed.watch(() => void (this.#sinceMs.size > 0 && this.#lastingChanges())),
     );
   }
 
@@ -74,7 +74,7 @@ export class UnsharedRecords implements Feature {
       ? 'run "overlayd join TOKEN" with the token of the group'
       : `join with a token from ${inviteWith(definitions.role.networks, `--replace ${self}`)}`;
     const rejoin = `stop the containers on that network, run "overlayd leave --forget" here, and ${token}.`;
-    const findings = this.#check().map(({ what, repeat, isNew }): Finding => {
+    const findings = this.#lastingChanges().map(({ what, repeat, isNew }): Finding => {
       const steps = [
         down.length > 0 && `Start ${listed(down)}, which may have it.`,
         repeat &&
@@ -91,11 +91,12 @@ export class UnsharedRecords implements Feature {
     return limited(findings);
   }
 
-  /** Returns the changes that have been missing for long. */
-  #check(): Change[] {
+  /** Updates the report, and returns the changes that have been missing for REPORT_AFTER_MS. */
+  #lastingChanges(): UnsharedChange[] {
     const { definitions, state, touch } = this.#options;
     const now = monotonicMs();
-    const found = definitions.role.isWorker && state.hasRecordsOfAdministrators() ? this.#find() : [];
+    const found =
+      definitions.role.isWorker && state.hasRecordsOfAdministrators() ? this.#unsharedChanges() : [];
     this.#sinceMs = new Map(found.map(({ what }) => [what, this.#sinceMs.get(what) ?? now]));
     const lasting = found.filter(({ what }) => now - this.#sinceMs.get(what)! >= REPORT_AFTER_MS);
     // An administrator compares an update with its own network, so that needs no delay.
@@ -111,7 +112,7 @@ export class UnsharedRecords implements Feature {
     return lasting;
   }
 
-  #find(): Change[] {
+  #unsharedChanges(): UnsharedChange[] {
     const { definitions, rules, ports } = this.#options;
     const { role } = definitions;
     const { changed, removed } = definitions.unannounced();
@@ -139,7 +140,7 @@ export class UnsharedRecords implements Feature {
     ];
   }
 
-  #networkChange({ name, encrypted, made }: MadeNetwork, announced: MadeNetwork | undefined): Change {
+  #networkChange({ name, encrypted, made }: MadeNetwork, announced: MadeNetwork | undefined): UnsharedChange {
     const { definitions } = this.#options;
     const { role } = definitions;
     const own = definitions.find(made.id);

@@ -116,16 +116,16 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
     route(networksApi.show, ({ parameters: { name = '' } }) => knownNetwork(networks, name)),
     route(networksApi.create, ({ body: { allowOut, ...body } }) => networks.create(specOf(body), allowOut)),
     route(networksApi.update, ({ parameters: { name = '' }, body }) =>
-      networks.update(wholeId(networks, name), body),
+      networks.update(expandId(networks, name), body),
     ),
     route(networksApi.remove, ({ parameters: { name = '' }, query: { force } }) =>
-      networks.remove(wholeId(networks, name), isTrue('force', force)),
+      networks.remove(expandId(networks, name), isTrue('force', force)),
     ),
     route(networksApi.attach, ({ parameters: { name = '' }, body }) =>
-      networks.attach(wholeId(networks, name), body.tap),
+      networks.attach(expandId(networks, name), body.tap),
     ),
     route(networksApi.detach, ({ parameters: { name = '' }, body }) =>
-      networks.detach(wholeId(networks, name), body.force ?? false),
+      networks.detach(expandId(networks, name), body.force ?? false),
     ),
   ];
 }
@@ -137,7 +137,7 @@ const SHORT_ID_MIN = 4;
  * Expands a prefix of an ID, and returns any other text unchanged. Throws OverlaydError if the prefix is
  * ambiguous.
  */
-function wholeId(networks: Pick<NetworkCommands, 'list'>, text: string): string {
+function expandId(networks: Pick<NetworkCommands, 'list'>, text: string): string {
   const known = networks.list();
   if (text.length < SHORT_ID_MIN || known.some(({ name }) => name === text)) return text;
   const found = known.filter(({ id }) => id?.startsWith(text.toLowerCase()));
@@ -174,7 +174,7 @@ export function knownNetwork(
   networks: Pick<NetworkCommands, 'list' | 'find'>,
   nameOrId: string,
 ): NetworkDetail {
-  const network = networks.find(wholeId(networks, nameOrId));
+  const network = networks.find(expandId(networks, nameOrId));
   if (network !== undefined) return network;
   throw networkNotFound(
     nameOrId,

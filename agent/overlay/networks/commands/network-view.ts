@@ -72,11 +72,11 @@ export class NetworkView {
         resolved === undefined
           ? []
           : this.#parts.egress.working(resolved.id).map((family) => `IPv${family}` as const),
-      members: this.#participants(vni, resolved),
+      members: this.#otherHostsOn(vni, resolved),
       staticPeers: sortBy(
         running.now.staticPeers.filter((peer) => peer.network === name),
         ({ ip }) => ip,
-      ).map(({ ip, macs: its }) => ({ ip, macs: [...its] })),
+      ).map(({ ip, macs: peerMacs }) => ({ ip, macs: [...peerMacs] })),
     };
   }
 
@@ -119,7 +119,7 @@ export class NetworkView {
       mtu,
       ...(subnet === undefined ? {} : { subnet }),
       encrypted,
-      peers: this.#participants(vni, resolved).length,
+      peers: this.#otherHostsOn(vni, resolved).length,
       macs: macs.get(vni) ?? 0,
     };
   }
@@ -134,7 +134,7 @@ export class NetworkView {
 
   #summary(network: ResolvedNetwork): NetworkSummary {
     const { id, name, vni, mtu, subnet, subnet6, encrypted, internal, labels } = definitionOf(network);
-    const isBad = conflictsOf(network, this.#parts.definitions.resolution).length > 0;
+    const hasConflict = conflictsOf(network, this.#parts.definitions.resolution).length > 0;
     return {
       name,
       vni,
@@ -147,15 +147,15 @@ export class NetworkView {
       routed: optionOf({ labels }, 'routed'),
       mesh: optionOf({ labels }, 'mesh'),
       policy: optionOf({ labels }, 'policy'),
-      status: isBad ? 'conflict' : 'ok',
-      peers: this.#participants(vni, network).length,
+      status: hasConflict ? 'conflict' : 'ok',
+      peers: this.#otherHostsOn(vni, network).length,
     };
   }
 
   /** Other live hosts in a network, sorted, without those that use its VNI for another one. */
-  #participants(vni: number, network: ResolvedNetwork | undefined): string[] {
+  #otherHostsOn(vni: number, network: ResolvedNetwork | undefined): string[] {
     const { state, swim, definitions } = this.#parts;
-    const foreign = network === undefined ? new Set<string>() : definitions.strangersTo(network);
+    const foreign = network === undefined ? new Set<string>() : definitions.otherUsersOfVni(network);
     return state
       .interested(vni)
       .filter((name) => name !== swim.self.name && !foreign.has(name))

@@ -2,6 +2,7 @@
  * Runs `networks update`: asks the hosts for obstacles, stores the change, and waits for their confirmations.
  */
 import { TIMES_LABEL } from '../../../../proto/networks/change-times.ts';
+import { originOf } from '../../../../proto/networks/resolve.ts';
 import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { definitionOf } from '../definitions/definitions.ts';
@@ -56,25 +57,25 @@ export async function runUpdate(
       ? given
       : { ...given, policy: modeForList(given.policy, optionOf(definitionOf(network), 'policy')) };
   definitions.refresh();
-  const asked = definitions.known(nameOrId);
-  let update = updateOf(asked);
+  const requested = definitions.mustResolve(nameOrId);
+  let update = updateOf(requested);
   definitions.checkUpdate(nameOrId, update);
-  const list = allowOut && (await lists.prepareList(asked.value.name, allowOut));
-  if (update.policy !== undefined) await modes.check(asked.id, update.policy);
-  if (update.encrypted === true) await modes.checkEncryption(asked);
+  const list = allowOut && (await lists.prepareList(requested.value.name, allowOut));
+  if (update.policy !== undefined) await modes.check(requested.id, update.policy);
+  if (update.encrypted === true) await modes.checkEncryption(requested);
   const isRepeat =
-    setsOptions(update) && !isChange(definitionOf(asked), update) && (await modes.isAgreed(asked));
+    setsOptions(update) && !isChange(definitionOf(requested), update) && (await modes.isAgreed(requested));
 
   definitions.refresh();
-  const latest = definitions.known(asked.id);
+  const latest = definitions.mustResolve(requested.id);
   const before = definitionOf(latest);
   update = updateOf(latest);
   const confirmsLoss = update.confirm === true && definitions.expectedProtections().has(before.name);
-  const { id, mtu } = definitions.update(asked.id, update, isRepeat ? asked.made : undefined);
+  const { id, mtu } = definitions.update(requested.id, update, isRepeat ? requested.made : undefined);
   list?.store();
-  const stored = definitions.known(id).made?.made;
+  const stored = originOf(definitions.mustResolve(id));
   const warnings: string[] = [];
-  if (setsOptions(update) && stored !== latest.made?.made && !(TIMES_LABEL in stored!.labels))
+  if (setsOptions(update) && stored !== originOf(latest) && !(TIMES_LABEL in stored!.labels))
     warnings.push(NO_ROOM_FOR_TIMES);
   if (mtu !== before.mtu && !stored!.chosen.mtu)
     warnings.push(
@@ -83,21 +84,21 @@ export async function runUpdate(
   if (update.policy !== given.policy && optionOf(before, 'policy') === 'audit')
     warnings.push('the policy mode has changed from audit to labels, so all rules are now enforced.');
 
-  const [unpoliced, unencrypted, listed] = await Promise.all([
+  const [withoutMode, unencrypted, listed] = await Promise.all([
     update.policy && modes.confirm(id),
     update.encrypted && modes.confirmEncryption(id),
     list?.confirm(),
   ]);
   warnings.push(...(listed?.warnings ?? []));
-  if (unpoliced?.length)
+  if (withoutMode?.length)
     warnings.push(
-      `the policy mode is stored, but ${unpoliced.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
+      `the policy mode is stored, but ${withoutMode.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
     );
   if (unencrypted?.length)
     warnings.push(
       `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
     );
-  const results = [unpoliced, unencrypted, listed?.unconfirmed].filter((hosts) => hosts !== undefined);
+  const results = [withoutMode, unencrypted, listed?.unconfirmed].filter((hosts) => hosts !== undefined);
   const unconfirmed = [...new Set(results.flat())].sort();
   const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
   return { id, changed, ...(results.length > 0 && { unconfirmed }), warnings };

@@ -3,6 +3,7 @@
  * that is in use, nor one that protects its containers better than the network that would remain.
  */
 import { lostProtectionText } from '../../../../proto/networks/protections.ts';
+import { originOf } from '../../../../proto/networks/resolve.ts';
 import type {
   NetworkConflict,
   NetworkResolution,
@@ -88,8 +89,8 @@ function differencesText(rejected: NetworkValue, standing: NetworkValue): string
   return texts.join(', ') || 'labels, options, IPv6 or being internal';
 }
 
-function authorOf({ made, definers }: ResolvedNetwork): string {
-  return made?.made.creator ?? definers[0] ?? 'another host';
+function authorOf(network: ResolvedNetwork): string {
+  return originOf(network)?.creator ?? network.definers[0] ?? 'another host';
 }
 
 /** The conflicts that a network has won or lost. */

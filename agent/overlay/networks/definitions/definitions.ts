@@ -21,7 +21,7 @@ import type {
   ResolvedNetwork,
 } from '../../../../proto/networks/resolve.ts';
 import { reservedSubnets } from '../../../../proto/networks/reserved-subnets.ts';
-import { subnetsOf } from '../../../../proto/networks/resolve.ts';
+import { subnetsOf, originOf } from '../../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
 import type { StateNode } from '../../../../proto/state/interface.ts';
@@ -51,12 +51,12 @@ import type { Labels, NetworkUpdate } from '../options.ts';
 import { OwnRole } from '../own-role.ts';
 import type { OwnSubnets } from '../subnets/own-subnets.ts';
 import { RecordTimer } from '../record-timer.ts';
-import { describeRefused, olderFirst, readable, routingOf } from '../subnets/routing.ts';
+import { describeRefused, olderFirst, selectTracked, routingOf } from '../subnets/routing.ts';
 import type { Routing } from '../subnets/routing.ts';
 import type { StoredUses } from './stored-uses.ts';
 import { routedPrefixes } from '../subnets/choice.ts';
 import { isChange, updatedRecord } from './update.ts';
-import { inUse, useOf } from './uses.ts';
+import { inUseError, useOf } from './uses.ts';
 
 export interface DefinitionsOptions {
   readonly self: string;
@@ -86,7 +86,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** The networks, their conflicts or the hosts that use them may have changed. */
   readonly resolved = new Signal();
   /** This host has created a network whose request asked for less protection than its predecessor had. */
-  readonly succeeded = new Signal<{ network: NetworkDefinition; changes: readonly OptionChange[] }>();
+  readonly inherited = new Signal<{ network: NetworkDefinition; changes: readonly OptionChange[] }>();
   /** This host has accepted an update, which may have changed nothing. */
   readonly updated = new Signal<{ network: NetworkDefinition; update: NetworkUpdate }>();
   readonly merged = new Signal<Merge>();
@@ -97,7 +97,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #reporter: ConflictReporter;
   readonly #timer: RecordTimer;
   readonly #newIds = new Set<string>();
-  #reported = '';
+  #signalledState = '';
   #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
 
@@ -132,7 +132,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.step();
   }
 
-  /** Rises when networks, or how hosts use them, may have changed. */
+  /** This number rises when networks, or how hosts use them, may have changed. */
   get version(): number {
     return this.#version;
   }
@@ -155,22 +155,29 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** The networks with `--opt mesh` that this host may use, oldest first. */
   get mesh(): readonly ResolvedNetwork[] {
     const networks = this.#granted(this.resolution.networks);
-    return networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'mesh')).sort(olderFirst);
+    return networks.filter((network) => optionOf(originOf(network) ?? {}, 'mesh')).sort(olderFirst);
   }
 
   /**
-   * Selects the networks that this host tracks without being attached to them. See `readable` for the
-   * parameters.
+   * Selects the networks that this host tracks without being attached to them. See `selectTracked` in
+   * routing.ts for the parameters.
    */
-  toRead(
-    members: ReadonlySet<string>,
-    reading: ReadonlySet<string>,
+  selectTracked(
+    attachedIds: ReadonlySet<string>,
+    trackedIds: ReadonlySet<string>,
     most: number,
-  ): { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] } {
+  ): { readonly tracked: readonly NetworkDefinition[]; readonly untracked: readonly NetworkDefinition[] } {
     const mesh = this.#options.isIngress === true ? this.mesh : [];
     const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
-    const { read, left } = readable(routing, members, reading, this.#keeper.uses, most, mesh);
-    return { read: read.map(definitionOf), left: left.map(definitionOf) };
+    const { tracked, untracked } = selectTracked(
+      routing,
+      attachedIds,
+      trackedIds,
+      this.#keeper.uses,
+      most,
+      mesh,
+    );
+    return { tracked: tracked.map(definitionOf), untracked: untracked.map(definitionOf) };
   }
 
   list(): NetworkDefinition[] {
@@ -190,7 +197,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return found && definitionOf(found);
   }
 
-  /** How often a network was refused because this host's registry was full. */
+  /** The number of times that a network was refused because this host's registry was full. */
   get refusedCount(): number {
     return this.#keeper.registry.counters().get('networks-full') ?? 0;
   }
@@ -245,7 +252,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.afterCommand();
   }
 
-  /** Records with each network the version of its stored rules that this host has, unless that is older. */
+  /**
+   * Records with each network the version of its stored rules that this host has, unless that version is
+   * older.
+   */
   markRules(markOf: (name: string) => RulesMark | undefined): void {
     if (!this.role.isWorker && this.#keeper.markRules(markOf)) this.#timer.step();
   }
@@ -263,7 +273,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   /** Like `resolve`, but throws OverlaydError with exit code 5 for an unknown network. */
-  known(nameOrId: string): ResolvedNetwork {
+  mustResolve(nameOrId: string): ResolvedNetwork {
     const found = this.resolve(nameOrId);
     if (found !== undefined) return found;
     const names = this.resolution.networks.map(({ value }) => value.name);
@@ -275,7 +285,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
    * network with a protection that this one lacks: the container may have been on that network before.
    */
   forContainer(nameOrId: string): NetworkDefinition {
-    const network = this.known(nameOrId);
+    const network = this.mustResolve(nameOrId);
     const definition = definitionOf(network);
     const { name } = definition;
     this.role.checkUse(name);
@@ -340,8 +350,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
     this.#timer.afterCommand();
-    const made = definitionOf(this.known(spec.name));
-    if (changes.length > 0) this.succeeded.emit({ network: made, changes });
+    const made = definitionOf(this.mustResolve(spec.name));
+    if (changes.length > 0) this.inherited.emit({ network: made, changes });
     logOverlaps(made, this.#options.log);
     for (const refused of this.routing.refused) {
       if (refused.network.id !== made.id) continue;
@@ -364,7 +374,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.checkUpdate(nameOrId, update);
     const network =
       onlyConfirms(update) || this.role.isWorker
-        ? definitionOf(this.known(nameOrId))
+        ? definitionOf(this.mustResolve(nameOrId))
         : this.#update(nameOrId, update, agreed);
     if (update.confirm === true) this.#confirmLosses(network.name);
     this.updated.emit({ network, update });
@@ -374,7 +384,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** Throws OverlaydError on a worker, unless the update would change nothing for other hosts. */
   checkUpdate(nameOrId: string, update: NetworkUpdate): void {
     if (!this.role.isWorker) return;
-    const network = definitionOf(this.known(nameOrId));
+    const network = definitionOf(this.mustResolve(nameOrId));
     const { name } = network;
     const confirms = update.confirm === true && this.#keeper.unconfirmedRemovals(name).length > 0;
     if (confirms || network.createdBy === '' || isChange(network, update))
@@ -401,7 +411,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   #update(nameOrId: string, update: NetworkUpdate, agreed: MadeNetwork | undefined): NetworkDefinition {
-    const network = this.known(nameOrId);
+    const network = this.mustResolve(nameOrId);
     const definition = definitionOf(network);
     if (network.made === undefined || network.definers.length > 0) {
       throw new OverlaydError(
@@ -421,12 +431,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#keeper.revise(monotonicMs(), updatedRecord(definition, record, update, wallMs));
     this.#options.log.info({ network: definition.name }, 'the options of a network were set');
     this.#timer.afterCommand();
-    return definitionOf(this.known(network.id));
+    return definitionOf(this.mustResolve(network.id));
   }
 
   remove(nameOrId: string, force: boolean): NetworkRemoval {
     this.#timer.step();
-    const network = this.known(nameOrId);
+    const network = this.mustResolve(nameOrId);
     const { name } = network.value;
     this.role.checkAdministrator(`remove network "${name}"`);
     if (network.definers.length > 0) {
@@ -444,9 +454,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
     const used = this.usersOf(network);
-    const unseen = this.#options.storedUses?.unknownHosts(hlcMs(network.made!.made.hlc)) ?? [];
+    const unseen = this.#options.storedUses?.unknownHosts(hlcMs(originOf(network)!.hlc)) ?? [];
     const unknown = unseen.filter((host) => this.role.mayUse(name, host));
-    if (used.length + unknown.length > 0 && !force) throw inUse(name, used, unknown);
+    if (used.length + unknown.length > 0 && !force) throw inUseError(name, used, unknown);
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
     this.#timer.afterCommand();
@@ -472,19 +482,21 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** The hosts that are attached to the network, including absent ones, sorted by name. */
   usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
     const ids = new Set([id, ...aliases]);
-    const isPart = (use: HostUse): boolean =>
+    const isUseOfNetwork = (use: HostUse): boolean =>
       use.isReading !== true &&
       this.role.mayUse(value.name, use.owner) &&
       (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
-    const here = this.#keeper.uses.filter(isPart).map((use) => useOf(use, false));
-    const away = (this.#options.storedUses?.absent ?? []).filter(isPart).map((use) => useOf(use, true));
+    const here = this.#keeper.uses.filter(isUseOfNetwork).map((use) => useOf(use, false));
+    const away = (this.#options.storedUses?.absent ?? [])
+      .filter(isUseOfNetwork)
+      .map((use) => useOf(use, true));
     return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
   }
 
   /**
    * The hosts that use this network's VNI for another network, or track the network without being attached.
    */
-  strangersTo({ id, aliases, value }: ResolvedNetwork): Set<string> {
+  otherUsersOfVni({ id, aliases, value }: ResolvedNetwork): Set<string> {
     const ids = new Set([id, ...aliases]);
     const others = this.#keeper.uses.filter(
       (use) => use.vni === value.vni && use.id !== undefined && (use.isReading === true || !ids.has(use.id)),
@@ -517,7 +529,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   #newNetwork(spec: NetworkSpec): MadeNetwork {
     const { name, vni, subnet6, labels = {} } = spec;
-    const taken = vni === undefined ? undefined : this.#holderOf(vni);
+    const taken = vni === undefined ? undefined : this.#nameWithVni(vni);
     if (taken !== undefined) {
       throw new OverlaydError('OVL_VNI_TAKEN', `VNI ${vni} is already used by network "${taken}"`, {
         hint: 'Choose another VNI, or omit --vni.',
@@ -560,7 +572,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     });
   }
 
-  #holderOf(vni: number): string | undefined {
+  #nameWithVni(vni: number): string | undefined {
     const { networks, apart } = this.resolution;
     return [...networks, ...apart].find(({ value }) => value.vni === vni)?.value.name;
   }
@@ -572,8 +584,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
     this.resolved.emit();
     const now = JSON.stringify([this.all(), this.role.networks]);
-    if (now === this.#reported) return this.#newIds.clear();
-    this.#reported = now;
+    if (now === this.#signalledState) return this.#newIds.clear();
+    this.#signalledState = now;
     this.changed.emit();
     this.#newIds.clear();
   }

@@ -10,7 +10,7 @@ import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import { StateFile } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 
-/** What this host knows of the others. No list includes this host. */
+/** This host's knowledge of the other hosts. No list includes this host. */
 export interface OtherHosts {
   /** The hosts whose records are in force. */
   present(): readonly string[];

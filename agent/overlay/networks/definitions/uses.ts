@@ -9,7 +9,11 @@ export function useOf({ owner, id, endpoints, names, isAttached }: HostUse, away
 }
 
 /** `unknown` has the members whose uses this host has never seen. */
-export function inUse(name: string, uses: readonly NetworkUse[], unknown: readonly string[]): OverlaydError {
+export function inUseError(
+  name: string,
+  uses: readonly NetworkUse[],
+  unknown: readonly string[],
+): OverlaydError {
   const lines = [
     ...uses.map(describeUse),
     ...unknown.map((host) => `${host}: unknown, currently unreachable`),

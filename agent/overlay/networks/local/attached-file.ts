@@ -5,20 +5,20 @@ import { z } from 'zod';
 import { listUnder } from '../../../platform/store/state-file.ts';
 import type { StateFile, StateFormat } from '../../../platform/store/state-file.ts';
 
-const attachmentSchema = z.object({
+const storedTapSchema = z.object({
   network: z.string().regex(/^[0-9a-f]{32}$/),
   tap: z.string(),
   byHand: z.boolean(),
 });
 /** A TAP for a whole network, to which containers are attached (macvlan). */
-export type Attachment = z.infer<typeof attachmentSchema>;
+export type StoredTap = z.infer<typeof storedTapSchema>;
 
-export const ATTACHMENT_FILE: StateFormat<readonly Attachment[]> = {
+export const ATTACHED_FILE: StateFormat<readonly StoredTap[]> = {
   name: 'attached.json',
   subject: 'the list of attached networks',
-  ...listUnder('attached', z.array(attachmentSchema).max(1024)),
+  ...listUnder('attached', z.array(storedTapSchema).max(1024)),
   writing: 'durable',
   ifDamaged: 'ignore',
 };
 
-export type AttachmentFile = StateFile<readonly Attachment[]>;
+export type AttachedFile = StateFile<readonly StoredTap[]>;

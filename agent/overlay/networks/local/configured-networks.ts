@@ -24,7 +24,7 @@ import { interfaceIndex, interfaceMac } from '../../../platform/io/ifreq.ts';
 import { childMacs } from '../../../platform/io/tap/tap-macs.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import type { StateNode } from '../../../../proto/state/interface.ts';
-import type { HostPort, HostPorts } from './tap-ports.ts';
+import type { TapPort, TapPorts } from './tap-ports.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
 import type { LocalNetworks } from './local-networks.ts';
 import { refuseSharedTap } from '../options.ts';
@@ -33,7 +33,7 @@ export interface ConfiguredOptions {
   readonly networks: readonly NetworkConfig[];
   readonly joined: JoinedNetworks;
   readonly local: Pick<LocalNetworks, 'usesTap' | 'endpointOn' | 'find'>;
-  readonly ports: HostPorts;
+  readonly ports: TapPorts;
   readonly dataplane: Pick<Dataplane, 'taps'>;
   readonly reconciler: Pick<Reconciler, 'locals'>;
   readonly state: Pick<StateNode, 'put'>;
@@ -44,7 +44,7 @@ export interface ConfiguredOptions {
 interface Opened {
   readonly network: NetworkConfig;
   readonly joined: JoinedNetwork;
-  readonly port: HostPort;
+  readonly port: TapPort;
 }
 
 export class ConfiguredNetworks {
@@ -62,7 +62,7 @@ export class ConfiguredNetworks {
 
   tapOf(name: string): OpenedTap | undefined {
     const { joined, dataplane } = this.#options;
-    const port = joined.portOf(this.#joinedBy(name).index);
+    const port = joined.portOf(this.#joinedNamed(name).index);
     return port === undefined ? undefined : dataplane.taps.get(port);
   }
 
@@ -86,7 +86,7 @@ export class ConfiguredNetworks {
     const { joined, state, log } = this.#options;
     const leaving = removed.map((network) => this.#leave(network));
     for (const network of changed) {
-      const here = this.#joinedBy(network.name);
+      const here = this.#joinedNamed(network.name);
       joined.change(here.index, network);
       announceConfigured(monotonicMs(), network, state);
     }
@@ -131,21 +131,21 @@ export class ConfiguredNetworks {
   /** Leaves the network synchronously. The promise resolves when its TAP is closed. */
   #leave({ name, vni, tap }: NetworkConfig): Promise<void> {
     const { joined, log } = this.#options;
-    const { index } = this.#joinedBy(name);
+    const { index } = this.#joinedNamed(name);
     const port = joined.portOf(index);
     // The TAP is removed only if overlayd created it.
-    const stays = this.tapOf(name)?.existed === true;
+    const keepsTap = this.tapOf(name)?.existed === true;
     joined.leaveConfigured(index);
-    const words = stays
+    const message = keepsTap
       ? `a network was removed from the configuration; its TAP is kept, because overlayd did not create it: "ip link del ${tap}" removes it`
       : 'a network was removed from the configuration; removing its TAP';
-    log.info({ network: name, vni, tap }, words);
-    return port === undefined ? Promise.resolve() : this.#close(port, tap, stays);
+    log.info({ network: name, vni, tap }, message);
+    return port === undefined ? Promise.resolve() : this.#close(port, tap, keepsTap);
   }
 
-  async #close(port: number, tap: string, stays: boolean): Promise<void> {
+  async #close(port: number, tap: string, keepsTap: boolean): Promise<void> {
     try {
-      await this.#options.ports.close(port, stays);
+      await this.#options.ports.close(port, keepsTap);
     } catch (err) {
       this.#options.log.warn({ err, tap }, 'a TAP could not be closed');
     }
@@ -168,11 +168,12 @@ export class ConfiguredNetworks {
 
   #refuseIfUsed(network: NetworkConfig): void {
     const { name, tap } = network;
-    const which = this.#options.local.endpointOn(this.#joinedBy(name).index) ?? this.#userOf(network);
-    if (which === undefined) return;
+    const user =
+      this.#options.local.endpointOn(this.#joinedNamed(name).index) ?? this.#describeUserOf(network);
+    if (user === undefined) return;
     throw new OverlaydError(
       'OVL_NETWORK_IN_USE',
-      `reload refused: network "${name}" was removed from the configuration, but containers still use ${tap}, such as ${which}`,
+      `reload refused: network "${name}" was removed from the configuration, but containers still use ${tap}, such as ${user}`,
       { hint: `Nothing was changed. Stop them, or put "${name}" back; then reload again.` },
     );
   }
@@ -181,20 +182,23 @@ export class ConfiguredNetworks {
    * Describes what still uses the TAP. A learnt MAC may be stale, so the kernel's list decides, unless the
    * TAP is in a bridge.
    */
-  #userOf({ vni, tap }: NetworkConfig): string | undefined {
+  #describeUserOf({ vni, tap }: NetworkConfig): string | undefined {
     const index = interfaceIndex(tap);
     if (index === undefined) return undefined;
     const children = childMacs(index);
     const most = (children?.length ?? 0) + 1;
     const received = this.#options.reconciler.locals(vni, most, interfaceMac(tap)).first;
-    const isUnclear = children === undefined || existsSync(`/sys/class/net/${tap}/master`);
-    const [mac] = [...(children ?? []), ...(isUnclear ? received.map((local) => local.mac) : [])];
+    const isKernelListIncomplete = children === undefined || existsSync(`/sys/class/net/${tap}/master`);
+    const [mac] = [
+      ...(children ?? []),
+      ...(isKernelListIncomplete ? received.map((local) => local.mac) : []),
+    ];
     if (mac === undefined) return undefined;
     const known = received.find((local) => local.mac === mac);
     return known?.name || known?.ips[0] || macText(mac);
   }
 
-  #joinedBy(name: string): JoinedNetwork {
+  #joinedNamed(name: string): JoinedNetwork {
     return this.#options.joined.list().find((network) => network.isConfigured && network.name === name)!;
   }
 }

@@ -11,7 +11,7 @@ interface Entry {
   readonly family: 4 | 6;
 }
 
-/** Addresses of a network whose packets this host's kernel would not send to the host link. */
+/** A prefix of a network whose packets this host's kernel would not send to the host link. */
 export interface Unrouted {
   /** The ID of the network. */
   readonly id: string;

@@ -1,8 +1,8 @@
 /**
- * Allocates small integers for the data path's tables. A freed one is reused last and after a pause, because
- * events about its last user may still be in flight.
+ * Allocates small integers for the data path's tables. A freed integer is reused last and after a pause,
+ * because events about its last user may still be in flight.
  */
-const REST_MS = 2_000;
+const REUSE_AFTER_MS = 2_000;
 
 export class IndexPool {
   readonly #end: number;
@@ -19,7 +19,7 @@ export class IndexPool {
   take(nowMs: number): number | undefined {
     if (this.#next < this.#end) return this.#next++;
     const [oldest] = this.#freed;
-    if (oldest === undefined || nowMs - oldest.atMs < REST_MS) return undefined;
+    if (oldest === undefined || nowMs - oldest.atMs < REUSE_AFTER_MS) return undefined;
     this.#freed.shift();
     return oldest.index;
   }

@@ -54,7 +54,7 @@ export interface JoinedNetwork {
 }
 
 /** The stored form of a joined network. Its values may change while this host is attached. */
-type Mutable = { -readonly [K in keyof Omit<JoinedNetwork, 'mtu'>]: JoinedNetwork[K] } & {
+type StoredNetwork = { -readonly [K in keyof Omit<JoinedNetwork, 'mtu'>]: JoinedNetwork[K] } & {
   isAttachedByHand: boolean;
   /** The port number of a configured network's TAP. */
   port?: number;
@@ -75,24 +75,24 @@ export interface JoinedOptions {
   readonly prepareEncryption: (network: string) => void;
   readonly networksMax: number;
   /**
-   * Selects at most `most` networks to track passively. `members` has the IDs of the attached networks, and
-   * `reading` those of the networks that are tracked already.
+   * Selects at most `most` networks to track passively. `attachedIds` has the IDs of the attached networks,
+   * and `trackedIds` those of the networks that are tracked already.
    */
-  readonly toRead: (
-    members: ReadonlySet<string>,
-    reading: ReadonlySet<string>,
+  readonly selectTracked: (
+    attachedIds: ReadonlySet<string>,
+    trackedIds: ReadonlySet<string>,
     most: number,
-  ) => { readonly read: readonly NetworkDefinition[]; readonly left: readonly NetworkDefinition[] };
+  ) => { readonly tracked: readonly NetworkDefinition[]; readonly untracked: readonly NetworkDefinition[] };
 }
 
 export class JoinedNetworks {
   readonly #options: JoinedOptions;
   readonly #indexes: IndexPool;
-  readonly #joined = new Map<number, Mutable>();
+  readonly #joined = new Map<number, StoredNetwork>();
   /** This host's last record of its use of each network. */
-  readonly #announced = new WeakMap<Mutable, Uint8Array>();
+  readonly #announced = new WeakMap<StoredNetwork, Uint8Array>();
   readonly #passive: PassiveNetworks;
-  #unread: readonly NetworkDefinition[] = [];
+  #untracked: readonly NetworkDefinition[] = [];
   /** This host has joined or left a network, or a network that it uses has changed. */
   readonly changed = new Signal();
 
@@ -113,7 +113,7 @@ export class JoinedNetworks {
   }
 
   list(): JoinedNetwork[] {
-    return Array.from(this.#joined.values(), (joined) => this.#shown(joined));
+    return Array.from(this.#joined.values(), (joined) => this.#withCurrentMtu(joined));
   }
 
   /** The networks that this host tracks without being attached to them. */
@@ -122,13 +122,13 @@ export class JoinedNetworks {
   }
 
   /** The networks that this host should track passively, but cannot because it has reached a limit. */
-  get unread(): readonly NetworkDefinition[] {
-    return this.#unread;
+  get untracked(): readonly NetworkDefinition[] {
+    return this.#untracked;
   }
 
   /** Updates the set of passively tracked networks, and returns true if it has changed. */
-  read(): boolean {
-    const isChanged = !this.#passive.isSame(this.#toRead());
+  updateTracked(): boolean {
+    const isChanged = !this.#passive.tracksExactly(this.#selectTracked());
     if (isChanged) this.#setNetworks();
     return isChanged;
   }
@@ -157,7 +157,7 @@ export class JoinedNetworks {
 
   byIndex(index: number): JoinedNetwork | undefined {
     const joined = this.#joined.get(index);
-    return joined && this.#shown(joined);
+    return joined && this.#withCurrentMtu(joined);
   }
 
   /** Throws OverlaydError and then changes nothing. */
@@ -165,11 +165,11 @@ export class JoinedNetworks {
     const known = this.get(definition.id);
     if (known !== undefined) return known;
     const { id, name, encrypted } = definition;
-    const index = this.#take(definition);
+    const index = this.#takeIndex(definition);
     const none = { tap: undefined, tapMac: undefined, ipRange: undefined };
     const place = { index, id, isConfigured: false, isAttachedByHand: false, ...none };
     const mtu = Math.min(definition.mtu, this.#options.largestMtu(encrypted));
-    return this.#begin({ ...place, ...factsOf(definition) }, { id, name, mtu, encrypted });
+    return this.#add({ ...place, ...joinedFieldsOf(definition) }, { id, name, mtu, encrypted });
   }
 
   /**
@@ -177,19 +177,19 @@ export class JoinedNetworks {
    * then changes nothing.
    */
   joinConfigured(network: NetworkConfig): JoinedNetwork {
-    const index = this.#take(network);
+    const index = this.#takeIndex(network);
     const place = { index, id: configuredId(network), isConfigured: true, isAttachedByHand: false };
-    return this.#begin({ ...network, ...place, tapMac: undefined }, { ...network, id: network.tap });
+    return this.#add({ ...network, ...place, tapMac: undefined }, { ...network, id: network.tap });
   }
 
-  #begin(joined: Mutable, facts: JoinedFacts): JoinedNetwork {
+  #add(joined: StoredNetwork, facts: JoinedFacts): JoinedNetwork {
     const { index } = joined;
     this.#joined.set(index, joined);
-    this.#report();
+    this.#announceAndInstall();
     // The other hosts of the network, and so the paths to them, are known only after this host has announced
     // itself.
     this.#options.tapMtus.add(index, facts, this.#options.pathsOf(index));
-    return this.#shown(joined);
+    return this.#withCurrentMtu(joined);
   }
 
   setPort(index: number, port: number): void {
@@ -208,8 +208,8 @@ export class JoinedNetworks {
     if (joined !== undefined) Object.assign(joined, { gateway, ipRange });
   }
 
-  /** Throws OverlaydError. */
-  #take({ name, vni, encrypted }: Pick<NetworkDefinition, 'name' | 'vni' | 'encrypted'>): number {
+  /** Throws OverlaydError if the VNI is taken, or no index is free. */
+  #takeIndex({ name, vni, encrypted }: Pick<NetworkDefinition, 'name' | 'vni' | 'encrypted'>): number {
     const other = this.list().find((joined) => joined.vni === vni);
     if (other !== undefined) {
       throw new OverlaydError(
@@ -221,7 +221,7 @@ export class JoinedNetworks {
       );
     }
     if (encrypted) this.#options.prepareEncryption(name);
-    const index = this.#passive.giveUp(vni) ?? this.#indexes.take(monotonicMs());
+    const index = this.#passive.handOver(vni) ?? this.#indexes.take(monotonicMs());
     if (index === undefined) {
       throw new OverlaydError(
         'OVL_NETWORKS_FULL',
@@ -277,7 +277,7 @@ export class JoinedNetworks {
     // A network from the configurations of other hosts keeps its ID when their setting of encryption changes.
     const encrypted = joined.encrypted || definition.encrypted;
     const isEncrypting = encrypted && !joined.encrypted;
-    Object.assign(joined, factsOf(definition), { encrypted }, isMoved ? {} : { vni });
+    Object.assign(joined, joinedFieldsOf(definition), { encrypted }, isMoved ? {} : { vni });
     this.#options.tapMtus.rename(index, joined.id, joined.name);
     if (isEncrypting) {
       this.#options.tapMtus.encrypt(index, Math.min(definition.mtu, this.#options.largestMtu(true)));
@@ -285,13 +285,13 @@ export class JoinedNetworks {
     }
     if (!isMoved) return false;
     this.#options.state.delete(monotonicMs(), 0, TABLE.interest, interestKey(vni));
-    this.#report();
+    this.#announceAndInstall();
     return true;
   }
 
   /**
-   * Announces this host's use of each network, or of the network with this index. Call it when the use may
-   * have changed. Returns true if it has.
+   * Announces this host's use of each network, or of the network with this index. Call this when the use may
+   * have changed. Returns true if the use has changed.
    */
   announce(only?: number): boolean {
     const now = monotonicMs();
@@ -310,7 +310,7 @@ export class JoinedNetworks {
     return isChanged;
   }
 
-  #shown(joined: Mutable): JoinedNetwork {
+  #withCurrentMtu(joined: StoredNetwork): JoinedNetwork {
     return { ...joined, mtu: this.#options.tapMtus.mtu(joined.index) };
   }
 
@@ -318,19 +318,19 @@ export class JoinedNetworks {
    * Announces the interest before it updates the data path, because endpoint records arrive only for
    * subscribed networks.
    */
-  #report(): void {
+  #announceAndInstall(): void {
     this.announce();
     this.#setNetworks();
   }
 
   #setNetworks(): void {
-    const left = this.#passive.follow(this.#toRead());
-    this.#options.reconciler.setNetworks(this.#own());
+    const left = this.#passive.follow(this.#selectTracked());
+    this.#options.reconciler.setNetworks(this.#forwardingNetworks());
     this.#passive.withdraw(left);
     this.changed.emit();
   }
 
-  #own(): OwnNetwork[] {
+  #forwardingNetworks(): OwnNetwork[] {
     const joined = Array.from(this.#joined.values(), ({ index: network, vni, encrypted }) => {
       return { network, vni, encrypted, suppress: true };
     });
@@ -340,20 +340,24 @@ export class JoinedNetworks {
     return [...joined, ...passive];
   }
 
-  #toRead(): readonly NetworkDefinition[] {
+  #selectTracked(): readonly NetworkDefinition[] {
     const joined = [...this.#joined.values()];
     const most = Math.floor((this.#options.networksMax - joined.length) / 2);
-    const reading = new Set(this.passive().map(({ definition }) => definition.id));
-    const { read, left } = this.#options.toRead(new Set(joined.map(({ id }) => id)), reading, most);
-    this.#unread = left;
+    const trackedIds = new Set(this.passive().map(({ definition }) => definition.id));
+    const { tracked, untracked } = this.#options.selectTracked(
+      new Set(joined.map(({ id }) => id)),
+      trackedIds,
+      most,
+    );
+    this.#untracked = untracked;
     const vnis = new Set(joined.map(({ vni }) => vni));
-    return read.filter(
+    return tracked.filter(
       ({ vni, encrypted, name }) =>
         !vnis.has(vni) && (!encrypted || this.encryptionError(name) === undefined),
     );
   }
 
-  /** Why this host cannot carry the network of this name with encryption. */
+  /** Returns the reason why this host cannot carry the network of this name with encryption. */
   encryptionError(network: string): OverlaydError | undefined {
     try {
       this.#options.prepareEncryption(network);
@@ -365,9 +369,9 @@ export class JoinedNetworks {
   }
 }
 
-function factsOf(
+function joinedFieldsOf(
   definition: NetworkDefinition,
-): Pick<Mutable, 'name' | 'vni' | 'subnet' | 'gateway' | 'encrypted' | 'guard'> {
+): Pick<StoredNetwork, 'name' | 'vni' | 'subnet' | 'gateway' | 'encrypted' | 'guard'> {
   const { name, vni, subnet, subnet6, gateway, gateway6, encrypted } = definition;
   return {
     name,

@@ -15,11 +15,11 @@ import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import type { NetworkRemoval } from '../schemas.ts';
-import { Attachments, tapFor } from './network-taps.ts';
+import { NetworkTaps, tapFor } from './network-taps.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { definitionOf } from '../definitions/definitions.ts';
-import type { Attachment, AttachmentFile } from './attached-file.ts';
-import type { HostPorts } from './tap-ports.ts';
+import type { StoredTap, AttachedFile } from './attached-file.ts';
+import type { TapPorts } from './tap-ports.ts';
 import type { NetworkDefinition, Networks, NetworkSpec } from '../interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
 import { optionOf, refuseSharedTap } from '../options.ts';
@@ -30,8 +30,8 @@ import { routedPrefixes } from '../subnets/choice.ts';
 export interface LocalOptions {
   readonly definitions: NetworkDefinitions;
   readonly joined: JoinedNetworks;
-  readonly attachmentFile: AttachmentFile;
-  readonly ports: HostPorts;
+  readonly attachedFile: AttachedFile;
+  readonly ports: TapPorts;
   readonly dataplane: Pick<Dataplane, 'events'>;
   readonly reconciler: Pick<Reconciler, 'setVniResolver' | 'locals' | 'changed'>;
   /** Create a TAP for every network that has no policy mode. */
@@ -58,8 +58,8 @@ export interface NetworkUser {
 
 /** Interval for retrying failed work. */
 const RETRY_MS = 5_000;
-/** The key in `#logged` for failures that concern no single network. */
-const FOLLOWING = 'following';
+/** The key in `#loggedFailures` for failures that concern no single network. */
+const CLUSTER_CHANGES = 'following';
 
 export class LocalNetworks implements Networks {
   readonly changed: Watchable;
@@ -71,13 +71,13 @@ export class LocalNetworks implements Networks {
   /** Why this host cannot be attached to its permanent network. */
   permanentFailure: Error | undefined;
   readonly #options: LocalOptions;
-  readonly #attachments: Attachments;
-  /** By the index of the network. */
+  readonly #taps: NetworkTaps;
+  /** The endpoints by the index of their network. */
   readonly #users = new Map<number, Set<NetworkUser>>();
   readonly #queue = new KeyedQueue();
   readonly #unwatch: Unwatch;
   /** The failures that were logged, so that retries do not log them again. */
-  #logged = new Set<string>();
+  #loggedFailures = new Set<string>();
   /** The labels of each network as text, by id. */
   #labels = new Map<string, string>();
   #retry: NodeJS.Timeout | undefined;
@@ -85,7 +85,7 @@ export class LocalNetworks implements Networks {
 
   constructor(options: LocalOptions) {
     this.#options = options;
-    this.#attachments = new Attachments(options);
+    this.#taps = new NetworkTaps(options);
     const { definitions, joined, reconciler, log } = options;
     this.changed = definitions.changed;
     this.role = definitions.role;
@@ -97,7 +97,7 @@ export class LocalNetworks implements Networks {
       watchBatched([reconciler.changed.locals], () => joined.announce(), {
         audit: { subject: 'the announced use of networks', log },
       }),
-      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.read(), {
+      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.updateTracked(), {
         audit: { subject: 'the passively tracked networks', log },
       }),
     );
@@ -105,7 +105,7 @@ export class LocalNetworks implements Networks {
 
   /** Restores the TAPs of whole networks from an earlier run. Failures are logged and retried later. */
   async start(): Promise<void> {
-    this.#attachments.waiting = this.#options.attachmentFile.read();
+    this.#taps.waiting = this.#options.attachedFile.read();
     await this.#followAll();
   }
 
@@ -166,15 +166,15 @@ export class LocalNetworks implements Networks {
   // A TAP for a whole network
 
   attach(nameOrId: string, wanted?: string): Promise<JoinedNetwork> {
-    const { id } = this.#options.definitions.known(nameOrId);
+    const { id } = this.#options.definitions.mustResolve(nameOrId);
     return this.#queue.run(id, async () => {
-      const definition = definitionOf(this.#options.definitions.known(id));
+      const definition = definitionOf(this.#options.definitions.mustResolve(id));
       const { name } = definition;
       this.role.checkUse(name);
-      const here = this.joinedAs(id);
-      if (here?.tap !== undefined) {
-        if (wanted === undefined || wanted === here.tap) return here;
-        const message = `network "${name}" is already attached, as ${here.tap}`;
+      const joinedNetwork = this.joinedAs(id);
+      if (joinedNetwork?.tap !== undefined) {
+        if (wanted === undefined || wanted === joinedNetwork.tap) return joinedNetwork;
+        const message = `network "${name}" is already attached, as ${joinedNetwork.tap}`;
         throw new OverlaydError('OVL_NETWORK_ATTACHED', message, {
           hint: `Use that TAP, or run "overlayd networks detach ${name}" first.`,
         });
@@ -188,20 +188,21 @@ export class LocalNetworks implements Networks {
    * there are any.
    */
   detach(nameOrId: string, force: boolean): Promise<void> {
-    const { id, value } = this.#options.definitions.known(nameOrId);
+    const { id, value } = this.#options.definitions.mustResolve(nameOrId);
     return this.#queue.run(id, async () => {
-      const here = this.joinedAs(id);
-      if (here === undefined || !this.#attachments.has(here.index)) throw notAttached(value.name, here);
+      const joinedNetwork = this.joinedAs(id);
+      if (joinedNetwork === undefined || !this.#taps.has(joinedNetwork.index))
+        throw notAttached(value.name, joinedNetwork);
       if (this.#options.joinAll) {
         throw new OverlaydError('OVL_JOIN_ALL', 'this host attaches every network', {
           hint: `First remove ${setting('join-all')}, and restart overlayd.`,
         });
       }
-      if (!force) this.#refuseDetach(here);
-      this.#attachments.checkWritable();
-      await this.#attachments.close(here.index);
+      if (!force) this.#refuseDetach(joinedNetwork);
+      this.#taps.checkWritable();
+      await this.#taps.close(joinedNetwork.index);
       this.detached.emit(id);
-      this.#leaveIfUnused(here.index);
+      this.#leaveIfUnused(joinedNetwork.index);
     });
   }
 
@@ -210,8 +211,8 @@ export class LocalNetworks implements Networks {
     const { first } = this.#options.reconciler.locals(vni, own.size + 1, tapMac);
     const other = first.find(({ mac }) => !own.has(mac));
     if (other === undefined) return;
-    const which = other.name || other.ips[0] || 'one with an unknown address';
-    throw new OverlaydError('OVL_NETWORK_IN_USE', `containers are on ${tap}, such as ${which}`, {
+    const example = other.name || other.ips[0] || 'one with an unknown address';
+    throw new OverlaydError('OVL_NETWORK_IN_USE', `containers are on ${tap}, such as ${example}`, {
       hint: `Stop them, or run "overlayd networks detach ${name} --force", which also removes their interfaces.`,
     });
   }
@@ -226,7 +227,7 @@ export class LocalNetworks implements Networks {
     }
     const { index } = this.#join(definition);
     try {
-      this.#attachments.open(joined.byIndex(index)!, tap, byHand);
+      this.#taps.open(joined.byIndex(index)!, tap, byHand);
     } finally {
       this.#leaveIfUnused(index);
     }
@@ -251,11 +252,12 @@ export class LocalNetworks implements Networks {
    * OverlaydError.
    */
   join(nameOrId: string, user: NetworkUser): JoinedNetwork {
-    const definition = definitionOf(this.#options.definitions.known(nameOrId));
-    const here = this.joinedAs(definition.id);
-    if (here !== undefined && this.#users.get(here.index)?.has(user) === true) return here;
+    const definition = definitionOf(this.#options.definitions.mustResolve(nameOrId));
+    const joinedNetwork = this.joinedAs(definition.id);
+    if (joinedNetwork !== undefined && this.#users.get(joinedNetwork.index)?.has(user) === true)
+      return joinedNetwork;
     const other = this.#userWithTap(user.tap);
-    if (other !== undefined || this.#attachments.isTap(user.tap)) {
+    if (other !== undefined || this.#taps.isTap(user.tap)) {
       const use = other ? `belongs to endpoint ${other.name()}` : 'is the macvlan parent of a network';
       throw new OverlaydError('OVL_TAP_BUSY', `TAP ${user.tap} ${use}`, {
         hint: 'Choose another interface name.',
@@ -281,7 +283,7 @@ export class LocalNetworks implements Networks {
   }
 
   #tapGone(port: number): void {
-    const tap = this.#attachments.gone(port);
+    const tap = this.#taps.markDeleted(port);
     if (tap === undefined) return;
     const fix =
       'free its name, run "overlayd networks detach NETWORK" and "overlayd networks attach NETWORK", and restart its containers';
@@ -296,9 +298,13 @@ export class LocalNetworks implements Networks {
     let isDone = false;
     try {
       isDone = await this.#follow();
-      if (isDone) this.#logged.delete(FOLLOWING);
+      if (isDone) this.#loggedFailures.delete(CLUSTER_CHANGES);
     } catch (err) {
-      this.#logOnce(FOLLOWING, { err }, "changes of the cluster's networks could not be applied; retrying");
+      this.#logOnce(
+        CLUSTER_CHANGES,
+        { err },
+        "changes of the cluster's networks could not be applied; retrying",
+      );
     }
     clearTimeout(this.#retry);
     if (!isDone && !this.#isClosed)
@@ -306,8 +312,8 @@ export class LocalNetworks implements Networks {
   }
 
   #logOnce(key: string, fields: object, message: string): void {
-    if (!this.#logged.has(key)) this.#options.log.error(fields, message);
-    this.#logged.add(key);
+    if (!this.#loggedFailures.has(key)) this.#options.log.error(fields, message);
+    this.#loggedFailures.add(key);
   }
 
   /**
@@ -331,7 +337,7 @@ export class LocalNetworks implements Networks {
     this.#restoreWaiting();
     reconciler.setVniResolver(vniResolverOf(definitions.resolution));
     joined.announce();
-    joined.read();
+    joined.updateTracked();
     this.#followOptions();
     const results = await Promise.all(gone.map((network) => this.#disconnect(network)));
     if (this.#options.joinAll) this.#attachAll();
@@ -343,7 +349,7 @@ export class LocalNetworks implements Networks {
     return permanent === undefined ? undefined : definitions.find(permanent);
   }
 
-  /** Returns false if it must be tried again. */
+  /** Returns false if the join must be tried again. */
   #joinPermanent(): boolean {
     const definition = this.#permanent();
     try {
@@ -369,20 +375,22 @@ export class LocalNetworks implements Networks {
   }
 
   #restoreWaiting(): void {
-    const waiting = this.#attachments.waiting.filter((attachment) => this.#restore(attachment));
-    if (waiting.length < this.#attachments.waiting.length) this.#attachments.waiting = waiting;
+    const waiting = this.#taps.waiting.filter((stored) => this.#restoreOrKeepWaiting(stored));
+    if (waiting.length < this.#taps.waiting.length) this.#taps.waiting = waiting;
   }
 
-  /** Returns true while the attachment's network is unknown or cannot be joined. */
-  #restore(attachment: Attachment): boolean {
-    const { network: id, tap } = attachment;
+  /** Returns true while the TAP's network is unknown or cannot be joined. */
+  #restoreOrKeepWaiting(stored: StoredTap): boolean {
+    const { network: id, tap } = stored;
     const { definitions, ports, log } = this.#options;
     if (definitions.isGone(id) || definitions.isDenied(id)) {
       const why = definitions.isGone(id)
         ? 'its network was removed while this host was down'
         : 'this host may no longer use its network';
       log.warn({ tap }, `removing an interface, because ${why}`);
-      ports.sweep(tap).catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
+      ports
+        .removeLeftover(tap)
+        .catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
       return false;
     }
     const definition = definitions.find(id);
@@ -390,34 +398,35 @@ export class LocalNetworks implements Networks {
     let network: JoinedNetwork | undefined;
     try {
       network = this.#join(definition);
-      this.#attachments.retake(network, attachment);
+      this.#taps.restore(network, stored);
     } catch (err) {
-      this.#logOnce(`retake ${tap}`, { err, tap }, 'an interface of an earlier run could not be restored');
+      this.#logOnce(`restore ${tap}`, { err, tap }, 'an interface of an earlier run could not be restored');
     }
     return network === undefined;
   }
 
   /**
-   * Removes the interfaces of a lost network, and continues after failures. Returns false if one is left.
+   * Removes the interfaces of a lost network, and continues after failures. Returns false if an interface is
+   * left.
    */
   #disconnect({ id, index, name, vni }: JoinedNetwork): Promise<boolean> {
     return this.#queue.run(id, async () => {
       const { log, joined } = this.#options;
       if (joined.byIndex(index)?.id !== id) return true;
       const endpoints = this.#usersOf(index);
-      const tap = this.#attachments.tapOf(index);
-      if ((endpoints.length > 0 || tap !== undefined) && !this.#logged.has(id)) {
+      const tap = this.#taps.tapOf(index);
+      if ((endpoints.length > 0 || tap !== undefined) && !this.#loggedFailures.has(id)) {
         const fields = { network: name, vni, count: endpoints.length, ...(tap !== undefined && { tap }) };
         const what = this.role.mayUse(name) ? 'a network was removed' : 'this worker has lost a network';
         log.warn(fields, `${what}; removing its interfaces on this host`);
-        this.#logged.add(id);
+        this.#loggedFailures.add(id);
       }
       let isDone = true;
       for (const user of endpoints)
         isDone = (await this.#removeInterface(name, user.tap, () => user.disconnect())) && isDone;
       if (tap !== undefined)
-        isDone = (await this.#removeInterface(name, tap, () => this.#attachments.close(index))) && isDone;
-      if (isDone) this.#logged.delete(id);
+        isDone = (await this.#removeInterface(name, tap, () => this.#taps.close(index))) && isDone;
+      if (isDone) this.#loggedFailures.delete(id);
       this.#leaveIfUnused(index);
       return isDone;
     });
@@ -427,7 +436,7 @@ export class LocalNetworks implements Networks {
     const key = `cut ${tap}`;
     try {
       await work();
-      this.#logged.delete(key);
+      this.#loggedFailures.delete(key);
       return true;
     } catch (err) {
       this.#logOnce(
@@ -447,7 +456,7 @@ export class LocalNetworks implements Networks {
       if (this.joinedAs(id)?.tap !== undefined || optionOf(definition, 'policy') !== 'off') continue;
       try {
         this.#attach(definition, tapFor(definition, undefined), false);
-        this.#logged.delete(id);
+        this.#loggedFailures.delete(id);
       } catch (err) {
         this.#logOnce(
           id,
@@ -483,15 +492,15 @@ export class LocalNetworks implements Networks {
   }
 
   #leaveIfUnused(index: number): void {
-    if (this.#attachments.has(index) || this.#users.has(index)) return;
+    if (this.#taps.has(index) || this.#users.has(index)) return;
     const permanent = this.#permanent();
     if (permanent === undefined || this.joinedAs(permanent.id)?.index !== index)
       this.#options.joined.leave(index);
   }
 }
 
-function notAttached(name: string, here: JoinedNetwork | undefined): OverlaydError {
-  const isConfigured = here?.isConfigured === true;
+function notAttached(name: string, joinedNetwork: JoinedNetwork | undefined): OverlaydError {
+  const isConfigured = joinedNetwork?.isConfigured === true;
   return new OverlaydError('OVL_NETWORK_NOT_ATTACHED', `network "${name}" is not attached on this host`, {
     hint: isConfigured
       ? `This network comes from the configuration, or is the default network. Change ${setting('networks')} instead.`

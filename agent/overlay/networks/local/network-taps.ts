@@ -1,23 +1,23 @@
 /**
  * Manages this host's TAPs for whole networks, to which containers are attached (macvlan): created on
- * request, or for all networks (--join-all). The file is written before a TAP is created and after it was
- * removed, so that no TAP is forgotten after a crash.
+ * request, or for all networks (--join-all). `attached.json` is written before a TAP is created and after it
+ * was removed, so that no TAP is forgotten after a crash.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { isInterfaceName } from '../../../platform/io/ifreq.ts';
-import type { HostPorts } from './tap-ports.ts';
+import type { TapPorts } from './tap-ports.ts';
 import type { NetworkDefinition } from '../interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
-import type { Attachment, AttachmentFile } from './attached-file.ts';
+import type { StoredTap, AttachedFile } from './attached-file.ts';
 
-export interface AttachmentOptions {
+export interface NetworkTapsOptions {
   readonly joined: JoinedNetworks;
-  readonly attachmentFile: Pick<AttachmentFile, 'write'>;
-  readonly ports: HostPorts;
+  readonly attachedFile: Pick<AttachedFile, 'write'>;
+  readonly ports: TapPorts;
   readonly macQuota: number;
 }
 
-interface Attached {
+interface OpenNetworkTap {
   readonly index: number;
   readonly tap: string;
   readonly byHand: boolean;
@@ -25,40 +25,40 @@ interface Attached {
   port: number | undefined;
 }
 
-export class Attachments {
-  readonly #options: AttachmentOptions;
+export class NetworkTaps {
+  readonly #options: NetworkTapsOptions;
   /** The key is the network's index in the data path. */
-  readonly #attached = new Map<number, Attached>();
-  /** Attachments of an earlier run whose networks cannot be joined yet. */
-  #waiting: readonly Attachment[] = [];
+  readonly #taps = new Map<number, OpenNetworkTap>();
+  /** The TAPs of an earlier run whose networks cannot be joined yet. */
+  #waiting: readonly StoredTap[] = [];
 
-  constructor(options: AttachmentOptions) {
+  constructor(options: NetworkTapsOptions) {
     this.#options = options;
   }
 
   has(index: number): boolean {
-    return this.#attached.has(index);
+    return this.#taps.has(index);
   }
 
   tapOf(index: number): string | undefined {
-    return this.#attached.get(index)?.tap;
+    return this.#taps.get(index)?.tap;
   }
 
   isTap(name: string): boolean {
-    return [...this.#attached.values()].some(({ tap }) => tap === name);
+    return [...this.#taps.values()].some(({ tap }) => tap === name);
   }
 
   /** Opens the TAP of a network. Throws OverlaydError and then leaves nothing behind. */
   open(network: JoinedNetwork, tap: string, byHand: boolean): void {
     const { index } = network;
-    const attached: Attached = { index, tap, byHand, port: undefined };
-    this.#attached.set(index, attached);
+    const attached: OpenNetworkTap = { index, tap, byHand, port: undefined };
+    this.#taps.set(index, attached);
     try {
-      this.#keep();
+      this.#save();
       attached.port = this.#openPort(network, tap);
     } catch (error) {
-      this.#attached.delete(index);
-      this.#keep();
+      this.#taps.delete(index);
+      this.#save();
       throw error;
     }
     this.#options.joined.setTap(index, tap, byHand);
@@ -68,59 +68,59 @@ export class Attachments {
    * Restores a TAP of an earlier run. If the TAP cannot be opened, this keeps its record and throws
    * OverlaydError.
    */
-  retake(network: JoinedNetwork, { tap, byHand }: Attachment): void {
+  restore(network: JoinedNetwork, { tap, byHand }: StoredTap): void {
     const { index } = network;
-    const attached: Attached = { index, tap, byHand, port: undefined };
-    this.#attached.set(index, attached);
+    const attached: OpenNetworkTap = { index, tap, byHand, port: undefined };
+    this.#taps.set(index, attached);
     this.#options.joined.setTap(index, tap, byHand);
     attached.port = this.#openPort(network, tap);
     this.#options.joined.setTap(index, tap, byHand);
   }
 
   /**
-   * Throws OverlaydError. Call it before a command's `close`, which removes the TAP before it writes the
-   * file.
+   * Throws OverlaydError if the file cannot be written. Call this before a command's `close`, which removes
+   * the TAP before it writes the file.
    */
   checkWritable(): void {
-    this.#keep();
+    this.#save();
   }
 
   /** Throws OverlaydError if the file cannot be written; then the record is kept. */
   async close(index: number): Promise<void> {
-    const attached = this.#attached.get(index);
+    const attached = this.#taps.get(index);
     if (attached === undefined) return;
     const { joined, ports } = this.#options;
     const { port, tap } = attached;
     attached.port = undefined;
     joined.setTap(index, undefined, false);
-    if (port === undefined) await ports.sweep(tap);
+    if (port === undefined) await ports.removeLeftover(tap);
     else await ports.close(port);
-    this.#attached.delete(index);
+    this.#taps.delete(index);
     try {
-      this.#keep();
+      this.#save();
     } catch (error) {
-      this.#attached.set(index, attached);
+      this.#taps.set(index, attached);
       throw error;
     }
   }
 
   /**
-   * Records that the TAP of this port was deleted. Returns its name, or undefined if the port is not an
-   * attachment.
+   * Records that the TAP of this port was deleted. Returns its name, or undefined if the port is not that of
+   * a network's TAP.
    */
-  gone(port: number): string | undefined {
-    const attached = [...this.#attached.values()].find((each) => each.port === port);
+  markDeleted(port: number): string | undefined {
+    const attached = [...this.#taps.values()].find((each) => each.port === port);
     if (attached !== undefined) attached.port = undefined;
     return attached?.tap;
   }
 
-  get waiting(): readonly Attachment[] {
+  get waiting(): readonly StoredTap[] {
     return this.#waiting;
   }
 
-  set waiting(waiting: readonly Attachment[]) {
+  set waiting(waiting: readonly StoredTap[]) {
     this.#waiting = waiting;
-    this.#keep();
+    this.#save();
   }
 
   #openPort(network: JoinedNetwork, name: string): number {
@@ -128,13 +128,13 @@ export class Attachments {
     return ports.open(network, { name, macQuota, reflect: true }).port;
   }
 
-  #keep(): void {
-    const { joined, attachmentFile } = this.#options;
-    const attached = [...this.#attached.values()].flatMap(({ index, tap, byHand }) => {
+  #save(): void {
+    const { joined, attachedFile } = this.#options;
+    const attached = [...this.#taps.values()].flatMap(({ index, tap, byHand }) => {
       const network = joined.byIndex(index);
       return network === undefined ? [] : [{ network: network.id, tap, byHand }];
     });
-    attachmentFile.write([...attached, ...this.#waiting]);
+    attachedFile.write([...attached, ...this.#waiting]);
   }
 }
 

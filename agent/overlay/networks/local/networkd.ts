@@ -2,10 +2,10 @@
  * Stops systemd-networkd from configuring TAPs. With a .network file for every Ethernet interface and
  * DHCP=yes, it would take an address and a default route from a DHCP server in a container.
  *
- * packaging/install.sh installs a file against that. If it is missing, or a TAP has another name, this writes
- * one to /run, where it disappears with the next boot like the TAPs. It does so only if networkd has
- * configured a TAP by a file that does not name it. networkd's state is in /run/systemd/netif/links, one file
- * per interface index, as shown by `networkctl`.
+ * packaging/install.sh installs a file that prevents this. If that file is missing, or a TAP has another
+ * name, the daemon writes one to /run, which disappears with the next boot like the TAPs. The daemon does so
+ * only if networkd has configured a TAP by a file that does not name it. networkd's state is in
+ * /run/systemd/netif/links, one file per interface index, as shown by `networkctl`.
  */
 import { execFile } from 'node:child_process';
 import {
@@ -49,7 +49,7 @@ export class Networkd {
   #isBusy = false;
   /**
    * The text that networkd has loaded from overlayd's file. The doctor reports the TAPs that networkd
-   * configures despite it.
+   * configures despite that file.
    */
   #loaded: string | undefined;
   /** Whether networkd must still load the file. A reload fails while networkd or D-Bus starts. */
@@ -64,7 +64,7 @@ export class Networkd {
       () => `${statSync(LINKS, { throwIfNoEntry: false })?.mtimeMs} ${options.taps().join()}`,
       CHECK_INTERVAL_SECONDS,
     );
-    this.#stopWatching = watchBatched([links], () => void this.#look(), {
+    this.#stopWatching = watchBatched([links], () => void this.#excludeTaps(), {
       seconds: CHECK_INTERVAL_SECONDS,
       isPending: () => this.#isPending,
     });
@@ -79,7 +79,7 @@ export class Networkd {
   }
 
   findings(): Finding[] {
-    return this.#taken().map(({ tap, file }) => ({
+    return this.#managedTaps().map(({ tap, file }) => ({
       check: 'networkd',
       severity: 'warn',
       what: `systemd-networkd manages ${tap} through ${file}: a DHCP server in a container can give this host a default route`,
@@ -87,11 +87,11 @@ export class Networkd {
     }));
   }
 
-  async #look(): Promise<void> {
+  async #excludeTaps(): Promise<void> {
     if (this.#isBusy) return;
     const text = fileFor(this.#options.taps());
-    const taken = text === this.#loaded ? [] : this.#taken();
-    this.#isPending = taken.length > 0;
+    const managed = text === this.#loaded ? [] : this.#managedTaps();
+    this.#isPending = managed.length > 0;
     if (!this.#isPending) return;
     this.#isBusy = true;
     try {
@@ -100,7 +100,7 @@ export class Networkd {
       this.#loaded = text;
       this.#failure.clear();
       this.#options.log.info(
-        { tap: taken.map(({ tap }) => tap).join(', '), path: FILE },
+        { tap: managed.map(({ tap }) => tap).join(', '), path: FILE },
         'systemd-networkd configured a TAP; wrote a .network file that marks it as unmanaged',
       );
     } catch (err) {
@@ -109,7 +109,7 @@ export class Networkd {
     this.#isBusy = false;
   }
 
-  #taken(): { tap: string; file: string }[] {
+  #managedTaps(): { tap: string; file: string }[] {
     if (!isOurNetworkd()) return [];
     return this.#options.taps().flatMap((tap) => {
       const file = fileManaging(tap);

@@ -21,7 +21,7 @@ export interface PassiveNetwork {
 export class PassiveNetworks {
   readonly #indexes: IndexPool;
   readonly #state: Pick<StateNode, 'put' | 'delete'>;
-  /** By VNI. */
+  /** The tracked networks by VNI. */
   #networks = new Map<number, PassiveNetwork>();
 
   constructor(indexes: IndexPool, state: Pick<StateNode, 'put' | 'delete'>) {
@@ -33,7 +33,7 @@ export class PassiveNetworks {
     return [...this.#networks.values()];
   }
 
-  isSame(wanted: readonly PassiveNetwork['definition'][]): boolean {
+  tracksExactly(wanted: readonly PassiveNetwork['definition'][]): boolean {
     const isKnown = ({ id, vni, encrypted }: PassiveNetwork['definition']): boolean => {
       const known = this.#networks.get(vni)?.definition;
       return known?.id === id && known.encrypted === encrypted;
@@ -43,9 +43,9 @@ export class PassiveNetworks {
 
   /**
    * Hands over the index of a network that this host joins, so that traffic is not interrupted. Undefined if
-   * it was not tracked.
+   * the network was not tracked.
    */
-  giveUp(vni: number): number | undefined {
+  handOver(vni: number): number | undefined {
     const index = this.#networks.get(vni)?.index;
     this.#networks.delete(vni);
     return index;

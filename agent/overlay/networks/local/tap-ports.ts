@@ -12,7 +12,7 @@ import { isOutOfReach } from '../../../platform/io/netns.ts';
 import { IndexPool } from './index-pool.ts';
 import type { JoinedNetwork } from './joined.ts';
 
-export interface HostPortOptions {
+export interface TapPortsOptions {
   readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'updateBinding' | 'setTapMtu' | 'limits'>;
   /**
    * The first port number that is allocated at run time. Lower numbers are the indexes of the configured
@@ -25,18 +25,18 @@ export interface HostPortOptions {
 }
 
 /** An open TAP with its port number in the data path. */
-export interface HostPort {
+export interface TapPort {
   readonly port: number;
   readonly opened: OpenedTap;
 }
 
-export class HostPorts {
-  readonly #options: HostPortOptions;
+export class TapPorts {
+  readonly #options: TapPortsOptions;
   readonly #numbers: IndexPool;
   /** Open TAPs by network index. */
   readonly #byNetwork = new Map<number, Set<number>>();
 
-  constructor(options: HostPortOptions) {
+  constructor(options: TapPortsOptions) {
     this.#options = options;
     for (let port = 0; port < options.firstPort; port++) this.#byNetwork.set(port, new Set([port]));
     this.#numbers = new IndexPool(options.firstPort, options.dataplane.limits.ports);
@@ -52,7 +52,7 @@ export class HostPorts {
       TapSpec,
       'name' | 'macQuota' | 'reflect' | 'netns' | 'veth' | 'binding' | 'policy' | 'isNeeded' | 'keepsQueue'
     >,
-  ): HostPort {
+  ): TapPort {
     const { dataplane } = this.#options;
     const port = this.#numbers.take(monotonicMs());
     if (port === undefined) {
@@ -114,21 +114,21 @@ export class HostPorts {
     const { dataplane, log } = this.#options;
     const ports = this.#byNetwork.get(network) ?? [];
     const errors: unknown[] = [];
-    let done = 0;
-    let away = 0;
+    let changed = 0;
+    let unreachable = 0;
     for (const port of ports) {
       try {
         dataplane.setTapMtu(port, mtu);
-        done++;
+        changed++;
       } catch (error) {
-        if (isOutOfReach(error)) away++;
+        if (isOutOfReach(error)) unreachable++;
         else errors.push(error);
       }
     }
-    if (done + away === 0 && errors.length > 0) throw errors[0];
-    if (away > 0)
+    if (changed + unreachable === 0 && errors.length > 0) throw errors[0];
+    if (unreachable > 0)
       log.warn(
-        { count: away, mtu },
+        { count: unreachable, mtu },
         'containers keep their MTU until they are restarted, because changing it needs CAP_SYS_ADMIN',
       );
     for (const err of errors) log.warn({ err, mtu }, 'the MTU of a TAP could not be changed');
@@ -144,7 +144,7 @@ export class HostPorts {
    * or are on this host; others are removed with their container. An interface that overlayd did not create
    * stays. Returns false if the TAP is busy; then try again.
    */
-  async sweep(name: string): Promise<boolean> {
+  async removeLeftover(name: string): Promise<boolean> {
     const { descriptors, log } = this.#options;
     const isHeld = descriptors.holds(name);
     if (isHeld) descriptors.drop(name);

@@ -6,11 +6,11 @@ import { rtnetlink } from '../../../platform/io/netlink/rtnetlink.ts';
 import { isDefault, localRoutes } from './local-routes.ts';
 import { remoteAddresses } from './remote-addresses.ts';
 
-/** 10.64.0.0/16 to 10.255.0.0/16: apart from Docker's own subnets and the default network. */
+/** The pool is 10.64.0.0/16 to 10.255.0.0/16, which avoids Docker's own subnets and the default network. */
 const FIRST_V4 = 64;
 const COUNT_V4 = 192;
 
-/** A subnet that overlaps none of `taken`, and avoids `routed` where it can; undefined if none is left. */
+/** A subnet that overlaps none of `taken`, and avoids `routed` where possible; undefined if none is left. */
 export function freeSubnet(
   family: 4 | 6,
   taken: readonly string[],

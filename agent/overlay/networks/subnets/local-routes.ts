@@ -28,7 +28,7 @@ const RTMSG = { family: 0, prefixLength: 1, table: 4, protocol: 5, type: 7 } as 
 const [RTPROT_KERNEL, RTN_BLACKHOLE, RTN_THROW] = [2, 6, 9];
 const ANY_ADDRESS: Readonly<Record<number, string>> = { 2: '0.0.0.0', 10: '::' };
 /** Link-local and multicast addresses are on every interface. */
-const EVERYWHERE = /^f(?:e[89ab].|f..):/;
+const LINK_LOCAL_OR_MULTICAST = /^f(?:e[89ab].|f..):/;
 
 /** All routes except those that overlayd created. The list is empty if the kernel's table cannot be read. */
 export function localRoutes(): LocalRoute[] {
@@ -78,7 +78,7 @@ function mainRoutes(): LocalRoute[] {
 function routeOf(body: Uint8Array, nameOf: (index: number) => string): LocalRoute | [] {
   const attributes = attributeMap(body.subarray(ROUTES.headerBytes));
   const address = ipOf(attributes.get(RTA.dst)) ?? ANY_ADDRESS[body[RTMSG.family]!]!;
-  if (EVERYWHERE.test(address)) return [];
+  if (LINK_LOCAL_OR_MULTICAST.test(address)) return [];
   const isReject = body[RTMSG.type]! >= RTN_BLACKHOLE && body[RTMSG.type]! <= RTN_THROW;
   const index = hostU32(attributes.get(RTA.oif));
   return {

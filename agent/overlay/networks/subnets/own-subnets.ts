@@ -34,8 +34,8 @@ export class OwnSubnets {
   #subnets: ReadonlySet<string>;
 
   /**
-   * `createdHere` lists the subnets of the stored networks that name this host as their creator. They replace
-   * a missing file.
+   * `createdHere` lists the subnets of the stored networks that name this host as their creator. That list
+   * replaces a missing file.
    */
   constructor(stateDir: string, createdHere: readonly string[], log: Log) {
     this.#file = new StateFile(stateDir, FORMAT, log);

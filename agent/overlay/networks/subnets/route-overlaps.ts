@@ -57,7 +57,7 @@ export function routeOverlaps(
   const { name, tap } = network;
   const subnets = listSubnets(network);
   const hint = `If containers need those addresses, ${otherSubnetFix(name, isKubernetes)}`;
-  const ofInternet = subnets
+  const publicOverlaps = subnets
     .filter((cidr) => ipKind(addressOf(cidr)) === 'unicast')
     .map((cidr): RouteOverlap => ({
       network: name,
@@ -70,7 +70,7 @@ export function routeOverlaps(
       .filter((route) => !route.isReject && !isDefault(route.cidr) && cidrsOverlap(cidr, route.cidr))
       .map((route) => ({ cidr, route })),
   );
-  if (found.length === 0) return ofInternet;
+  if (found.length === 0) return publicOverlaps;
   const own = new Set(['lo', ...(tap === undefined ? [] : [tap, ...uppersOf(tap)])]);
   const local = found
     .filter(({ route }) => !own.has(route.device))
@@ -86,10 +86,10 @@ export function routeOverlaps(
         kind: isWider && !route.isConnected ? 'covered' : 'certain',
       };
     });
-  return [...ofInternet, ...local];
+  return [...publicOverlaps, ...local];
 }
 
-/** The overlaps that a user should hear of without asking the doctor. */
+/** The warnings about overlaps that commands print without the doctor. */
 export function overlapWarnings(network: AddressedNetwork, isKubernetes = false): string[] {
   return routeOverlaps(network, isKubernetes).flatMap((each) =>
     each.kind === 'covered' ? [] : overlapText(each),

@@ -5,7 +5,7 @@
  * If two networks overlap, only the older one is routed, so packets take the same path on all hosts.
  * Encrypted networks are routed only to encrypted ones, so that their traffic never continues unencrypted.
  */
-import { subnetsOf } from '../../../../proto/networks/resolve.ts';
+import { subnetsOf, originOf } from '../../../../proto/networks/resolve.ts';
 import type { HostUse, NetworkResolution, ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { SubnetTree } from '../../../../proto/networks/subnet-tree.ts';
 import { optionOf } from '../options.ts';
@@ -23,20 +23,20 @@ export interface RefusedRouting {
   readonly by: ResolvedNetwork;
 }
 
-export interface Readable {
-  readonly read: readonly ResolvedNetwork[];
+export interface TrackedSelection {
+  readonly tracked: readonly ResolvedNetwork[];
   /** The networks that are not tracked, because they would exceed a limit. */
-  readonly left: readonly ResolvedNetwork[];
+  readonly untracked: readonly ResolvedNetwork[];
 }
 
 /**
  * The limit of tracked endpoints. With two addresses each they fill half of the core's neighbour table, and
  * attached networks get the rest.
  */
-export const READ_ENDPOINTS_MAX = 32_768;
+export const TRACKED_ENDPOINTS_MAX = 32_768;
 /**
- * A network is added only below this share of the limit, so that it is not added and dropped with every
- * container.
+ * A network is added only below this share of the limit, so that the network is not added and dropped with
+ * every container.
  */
 const ENTRY_SHARE = 0.9;
 
@@ -44,7 +44,7 @@ export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Ro
   const subnets = new SubnetTree<ResolvedNetwork>();
   const routed: ResolvedNetwork[] = [];
   const refused: RefusedRouting[] = [];
-  const wanted = networks.filter(({ made }) => made !== undefined && optionOf(made.made, 'routed'));
+  const wanted = networks.filter((network) => optionOf(originOf(network) ?? {}, 'routed'));
   for (const network of wanted.sort(olderFirst)) {
     const { ipv4, ipv6 } = subnetsOf(network.value);
     const own = [ipv4, ipv6].filter((subnet) => subnet !== undefined);
@@ -58,39 +58,39 @@ export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Ro
 }
 
 /**
- * Selects at most `networksMax` networks that this host tracks without being attached to them. `members` has
- * the IDs of the attached networks, and `reading` those that are tracked already. The networks in `first` are
- * wanted even if no attached network is routed to them.
+ * Selects at most `networksMax` networks that this host tracks without being attached to them. `attachedIds`
+ * has the IDs of the attached networks, and `trackedIds` those that are tracked already. The networks in
+ * `first` are wanted even if no attached network is routed to them.
  */
-export function readable(
+export function selectTracked(
   { networks }: Routing,
-  members: ReadonlySet<string>,
-  reading: ReadonlySet<string>,
+  attachedIds: ReadonlySet<string>,
+  trackedIds: ReadonlySet<string>,
   uses: readonly HostUse[],
   networksMax: number,
   first: readonly ResolvedNetwork[] = [],
-): Readable {
+): TrackedSelection {
   const isEncrypted = ({ value }: ResolvedNetwork): boolean => value.encrypted;
-  const kinds = new Set(networks.filter(({ id }) => members.has(id)).map(isEncrypted));
-  const read: ResolvedNetwork[] = [];
-  const left: ResolvedNetwork[] = [];
-  const routed = networks.filter((network) => kinds.has(isEncrypted(network)));
-  const wanted = [...new Set([...first, ...routed])].filter(({ id }) => !members.has(id));
-  if (wanted.length === 0) return { read, left };
+  const encryptionStates = new Set(networks.filter(({ id }) => attachedIds.has(id)).map(isEncrypted));
+  const tracked: ResolvedNetwork[] = [];
+  const untracked: ResolvedNetwork[] = [];
+  const routed = networks.filter((network) => encryptionStates.has(isEncrypted(network)));
+  const wanted = [...new Set([...first, ...routed])].filter(({ id }) => !attachedIds.has(id));
+  if (wanted.length === 0) return { tracked, untracked };
   const counts = new Map<string, number>();
   for (const { id = '', endpoints } of uses) counts.set(id, (counts.get(id) ?? 0) + endpoints);
   let endpoints = 0;
   for (const network of wanted) {
     const { id, aliases } = network;
     const more = [id, ...aliases].reduce((sum, known) => sum + (counts.get(known) ?? 0), endpoints);
-    const most = READ_ENDPOINTS_MAX * (reading.has(id) ? 1 : ENTRY_SHARE);
-    if (read.length >= networksMax || more > most) left.push(network);
+    const most = TRACKED_ENDPOINTS_MAX * (trackedIds.has(id) ? 1 : ENTRY_SHARE);
+    if (tracked.length >= networksMax || more > most) untracked.push(network);
     else {
-      read.push(network);
+      tracked.push(network);
       endpoints = more;
     }
   }
-  return { read, left };
+  return { tracked, untracked };
 }
 
 export function describeRefused({ network, by }: RefusedRouting): { message: string; hint: string } {
@@ -103,7 +103,7 @@ export function describeRefused({ network, by }: RefusedRouting): { message: str
 }
 
 export function olderFirst(a: ResolvedNetwork, b: ResolvedNetwork): number {
-  const [first, second] = [a.made!.made, b.made!.made];
+  const [first, second] = [originOf(a)!, originOf(b)!];
   if (first.hlc !== second.hlc) return first.hlc < second.hlc ? -1 : 1;
   return first.id < second.id ? -1 : 1;
 }

@@ -53,7 +53,7 @@ export const createNetworkSchema = z.object({
   IPv4Data: poolList,
   IPv6Data: poolList,
 });
-/** Swarm's; its options are flat. */
+/** Swarm's request to allocate a network. Its driver options are not nested. */
 export const allocateNetworkSchema = z.object({
   NetworkID: id,
   Options: textMap,

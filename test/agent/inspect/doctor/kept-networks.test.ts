@@ -6,7 +6,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { keptNetworks } from '../../../../agent/inspect/doctor/kept-networks.ts';
-import { ATTACHMENT_FILE } from '../../../../agent/overlay/networks/local/attached-file.ts';
+import { ATTACHED_FILE } from '../../../../agent/overlay/networks/local/attached-file.ts';
 import { StateFile } from '../../../../agent/platform/store/state-file.ts';
 import { NETWORK_FILE } from '../../../../agent/overlay/networks/definitions/network-file.ts';
 import { configuredId } from '../../../../proto/networks/resolve.ts';
@@ -77,9 +77,7 @@ void tap.test('networks that were made and have a TAP here, by a word', async (t
   const stateDir = t.testdir();
   new StateFile(stateDir, NETWORK_FILE, log).write({ made: [RED], gone: [] });
   t.strictSame(keptNetworks({ networks: [], stateDir }), [], 'known, but not on this host');
-  new StateFile(stateDir, ATTACHMENT_FILE, log).write([
-    { network: RED.made.id, tap: 'ov-red', byHand: true },
-  ]);
+  new StateFile(stateDir, ATTACHED_FILE, log).write([{ network: RED.made.id, tap: 'ov-red', byHand: true }]);
   const none = { ipRange: undefined, isGiven: false, ranges: [] };
   t.strictSame(keptNetworks({ networks: [], stateDir }), [
     {

@@ -33,7 +33,7 @@ for (const isNetworkKnown of [true, false]) {
               throw new Error('it is in use');
             },
             isHeld: () => true,
-            sweep: async () => ++world.sweeps > 0 && !world.isBusy,
+            removeLeftover: async () => ++world.sweeps > 0 && !world.isBusy,
           },
         },
         dataplane: { events: { watch: () => () => undefined } },

@@ -19,9 +19,9 @@ import { NO_DESCRIPTORS } from '../../../../agent/platform/io/tap/descriptor-sto
 import type { DescriptorStore } from '../../../../agent/platform/io/tap/descriptor-store.ts';
 import { ConfiguredNetworks } from '../../../../agent/overlay/networks/local/configured-networks.ts';
 import { NetworkDefinitions } from '../../../../agent/overlay/networks/definitions/definitions.ts';
-import { HostPorts } from '../../../../agent/overlay/networks/local/tap-ports.ts';
+import { TapPorts } from '../../../../agent/overlay/networks/local/tap-ports.ts';
 import { JoinedNetworks } from '../../../../agent/overlay/networks/local/joined.ts';
-import { ATTACHMENT_FILE } from '../../../../agent/overlay/networks/local/attached-file.ts';
+import { ATTACHED_FILE } from '../../../../agent/overlay/networks/local/attached-file.ts';
 import { StateFile } from '../../../../agent/platform/store/state-file.ts';
 import { EndpointJournal } from '../../../../agent/overlay/endpoints/endpoint-journal.ts';
 import { Endpoints } from '../../../../agent/overlay/endpoints/endpoints.ts';
@@ -207,7 +207,7 @@ export async function localHost(
   // As Cluster and the daemon do it: a write is handed out as a change.
   state.onWrite = () => definitions.touch();
   const tapMtus = new TapMtus({ networks: [CONFIGURED], overhead: () => 50, stateDir: directory, log });
-  const ports = new HostPorts({
+  const ports = new TapPorts({
     dataplane,
     firstPort: 1,
     descriptors: more.descriptors ?? NO_DESCRIPTORS,
@@ -226,12 +226,12 @@ export async function localHost(
       if (more.seals !== true) throw new OverlaydError('OVL_KEYRING_MISSING', 'no keyring');
     },
     networksMax: dataplane.limits.networks,
-    toRead: (...host) => definitions.toRead(...host),
+    selectTracked: (...host) => definitions.selectTracked(...host),
   });
   const networks = new LocalNetworks({
     definitions,
     joined,
-    attachmentFile: new StateFile(directory, ATTACHMENT_FILE, log),
+    attachedFile: new StateFile(directory, ATTACHED_FILE, log),
     ports,
     dataplane,
     reconciler,

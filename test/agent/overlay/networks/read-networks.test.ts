@@ -51,7 +51,7 @@ void t.test('a host reads the networks whose ports it opens, without a container
     const { networks, joined } = await localHost(test, directoryOf(test), more);
     await networks.create({ name: 'plain' });
     await networks.create({ name: 'front', labels, encrypted });
-    joined.read();
+    joined.updateTracked();
     return joined.passive().length === 1;
   };
   test.ok(await reads(false, { isIngress: true }));

@@ -149,7 +149,10 @@ void t.test('a network gets no mode while an attached host enforces no policy', 
 void t.test('a host that would ignore the stored rules is an obstacle', async (test) => {
   const { feature, definitions, b, stored } = await start(test);
   const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b would ignore the stored rules/ };
-  test.throws(() => feature.modeChanges.checkStoredRules(definitions.known('shop'), stored.rules), obstacle);
+  test.throws(
+    () => feature.modeChanges.checkStoredRules(definitions.mustResolve('shop'), stored.rules),
+    obstacle,
+  );
   test.strictSame(feature.hostsIgnoringRules('shop'), [], 'the network has no rules yet');
 
   stored.entries.push({ name: 'db', allow: '' });
@@ -162,7 +165,7 @@ void t.test('a host that would ignore the stored rules is an obstacle', async (t
 
 void t.test('a host that cannot read stored dns: rules is an obstacle', async (test) => {
   const { feature, definitions, b, stored } = await start(test);
-  const check = () => feature.modeChanges.checkStoredRules(definitions.known('shop'), stored.rules);
+  const check = () => feature.modeChanges.checkStoredRules(definitions.mustResolve('shop'), stored.rules);
   const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b cannot read the stored dns: rules/ };
   b.capabilities |= CAPABILITY.storedRules;
   stored.entries.push({ name: 'job' });

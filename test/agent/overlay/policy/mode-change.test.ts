@@ -44,7 +44,7 @@ async function start(test: Test, hosts: readonly string[]) {
     applied: async () => undefined,
     log: recordingLog().log,
   } as unknown as ModeChangeOptions);
-  return { changes, shop: definitions.known('shop'), requests };
+  return { changes, shop: definitions.mustResolve('shop'), requests };
 }
 
 void t.test('a large cluster is asked a few hosts at a time', async (test) => {

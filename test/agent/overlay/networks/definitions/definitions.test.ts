@@ -5,7 +5,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { ModeChange } from '../../../../../agent/overlay/policy/mode-change.ts';
 import { monotonicMs, wallMs } from '../../../../../agent/platform/base/clock.ts';
-import { checkRouting, checkUnread } from '../../../../../agent/overlay/networks/checks/checks.ts';
+import { checkRouting, checkUntracked } from '../../../../../agent/overlay/networks/checks/checks.ts';
 import { NetworkDefinitions } from '../../../../../agent/overlay/networks/definitions/definitions.ts';
 import { NETWORK_FILE } from '../../../../../agent/overlay/networks/definitions/network-file.ts';
 import { ProtectionFile } from '../../../../../agent/overlay/networks/protections/protection-file.ts';
@@ -121,7 +121,7 @@ void t.test('an equal one is taken, another one of the name refused', async (tes
     red.subnet,
     'overlaps are allowed',
   );
-  test.throws(() => definitions.known('nope'), { code: 'OVL_NETWORK_NOT_FOUND' });
+  test.throws(() => definitions.mustResolve('nope'), { code: 'OVL_NETWORK_NOT_FOUND' });
 });
 
 void t.test('a routed network has a gateway, and addresses that no older one has', (test) => {
@@ -144,7 +144,7 @@ void t.test('a routed network has a gateway, and addresses that no older one has
   test.same(others, []);
   definitions.remove('red', false);
   test.ok(definitions.isRouted(late.id), 'as soon as the older one is gone');
-  test.match(checkUnread(['x', 'y']), [{ what: /2 routed networks, such as "x"/ }]);
+  test.match(checkUntracked(['x', 'y']), [{ what: /2 routed networks, such as "x"/ }]);
   test.end();
 });
 
@@ -198,7 +198,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
   const directory = directoryOf(test);
   const first = host(test, directory);
   const { id, vni } = first.definitions.create({ name: 'blue' });
-  const blue = first.definitions.known(id).made!;
+  const blue = first.definitions.mustResolve(id).made!;
   const older = { ...blue, name: 'red', vni: 9, made: { ...blue.made, id: 'ab'.repeat(16), hlc: 1n } };
   first.definitions.close();
   new StateFile(directory, NETWORK_FILE).write({ made: [blue, older], gone: [] });

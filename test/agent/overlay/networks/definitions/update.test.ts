@@ -27,7 +27,7 @@ void t.test('options change, other labels stay, and the result is stored', async
   const { subnet } = definitions.create({ name: 'plain' });
   const gateway = subnet?.replace('0/20', '1');
   test.equal(definitions.update('plain', { routed: true }).gateway, gateway, 'the record names the gateway');
-  const revision = (): number => definitions.known('blue').made!.made.revision;
+  const revision = (): number => definitions.mustResolve('blue').made!.made.revision;
   const before = revision();
   definitions.update('blue', { mesh: true });
   test.equal(

@@ -1,7 +1,7 @@
 import t from 'tap';
 import {
-  READ_ENDPOINTS_MAX,
-  readable,
+  TRACKED_ENDPOINTS_MAX,
+  selectTracked,
   routingOf,
 } from '../../../../../agent/overlay/networks/subnets/routing.ts';
 import { resolveNetworks } from '../../../../../proto/networks/resolve.ts';
@@ -69,7 +69,7 @@ void t.test('a host reads what its own networks are routed to', async (test) => 
   );
   const routing = routingOf(resolution);
   const read = (...members: number[]): string[] =>
-    names(readable(routing, new Set(members.map(id)), NOBODY, [], 9).read);
+    names(selectTracked(routing, new Set(members.map(id)), NOBODY, [], 9).tracked);
   test.same(read(), [], 'it has none');
   test.same(read(5), [], 'none of them is routed');
   test.same(read(1), ['b2'], 'in clear');
@@ -77,7 +77,7 @@ void t.test('a host reads what its own networks are routed to', async (test) => 
   test.same(read(1, 3), ['b2', 'sealed4']);
   const first = resolution.networks.filter(({ value: { name } }) => ['b2', 'plain5'].includes(name));
   const always = (member: number): string[] =>
-    names(readable(routing, new Set([id(member)]), NOBODY, [], 9, first).read);
+    names(selectTracked(routing, new Set([id(member)]), NOBODY, [], 9, first).tracked);
   test.same(
     [always(9), always(1)],
     [
@@ -99,11 +99,11 @@ void t.test(
     const use = (digit: number, endpoints: number): HostUse => {
       return { owner: 'b', vni: 100 + digit, id: id(digit), isAttached: false, endpoints, names: [] };
     };
-    const few = readable(routing, members, NOBODY, [], 2);
-    test.same([names(few.read), names(few.left)], [['n2', 'n3'], ['n4']]);
-    const uses = [use(2, 10), use(2, 10), use(3, READ_ENDPOINTS_MAX - 100), use(4, 10)];
-    const many = readable(routing, members, NOBODY, uses, 9);
-    test.same([names(many.read), names(many.left)], [['n2', 'n4'], ['n3']]);
-    test.same(names(readable(routing, members, new Set([id(3)]), uses, 9).read), ['n2', 'n3']);
+    const few = selectTracked(routing, members, NOBODY, [], 2);
+    test.same([names(few.tracked), names(few.untracked)], [['n2', 'n3'], ['n4']]);
+    const uses = [use(2, 10), use(2, 10), use(3, TRACKED_ENDPOINTS_MAX - 100), use(4, 10)];
+    const many = selectTracked(routing, members, NOBODY, uses, 9);
+    test.same([names(many.tracked), names(many.untracked)], [['n2', 'n4'], ['n3']]);
+    test.same(names(selectTracked(routing, members, new Set([id(3)]), uses, 9).tracked), ['n2', 'n3']);
   },
 );
