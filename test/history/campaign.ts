@@ -1,21 +1,20 @@
 /** Runs the histories of consecutive seeds as one test. */
-import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { loadProgram } from './program.ts';
+import type { Program } from './program.ts';
+import { runSeeds } from './seeds.ts';
 
-const MAIN = fileURLToPath(new URL('main.js', import.meta.url));
-
-/** The histories run in their own process, because tap slows down every promise. */
-export function campaign(firstSeed: number, count: number): void {
-  const seeds = `${firstSeed}-${firstSeed + count - 1}`;
+/** A program that has run other histories is already optimised, and much faster than a new one. */
+export function campaign(first: number, count: number, given?: Program): void {
+  const seeds = `${first}-${first + count - 1}`;
   void t.test(
     `the random histories of the seeds ${seeds} execute every step, and keep the promises`,
-    (test) => {
-      execFile(process.execPath, [MAIN, seeds], (error, output) => {
-        test.comment(output);
-        test.error(error, `npm run history -- 'TEXT' traces a failed history`);
-        test.end();
-      });
+    async (test) => {
+      const program = given ?? (await loadProgram());
+      const failures: string[] = [];
+      const onFailure = (text: string): void => void failures.push(text);
+      test.comment(await runSeeds(first, count, { programOf: () => program, shrinks: true, onFailure }));
+      test.equal(failures.join('\n'), '', `npm run history -- 'TEXT' traces a failed history`);
     },
   );
 }

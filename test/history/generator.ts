@@ -45,7 +45,7 @@ const DECISIONS: readonly Move[] = [
   RUN,
   `${CREATE}; ${RUN}`,
   `update H N ${OPTION}`,
-  'update H N policy=labels; wait 12; clock O -300; update O N policy=deny; clock O 0',
+  'update H N policy=labels; wait 2; clock H -300; update H N policy=deny; clock H 0',
   'encrypt H N',
   'encrypt H N; purge H N; create H N (|encrypted=false); confirm H N',
   'rules H N PORT',

@@ -26,7 +26,6 @@ import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
 import type { Program } from './program.ts';
 import { Promises } from './promises.ts';
 import { NETWORKS, STEPS, join, noteWorker, start } from './steps.ts';
-import type { Tally } from './tally.ts';
 import { Refusal, World } from './world.ts';
 
 export interface RunOptions {
@@ -58,7 +57,7 @@ export function runHistory(history: string, options: RunOptions): Promise<Error 
 export async function runSeed(
   seed: number,
   options: RunOptions,
-  tally?: Tally,
+  onStep?: (line: string, isExecuted: boolean) => void,
 ): Promise<{ history: string; failure: Error | undefined }> {
   const generator = new HistoryGenerator(seed);
   const lines = [generator.header];
@@ -67,7 +66,7 @@ export async function runSeed(
     for (let next = steps.next(); !next.done;) {
       lines.push(next.value);
       const isExecuted = await run.step(next.value);
-      tally?.note(next.value, isExecuted);
+      onStep?.(next.value, isExecuted);
       next = steps.next(isExecuted);
     }
   });

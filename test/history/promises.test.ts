@@ -4,6 +4,7 @@ import { campaign } from './campaign.ts';
 import { CASES } from './cases.ts';
 import { runHistory, runSeed, shrink } from './history.ts';
 import { loadProgram } from './program.ts';
+import { runSeeds } from './seeds.ts';
 
 const program = await loadProgram();
 const programOf = () => program;
@@ -47,5 +48,11 @@ await t.test('a failure shrinks to the steps and hosts that cause it', async (te
   test.equal((await shrink(history, failure!, { programOf }))[0], 'cluster 1 a; explode a');
 });
 
+await t.test('a campaign fails for each verb that never succeeds', async (test) => {
+  const failures: string[] = [];
+  await runSeeds(1, 0, { programOf, shrinks: false, onFailure: (text) => failures.push(text) });
+  test.ok(failures.includes('The step "retire" was drawn 0 times, and never succeeded.'));
+});
+
 // These seeds deal each move of the generator. Eight others may lack one.
-campaign(1, 8);
+campaign(1, 8, program);

@@ -367,12 +367,14 @@ export class Promises {
           ...this.#inheritable(network, key),
         ]);
       const twins = this.#twinsOf(network).filter((each) => this.#idOn(host, each) === network.id);
+      const allowed = twins.map(({ port }) => port.valuesOn(name));
+      const mayBeClosed = allowed.every((values) => values.includes(''));
       const ports = portsOn(daemon, network.id);
       for (const port of ports.length > 0 ? ports : [''])
         expect(
           `the mesh port of ${network.name}`,
           port,
-          twins.flatMap((each) => each.port.valuesOn(name)),
+          allowed.flat().filter((each) => each || mayBeClosed),
         );
       expect(
         `the rule of ${network.name}`,
