@@ -47,7 +47,7 @@ const APPLICATION = {
     api: service(3000, 'db:5432', 'cache:6379'),
     db: service(5432),
     cache: service(6379),
-    worker: service(undefined, 'cache:6379'),
+    writer: service(undefined, 'cache:6379'),
   },
   networks: { default: { name: 'shop', external: true } },
 };
@@ -68,7 +68,7 @@ rootTest(
     await until('b has the network', SETTLE_MS, async () =>
       (await shell(b, 'docker network ls')).includes('shop'),
     );
-    await shell(b, 'docker compose up -d web api cache worker');
+    await shell(b, 'docker compose up -d web api cache writer');
     const visitor = a.host.testbed.addHost();
     const visit = ['curl', '-sS', '-m', '5', `http://${a.host.ipv4}:8080/`];
     visitor.spawn(['sh', '-c', `for i in $(seq 1200); do ${visit.join(' ')}; sleep 1; done`]);
@@ -107,7 +107,7 @@ rootTest(
     t.equal(await started(), before, 'no container was recreated or restarted');
 
     const intrusion =
-      'docker compose exec -T worker busybox timeout 4 wget -qO- http://db:5432/ || echo blocked';
+      'docker compose exec -T writer busybox timeout 4 wget -qO- http://db:5432/ || echo blocked';
     t.match(await shell(b, intrusion), 'blocked', 'a connection without a rule does not open');
     t.match((await visitor.exec(visit)).stdout, 'ok', 'the published port answers');
     t.match(
@@ -120,7 +120,7 @@ rootTest(
     await tab.look({ width: 1_000, height: 900, scale: 1.5 });
     await tab.shows('#map-legend', /^allowed: \d+\s+× denied: 1$/);
     await tab.click('.map-chip.denied');
-    await tab.shows('.map-fixes code', "overlayd.allow: 'api:5432, worker:5432'");
+    await tab.shows('.map-fixes code', "overlayd.allow: 'api:5432, writer:5432'");
     if (PICTURES === undefined) return;
     const clip = await tab.value<object>(`{
       const { top, height } = document.getElementById('map').getBoundingClientRect();

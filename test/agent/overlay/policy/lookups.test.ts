@@ -33,7 +33,7 @@ const range = (count: number, first = 0): string[] =>
 class Host {
   readonly lookups: Lookups;
   readonly endpoints = new Map<string, PolicedEndpoint>();
-  /** The remote addresses of each port's connections. Undefined while no worker runs. */
+  /** The remote addresses of each port's connections. Undefined while no packet thread runs. */
   connections: Map<number, string[]> | undefined = new Map();
   scans = 0;
   nowMs = 0;
