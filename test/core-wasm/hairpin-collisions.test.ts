@@ -27,11 +27,10 @@ const ALL_LAYOUTS: Layout[] = FAMILIES.flatMap(({ version }) =>
 );
 
 /** The gating layouts have each pair of values for the last three options, and both families. */
-const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i)).flatMap((layout) => {
+const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i)).flatMap((layout) =>
   // Connections to a high port get their aliases from the client's own range.
-  const high = { ...layout, serverPort: 50_051 };
-  return IS_SOAK ? [layout, high] : layout.usesCache && layout.version === 6 ? high : layout;
-});
+  layout.version === 6 && layout.usesCache ? [layout, { ...layout, serverPort: 50_051 }] : layout,
+);
 
 function use(bed: CollisionBed, connections: Iterable<Connection>): void {
   for (const connection of connections) {
