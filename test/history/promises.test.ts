@@ -13,6 +13,8 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
+  'a network gets addresses again although its creator was removed before any member knew its ranges':
+    'cluster 1 a b; create a red; wait 12; reinstall b; retire b a',
   'an update of one option merges with two updates of others':
     'cluster 1 a b; create a red mesh=true; wait 12; cut b; update b red mesh=false; update b red routed=true; wait 2; update a red policy=deny',
   'an update by a slow clock replaces the value that its host knew':

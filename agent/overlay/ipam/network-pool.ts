@@ -61,6 +61,8 @@ export interface PoolDeps {
   readonly sendRecordTo?: (host: string, pool: Uint8Array) => void;
   /** Whether a host has created the network, or is an administrator that has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
+  /** Whether the network's creator is no member any more, and this host is the first administrator. */
+  readonly replacesCreator?: (network: PoolNetwork) => boolean;
   /** Whether another network has merged into this one. */
   readonly hasTwin?: (network: PoolNetwork) => boolean;
   readonly podCidrs?: () => PodCidrs | undefined;
@@ -112,6 +114,7 @@ export class NetworkPool {
           return network.mayCreate && (deps.isDefinedBy?.(network, deps.self) ?? true);
         },
         isSoleCreator: network.isSoleCreator,
+        replacesCreator: () => deps.replacesCreator?.(network) === true,
         mayHostCreate: (host) => deps.isDefinedBy?.(network, host) ?? true,
         hasTwin: () => deps.hasTwin?.(network) === true,
         createAfterMs: CREATE_AFTER_MS,

@@ -4,7 +4,8 @@
  *
  * In a closed cluster, that wait is no evidence. Only a member's own record shows that it has no pool. The
  * creator of a network needs the records of all members. For a configured network those of the live members
- * suffice, because an absent host must not block a change of the configuration.
+ * suffice, because an absent host must not block a change of the configuration. If the creator is no
+ * member any more, one other host takes its place.
  */
 import { isSameLineage } from '../allocation.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -17,6 +18,8 @@ export interface CreationOptions {
   readonly mayCreate: boolean;
   /** No other host may create the pool: the network was created here and is in no other configuration. */
   readonly isSoleCreator: boolean;
+  /** Whether this host takes the place of a creator that is no member any more. */
+  readonly replacesCreator?: () => boolean;
   /** Whether another host may create the pool. The default is that each one may. */
   readonly mayHostCreate?: (host: string) => boolean;
   /** How long to wait for an existing pool before creating one. */
@@ -51,8 +54,9 @@ export class Creation {
 
   /** The members whose records this host needs before it creates the pool. */
   awaited(state: PoolState, alive: ReadonlySet<string>): string[] {
-    const { mayCreate, isSoleCreator } = this.#options;
-    if (state.hasAllocation || !mayCreate) return [];
+    if (state.hasAllocation) return [];
+    const { mayCreate, isSoleCreator } = this.#rightsOf(state);
+    if (!mayCreate) return [];
     const needsAll = isSoleCreator || this.#atMs === Infinity;
     return state.silentMembers().filter((name) => needsAll || alive.has(name));
   }
@@ -62,9 +66,10 @@ export class Creation {
   }
 
   createIfNone(now: number, state: PoolState, alive: ReadonlySet<string>): void {
-    const { mayCreate, isSoleCreator, mayHostCreate = () => true, wall } = this.#options;
-    if (state.hasAllocation || !mayCreate || now < this.#atMs) return;
-    if (this.awaited(state, alive).length > 0) return;
+    if (state.hasAllocation || now < this.#atMs) return;
+    const { mayHostCreate = () => true, wall } = this.#options;
+    const { mayCreate, isSoleCreator } = this.#rightsOf(state);
+    if (!mayCreate || this.awaited(state, alive).length > 0) return;
     for (const [name, { allocation, replicas }] of state.peers) {
       if (allocation !== undefined && allocation.incarnation !== 0) return;
       if (replicas.has(state.replicaKeyHex(state.self))) return;
@@ -73,6 +78,13 @@ export class Creation {
       if (!isSoleCreator && isEarlier && mayHostCreate(name)) return;
     }
     state.create(wall());
+  }
+
+  #rightsOf(state: PoolState): Pick<CreationOptions, 'mayCreate' | 'isSoleCreator'> {
+    const { mayCreate, replacesCreator } = this.#options;
+    const hasCensus = state.closed.members !== undefined && state.olderHosts().length === 0;
+    const isSubstitute = !mayCreate && hasCensus && replacesCreator?.() === true;
+    return isSubstitute ? { mayCreate: true, isSoleCreator: true } : this.#options;
   }
 }
 
