@@ -199,10 +199,9 @@ class Run {
       const isLostOn = (host: Host): boolean =>
         !world.knowledge.knows(host.name, retired) && host.daemon?.cluster.node.members().has(name) === true;
       if (!world.hosts.every(isLostOn)) continue;
-      await world.command(
-        world.hosts.find((host) => world.roles.isAdmin(host))!,
-        (daemon) => daemon.api(removalApi.remove, { name }),
-      );
+      const admin = world.hosts.find((host) => world.roles.isAdmin(host))!;
+      await world.command(admin, (daemon) => daemon.api(removalApi.remove, { name }));
+      world.knowledge.learn(admin.name, retired);
       await world.wait(CONTACT_MS);
     }
   }

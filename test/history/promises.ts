@@ -178,9 +178,12 @@ export class Promises {
 
   /** Call before a container starts. Returns the check for the result. */
   expectStart(container: Container): (refusal: Refusal | undefined) => void {
-    const { isWhole, roles, hosts, scheduler } = this.#world;
+    const { isWhole, roles, hosts, knowledge, scheduler } = this.#world;
     const { host, network, isFixed } = container;
-    const isHealthy = isWhole || this.#reachesRange(host, network);
+    // The addresses of a network that only workers have may be lost with the administrator's disk.
+    const isAdministered = hosts.some((each) => roles.isAdmin(each) && knowledge.knows(each.name, network));
+    const isHealthy =
+      isAdministered && ((isWhole && !this.#world.hasLostRemoval) || this.#reachesRange(host, network));
     const [startMs, mayLack] = [scheduler.now, roles.mayLack(host, network.name, hosts)];
     return (refusal) => {
       if (refusal === undefined) {
@@ -275,6 +278,7 @@ export class Promises {
         !roles.mayLack(other, network.name, hosts),
     );
     if (isOwner(host) || reached.some(isOwner)) return true;
+    if (this.#world.hasLostRemoval) return false;
     // A host that has lost its ranges, or has just joined, gets new ones only from an owner.
     const informed = reached.filter(
       (other) => knowledge.knows(other.name, network) && !exceptions.has(other),

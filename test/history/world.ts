@@ -169,6 +169,11 @@ export class World {
     return this.hosts.every((a) => this.hosts.every((b) => this.knowledge.areInContact(a.name, b.name)));
   }
 
+  /** Whether a removal may be lost with a disk, so that all hosts wait for a member that never returns. */
+  get hasLostRemoval(): boolean {
+    return this.retired.some((each) => !this.hosts.some(({ name }) => this.knowledge.knows(name, each)));
+  }
+
   /** Lets time pass, and checks the promises meanwhile. */
   async wait(ms: number, isDone = () => false): Promise<void> {
     const endMs = this.scheduler.now + ms;
