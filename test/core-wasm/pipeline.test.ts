@@ -79,7 +79,9 @@ function compileEditedCore(directory: string): WebAssembly.Module {
     .replace('export function decide(', 'function observedDecide(');
   writeFileSync(file, edited + DENY_STEP + OBSERVER);
   const asc = join(ROOT, 'node_modules/assemblyscript/bin/asc.js');
-  execFileSync(process.execPath, [asc, '--config', 'asconfig.json', '--target', 'debug'], { cwd: directory });
+  // Optimising would take longer than all the frames of this test.
+  const args = ['--config', 'asconfig.json', '--target', 'debug', '--optimizeLevel', '0'];
+  execFileSync(process.execPath, [asc, ...args], { cwd: directory });
   return new WebAssembly.Module(readFileSync(join(directory, 'build/core-wasm/core.debug.wasm')));
 }
 
