@@ -70,7 +70,8 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
   await bundleLibraries(ROOT);
   // A daemon keeps any nice value but 0. Dozens of daemons with a raised priority would starve the tests.
   if (getPriority() === 0) setPriority(1);
-  if (jobs.filter(fastPathOf).length >= WARM_FROM_JOBS && testbedProblem() === undefined)
+  // The soak suite has bounds on the duration of starts.
+  if (suite !== 'soak' && jobs.filter(fastPathOf).length >= WARM_FROM_JOBS && testbedProblem() === undefined)
     // The tests report a program that does not work.
     await warmCaches().catch((error: Error) => say(`The code caches were not warmed: ${error.message}`));
   const cores = availableParallelism();
