@@ -118,7 +118,13 @@ const CONDITIONS = {
       runs(world, host) &&
       world.besides(host).includes(other),
   ),
-  reset: (world, host) => runs(world, host) && !host.isEphemeral && issuerFor(world, host) !== undefined,
+  // A host cannot join while it uses a network that conflicts with one of the issuer's.
+  reset(world, host) {
+    const issuer = runs(world, host) && !host.isEphemeral ? issuerFor(world, host) : undefined;
+    const isShared = ({ id }: { id: string }): boolean =>
+      issuer!.daemon!.networks.open.definitions.find(id) !== undefined;
+    return issuer !== undefined && host.daemon!.networks.open.definitions.all().every(isShared);
+  },
   cut: always,
   kill: (_, host) => host.process !== undefined,
   stop: runs,
@@ -142,5 +148,5 @@ export function isPossible(world: World, line: string): boolean {
   if (verb === 'wait' || verb === 'heal') return true;
   if (!(verb in CONDITIONS)) throw new Error(`"${line}" is not a step`);
   const host = world.host(name);
-  return host !== undefined && (CONDITIONS[verb as Verb] as Condition)(world, host, ...words);
+  return host !== undefined && CONDITIONS[verb as Verb](world, host, ...words);
 }

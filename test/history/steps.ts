@@ -543,7 +543,7 @@ export async function join(world: World, host: Host, token: string): Promise<voi
   if (!isAdmitted()) throw new Error(`${host.name} was not admitted`);
 }
 
-/** A newcomer gets the issuer's networks with its admission, but neither their rules nor their containers. */
+/** A newcomer gets the issuer's networks with its admission, but not their rules, ports or containers. */
 async function admit(
   world: World,
   host: Host,
@@ -551,8 +551,9 @@ async function admit(
   token: string,
   networks?: string,
 ): Promise<void> {
-  const containers = new Set<object>(world.containers);
-  const facts = world.factsWithoutRules(issuer).filter((fact) => !containers.has(fact));
+  const ports = [...world.networks.values()].flatMap(({ port }) => port.changes);
+  const later = new Set<object>([...world.containers, ...ports]);
+  const facts = world.factsWithoutRules(issuer).filter((fact) => !later.has(fact));
   world.exceptions.begin('admission', host);
   world.invitations.push([issuer, host]);
   world.knowledge.replace(host.name, []);
