@@ -1,4 +1,6 @@
 /** The assembler, the loader and tc filters, against the real kernel. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import t from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { Assembler, Label } from '../../agent/platform/io/bpf/bpf-assembler.ts';
@@ -43,6 +45,22 @@ void t.test('a program runs, and a rejected one is explained', { skip }, async (
     code: 'OVL_BPF',
     message: /no_result \(verifier: .*R0/,
   });
+});
+
+void t.test('a program is loaded although signals interrupt the verifier', { skip }, async (test) => {
+  const [asm, loop] = [new Assembler(), new Label('loop')];
+  asm.set('r0', '=', 0);
+  asm.place(loop);
+  asm.set('r0', '+=', 1);
+  asm.jumpIf(['r0', '<', 200_000], loop);
+  asm.exit(0);
+  process.on('SIGUSR2', () => undefined);
+  const script = 'echo; for i in 1 2 3 4 5 6; do sleep 0.02; kill -USR2 $PPID; done';
+  const sender = spawn('sh', ['-c', script]);
+  await once(sender.stdout, 'data');
+  const ended = once(sender, 'exit');
+  test.doesNotThrow(() => close(loadProgram('slow_to_verify', asm.assemble())));
+  await ended;
 });
 
 void t.test('an error of the verifier names the step of the rejected instruction', { skip }, async (test) => {

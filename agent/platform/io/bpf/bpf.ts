@@ -9,7 +9,7 @@ import { release } from 'node:os';
 import { viewOf } from '../../../../proto/bytes.ts';
 import { INSTRUCTION_SIZE } from './bpf-assembler.ts';
 import type { Assembler } from './bpf-assembler.ts';
-import { EPERM, addressOf, bpf, errno, getrlimit, setrlimit } from '../libc.ts';
+import { EAGAIN, EPERM, addressOf, bpf, errno, getrlimit, setrlimit } from '../libc.ts';
 import { textOf, u32Bytes } from '../netlink/netlink.ts';
 import { holdsCapability, systemError } from '../system-error.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../user-namespace.ts';
@@ -67,6 +67,8 @@ const ATTRIBUTES_SIZE = 80;
 const NAME_LENGTH_MAX = 15;
 /** The programs call no helper that is reserved for the GPL. */
 const LICENCE = 'Apache-2.0';
+/** The verifier gives up with EAGAIN when a signal arrives, such as that of a child process that ends. */
+const LOAD_RETRIES = 10;
 /** Kernels before 6.4 keep the start of a log that is too long, but the reason is at its end. */
 const LOG_SIZE = 8 << 20;
 const LOG_LINES_SHOWN = 4;
@@ -134,7 +136,9 @@ export function loadProgram(name: string, code: Uint8Array, source?: Assembler):
   writePointer(attributes, PROG_LOAD.licence, memory.subarray(code.length));
   attributes.write(name, PROG_LOAD.name, NAME_LENGTH_MAX);
   try {
-    const fd = createObject(BPF_PROG_LOAD, attributes);
+    let fd = createObject(BPF_PROG_LOAD, attributes);
+    for (let retry = 0; fd < 0 && errno() === EAGAIN && retry < LOAD_RETRIES; retry++)
+      fd = bpf(BPF_PROG_LOAD, attributes);
     if (fd >= 0) return fd;
     return loadWithLog(name, attributes, source);
   } finally {
@@ -152,7 +156,7 @@ function createObject(command: number, attributes: Buffer): number {
   return bpf(command, attributes);
 }
 
-/** Logging slows the verifier down, so only the second attempt asks for a log. */
+/** Logging slows the verifier down, so only the last attempt asks for a log. */
 function loadWithLog(name: string, attributes: Buffer, source: Assembler | undefined): number {
   const firstError = errno();
   const log = new Uint8Array(new SharedArrayBuffer(LOG_SIZE));
