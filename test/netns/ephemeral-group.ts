@@ -50,10 +50,10 @@ export class EphemeralGroup {
   }
 
   /** Starts an instance with the token in its configuration, and waits until it is ready. */
-  async addWorker(options: DaemonOptions = {}): Promise<Daemon> {
-    const worker = await this.start(['--join', this.token], options);
-    await worker.ready(1);
-    return worker;
+  async addVm(options: DaemonOptions = {}): Promise<Daemon> {
+    const vm = await this.start(['--join', this.token], options);
+    await vm.ready(1);
+    return vm;
   }
 
   /** Attaches a new namespace, by default to "blue", with a single try. */
@@ -82,12 +82,12 @@ export class EphemeralGroup {
   }
 }
 
-/** Runs `cause`, and waits until the worker has joined again with a new key. */
-export async function rejoins(worker: Daemon, cause: () => unknown): Promise<void> {
-  const { identity } = await worker.status();
+/** Runs `cause`, and waits until the VM has joined again with a new key. */
+export async function rejoins(vm: Daemon, cause: () => unknown): Promise<void> {
+  const { identity } = await vm.status();
   await cause();
-  await until(`${worker.host.name} has joined with a new key`, WAIT_MS, async () => {
-    const status = await worker.status().catch(() => undefined);
+  await until(`${vm.host.name} has joined with a new key`, WAIT_MS, async () => {
+    const status = await vm.status().catch(() => undefined);
     return status?.ready === true && status.identity !== identity;
   });
 }

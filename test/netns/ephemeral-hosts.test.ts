@@ -22,11 +22,7 @@ netnsTest(
     const server = await group.attach(permanent);
     t.match(await permanent.client('invite', '--ephemeral'), { status: 2, stderr: /needs --reusable/ });
 
-    const [cutOff, replaced, stopped] = [
-      await group.start([]),
-      await group.addWorker(),
-      await group.addWorker(),
-    ];
+    const [cutOff, replaced, stopped] = [await group.start([]), await group.addVm(), await group.addVm()];
     t.match(await cutOff.client('join', token), { status: 0 });
     const rules = join(permanent.host.scratch, 'rules.yaml');
     writeFileSync(rules, 'services:\n  guarded: { labels: [overlayd.allow=nobody:80] }\n');
@@ -104,32 +100,32 @@ netnsTest(
   [],
   async (t) => {
     const group = await EphemeralGroup.open(t, { timeout: '10m' });
-    const worker = await group.addWorker();
-    await until('the worker knows the first name', WAIT_MS, async () =>
-      /^h1 .* pinned/m.test((await worker.client('identities')).stdout),
+    const vm = await group.addVm();
+    await until('the VM knows the first name', WAIT_MS, async () =>
+      /^h1 .* pinned/m.test((await vm.client('identities')).stdout),
     );
     // The admission alone lists a host as pinned. Only a signed record makes its name outlast a renaming.
-    await until('the worker has a record of h1', WAIT_MS, async () => {
-      const listing = apiOf(worker).ask(ipamApi.ranges, { parameters: { name: 'blue' } });
+    await until('the VM has a record of h1', WAIT_MS, async () => {
+      const listing = apiOf(vm).ask(ipamApi.ranges, { parameters: { name: 'blue' } });
       return (await listing.catch(() => undefined))?.ranges.some(({ host }) => host === 'h1') === true;
     });
     await group.permanent.stop('SIGKILL');
     await group.start(['--node-name', 'server'], { host: group.permanent.host });
-    await until('the worker knows the new name', WAIT_MS, async () =>
-      /^server .* pinned/m.test((await worker.client('identities')).stdout),
+    await until('the VM knows the new name', WAIT_MS, async () =>
+      /^server .* pinned/m.test((await vm.client('identities')).stdout),
     );
-    t.match(await worker.client('peers', 'rm', 'h1', '--force'), {
+    t.match(await vm.client('peers', 'rm', 'h1', '--force'), {
       status: 2,
       stderr: /belongs to "server"/,
     });
-    t.match(await worker.client('identities', 'forget', 'server', '--fingerprint', 'abc'), {
+    t.match(await vm.client('identities', 'forget', 'server', '--fingerprint', 'abc'), {
       stderr: /too short/,
     });
-    t.match(await worker.client('peers', 'rm', 'server'), {
+    t.match(await vm.client('peers', 'rm', 'server'), {
       status: 4,
       stderr: /no permanent host.*--force/s,
     });
-    t.match(await worker.client('peers', 'rm', 'server', '--force', '--timeout', '1s'), {
+    t.match(await vm.client('peers', 'rm', 'server', '--force', '--timeout', '1s'), {
       stdout: /^server .* is revoked/,
       stderr: /launch template with that token stops working.*invite --reusable --ephemeral/,
     });

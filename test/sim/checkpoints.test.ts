@@ -43,7 +43,7 @@ const sharesKey = (host: ClosedHost, { real }: Fleet): boolean =>
 void tap.test('a checkpoint keeps the members, and drops the removed founder for good', async (t) => {
   const [fleet, a, b, c] = chain('a', 'b', 'c');
   const { cluster } = fleet;
-  fleet.model('worker', b);
+  fleet.model('vm', b);
   const { token } = b.invite({ ttlMs: 90 * DAY_MS });
   const guest = cluster.add('guest', { identity: cheapIdentity('guest') });
   cluster.join(guest, token);
@@ -63,7 +63,7 @@ void tap.test('a checkpoint keeps the members, and drops the removed founder for
   fleet.wait(c);
   t.same(checkpointsOf(fleet), [2, 2]);
   t.same(described(), before, 'the members keep their flags, inviters and invitations');
-  t.ok(b.enrolment.members().get('worker')?.isEphemeral);
+  t.ok(b.enrolment.members().get('vm')?.isEphemeral);
   t.same(pinsOf(b), ['b', 'c']);
   cluster.sim.run(30_000);
   const { admissions, revocations } = b.saved!;
@@ -93,7 +93,7 @@ void tap.test('a checkpoint keeps the members, and drops the removed founder for
   const d = fleet.join('d', c);
   remove(fleet, b, d);
   fleet.settle();
-  t.same(c.members, ['c', 'd', 'worker'], 'a newcomer removes the inviter of the others');
+  t.same(c.members, ['c', 'd', 'vm'], 'a newcomer removes the inviter of the others');
 });
 
 void tap.test('no member drops out when its inviter is removed right after a checkpoint', async (t) => {
@@ -113,9 +113,9 @@ void tap.test(
   async (t) => {
     const [fleet, a, b, laptop] = chain('a', 'b', 'laptop');
     laptop.node.crash();
-    fleet.model('worker', a);
+    fleet.model('vm', a);
     fleet.removeMany(a, 1_024);
-    remove(fleet, { name: 'worker' }, a);
+    remove(fleet, { name: 'vm' }, a);
     fleet.wait(a);
     fleet.cluster.until(
       () => b.node.stateOf('laptop') !== 'alive' && b.node.stateOf('laptop') !== 'suspect',
@@ -135,16 +135,16 @@ void tap.test(
 );
 
 void tap.test('the vote of a member counts after it has left', async (t) => {
-  const [fleet, a, worker, laptop] = chain('a', 'worker', 'laptop');
+  const [fleet, a, vm, laptop] = chain('a', 'vm', 'laptop');
   fleet.removeMany(a, 512);
   laptop.node.crash();
   fleet.wait(a);
-  worker.node.do((swim, now) => {
-    worker.state.announceLeave(now);
+  vm.node.do((swim, now) => {
+    vm.state.announceLeave(now);
     swim.leave(now);
   });
   fleet.run(5_000, a);
-  worker.node.crash();
+  vm.node.crash();
   t.same(
     a.enrolment.awaitedMembers().map(({ name }) => name),
     ['laptop'],
@@ -152,14 +152,14 @@ void tap.test('the vote of a member counts after it has left', async (t) => {
   laptop.node.start();
   fleet.wait(a);
   t.same(checkpointsOf(fleet), [1, 0, 1]);
-  worker.node.start();
+  vm.node.start();
   fleet.wait(a);
   t.same(checkpointsOf(fleet), [2, 2, 2]);
 });
 
 void tap.test('older members keep their limits in force, also while they are down', async (t) => {
   const [fleet, a, b, c] = chain('a', 'b', 'c');
-  fleet.model('worker', a);
+  fleet.model('vm', a);
   for (const host of [b, c]) {
     host.isOlder = true;
     host.restart();
@@ -175,7 +175,7 @@ void tap.test('older members keep their limits in force, also while they are dow
   t.throws(() => a.revoke(c), /table is full/);
   for (const { node } of [b, c]) node.crash();
   a.restart();
-  t.throws(() => remove(fleet, { name: 'worker' }, a), /table is full/);
+  t.throws(() => remove(fleet, { name: 'vm' }, a), /table is full/);
   remove(fleet, c, a);
   b.isOlder = false;
   b.node.start();

@@ -141,12 +141,12 @@ void t.test('a missed undoing does not exclude the host that has taken the name 
 void t.test('the removal of an ephemeral host counts although its keeper was removed before', async (t) => {
   const cluster = new Cluster();
   const [b, c, keeper] = cluster.chain('b', 'c', 'keeper');
-  const worker = cluster.member('worker', b.invite(EPHEMERAL).token);
-  worker.node.crash();
+  const vm = cluster.member('vm', b.invite(EPHEMERAL).token);
+  vm.node.crash();
   cluster.partition([c], [b, keeper]);
   c.revoke(keeper);
   cluster.sim.run(40_000);
-  keeper.revoke(worker);
+  keeper.revoke(vm);
   cluster.sim.run(40_000);
   cluster.sim.network.heal();
   t.ok(cluster.together([b, c], 70_000));

@@ -53,7 +53,7 @@ export class EphemeralFleet extends ClosedCluster {
   }
 
   /** Starts a host, and lets it join with the token. */
-  worker(name: string, token: string, capabilities?: number): ClosedHost {
+  vm(name: string, token: string, capabilities?: number): ClosedHost {
     const host = this.start(name, capabilities);
     const outcome = this.join(host, token);
     if (outcome !== 'joined') throw new Error(`${name} was not admitted: ${JSON.stringify(outcome)}`);

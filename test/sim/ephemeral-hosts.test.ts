@@ -27,7 +27,7 @@ void t.test('one permanent host removes the hosts that left or vanished, and no 
   const [p] = fleet.permanent(1) as [ClosedHost];
   const { token, id } = p.invite(EPHEMERAL);
   const names = ['left', 'vanished', 'restarted', 'rebooted'];
-  const [left, vanished, restarted, rebooted] = names.map((name) => fleet.worker(name, token)) as [
+  const [left, vanished, restarted, rebooted] = names.map((name) => fleet.vm(name, token)) as [
     ...Three,
     ClosedHost,
   ];
@@ -58,7 +58,7 @@ void t.test(
     const fleet = new EphemeralFleet();
     const [lowest, second, third] = fleet.permanent(3) as Three;
     const { token } = lowest.invite(EPHEMERAL);
-    const [near, far] = [fleet.worker('near', token, OLDER), fleet.worker('far', token, OLDER)];
+    const [near, far] = [fleet.vm('near', token, OLDER), fleet.vm('far', token, OLDER)];
     t.equal(fleet.keeperOf(far).name, lowest.name);
     fleet.partition([lowest, far], [second, third, near]);
     fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
@@ -82,7 +82,7 @@ void t.test('of two permanent hosts, the one with the lower key removes hosts of
   const fleet = new EphemeralFleet();
   const [lower, higher] = fleet.permanent(2) as Three;
   const { token } = higher.invite(EPHEMERAL);
-  const [a, b] = [fleet.worker('a', token, OLDER), fleet.worker('b', token, OLDER)];
+  const [a, b] = [fleet.vm('a', token, OLDER), fleet.vm('b', token, OLDER)];
   fleet.partition([lower, a], [higher, b]);
   fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
   t.same(fleet.removals, [`${lower.name} removes b`]);
@@ -96,12 +96,12 @@ for (const [what, capabilities] of [
   void t.test(`a keeper that reaches nobody removes no ${what}, also when it returns`, async (t) => {
     const fleet = new EphemeralFleet();
     const [laptop, server] = fleet.permanent(2) as Three;
-    const worker = fleet.worker('w', server.invite(EPHEMERAL).token, capabilities);
-    fleet.partition([laptop], [server, worker]);
+    const vm = fleet.vm('w', server.invite(EPHEMERAL).token, capabilities);
+    fleet.partition([laptop], [server, vm]);
     fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
     t.match(fleet.keeperOf(laptop).pause, { reason: 'no-contact', down: [server.name] });
     fleet.sim.network.heal();
-    t.ok(fleet.together([laptop, server, worker], DETECTION_MS));
+    t.ok(fleet.together([laptop, server, vm], DETECTION_MS));
     t.same(fleet.removals, []);
   });
 
@@ -109,7 +109,7 @@ void t.test('absent permanent hosts block no removal', async (t) => {
   const fleet = new EphemeralFleet();
   const [laptop, desktop, server] = fleet.permanent(3) as Three;
   const { token } = server.invite(EPHEMERAL);
-  const [a, b] = [fleet.worker('a', token), fleet.worker('b', token)];
+  const [a, b] = [fleet.vm('a', token), fleet.vm('b', token)];
   for (const { node } of [laptop, desktop, a]) node.crash();
   fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
   t.same(fleet.removals, [`${server.name} removes a`]);
@@ -131,11 +131,11 @@ void t.test('a newcomer gets the name of a host that has left within 20 s, from 
   fleet.sim.run(DETECTION_MS);
   const { token } = issuer.invite(EPHEMERAL);
   keeper.node.start();
-  const worker = fleet.worker('w', token);
-  t.ok(fleet.together([keeper, issuer, worker]));
-  worker.node.do((swim, now) => swim.leave(now));
+  const vm = fleet.vm('w', token);
+  t.ok(fleet.together([keeper, issuer, vm]));
+  vm.node.do((swim, now) => swim.leave(now));
   fleet.sim.run(1_000);
-  worker.node.crash();
+  vm.node.crash();
   const successor = fleet.start('w');
   successor.join(token);
   t.ok(fleet.until(() => successor.enrolment.phase === 'member', 19_000));
@@ -145,15 +145,15 @@ void t.test('a newcomer gets the name of a host that has left within 20 s, from 
 void t.test('the time in which the keeper was suspended does not count', async (t) => {
   const fleet = new EphemeralFleet();
   const [p] = fleet.permanent(1) as [ClosedHost];
-  const worker = fleet.worker('w', p.invite(EPHEMERAL).token);
-  worker.node.crash();
+  const vm = fleet.vm('w', p.invite(EPHEMERAL).token);
+  vm.node.crash();
   fleet.sim.run(DETECTION_MS);
   p.node.pause();
   fleet.sim.run(TIMEOUT_MS);
   p.node.resume();
   fleet.sim.run(10_000);
-  worker.node.start();
-  t.ok(fleet.together([p, worker]));
+  vm.node.start();
+  t.ok(fleet.together([p, vm]));
   t.same(fleet.removals, []);
 });
 
@@ -161,19 +161,19 @@ void t.test('a host learns of its removal after a checkpoint has dropped the rev
   const fleet = new EphemeralFleet();
   const [p] = fleet.permanent(1) as [ClosedHost];
   const { token } = p.invite(EPHEMERAL);
-  const worker = fleet.worker('w', token);
-  worker.node.crash();
-  p.revoke(worker);
-  p.state.revocations.ages.note(p.state.revocations.about(worker.keyHex)!, 48 * HOUR_MS);
+  const vm = fleet.vm('w', token);
+  vm.node.crash();
+  p.revoke(vm);
+  p.state.revocations.ages.note(p.state.revocations.about(vm.keyHex)!, 48 * HOUR_MS);
   p.node.crash();
   p.saved = withRemovedHosts(p.saved!, p, 512, Math.ceil(p.state.clock.read()) + 10);
-  for (const { node } of [p, worker]) node.wallOffsetMs += 48 * HOUR_MS;
+  for (const { node } of [p, vm]) node.wallOffsetMs += 48 * HOUR_MS;
   p.node.start();
   t.ok(fleet.until(() => p.enrolment.checkpoints > 0, TIMEOUT_MS));
-  t.equal(p.state.revocations.about(worker.keyHex), undefined);
-  worker.node.start();
+  t.equal(p.state.revocations.about(vm.keyHex), undefined);
+  vm.node.start();
   fleet.sim.run(1_000);
-  t.ok(fleet.findsOwnRemoval(worker, token, DETECTION_MS));
+  t.ok(fleet.findsOwnRemoval(vm, token, DETECTION_MS));
 });
 
 void t.test('a member that has missed the admission of a host does not make it give up', async (t) => {
@@ -182,13 +182,13 @@ void t.test('a member that has missed the admission of a host does not make it g
   const { token } = a.invite(EPHEMERAL);
   fleet.sim.run(2_000);
   const restore = b.backUp();
-  const worker = fleet.worker('w', token);
+  const vm = fleet.vm('w', token);
   a.node.crash();
   restore();
-  t.notOk(fleet.findsOwnRemoval(worker, token, DETECTION_MS));
+  t.notOk(fleet.findsOwnRemoval(vm, token, DETECTION_MS));
   t.ok(b.members.includes('w'), 'the host has proven its admission');
   a.node.start();
-  t.ok(fleet.together([a, b, worker]));
+  t.ok(fleet.together([a, b, vm]));
 });
 
 void t.test('only upgraded permanent hosts issue an ephemeral token, and keep its hosts', async (t) => {
@@ -197,27 +197,27 @@ void t.test('only upgraded permanent hosts issue an ephemeral token, and keep it
   const [old, node] = [fleet.start('old', 0), fleet.start('node', CAPABILITY.keeper | CAPABILITY.node)];
   for (const host of [old, node]) fleet.admit(host, p);
   const first = p.invite(EPHEMERAL);
-  const worker = fleet.worker('w', first.token);
+  const vm = fleet.vm('w', first.token);
   const other = fleet.start('other');
   fleet.admit(other, p);
-  t.ok(fleet.together([p, old, node, worker, other]));
+  t.ok(fleet.together([p, old, node, vm, other]));
   const { token, id } = other.invite(EPHEMERAL);
   t.same(invitationOn(other, id)?.issuers, ['other', 'p0']);
   t.same(invitationOn(p, p.invite({ isReusable: true }).id)?.issuers, ['p0', 'old', 'other']);
-  t.throws(() => worker.invite(), { code: 'not-permanent' });
+  t.throws(() => vm.invite(), { code: 'not-permanent' });
   t.throws(() => node.invite(EPHEMERAL), { code: 'not-permanent' });
   t.throws(() => p.invite({ isEphemeral: true }), { code: 'bad-request' });
 
   fleet.sim.run(2_000);
   other.node.crash();
-  t.ok(fleet.worker('second', token).enrolment.isEphemeral, 'another issuer admits it as ephemeral too');
+  t.ok(fleet.vm('second', token).enrolment.isEphemeral, 'another issuer admits it as ephemeral too');
   old.revoke(p);
   old.revoke(other);
   old.revoke(node);
   fleet.sim.run(DETECTION_MS);
   t.match(invitationOn(old, first.id), { state: 'cancelled' }, 'the removal of an issuer cancels the token');
   t.equal(old.enrolment.members().get('w')?.isEphemeral, true, 'a repeated admission changes nothing');
-  t.same(fleet.keeperOf(worker).pause, { reason: 'no-keeper' });
+  t.same(fleet.keeperOf(vm).pause, { reason: 'no-keeper' });
 });
 
 void t.test('a cancelled token is dropped some day, unless an issuer may have missed that', async (t) => {

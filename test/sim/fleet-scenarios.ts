@@ -10,12 +10,12 @@ import { DAY_MS, Fleet } from './fleet-history.ts';
 
 tap.setTimeout(1_800_000);
 
-const WORKERS = 16;
+const VMS = 16;
 /** At 40 replacements a day. */
 const REPLACEMENT_MS = DAY_MS / 40;
 const REAL_EVERY = 40;
 
-/** Four permanent hosts, of which one signs all revocations, and 16 workers. */
+/** Four permanent hosts, of which one signs all revocations, and 16 VMs. */
 class Turnover {
   readonly fleet: Fleet;
   replaced = 0;
@@ -25,7 +25,7 @@ class Turnover {
   readonly #isRandom: boolean;
   readonly #rng: SeededRng;
   #restore: (() => void) | undefined;
-  #workers = 0;
+  #vms = 0;
 
   constructor(seed: number, isRandom: boolean) {
     this.fleet = new Fleet(seed, 'keeper');
@@ -34,7 +34,7 @@ class Turnover {
     this.#keeper = this.fleet.real[0]!;
     this.#servers = ['server1', 'server2'].map((name) => this.fleet.join(name, this.#keeper));
     this.#laptop = this.fleet.join('laptop', this.#keeper);
-    for (let i = 0; i < WORKERS; i++) this.#addWorker(this.#keeper);
+    for (let i = 0; i < VMS; i++) this.#addVm(this.#keeper);
     this.fleet.settle();
   }
 
@@ -61,11 +61,11 @@ class Turnover {
   #replace(count: number, issuers = [this.#keeper, ...this.#servers]): void {
     const { fleet } = this;
     for (let left = count; left > 0;) {
-      const wave = Math.min(left, 1 + below(this.#rng, WORKERS));
-      const workers = [...fleet.members.values()].filter(({ name }) => name.startsWith('worker'));
-      if (this.#isRandom) shuffle(this.#rng, workers);
-      for (const worker of workers.slice(0, wave)) fleet.remove(worker, this.#keeper);
-      for (let i = 0; i < wave; i++) this.#addWorker(issuers[below(this.#rng, issuers.length)]!);
+      const wave = Math.min(left, 1 + below(this.#rng, VMS));
+      const vms = [...fleet.members.values()].filter(({ name }) => name.startsWith('vm'));
+      if (this.#isRandom) shuffle(this.#rng, vms);
+      for (const vm of vms.slice(0, wave)) fleet.remove(vm, this.#keeper);
+      for (let i = 0; i < wave; i++) this.#addVm(issuers[below(this.#rng, issuers.length)]!);
       fleet.skip(wave * REPLACEMENT_MS);
       fleet.run(1_500, this.#keeper);
       left -= wave;
@@ -73,13 +73,13 @@ class Turnover {
     }
   }
 
-  #addWorker(issuer: ClosedHost): void {
-    const name = `worker${String(++this.#workers).padStart(5, '0')}`;
-    if (this.#workers % REAL_EVERY === 0) this.fleet.join(name, issuer);
+  #addVm(issuer: ClosedHost): void {
+    const name = `vm${String(++this.#vms).padStart(5, '0')}`;
+    if (this.#vms % REAL_EVERY === 0) this.fleet.join(name, issuer);
     else this.fleet.model(name, issuer);
   }
 
-  /** The host that is cut off goes on admitting workers. */
+  /** The host that is cut off goes on admitting VMs. */
   #partition(): void {
     const { cluster } = this.fleet;
     shuffle(this.#rng, this.#servers);

@@ -139,15 +139,15 @@ export function joinAtOnce(seed: number, count: number, withinMs: number): Burst
   founder.found();
   sim.run(5_000);
   const { token } = founder.invite({ isReusable: true, isEphemeral: true });
-  const workers = Array.from({ length: count }, (_, i) => new PoolHost(cluster, `worker-${i}`));
+  const vms = Array.from({ length: count }, (_, i) => new PoolHost(cluster, `vm-${i}`));
   const startMs = sim.now;
-  for (const { host } of workers) host.join(token);
-  cluster.until(() => workers.every(({ host }) => host.enrolment.phase === 'member'), withinMs);
+  for (const { host } of vms) host.join(token);
+  cluster.until(() => vms.every(({ host }) => host.enrolment.phase === 'member'), withinMs);
   const admittedMs = Math.round(sim.now - startMs);
-  cluster.until(() => workers.every(({ address }) => address !== undefined), withinMs - admittedMs);
+  cluster.until(() => vms.every(({ address }) => address !== undefined), withinMs - admittedMs);
   const { packets, streams } = sim.network;
   return {
-    addresses: new Set(workers.flatMap(({ address }) => address ?? [])).size,
+    addresses: new Set(vms.flatMap(({ address }) => address ?? [])).size,
     admittedMs,
     slowestMs: Math.round(sim.now - startMs),
     datagrams: packets.sent,

@@ -9,7 +9,7 @@ import type { RangeHost } from './range-cluster.ts';
 import { RangeFleet } from './range-fleet.ts';
 
 t.setTimeout(3_600_000);
-const WORKERS = 20;
+const VMS = 20;
 const CONTAINERS_MAX = 40;
 
 export const FLEETS = {
@@ -34,32 +34,32 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
     const { block, family } = parseBlock(subnet)!;
     const fleet = new RangeFleet(seed, { subnet: block, family });
     Object.assign(fleet, { isBatched: true, delayMs: 2 });
-    const workers: RangeHost[] = [];
+    const vms: RangeHost[] = [];
     let absent: RangeHost | undefined;
     const present = (): RangeHost[] => fleet.members.filter((host) => host !== absent);
     const any = (hosts: readonly RangeHost[]): RangeHost => hosts[fleet.dice(hosts.length)]!;
-    const addWorker = (index: number): void => {
+    const addVm = (index: number): void => {
       // Names of 30 characters, which come back like those that are derived from addresses.
       const used = new Set(fleet.hosts.map(({ name }) => name));
       const nameOf = (number: number): string =>
         `ip-10-0-${String(number).padStart(4, '0')}.compute.internal.x`;
       let number = order === 'at random' ? fleet.dice(64) : index % 5_000;
       while (used.has(nameOf(number))) number++;
-      const worker = fleet.admit(nameOf(number), role, fleet.members.length > 0 ? any(present()) : undefined);
-      workers.push(worker);
+      const vm = fleet.admit(nameOf(number), role, fleet.members.length > 0 ? any(present()) : undefined);
+      vms.push(vm);
       fleet.settle(100);
-      if (!fleet.startContainers(worker, 1 + fleet.dice(CONTAINERS_MAX)))
-        throw new Error(`seed ${seed}: worker ${index} gets no address\n${fleet.describe()}`);
+      if (!fleet.startContainers(vm, 1 + fleet.dice(CONTAINERS_MAX)))
+        throw new Error(`seed ${seed}: VM ${index} gets no address\n${fleet.describe()}`);
     };
     for (let i = 0; i < permanent; i++) fleet.admit(`p${i}`, 'permanent', fleet.hosts[0]);
-    for (let i = 0; i < WORKERS; i++) addWorker(i);
+    for (let i = 0; i < VMS; i++) addVm(i);
     for (let i = 0; i < 3; i++) fleet.settle(4_000);
 
     const peaks = { first: 0, later: 0, absence: 0 };
     for (let index = 0; index < replacements; index++) {
-      const candidates = workers.filter((host) => host !== absent);
+      const candidates = vms.filter((host) => host !== absent);
       const leaving = order === 'at random' ? any(candidates) : candidates[0]!;
-      workers.splice(workers.indexOf(leaving), 1);
+      vms.splice(vms.indexOf(leaving), 1);
       const isSplit = fleet.dice(25) === 0;
       // The leaving host keeps running on the other side, and its neighbours there keep asking it.
       const apart = isSplit ? [leaving, ...present().filter(() => fleet.dice(4) === 0)] : [];
@@ -68,10 +68,7 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
         fleet.settle(100);
         for (const host of apart) fleet.take(host, leaving.disk?.saved.allocation.own.at(-1)?.base);
       } else fleet.crash(leaving, true);
-      fleet.remove(
-        leaving,
-        present().find((host) => host !== leaving && !apart.includes(host)) ?? any(workers),
-      );
+      fleet.remove(leaving, present().find((host) => host !== leaving && !apart.includes(host)) ?? any(vms));
       fleet.settle(isSplit ? 5_000 : 100);
       for (const host of apart) host.pool?.stopAsking();
       fleet.partition(() => 0);
@@ -83,7 +80,7 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
       }
       fleet.settle(100);
       fleet.run(8_000);
-      addWorker(WORKERS + index);
+      addVm(VMS + index);
 
       // A Node that is down for so long would be deleted, so only a permanent host stays away.
       if (index === replacements / 2 && permanent > 0) fleet.crash((absent = fleet.hosts[0]!), true);
@@ -109,8 +106,8 @@ export function testRangeTurnover({ role, permanent, order, subnet }: FleetKind,
     test.ok(peaks.absence <= 4 * peaks.first, `it peaks at ${peaks.absence} bytes while a member is absent`);
     test.notOk(fleet.events.has('yielded'), 'no member had to give up a block that another one owned');
     if (role === 'ephemeral' && family === 4) {
-      const largest = Math.max(...workers.map(({ disk }) => Number(total(disk!.saved.allocation.own))));
-      test.ok(largest <= 512, `the largest worker has ${largest} addresses`);
+      const largest = Math.max(...vms.map(({ disk }) => Number(total(disk!.saved.allocation.own))));
+      test.ok(largest <= 512, `the largest VM has ${largest} addresses`);
     }
   });
 }

@@ -16,8 +16,8 @@ for (const fastPath of ['on', 'off'])
     const engine = await Engine.hold(group.testbed.addHost());
     const docker = ['--docker-socket', engine.socket, '--docker-plugin', '/run/docker/plugins/overlayd.sock'];
     const args = ['--join', group.token, '--fast-path', fastPath, ...docker];
-    const worker = await group.start(args, { host: engine.host, wrapper: engine.wrapper });
-    await worker.ready(1);
+    const vm = await group.start(args, { host: engine.host, wrapper: engine.wrapper });
+    await vm.ready(1);
     await engine.startDockerd();
     await until(
       'Docker has the network',
@@ -25,17 +25,17 @@ for (const fastPath of ['on', 'off'])
       async () => (await engine.tryDocker('network', 'inspect', 'blue')).status === 0,
     );
     await reaches(server.namespace, (await engine.run('web', 'blue')).ipv4);
-    t.match(await worker.client('networks', 'attach', 'blue', '--tap', 'blue0'), { status: 0 });
+    t.match(await vm.client('networks', 'attach', 'blue', '--tap', 'blue0'), { status: 0 });
     const macvlan = ['-d', 'macvlan', '-o', 'parent=blue0', '--subnet', '192.0.2.0/24'];
     await engine.docker('network', 'create', ...macvlan, 'shared');
     const containers = [await engine.container('web', 'blue'), await engine.run('child', 'shared')];
     const reused = await engine.run('reused', 'blue');
-    partition('add', [worker.host], [group.permanent.host]);
+    partition('add', [vm.host], [group.permanent.host]);
     await group.hasMembers([]);
     await group.ownAll([], 4_096n);
     await group.attach(group.permanent, { ips: [reused.ipv4] });
-    await rejoins(worker, () => partition('del', [worker.host], [group.permanent.host]));
-    await hasLosses(worker, /container reused .* another container has its address/);
+    await rejoins(vm, () => partition('del', [vm.host], [group.permanent.host]));
+    await hasLosses(vm, /container reused .* another container has its address/);
     await until(
       'it is detached',
       WAIT_MS,
@@ -49,14 +49,14 @@ for (const fastPath of ['on', 'off'])
     );
     await engine.docker('restart', '-t0', 'reused');
     await reaches(server.namespace, (await engine.container('reused', 'blue')).ipv4);
-    await hasLosses(worker);
+    await hasLosses(vm);
     await engine.docker('rm', '-f', 'reused');
 
-    await rejoins(worker, () => group.permanent.client('peers', 'rm', 'h2'));
+    await rejoins(vm, () => group.permanent.client('peers', 'rm', 'h2'));
     for (const container of containers)
       t.notMatch((await container.exec(['ip', 'link'])).stdout, /eth0/, `${container.name} is detached`);
     await hasLosses(
-      worker,
+      vm,
       /container web has lost its interface on network blue, because this host was removed/,
       /child/,
     );
@@ -64,22 +64,22 @@ for (const fastPath of ['on', 'off'])
     await engine.docker('restart', '-t0', 'web');
     await reaches(server.namespace, (await engine.container('web', 'blue')).ipv4);
     await reaches(server.namespace, (await engine.run('new', 'blue')).ipv4);
-    await hasLosses(worker);
+    await hasLosses(vm);
 
     await engine.run('child', 'shared');
     await until('the daemon knows the macvlan container', WAIT_MS, async () =>
-      (await worker.client('containers')).stdout.includes('child'),
+      (await vm.client('containers')).stdout.includes('child'),
     );
-    await worker.client('networks', 'detach', 'blue', '--force');
-    await hasLosses(worker, /container child .* the TAP of the network was detached/);
+    await vm.client('networks', 'detach', 'blue', '--force');
+    await hasLosses(vm, /container child .* the TAP of the network was detached/);
     await group.permanent.client('networks', 'rm', 'blue', '--force');
     await until(
       'Docker has lost the network',
       WAIT_MS,
       async () => (await engine.tryDocker('network', 'inspect', 'blue')).status !== 0,
     );
-    await hasLosses(worker, /child/, /container web .* the network was removed/, /container new /);
+    await hasLosses(vm, /child/, /container web .* the network was removed/, /container new /);
     await engine.docker('restart', '-t0', 'web');
-    await hasLosses(worker, /child/, /container new /);
-    t.notMatch(worker.log(), /"level":"(error|fatal)"(?!.*revoked)/);
+    await hasLosses(vm, /child/, /container new /);
+    t.notMatch(vm.log(), /"level":"(error|fatal)"(?!.*revoked)/);
   });

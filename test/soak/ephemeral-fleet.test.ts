@@ -10,16 +10,16 @@ netnsTest(
     const group = await EphemeralGroup.open(t, { subnet: '10.44.0.0/20', timeout: '10m' });
     // All daemons share the processors of one machine, which the only issuer would not in a real cluster.
     setPriority(group.permanent.process.pid, -15);
-    const workers = [];
+    const vms = [];
     // The daemons start one by one, so that the joins and not the starts compete for the processors.
-    while (workers.length < 30) workers.push(await group.start([]));
-    const joins = await Promise.all(workers.map((worker) => worker.client('join', group.token)));
+    while (vms.length < 30) vms.push(await group.start([]));
+    const joins = await Promise.all(vms.map((vm) => vm.client('join', group.token)));
     const failures = joins.flatMap(({ status, stderr }) => (status === 0 ? [] : `${status}: ${stderr}`));
     t.strictSame(failures, [], 'all hosts have joined');
     // On a small machine, 31 daemons that meet each other at once are too slow for the time limit of an
     // attach.
-    await Promise.all(workers.map((worker) => worker.ready(30)));
-    const ips = await Promise.all(workers.map(async (worker) => (await group.attach(worker)).ip));
+    await Promise.all(vms.map((vm) => vm.ready(30)));
+    const ips = await Promise.all(vms.map(async (vm) => (await group.attach(vm)).ip));
     t.equal(new Set(ips).size, 30, 'all addresses differ');
   },
 );

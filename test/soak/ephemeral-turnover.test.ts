@@ -4,14 +4,14 @@ import { EphemeralGroup } from '../netns/ephemeral-group.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { reaches } from '../netns/kubernetes-nodes.ts';
 
-netnsTest('60 workers in turn join, run a container and vanish, on a /24', ['ping'], async (t) => {
+netnsTest('60 VMs in turn join, run a container and vanish, on a /24', ['ping'], async (t) => {
   const group = await EphemeralGroup.open(t);
   const server = await group.attach(group.permanent);
   for (let count = 0; count < 60; count++) {
-    const worker = await group.addWorker();
-    await reaches((await group.attach(worker)).namespace, server.ip);
-    worker.host.ip('link', 'set', 'eth0', 'down');
-    await worker.stop('SIGKILL');
+    const vm = await group.addVm();
+    await reaches((await group.attach(vm)).namespace, server.ip);
+    vm.host.ip('link', 'set', 'eth0', 'down');
+    await vm.stop('SIGKILL');
   }
   // One host alone needs minutes to notice that dozens of others have vanished.
   await group.hasMembers([], group.permanent, 900_000);

@@ -24,9 +24,9 @@ async function ephemeralHosts(t: Test, program: string): Promise<void> {
   });
   t.same(issuers, ['h1'], 'the released host is no issuer');
 
-  const worker = await group.start(['--join', token], { program });
-  await Promise.all([worker.ready(2), group.hasMembers(['h2', 'h3'], old)]);
-  await worker.stop();
+  const vm = await group.start(['--join', token], { program });
+  await Promise.all([vm.ready(2), group.hasMembers(['h2', 'h3'], old)]);
+  await vm.stop();
   const successor = await group.start(['--join', token, '--node-name', 'h3'], { program });
   await successor.ready(2);
   t.match(permanent.log(), /removed an ephemeral host/, 'a released instance has waited for its name');

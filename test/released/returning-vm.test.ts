@@ -21,10 +21,10 @@ const RELEASE = 'a1cfed7';
 async function olderKeeper(t: Test, program: string): Promise<void> {
   const group = await EphemeralGroup.open(t, {}, { program });
   const server = await group.attach(group.permanent);
-  const first = await group.addWorker();
+  const first = await group.addVm();
   const [kept, reused] = [await group.attach(first), await group.attach(first, { name: 'reused' })];
   await first.stop();
-  // With the default timeout, gossip has forgotten the worker by its removal. A restart has that effect too.
+  // With the default timeout, gossip has forgotten the VM by its removal. A restart has that effect too.
   await group.permanent.stop();
   group.permanent = await group.start(['--ephemeral-timeout', '10s'], {
     host: group.permanent.host,
@@ -34,25 +34,25 @@ async function olderKeeper(t: Test, program: string): Promise<void> {
   await group.ownAll([], 256n);
   await group.attach(group.permanent, { ips: [reused.ip] });
 
-  const worker = await group.start([], { host: first.host });
-  await hasLosses(worker, /container reused .* another container has its address/);
+  const vm = await group.start([], { host: first.host });
+  await hasLosses(vm, /container reused .* another container has its address/);
   await reaches(kept.namespace, server.ip);
-  await rejoins(worker, () => group.permanent.client('peers', 'rm', 'h2'));
+  await rejoins(vm, () => group.permanent.client('peers', 'rm', 'h2'));
   t.same(interfacesOf(kept.namespace), [], 'the removal of the running host detaches its containers');
 }
 
-async function olderWorker(t: Test, program: string): Promise<void> {
+async function olderVm(t: Test, program: string): Promise<void> {
   const group = await EphemeralGroup.open(t);
   const server = await group.attach(group.permanent);
-  const first = await group.addWorker({ program });
+  const first = await group.addVm({ program });
   const lost = await group.attach(first);
   await first.stop();
   await group.hasMembers([]);
-  const worker = await group.start([], { host: first.host, program });
+  const vm = await group.start([], { host: first.host, program });
   await group.hasMembers(['h2']);
-  await worker.ready(1);
+  await vm.ready(1);
   t.same(interfacesOf(lost.namespace), [], 'the released host detaches its containers');
-  await reaches((await group.attach(worker)).namespace, server.ip);
+  await reaches((await group.attach(vm)).namespace, server.ip);
 }
 
 async function withoutMajority(t: Test, program: string): Promise<void> {
@@ -60,11 +60,7 @@ async function withoutMajority(t: Test, program: string): Promise<void> {
   const addLaptop = async (): Promise<Daemon> =>
     group.start(['--join', (await invite(group.permanent)).token]);
   const laptops = [await addLaptop(), await addLaptop()];
-  const [older, current] = [
-    await group.addWorker({ program }),
-    await group.addWorker(),
-    await group.addWorker(),
-  ];
+  const [older, current] = [await group.addVm({ program }), await group.addVm(), await group.addVm()];
   await group.permanent.ready(5);
   for (const daemon of [...laptops, older, current]) await daemon.stop();
   await group.hasMembers(['h2', 'h3', 'h4', 'h6']);
@@ -74,7 +70,7 @@ async function withoutMajority(t: Test, program: string): Promise<void> {
 const SCENARIOS = withSoak(
   [
     ['a host that a keeper of 0.4.0 has removed keeps its containers', olderKeeper],
-    ['a host of 0.4.0 joins again after a current keeper has removed it', olderWorker],
+    ['a host of 0.4.0 joins again after a current keeper has removed it', olderVm],
   ],
   [['a keeper without a majority removes current hosts, but none of 0.4.0', withoutMajority]],
 );
