@@ -148,5 +148,6 @@ export function isPossible(world: World, line: string): boolean {
   if (verb === 'wait' || verb === 'heal') return true;
   if (!(verb in CONDITIONS)) throw new Error(`"${line}" is not a step`);
   const host = world.host(name);
-  return host !== undefined && CONDITIONS[verb as Verb](world, host, ...words);
+  const condition: Condition = CONDITIONS[verb as Verb];
+  return host !== undefined && condition(world, host, ...words);
 }
