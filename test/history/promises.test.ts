@@ -13,6 +13,8 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
+  'a network gets addresses again although its creator lost it before any member knew its ranges':
+    'cluster 89 a p; create a red; promote a p; wait 12; reinstall p; demote p a blue',
   'a network gets addresses again although its creator was removed before any member knew its ranges':
     'cluster 1 a b; create a red; wait 12; reinstall b; retire b a',
   'an update of one option merges with two updates of others':

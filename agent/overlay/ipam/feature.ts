@@ -62,10 +62,11 @@ export class AddressesFeature implements Feature {
         definitions.find(id)?.createdBy === host ||
         (!state.rights.isWorker(host) &&
           definitions.configured().some(({ owner, value }) => owner === host && value.name === name)),
-      replacesCreator({ id }) {
+      replacesCreator({ id, name: network }) {
         const creator = definitions.find(id)?.createdBy ?? '';
         const members = options.membership.node.members();
-        if (creator === '' || members.has(creator)) return false;
+        if (creator === '' || (members.has(creator) && definitions.role.mayUse(network, creator)))
+          return false;
         return (
           [...members.keys()].filter((name) => !state.rights.isWorker(name)).sort()[0] === config.nodeName
         );

@@ -61,7 +61,7 @@ export interface PoolDeps {
   readonly sendRecordTo?: (host: string, pool: Uint8Array) => void;
   /** Whether a host has created the network, or is an administrator that has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
-  /** Whether the network's creator is no member any more, and this host is the first administrator. */
+  /** Whether the creator was removed or has lost the network, and this host is the first administrator. */
   readonly replacesCreator?: (network: PoolNetwork) => boolean;
   /** Whether another network has merged into this one. */
   readonly hasTwin?: (network: PoolNetwork) => boolean;

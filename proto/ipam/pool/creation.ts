@@ -5,7 +5,7 @@
  * In a closed cluster, that wait is no evidence. Only a member's own record shows that it has no pool. The
  * creator of a network needs the records of all members. For a configured network those of the live members
  * suffice, because an absent host must not block a change of the configuration. If the creator is no
- * member any more, one other host takes its place.
+ * member of the pool any more, one other host takes its place.
  */
 import { isSameLineage } from '../allocation.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -18,7 +18,7 @@ export interface CreationOptions {
   readonly mayCreate: boolean;
   /** No other host may create the pool: the network was created here and is in no other configuration. */
   readonly isSoleCreator: boolean;
-  /** Whether this host takes the place of a creator that is no member any more. */
+  /** Whether this host takes the place of a creator that is no member of the pool any more. */
   readonly replacesCreator?: () => boolean;
   /** Whether another host may create the pool. The default is that each one may. */
   readonly mayHostCreate?: (host: string) => boolean;
