@@ -409,7 +409,9 @@ const COMMANDS = {
     world.admissions.set(admission, other);
     world.knowledge.learn(host.name, admission);
     world.backups.delete(host);
-    return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, undo: true }));
+    // The name of a reinstalled host has several revoked keys.
+    const { fingerprint } = revoked.identity;
+    return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, fingerprint, undo: true }));
   },
 
   /** `leave HOST` takes the host out of the cluster, until `rejoin` or its next start. */
