@@ -14,8 +14,8 @@
  * new connections.
  *
  * The core must see the datagram with which a connection leaves a silent backend. The cache entry for the
- * requests therefore ends one waiting period earlier (`hasWaitedLong`). The connection gets another entry only
- * if it would stay, and a change of the service's backends invalidates that entry.
+ * requests therefore ends one waiting period earlier (`hasWaitedLong`). The connection gets another entry
+ * only if it would stay, and a change of the service's backends invalidates that entry.
  *
  * In all functions, `row` is the connection, and `clients` is the client's network or HOST_NETWORK.
  */
