@@ -4,6 +4,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
@@ -75,7 +76,8 @@ rootTest('a build job reaches only its Git server and its mirror', problem, asyn
     let output = '';
     // The flow log lags behind the traffic.
     await until(line, /^overlayd (flows|policy)/.test(line) ? WAIT_MS : 0, async () => {
-      output = await shell(host, command);
+      // The builder colours each write to standard error, which may be a single character.
+      output = stripVTControlCharacters(await shell(host, command));
       return patterns.every((pattern) => pattern.test(collapsed(output)));
     }).catch((cause: unknown) => {
       throw new Error(`${line}: expected\n${shown}but got\n${output}`, { cause });

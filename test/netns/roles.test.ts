@@ -128,6 +128,9 @@ netnsTest('a demotion that closes mesh ports needs force', [], async (t) => {
   await until('the ports arrive', WAIT_MS, async () =>
     (await admin.client('services')).stdout.includes('8080'),
   );
+  await until("the container's name arrives, which is in another record", WAIT_MS, async () =>
+    (await admin.client('networks', 'inspect', 'blue')).stdout.includes('(two '),
+  );
   t.match(await demote('--no-networks'), { status: 1, stderr: /\(two .*close on "h2": 8081\/tcp$/ms });
   t.match(await demote('--networks', 'blue'), { status: 1, stderr: ORPHANED });
   await admin.client('services', 'publish', 'two', `8080:${PORT.port}`);
