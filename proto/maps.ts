@@ -1,4 +1,4 @@
-/** Helpers for Map: entries that are created on first use, and a size limit that drops the oldest entries. */
+/** Helpers for Map and Set: entries that are created on first use, detection of changes, and size limits. */
 
 interface Entries<Key, Value> {
   get(key: Key): Value | undefined;
@@ -11,6 +11,19 @@ export function getOrInsert<Key, Value>(map: Entries<Key, Value>, key: Key, make
   const made = make();
   map.set(key, made);
   return made;
+}
+
+/** Sets an entry, or deletes it if the value is undefined. Returns whether that has changed the map. */
+export function update<Key, Value>(map: Map<Key, Value>, key: Key, value: Value | undefined): boolean {
+  if (map.get(key) === value) return false;
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
+  return true;
+}
+
+/** Adds or deletes a key. Returns whether that has changed the set. */
+export function toggle<Key>(set: Set<Key>, key: Key, isIn: boolean): boolean {
+  return isIn ? set.size < set.add(key).size : set.delete(key);
 }
 
 /** Sets an entry as the newest. */

@@ -68,6 +68,8 @@ export interface StateChange {
   readonly scope: number;
   readonly table: Table;
   readonly keyHex: string;
+  /** The hosts whose claims these are. Only scope 0 names them, because all hosts may claim one key there. */
+  readonly owners?: ReadonlySet<string>;
 }
 
 /** A visible claim on a key by one owner. */
@@ -138,8 +140,8 @@ export interface StateNode {
   pollTransmit(): StateTransmit | undefined;
   pollChange(): StateChange | undefined;
 
-  /** The visible claims on one key, best first (`orderClaims` in log/store.ts). */
-  claims(scope: number, table: Table, keyHex: string): readonly Claim[];
+  /** The visible claims on one key, best first (`orderClaims` in log/store.ts), by default of all owners. */
+  claims(scope: number, table: Table, keyHex: string, owners?: Iterable<string>): readonly Claim[];
   /** All visible records of a table in a scope. */
   records(scope: number, table: Table): Iterable<StateRecord>;
   /** Scopes (VNIs) of the networks that this host is attached to, from its own interest records. */

@@ -181,6 +181,8 @@ export interface SwimNode {
   readonly self: Member;
   /** Changes whenever another member changes or is forgotten. */
   readonly version: number;
+  /** The names of those members since an earlier `version`, or undefined if any member may have changed. */
+  changedSince(version: number | undefined): ReadonlySet<string> | undefined;
   readonly userPacketBytes: number;
   /** All known members, this one included. Dead ones and those that left are kept for half a minute. */
   members(): readonly Member[];

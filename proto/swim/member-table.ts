@@ -1,3 +1,4 @@
+import { ChangeLog } from '../change-log.ts';
 import type { Address, Rng } from '../env.ts';
 import { getOrInsert } from '../maps.ts';
 import { below } from '../rng.ts';
@@ -9,6 +10,8 @@ import type { VersionHolder } from './versions.ts';
 
 /** Known nodes by name, by address, and by position for random picks and probe rounds. */
 export class MemberTable {
+  /** The table adds the names that it forgets, and its owner adds all other changes. */
+  readonly changes = new ChangeLog();
   readonly #rng: Rng;
   readonly #order: ProbeOrder;
   readonly #peers: OwnPeer[] = [];
@@ -18,7 +21,6 @@ export class MemberTable {
   /** Smoothed round-trip times in ms, by name. */
   readonly #rtts = new Map<string, number>();
   #upCount = 0;
-  #removals = 0;
 
   constructor(rng: Rng) {
     this.#rng = rng;
@@ -151,18 +153,13 @@ export class MemberTable {
       if (isGone(peer)) {
         this.#byName.delete(peer.name);
         this.#forget(peer);
-        this.#removals++;
+        this.changes.add(peer.name);
       } else {
         peer.place = kept;
         this.#peers[kept++] = peer;
       }
     }
     this.#peers.length = kept;
-  }
-
-  /** The number of nodes that `startRound` has removed. */
-  get removals(): number {
-    return this.#removals;
   }
 
   /** Smooths the round-trip time as TCP does (RFC 6298). */

@@ -397,7 +397,8 @@ export class Membership {
     const addrBytes = (alive.addr ?? NO_BYTES).slice();
     if (movedTo !== undefined) this.#table.move(peer, movedTo, addrBytes);
     peer.addrBytes = addrBytes;
-    peer.meta = alive.meta && alive.meta.slice();
+    // Equal metadata keeps its array, and so is not decoded again (meta.ts).
+    if (hasChanged || !peer.meta?.length) peer.meta = alive.meta && alive.meta.slice();
     peer.vsn = normalVersions(alive.vsn);
     peer.incarnation = alive.incarnation;
     this.#queue.add(peer.name, encodeMessage({ type: 'alive', ...alive }));

@@ -170,8 +170,16 @@ export function encodeMeta(meta: OverlaydMeta): Uint8Array {
   return Uint8Array.from(bytes);
 }
 
+/** Membership keeps one array for each version of a member's metadata, and never changes its bytes. */
+const decodedMetas = new WeakMap<Uint8Array, OverlaydMeta | undefined>();
+
 /** undefined if the node does not run overlayd or the data is malformed. */
 export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
+  if (!decodedMetas.has(meta)) decodedMetas.set(meta, parseMeta(meta));
+  return decodedMetas.get(meta);
+}
+
+function parseMeta(meta: Uint8Array): OverlaydMeta | undefined {
   if (!isOverlaydMeta(meta)) return undefined;
   const view = new DataView(meta.buffer, meta.byteOffset, meta.byteLength);
   const items = readItems(meta);

@@ -89,7 +89,6 @@ export class Swim implements SwimNode {
   readonly #memberChecks: MemberChecks;
   readonly #unknownSenders: UnknownSenders;
   readonly #periodicTasks: PeriodicTasks;
-  #version = 0;
   /** The time of the latest input or command. */
   #nowMs = 0;
   #isStarted = false;
@@ -127,7 +126,7 @@ export class Swim implements SwimNode {
       awareness: this.#awareness,
       self: selfOf(settings),
       onChange: ({ member }) => {
-        this.#version++;
+        this.#table.changes.add(member.name);
         this.#rejoin.memberChanged(member);
       },
       onCheckNeeded: (now, check) => this.#memberChecks.ask(now, check),
@@ -157,7 +156,11 @@ export class Swim implements SwimNode {
   }
 
   get version(): number {
-    return this.#version + this.#table.removals;
+    return this.#table.changes.version;
+  }
+
+  changedSince(version: number | undefined): ReadonlySet<string> | undefined {
+    return this.#table.changes.since(version);
   }
 
   get userPacketBytes(): number {

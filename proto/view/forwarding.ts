@@ -10,6 +10,7 @@
  * Only remote endpoints get rows. The view reads no clock and writes no state.
  */
 import type { Address } from '../env.ts';
+import { getOrInsert, toggle, update } from '../maps.ts';
 import { isStandIn } from '../stand-in.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
@@ -127,7 +128,9 @@ export class ForwardingView {
   #statics: PlacedStatic[] = [];
   #staticConfig: readonly StaticPeer[] = [];
   #changes: RowChange[] = [];
-  readonly #ownersOfInterestKey = new Map<string, string>();
+  /** For each interest key, whether the claim of each owner is held. */
+  readonly #heldByInterestKey = new Map<string, Map<string, boolean>>();
+  #changedPeers = new Set<string>();
   readonly #changedKinds = new Set<ViewChange>();
   #endpointsVersion = 0;
   readonly #events: (DuplicateMac | ReassignedIp)[] = [];
@@ -157,7 +160,7 @@ export class ForwardingView {
       table.setPassive(next.isPassive === true);
       if (next.encrypted === encrypted) continue;
       table.setEncrypted(next.encrypted);
-      this.#changedKinds.add('peers');
+      this.#notePeer(this.#self);
     }
     for (const [vni, own] of wanted) if (!this.#networks.has(vni)) this.#addNetwork(now, vni, own);
     this.#placeStatics(this.#staticConfig);
@@ -179,10 +182,10 @@ export class ForwardingView {
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
       this.#refreshVtepKey(change.keyHex);
     } else if (change.scope === 0 && change.table === TABLE.interest) {
-      this.#refreshInterestKey(change.keyHex);
+      this.#refreshInterestKey(change);
       const vni = vniOfKeyHex(change.keyHex);
       const table = vni === undefined ? undefined : this.#networks.get(vni);
-      if (vni !== undefined && table !== undefined) this.#refreshMembers(now, vni, table);
+      if (vni !== undefined && table !== undefined) this.#refreshMembers(now, vni, table, change.owners);
     }
   }
 
@@ -217,6 +220,13 @@ export class ForwardingView {
     const kinds = [...this.#changedKinds];
     this.#changedKinds.clear();
     return kinds;
+  }
+
+  /** The hosts that the changes of `peers` since the last call concern. This host's name stands for all. */
+  takeChangedPeers(): ReadonlySet<string> {
+    const hosts = this.#changedPeers;
+    this.#changedPeers = new Set();
+    return hosts;
   }
 
   /** Rises with every change of an endpoint. A reader uses it to validate what it has cached. */
@@ -266,7 +276,7 @@ export class ForwardingView {
   setLocalIps(localIps: ReadonlyMap<string, string>, oneWay: ReadonlySet<string> = new Set()): void {
     this.#oneWay = oneWay;
     this.#localIps = localIps;
-    this.#changedKinds.add('peers');
+    this.#notePeer(this.#self);
     for (const [owner, { announcedIp, port }] of this.#vteps) this.#setVtep(owner, announcedIp, port);
     this.#refreshAcrossRouter();
   }
@@ -471,11 +481,12 @@ export class ForwardingView {
   // VTEPs of other hosts, and the networks that they are attached to
 
   #refreshVtepKey(keyHex: string): void {
-    this.#changedKinds.add('peers');
     const claims = this.#source.claims(0, TABLE.vtep, keyHex);
     const before = this.#ownersOfVtepKey.get(keyHex) ?? new Set();
     const after = new Set<string>();
+    for (const owner of before) this.#notePeer(owner);
     for (const { owner, value } of claims) {
+      this.#notePeer(owner);
       try {
         const { ip, port } = decodeVtep(value);
         if (owner === this.#self) {
@@ -532,50 +543,62 @@ export class ForwardingView {
   }
 
   /** An interest record also counts its host's endpoints, so most of its changes are no change of peers. */
-  #refreshInterestKey(keyHex: string): void {
-    const claims = this.#source.claims(0, TABLE.interest, keyHex);
-    const owners = claims
-      .map(({ owner, held }) => `${owner} ${held}`)
-      .sort()
-      .join();
-    if (owners !== (this.#ownersOfInterestKey.get(keyHex) ?? '')) this.#changedKinds.add('peers');
-    if (owners === '') this.#ownersOfInterestKey.delete(keyHex);
-    else this.#ownersOfInterestKey.set(keyHex, owners);
+  #refreshInterestKey({ keyHex, owners }: StateChange): void {
+    const known = getOrInsert(this.#heldByInterestKey, keyHex, () => new Map<string, boolean>());
+    const claims = this.#source.claims(0, TABLE.interest, keyHex, owners);
+    const current = new Map(claims.map(({ owner, held }) => [owner, held]));
+    for (const owner of owners ?? [...known.keys(), ...current.keys()])
+      if (update(known, owner, current.get(owner))) this.#notePeer(owner);
+    if (known.size === 0) this.#heldByInterestKey.delete(keyHex);
   }
 
-  #refreshMembers(now: number, vni: number, table: NetworkTable): void {
-    const before = this.#foreign.get(vni) ?? new Set();
-    this.#refreshInterest(vni);
-    const after = this.#foreign.get(vni)!;
-    if (before.size === after.size && [...before].every((owner) => after.has(owner))) return;
-    this.#changedKinds.add('peers');
+  #refreshMembers(now: number, vni: number, table: NetworkTable, owners?: ReadonlySet<string>): void {
+    if (!this.#refreshInterest(vni, owners?.has(this.#self) === true ? undefined : owners)) return;
+    this.#notePeer(this.#self);
     for (const mac of this.#macsOf(vni, table)) this.#refreshMac(now, vni, table, mac);
   }
 
-  #refreshInterest(vni: number): void {
+  /** Evaluates the records of these hosts, by default of all. True if the foreign hosts have changed. */
+  #refreshInterest(vni: number, owners?: ReadonlySet<string>): boolean {
     const table = this.#networks.get(vni)!;
-    const before = this.#interested.get(vni) ?? new Set();
-    const after = new Set<string>();
-    const readers = new Set<string>();
-    const foreign = new Set<string>();
-    const claims = this.#source.claims(0, TABLE.interest, interestKeyHex(vni));
-    const own = claims.find(({ owner }) => owner === this.#self);
-    const ours = own && this.#resolveVni(vni, this.#self, own.value);
-    for (const { owner, value } of claims) {
-      if (owner === this.#self) continue;
-      const theirs = this.#resolveVni(vni, owner, value);
-      if (ours !== undefined && theirs !== undefined && theirs !== ours) foreign.add(owner);
-      else (isReaderOnly(value) ? readers : after).add(owner);
+    const hostsIn = (byVni: Map<number, Set<string>>): Set<string> =>
+      getOrInsert(byVni, vni, () => new Set());
+    const [attached, readers, foreign] = [
+      hostsIn(this.#interested),
+      hostsIn(this.#readers),
+      hostsIn(this.#foreign),
+    ];
+    const claims = this.#source.claims(
+      0,
+      TABLE.interest,
+      interestKeyHex(vni),
+      owners && [this.#self, ...owners],
+    );
+    const values = new Map(claims.map(({ owner, value }) => [owner, value]));
+    const own = values.get(this.#self);
+    const ours = own && this.#resolveVni(vni, this.#self, own);
+    values.delete(this.#self);
+    let hasChanged = false;
+    for (const owner of owners ?? new Set([...values.keys(), ...attached, ...readers, ...foreign])) {
+      const value = values.get(owner);
+      const theirs = value && this.#resolveVni(vni, owner, value);
+      const isForeign = ours !== undefined && theirs !== undefined && theirs !== ours;
+      const group = isForeign ? foreign : value && (isReaderOnly(value) ? readers : attached);
+      if (toggle(foreign, owner, isForeign)) hasChanged = true;
+      if (toggle(readers, owner, group === readers)) this.#notePeer(owner);
+      if (toggle(attached, owner, group === attached))
+        this.#holdFlood(table, owner, group === attached ? 1 : -1);
     }
-    this.#readers.set(vni, readers);
-    this.#foreign.set(vni, foreign);
-    this.#interested.set(vni, after);
-    for (const owner of after) if (!before.has(owner)) this.#holdFlood(table, owner, 1);
-    for (const owner of before) if (!after.has(owner)) this.#holdFlood(table, owner, -1);
+    return hasChanged;
+  }
+
+  #notePeer(host: string): void {
+    this.#changedKinds.add('peers');
+    this.#changedPeers.add(host);
   }
 
   #holdFlood(table: NetworkTable, owner: string, delta: 1 | -1): void {
-    this.#changedKinds.add('peers');
+    this.#notePeer(owner);
     const peer = this.#vteps.get(owner)?.peer;
     if (peer !== undefined) table.holdFlood(peer, delta);
   }
@@ -583,7 +606,7 @@ export class ForwardingView {
   // Static peers
 
   #placeStatics(peers: readonly StaticPeer[]): void {
-    this.#changedKinds.add('peers');
+    this.#notePeer(this.#self);
     const before = this.#statics;
     this.#statics = [];
     for (const config of peers) {

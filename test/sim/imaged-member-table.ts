@@ -1,3 +1,4 @@
+import { ChangeLog } from '../../proto/change-log.ts';
 import type { Address, Rng } from '../../proto/env.ts';
 import { below } from '../../proto/rng.ts';
 import type { Member, MemberState } from '../../proto/swim/interface.ts';
@@ -30,7 +31,7 @@ export class ImagedMemberTable implements Members {
   /** Smoothed round trips, ms, by name. */
   readonly #rtts = new Map<string, number>();
   #reaped = 0;
-  removals = 0;
+  readonly changes = new ChangeLog();
   /** Where the next node of a push/pull probably is: lists from the same image have the same order. */
   #expected = 0;
   #upCount: number;
@@ -195,7 +196,6 @@ export class ImagedMemberTable implements Members {
       this.#forget(peer);
       this.#changed.set(place, undefined);
       this.#reaped += 1;
-      this.removals += 1;
     }
     let kept = 0;
     for (const peer of this.#added) {
@@ -207,7 +207,6 @@ export class ImagedMemberTable implements Members {
         this.#added[kept++] = peer;
       }
     }
-    this.removals += this.#added.length - kept;
     this.#added.length = kept;
   }
 
@@ -242,6 +241,7 @@ export class ImagedMemberTable implements Members {
   }
 
   #forget(peer: OwnPeer): void {
+    this.changes.add(peer.name);
     if (isUp(peer)) this.#upCount -= 1;
     this.#rtts.delete(peer.name);
     this.#unindex(peer);

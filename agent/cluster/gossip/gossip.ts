@@ -27,7 +27,7 @@ import { gossipRoutes } from './api.ts';
 import { GossipNode } from './gossip-node.ts';
 import type { MessageListener } from './gossip-node.ts';
 import { JoinProblems } from './join-problems.ts';
-import { otherMembers } from './members.ts';
+import { memberChanges, otherMembers } from './members.ts';
 import { gossipMetrics } from './metrics.ts';
 import type { NotReady } from './readiness.ts';
 import type { JoinResult } from './schemas.ts';
@@ -121,8 +121,9 @@ export class Gossip implements Feature {
       records: node,
       clusterRecords: clusterRecordsOf(node),
       // The version counts only other members. A reload can remove the seeds of a host that is alone.
-      members: polled(
-        () => `${swim.version} ${swim.self.state === 'left'} ${this.isAlone() && this.isSettled()}`,
+      members: memberChanges(
+        swim,
+        () => `${swim.self.state === 'left'} ${this.isAlone() && this.isSettled()}`,
       ),
       identities: polled(() => identities.version + identities.rulesVersion + revocations.version),
       keys: polled(() => options.keys.encryption.keyring.version),
@@ -367,9 +368,10 @@ interface ClusterSignals {
   /** Records of the whole cluster (scope 0) have changed. Endpoints are not among them. */
   readonly clusterRecords: Watchable<readonly StateChange[]>;
   /**
-   * A host has joined, left, failed or changed its metadata, or this host has stopped expecting other hosts.
+   * These hosts have joined, left, failed or changed their metadata in the last second. This host's own name
+   * means that any member may have changed, or that this host has left or stopped expecting other hosts.
    */
-  readonly members: Watchable;
+  readonly members: Watchable<ReadonlySet<string>>;
   /** A pinned key, a revocation or the operator's list of identities has changed. */
   readonly identities: Watchable;
   /** The VNIs of a worker have changed. It signals at once, and a listener may only read the state. */

@@ -4,9 +4,31 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { shownAddress } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
+import { everySeconds } from '../../platform/base/beat.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
+
+/** Signals the changed members once a second, and this host if `ownState` returns another value. */
+export function memberChanges(
+  swim: Pick<SwimNode, 'self' | 'version' | 'changedSince'>,
+  ownState: () => string,
+): Watchable<ReadonlySet<string>> {
+  return {
+    watch(listener) {
+      let [version, own] = [swim.version, ownState()];
+      return everySeconds(1, () => {
+        const isSame = own === ownState();
+        if (isSame && version === swim.version) return;
+        const names = isSame ? swim.changedSince(version) : undefined;
+        [version, own] = [swim.version, ownState()];
+        listener(names ?? new Set([swim.self.name]));
+      });
+    },
+  };
+}
 
 export function otherMembers(swim: Pick<SwimNode, 'self' | 'members'>): Member[] {
-  return swim.members().filter(({ name }) => name !== swim.self.name);
+  const self = swim.self.name;
+  return swim.members().filter(({ name }) => name !== self);
 }
 
 /** The addresses for users of all live hosts by name, including this one. */

@@ -57,7 +57,7 @@ export interface DownHostsOptions {
   readonly identities: Pick<Identities, 'usableKeyOf' | 'nameOf' | 'version' | 'rulesVersion'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** The signals for changes of the members and their identities. */
-  readonly changes: readonly Watchable[];
+  readonly changes: readonly Watchable<unknown>[];
   readonly file: Pick<RosterFile, 'read' | 'write'>;
   readonly clock: { monotonicMs(): number; wallMs(): number };
   readonly rng: Rng;

@@ -32,6 +32,11 @@ const AUDIT_RETRY_MS = 250;
 
 type LocalEndpoint = AnnouncedEndpoint & { readonly mac: number };
 
+interface ViewSignals extends Readonly<Record<Exclude<ViewChange, 'peers'> | 'locals', Watchable>> {
+  /** Names the hosts concerned. This host's own name stands for all. */
+  readonly peers: Watchable<ReadonlySet<string>>;
+}
+
 export interface ReconcilerOptions {
   readonly self: string;
   readonly networks: readonly OwnNetwork[];
@@ -60,7 +65,7 @@ export class Reconciler {
   });
   readonly #auditTimer = new DeadlineTimer(() => this.audit());
   readonly #signals = {
-    peers: new Signal(),
+    peers: new Signal<ReadonlySet<string>>(),
     endpoints: new Signal(),
     names: new Signal(),
     ports: new Signal(),
@@ -238,7 +243,7 @@ export class Reconciler {
    * Signals changes of the view after their rows were sent to the data path. `locals` signals those of this
    * host's endpoints, because the view never sees an endpoint that ends in the turn in which it began.
    */
-  get changed(): Readonly<Record<ViewChange | 'locals', Watchable>> {
+  get changed(): ViewSignals {
     return this.#signals;
   }
 
@@ -310,7 +315,10 @@ export class Reconciler {
       else this.#dataplane.announce(event.network, event.ip, event.mac);
     }
     this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
-    for (const kind of this.view.takeChangedKinds()) this.#signals[kind].emit();
+    for (const kind of this.view.takeChangedKinds()) {
+      if (kind === 'peers') this.#signals.peers.emit(this.view.takeChangedPeers());
+      else this.#signals[kind].emit();
+    }
     if (this.#announcer.takeIsChanged()) this.#signals.locals.emit();
   }
 

@@ -49,7 +49,7 @@ export interface AddressPoolsOptions extends PoolSetOptions {
   /** Rises with every change of `endpoints`. */
   readonly endpointsVersion: () => number;
   /** Signals that `alive` or `isSettled` may have changed. */
-  readonly members: Watchable;
+  readonly members: Watchable<unknown>;
   /** Throws OverlaydError if no host will ever create the pool of this network. */
   readonly checkDefined?: (id: string) => void;
 }

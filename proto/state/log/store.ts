@@ -107,20 +107,23 @@ export class Store {
     this.#interestedCache.clear();
     for (const log of this.logsOf(owner)) {
       this.touch(log.scope);
-      for (const record of log.records.values()) if (!record.tombstone) this.#queueChange(log.scope, record);
+      for (const record of log.records.values()) if (!record.tombstone) this.#queueChange(log, record);
     }
   }
 
   // Readers
 
-  claims(scope: number, table: Table, keyHex: string): readonly Claim[] {
+  claims(scope: number, table: Table, keyHex: string, owners?: Iterable<string>): readonly Claim[] {
     const id = recordId(table, keyHex);
     const claims: Claim[] = [];
-    for (const log of this.#claimants(scope, id)) {
+    const logs = owners && Array.from(owners, (owner) => this.log(scope, owner));
+    for (const log of logs ?? this.#claimants(scope, id)) {
+      const record = log?.records.get(id);
+      if (log === undefined || record?.tombstone !== false) continue;
       const liveness = this.#owners.liveness(log.owner);
       if (liveness !== 'alive' && liveness !== 'held') continue;
       if (log.owner !== this.#self && !this.permits(log.owner, scope, table, keyHex)) continue;
-      const { value, hlc } = log.records.get(id)!;
+      const { value, hlc } = record;
       claims.push({ owner: log.owner, held: liveness === 'held', value, hlc });
     }
     return orderClaims(table, claims);
@@ -230,7 +233,7 @@ export class Store {
     const record = (after ?? before)!;
     if (log.scope === 0 && record.table === TABLE.interest) this.#interestChanged(log, record.keyHex, isLive);
     this.onChange(log, record);
-    if (this.#owners.isVisible(log.owner)) this.#queueChange(log.scope, record);
+    if (this.#owners.isVisible(log.owner)) this.#queueChange(log, record);
   };
 
   #interestChanged(log: OwnerLog, keyHex: string, isLive: boolean): void {
@@ -242,10 +245,10 @@ export class Store {
     else this.#interests.delete(vni);
   }
 
-  #queueChange(scope: number, record: LogRecord): void {
+  #queueChange({ scope, owner }: OwnerLog, record: LogRecord): void {
     const { table, keyHex } = record;
     if (!KNOWN_TABLES.has(table)) return;
-    this.#changes.add({ scope, table: table as Table, keyHex });
+    this.#changes.add({ scope, table: table as Table, keyHex }, owner);
   }
 }
 
@@ -270,20 +273,22 @@ function dropClaimant(index: Map<string, OwnerLog | Set<OwnerLog>>, id: string, 
  * The keys whose changes the reader has not polled yet. Each key is queued once, so the number of keys bounds
  * the queue.
  *
- * It is an array and a set instead of one Map, because taking from the front of a Map gets slow: iteration
+ * It has an array beside its Map, because taking from the front of a Map gets slow: iteration
  * visits the deleted entries.
  */
 
 class ChangeQueue {
   #changes: StateChange[] = [];
   #head = 0;
-  readonly #queued = new Set<string>();
+  /** The `owners` of each queued change. */
+  readonly #queued = new Map<string, Set<string> | undefined>();
 
-  add(change: StateChange): void {
+  add(change: StateChange, owner: string): void {
     const key = keyOf(change);
-    if (this.#queued.has(key)) return;
-    this.#queued.add(key);
-    this.#changes.push(change);
+    if (this.#queued.has(key)) return void this.#queued.get(key)?.add(owner);
+    const owners = change.scope === 0 ? new Set([owner]) : undefined;
+    this.#queued.set(key, owners);
+    this.#changes.push(owners ? { ...change, owners } : change);
   }
 
   take(): StateChange | undefined {

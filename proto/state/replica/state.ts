@@ -483,8 +483,8 @@ export class State implements StateNode {
     return this.#parts.store.takeChange();
   }
 
-  claims(scope: number, table: Table, keyHex: string): readonly Claim[] {
-    return this.#parts.store.claims(scope, table, keyHex);
+  claims(scope: number, table: Table, keyHex: string, owners?: Iterable<string>): readonly Claim[] {
+    return this.#parts.store.claims(scope, table, keyHex, owners);
   }
 
   records(scope: number, table: Table): Iterable<StateRecord> {
