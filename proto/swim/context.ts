@@ -1,5 +1,6 @@
 import type { Counters } from '../counters.ts';
 import type { FaultInjector, Rng } from '../env.ts';
+import type { Lag } from '../lag.ts';
 import { MESSAGE_TYPE } from '../memberlist/messages.ts';
 import type { KnownNodes } from '../memberlist/stream-parser.ts';
 import type { Bans } from './bans.ts';
@@ -17,6 +18,7 @@ export interface SwimContext {
   readonly rng: Rng;
   readonly delegate: SwimDelegate;
   readonly timers: TimerHeap;
+  readonly lag: Lag;
   readonly transmits: Fifo<Transmit>;
   readonly streamActions: Fifo<StreamAction>;
   readonly events: Fifo<SwimEvent>;

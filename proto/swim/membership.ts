@@ -13,6 +13,7 @@ import { addressKey, isSameAddress, isUp } from './peer.ts';
 import type { OwnPeer, Peer } from './peer.ts';
 import { hasRelocated } from './relocation.ts';
 import { Suspicions } from './suspicions.ts';
+import type { AskSuspect } from './suspicions.ts';
 import { delegateVersionBeside, normalVersions, isCompatible } from './versions.ts';
 import type { VersionHolder } from './versions.ts';
 
@@ -61,6 +62,7 @@ interface MembershipParts {
   readonly onChange: (event: MemberEvent) => void;
   /** Called when the node itself must be asked whether a message about it is true. */
   readonly onCheckNeeded: (now: number, check: MemberCheck) => void;
+  readonly askSuspect: AskSuspect;
 }
 
 export class Membership {
@@ -79,7 +81,7 @@ export class Membership {
 
   constructor(
     context: SwimContext,
-    { table, queue, awareness, self, onChange, onCheckNeeded }: MembershipParts,
+    { table, queue, awareness, self, onChange, onCheckNeeded, askSuspect }: MembershipParts,
   ) {
     this.#context = context;
     this.#table = table;
@@ -93,7 +95,7 @@ export class Membership {
     // already.
     if (before !== undefined) self.incarnation = before.incarnation;
     table.add(self);
-    this.#suspicions = new Suspicions(context, table, (now, name) => {
+    this.#suspicions = new Suspicions(context, table, askSuspect, (now, name) => {
       const incarnation = table.get(name)?.incarnation ?? 0;
       this.dead(now, { node: name, from: self.name, incarnation });
     });
@@ -204,6 +206,8 @@ export class Membership {
 
   suspect(now: number, accusation: Accusation): void {
     const known = this.#accused(now, accusation);
+    // The sender has missed the refutation.
+    if (known === undefined && accusation.node === this.self.name) this.announceAgain();
     if (known === undefined) return;
     if (known.suspicion !== undefined && accusation.incarnation === known.incarnation) {
       // Already suspected. A confirmation by a new member may shorten the suspicion, so others need it too.
@@ -312,7 +316,10 @@ export class Membership {
       if (known !== undefined && known !== this.self && isAlreadyKnown(known, node)) return;
       this.alive(now, { node: name, incarnation, addr, meta, port, vsn }, isItself);
     } else if (node.state === NODE_STATE.left) this.dead(now, { ...accusation, from: name }, isItself);
-    else this.suspect(now, { ...accusation, from: this.self.name });
+    else if (node.state !== NODE_STATE.suspect) this.suspect(now, { ...accusation, from: self.name });
+    // If each host repeated a suspicion in its own name, one failed probe would confirm itself.
+    else if (known?.state !== 'suspect' || known.incarnation !== incarnation)
+      this.suspect(now, { ...accusation, from: name });
   }
 
   postponeSuspicions(now: number, stallMs: number): void {

@@ -37,7 +37,9 @@ export interface Suspicion {
   readonly wanted: number;
   /** The accuser and the members that confirmed. */
   readonly from: Set<string>;
-  timer: Timer;
+  /** When this host has pinged the suspect. */
+  pingsMs: number[];
+  timer?: Timer;
 }
 
 /** A record that belongs to one table. */

@@ -1,3 +1,4 @@
+import { PAUSE_MS } from '../lag.ts';
 import type { Awareness } from './awareness.ts';
 import type { SwimContext } from './context.ts';
 import type { Exchange } from './exchange.ts';
@@ -96,7 +97,7 @@ export class PeriodicTasks {
     const { suspicionMult, probeIntervalMs } = this.#context.settings;
     this.#context.counts.add('stall');
     awareness.apply(1);
-    prober.abandon();
+    if (stallMs > PAUSE_MS) prober.abandon();
     membership.postponeSuspicions(now, stallMs);
     if (stallMs > suspicionMinMs(suspicionMult, table.size, probeIntervalMs)) this.#pushPull(now);
   }

@@ -1,5 +1,6 @@
 import type { Address } from '../env.ts';
 import { bytesToIp } from '../address.ts';
+import { dropOldest } from '../maps.ts';
 import type { Accusation, Ack, IndirectPing, Nack, Ping } from '../memberlist/messages.ts';
 import type { Awareness } from './awareness.ts';
 import type { SwimContext } from './context.ts';
@@ -16,7 +17,7 @@ import { MIN_PROTOCOL, maxProtocol } from './versions.ts';
  * The failure detector. It probes one node per interval, in random order. A probe starts with a direct ping.
  * After the probe time-out it asks other members, the intermediaries, to ping the node, and also pings it
  * over TCP. Without an ack by the end of the interval, which the health score extends, the node becomes a
- * suspect. This file also answers the pings of others.
+ * suspect. A late host waits longer at each step (lag.ts). This file also answers the pings of others.
  */
 interface Probe {
   readonly peer: Peer;
@@ -67,6 +68,8 @@ export interface ProberParts {
 
 /** Limits the pings in progress for other members. Each lasts one probe time-out. */
 const MAX_INDIRECT_PROBES = 1024;
+/** An ack for one of this many latest probes still measures the delay. */
+const TIMED_PROBES = 16;
 
 export class Prober {
   readonly #context: SwimContext;
@@ -81,6 +84,9 @@ export class Prober {
   readonly #indirectProbes = new Map<number, IndirectProbe>();
   /** The callbacks of pings that are not part of a probe, by sequence number. */
   readonly #contacts = new Map<number, (now: number) => void>();
+  /** The latest probes without a direct ack, by sequence number. */
+  readonly #unanswered = new Map<number, Probe>();
+  #lastAck = { name: '', delayMs: 0 };
 
   constructor(
     context: SwimContext,
@@ -104,25 +110,26 @@ export class Prober {
     if (target !== undefined) this.#start(now, target);
   }
 
-  /** Drops the current probe: after a stall of this host, a missed answer says nothing about the target. */
+  /** Drops the current probe: after a pause of this host, a missed answer says nothing about the target. */
   abandon(): void {
     if (this.#probe !== undefined) this.#finish(this.#probe);
   }
 
   /**
-   * Pings a member that is considered dead, and sends it the accusation, so that it refutes at once if it is
-   * alive. An ack after `waitMs` is ignored.
+   * Pings a dead or suspected member, and sends it the accusation, so that it refutes at once if it is alive.
+   * An ack after `waitMs` is ignored.
    */
   contact(
     now: number,
     { name, addr, incarnation }: Contact,
     waitMs: number,
     onAnswer: (now: number) => void,
+    type: 'dead' | 'suspect' = 'dead',
   ): void {
     const seqNo = this.#expect(now, waitMs, onAnswer);
-    const dead = { type: 'dead', node: name, from: this.#membership.self.name, incarnation } as const;
+    const accusation = { type, node: name, from: this.#membership.self.name, incarnation } as const;
     // The accusation comes first, so that the answer can contain the refutation.
-    this.#sender.sendPlain(addr, [dead, { type: 'ping', ...this.#ping(name, seqNo) }], undefined);
+    this.#sender.sendPlain(addr, [accusation, { type: 'ping', ...this.#ping(name, seqNo) }], undefined);
   }
 
   /** Pings a member without affecting its state. An ack after `waitMs` is ignored. */
@@ -174,14 +181,14 @@ export class Prober {
       seqNo: ask.seqNo,
     };
     this.#indirectProbes.set(seqNo, indirect);
-    const { timers, settings } = this.#context;
-    timers.at(now + settings.probeTimeoutMs * NACK_SHARE, (later) => {
+    const { settings } = this.#context;
+    this.#afterRoundTrip(now + settings.probeTimeoutMs * NACK_SHARE, (later) => {
       // A timely ack has deleted the entry. An ack that follows the nack is still forwarded until the
       // time-out.
       if (!ask.nack || !this.#indirectProbes.has(seqNo)) return;
       this.#sender.send(later, indirect.asker, { type: 'nack', seqNo: indirect.seqNo }, indirect.askerPeer);
     });
-    timers.at(now + settings.probeTimeoutMs, () => this.#indirectProbes.delete(seqNo));
+    this.#afterRoundTrip(now + settings.probeTimeoutMs, () => this.#indirectProbes.delete(seqNo));
     const to = { ip, port: ask.port === 0 ? self.addr.port : ask.port };
     this.#sender.send(now, to, { type: 'ping', ...this.#ping(ask.node, seqNo) }, this.#table.get(ask.node));
   }
@@ -200,6 +207,7 @@ export class Prober {
       contact(now);
       return;
     }
+    this.#noteDelay(now, seqNo, from);
     const probe = this.#probe;
     if (probe?.seqNo !== seqNo) {
       this.#context.counts.drop('ack-unexpected');
@@ -220,6 +228,27 @@ export class Prober {
   handleNack({ seqNo }: Nack, from: Address): void {
     if (this.#probe?.seqNo === seqNo) this.#probe.nacks.add(addressKey(from));
     else this.#context.counts.drop('nack-unexpected');
+  }
+
+  /**
+   * Timers can be punctual while datagrams queue in the socket. Overdue acks of two peers in a row show that,
+   * whereas one may be the fault of its sender.
+   */
+  #noteDelay(now: number, seqNo: number, from: Address): void {
+    const { lag, settings } = this.#context;
+    const probe = this.#unanswered.get(seqNo);
+    if (probe === undefined || !isSameAddress(from, probe.peer.addr) || !settings.lifeguard) return;
+    this.#unanswered.delete(seqNo);
+    const delayMs = now - probe.sentMs - settings.probeTimeoutMs;
+    const { name } = probe.peer;
+    if (name !== this.#lastAck.name) lag.note(now, Math.min(delayMs, this.#lastAck.delayMs));
+    this.#lastAck = { name, delayMs };
+  }
+
+  /** Runs a time-out at `atMs`, or two lags later. The timers are added to `started`. */
+  #afterRoundTrip(atMs: number, run: (now: number) => void, started: Timer[] = []): void {
+    const { timers, lag } = this.#context;
+    started.push(timers.at(atMs, (now) => started.push(timers.at(now + 2 * lag.ms(now), run))));
   }
 
   /** Returns null for members that don't understand the payload. */
@@ -265,9 +294,8 @@ export class Prober {
       nacks: new Set(),
     };
     this.#probe = probe;
-    const { timers } = this.#context;
-    probe.timers.push(timers.at(now + probeTimeoutMs, (later) => this.#tryOtherWays(later, probe)));
-    probe.timers.push(timers.at(endMs, (later) => this.#judge(later, probe)));
+    dropOldest(this.#unanswered.set(probe.seqNo, probe), TIMED_PROBES);
+    this.#afterRoundTrip(now + probeTimeoutMs, (later) => this.#tryOtherWays(later, probe), probe.timers);
     const ping = { type: 'ping', ...this.#ping(peer.name, probe.seqNo) } as const;
     if (!this.#mustRefute(peer)) {
       this.#sender.send(now, peer.addr, ping, peer);
@@ -278,12 +306,23 @@ export class Prober {
   }
 
   #tryOtherWays(now: number, probe: Probe): void {
-    const { indirectChecks } = this.#context.settings;
+    const { lag, timers, settings } = this.#context;
     const { self } = this.#membership;
     const { peer, seqNo } = probe;
+    const [lagMs, isRepeated] = [lag.ms(now), probe.isIndirect];
+    // An indirect ping takes four hops.
+    const endMs =
+      lagMs === 0 ? probe.endMs : Math.max(probe.endMs, now + settings.probeTimeoutMs + 4 * lagMs);
+    const onEnd = (later: number): void => {
+      // If this host has become later meanwhile, the ack may be unread or lost.
+      if (lag.ms(later) > lagMs && !isRepeated && !probe.tcpAcked) this.#tryOtherWays(later, probe);
+      else this.#judge(later, probe);
+    };
+    probe.timers.push(timers.at(endMs, onEnd));
     probe.isIndirect = true;
+    probe.expectedNacks = 0;
     // Probe indirectly and over TCP at the same time, because the rest of the interval is short.
-    const intermediaries = this.#table.pick(indirectChecks, (other) => {
+    const intermediaries = this.#table.pick(settings.indirectChecks, (other) => {
       return other !== self && other.name !== peer.name && other.state === 'alive';
     });
     for (const via of intermediaries) {
@@ -293,7 +332,7 @@ export class Prober {
       this.#sender.send(now, via.addr, { type: 'indirectPing', ...ask }, via);
     }
     if (maxProtocol(peer.vsn) >= MIN_PROTOCOL.tcpPing) {
-      this.#exchange.ping(now, peer.addr, this.#ping(peer.name, seqNo), probe.endMs, () => {
+      this.#exchange.ping(now, peer.addr, this.#ping(peer.name, seqNo), endMs, () => {
         probe.tcpAcked = true;
       });
     }

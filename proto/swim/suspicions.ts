@@ -1,26 +1,41 @@
 import type { SwimContext } from './context.ts';
 import type { Members } from './member-table.ts';
-import type { OwnPeer, Suspicion } from './peer.ts';
-import type { Timer } from './timer-heap.ts';
+import type { OwnPeer, Peer, Suspicion } from './peer.ts';
 import { confirmationsWanted, suspicionMinMs, suspicionTimeoutMs } from './timing.ts';
 
 /**
  * Runs the time in which a suspect can refute (Lifeguard). It is long at first and shrinks with each
  * independent confirmation, so that a single faulty accuser can't quickly get a healthy node declared dead.
+ *
+ * Busy gossip may not bring the refutation to every host in time. So each host pings the suspect itself,
+ * and an ack restarts the suspicion.
  */
 
 /** After a stall, the time to read the packets that arrived meanwhile. */
 const READ_SOCKET_MS = 250;
+/** A suspect is pinged after these shares of the shortest suspicion. */
+const PING_SHARES = [0.5, 0.75];
+/** A late host waits this multiple of its lag for an ack. */
+const LAGS = 8;
+
+export type AskSuspect = (now: number, peer: Peer, waitMs: number, onAnswer: (now: number) => void) => void;
 
 export class Suspicions {
   readonly #context: SwimContext;
   readonly #table: Members;
+  readonly #ask: AskSuspect;
   readonly #onExpired: (now: number, name: string) => void;
   readonly #running = new Set<Suspicion>();
 
-  constructor(context: SwimContext, table: Members, onExpired: (now: number, name: string) => void) {
+  constructor(
+    context: SwimContext,
+    table: Members,
+    ask: AskSuspect,
+    onExpired: (now: number, name: string) => void,
+  ) {
     this.#context = context;
     this.#table = table;
+    this.#ask = ask;
     this.#onExpired = onExpired;
   }
 
@@ -31,8 +46,8 @@ export class Suspicions {
     const maxMs = minMs * suspicionMaxMult;
     const wanted = confirmationsWanted(suspicionMult, this.#table.size);
     const { name } = peer;
-    const formula = { startMs: now, minMs, maxMs, wanted, from: new Set([accuser]) };
-    const suspicion = { name, ...formula, timer: this.#timer(name, endOf(formula)) };
+    const suspicion = { name, startMs: now, minMs, maxMs, wanted, from: new Set([accuser]), pingsMs: [] };
+    this.#schedule(suspicion, now);
     this.#running.add(suspicion);
     peer.suspicion = suspicion;
   }
@@ -41,15 +56,14 @@ export class Suspicions {
   confirm(now: number, suspicion: Suspicion, from: string): boolean {
     if (suspicion.from.size - 1 >= suspicion.wanted || suspicion.from.has(from)) return false;
     suspicion.from.add(from);
-    suspicion.timer.cancel();
     // The time counts from the start, so a confirmation may end the suspicion immediately.
-    suspicion.timer = this.#timer(suspicion.name, Math.max(now, endOf(suspicion)));
+    this.#schedule(suspicion, now);
     return true;
   }
 
   cancel(suspicion: Suspicion | undefined): void {
     if (suspicion === undefined) return;
-    suspicion.timer.cancel();
+    suspicion.timer?.cancel();
     this.#running.delete(suspicion);
     const peer = this.#table.get(suspicion.name);
     if (peer?.suspicion === suspicion) this.#table.edit(peer).suspicion = undefined;
@@ -63,20 +77,41 @@ export class Suspicions {
   postponeAll(now: number, stallMs: number): void {
     for (const suspicion of this.#running) {
       suspicion.startMs += stallMs;
-      suspicion.timer.cancel();
-      suspicion.timer = this.#timer(suspicion.name, Math.max(now + READ_SOCKET_MS, endOf(suspicion)));
+      this.#schedule(suspicion, now + READ_SOCKET_MS);
     }
   }
 
-  #timer(name: string, atMs: number): Timer {
-    return this.#context.timers.at(atMs, (now) => {
-      this.#context.counts.add('suspicion-expired');
-      this.#onExpired(now, name);
+  #schedule(suspicion: Suspicion, earliestMs: number): void {
+    const { timers, settings } = this.#context;
+    const share = settings.lifeguard ? PING_SHARES[suspicion.pingsMs.length] : undefined;
+    const atMs = share === undefined ? endOf(suspicion) : suspicion.startMs + share * suspicion.minMs;
+    suspicion.timer?.cancel();
+    suspicion.timer = timers.at(Math.max(earliestMs, atMs), (now) =>
+      share === undefined ? this.#expire(now, suspicion) : this.#ping(now, suspicion),
+    );
+  }
+
+  #ping(now: number, suspicion: Suspicion): void {
+    suspicion.pingsMs.push(now);
+    this.#schedule(suspicion, now);
+    this.#ask(now, this.#table.get(suspicion.name)!, suspicion.maxMs, (later) => {
+      if (!this.#running.has(suspicion)) return;
+      suspicion.startMs = later;
+      suspicion.pingsMs = [];
+      this.#schedule(suspicion, later);
     });
+  }
+
+  #expire(now: number, suspicion: Suspicion): void {
+    const { lag, counts } = this.#context;
+    if (now < (suspicion.pingsMs[0] ?? -Infinity) + LAGS * lag.ms(now))
+      return this.#schedule(suspicion, now + READ_SOCKET_MS);
+    counts.add('suspicion-expired');
+    this.#onExpired(now, suspicion.name);
   }
 }
 
 /** When the suspicion expires, given the confirmations so far. */
-function endOf({ startMs, minMs, maxMs, wanted, from }: Omit<Suspicion, 'name' | 'timer'>): number {
+function endOf({ startMs, minMs, maxMs, wanted, from }: Suspicion): number {
   return startMs + suspicionTimeoutMs(minMs, maxMs, wanted, from.size - 1);
 }

@@ -1,6 +1,7 @@
 import { Counters } from '../counters.ts';
 import type { Address, FaultInjector, Rng } from '../env.ts';
 import { ipToBytes } from '../address.ts';
+import { Lag } from '../lag.ts';
 import { decodeMessage } from '../memberlist/messages.ts';
 import type { Message } from '../memberlist/messages.ts';
 import { openPacket } from '../memberlist/packet.ts';
@@ -70,6 +71,8 @@ export interface SwimDeps {
 export class Swim implements SwimNode {
   /** Set while this host is in a closed cluster. */
   detour: Detour | undefined;
+  /** The probes of the data path share this estimate. */
+  readonly lag = new Lag();
   readonly #settings: SwimSettings;
   readonly #context: SwimContext;
   readonly #timers = new TimerHeap();
@@ -107,6 +110,7 @@ export class Swim implements SwimNode {
       rng,
       delegate,
       timers: this.#timers,
+      lag: this.lag,
       transmits: this.#transmits,
       streamActions: this.#streamActions,
       events: this.#events,
@@ -130,6 +134,8 @@ export class Swim implements SwimNode {
         this.#rejoin.memberChanged(member);
       },
       onCheckNeeded: (now, check) => this.#memberChecks.ask(now, check),
+      askSuspect: (now, peer, waitMs, onAnswer) =>
+        this.#prober.contact(now, peer, waitMs, onAnswer, 'suspect'),
     });
     this.#sender = new PacketSender(this.#context, this.#queue, this.#table);
     this.#exchange = new Exchange(this.#context, this.#table, this.#membership, deps.onReached);
@@ -419,6 +425,7 @@ export class Swim implements SwimNode {
     }
     this.#periodicTasks.skipQuietRounds(now);
     if (!this.#settings.lifeguard) return;
+    this.lag.note(now, now - this.#timers.nextMs());
     // A deadline that is overdue by more than the probe time-out shows that this host was stalled.
     const lateMs = now - this.#settings.probeTimeoutMs;
     if (this.#periodicTasks.isGossipAfter(lateMs) && this.#timers.nextMs() >= lateMs) return;

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { suspicionMinMs } from '../../proto/swim/timing.ts';
 import { runCampaign, scenarioSchema } from './campaign.ts';
+import { runLateHosts } from './late-hosts.ts';
 
 /** What Lifeguard is worth, and that it costs nothing. OVERLAYD_SEED=N runs one seed alone. */
 const { OVERLAYD_SEED: only } = process.env;
@@ -67,4 +68,20 @@ void t.test('sick hosts do not have well ones declared dead, and the dead are fo
   test.ok(sum.with * 50 < sum.without, `${sum.with} with`);
   test.ok(sum.withMs <= sum.withoutMs + 3000 * seeds.length, 'and a death is declared as soon');
   test.end();
+});
+
+void t.test('hosts that are all late declare no live host dead, and still detect a crash', async (test) => {
+  for (const shortage of [
+    { lateMs: 2000, reads: 32 },
+    { lateMs: 5000, reads: 32 },
+    { lateMs: 600, reads: 1 },
+  ]) {
+    for (const seed of seedsOr([1])) {
+      const { falseSuspicions, falseDeaths, detectionMs } = runLateHosts(20, seed, shortage);
+      const name = `${JSON.stringify(shortage)}, seed ${seed}`;
+      test.equal(falseDeaths, 0, name);
+      test.ok(falseSuspicions < 40, `${name}: ${falseSuspicions} false suspicions`);
+      test.ok(detectionMs < 120_000, `${name}: all know after ${detectionMs} ms`);
+    }
+  }
 });

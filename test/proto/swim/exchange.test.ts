@@ -334,3 +334,13 @@ void t.test('malformed streams: counted, answered at most with err, closed, and 
   bench.swim.handleStreamConnect(bench.now, 999);
   test.end();
 });
+
+void t.test('a suspicion in a push/pull is no confirmation by this host', async (test) => {
+  const bench = new Bench();
+  for (const [i, name] of ['a', 'b', 'c', 'd'].entries()) bench.alive(name, i + 2, { incarnation: 3 });
+  bench.hear('10.0.0.4', { type: 'suspect', node: 'a', incarnation: 3, from: 'c' });
+  bench.dialIn(2, '10.0.0.4', pushPull(['a', 'b'].map((name, i) => ({ name, host: i + 2, state: 1 }))));
+  bench.wait(200);
+  const gossip = bench.sent.find(({ messages }) => messages[0]?.type !== 'ping')!.messages;
+  test.same(gossip.flatMap((each) => (each.type === 'suspect' ? [each.from] : [])).sort(), ['b', 'c']);
+});

@@ -167,3 +167,37 @@ void t.test(
     test.end();
   },
 );
+
+void t.test('a late timer does not end a probe whose ack waits in the socket', async (test) => {
+  const { bench, victim, seqNo } = probing();
+  bench.wait(900);
+  bench.now += 300;
+  bench.wait(0);
+  bench.hear('10.0.0.9', { type: 'ack', seqNo, payload: null });
+  test.equal(bench.stateOf(victim), 'alive');
+});
+
+void t.test('a suspect whose refutation is lost lives as long as it answers', async (test) => {
+  const bench = new Bench();
+  bench.alive('a', 2);
+  bench.hear('10.0.0.3', suspect('a', 1, 'x'));
+  for (let i = 0; i < 100; i++) {
+    bench.wait(100);
+    for (const { seqNo } of bench.said('ping')) bench.hear('10.0.0.2', { type: 'ack', seqNo, payload: null });
+    bench.forget();
+  }
+  test.equal(bench.stateOf('a'), 'suspect');
+  bench.wait(4000);
+  test.equal(bench.stateOf('a'), 'dead');
+});
+
+void t.test('an outdated suspicion makes a host repeat its refutation', async (test) => {
+  const bench = new Bench();
+  bench.alive('a', 2);
+  for (let i = 0; i < 2; i++) {
+    bench.forget();
+    bench.hear('10.0.0.2', suspect('me', 1, 'a'));
+    bench.wait(2000);
+    test.ok(bench.said('alive').some(({ node, incarnation }) => node === 'me' && incarnation === 2));
+  }
+});

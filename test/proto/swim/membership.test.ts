@@ -207,9 +207,12 @@ void t.test('a suspect is declared dead sooner when more members confirm the sus
     for (const name of confirmers) bench.hear('10.0.0.3', accuse('suspect', 'a', 1, name));
     while (bench.stateOf('a') === 'suspect' && bench.now < 60_000) {
       bench.wait(1);
-      // Answer for all members, so that the prober doesn't confirm the suspicion itself.
-      for (const { seqNo, sourcePort } of bench.said('ping')) {
-        if (sourcePort !== 0) bench.hear('10.0.0.99', { type: 'ack', seqNo, payload: null });
+      // Answer all probes, so that the prober doesn't confirm the suspicion itself. The pings of the suspicion
+      // follow an accusation, and get no answer.
+      for (const { messages } of bench.sent) {
+        const [first] = messages;
+        if (first?.type === 'ping')
+          bench.hear('10.0.0.99', { type: 'ack', seqNo: first.seqNo, payload: null });
       }
       bench.sent.length = 0;
     }

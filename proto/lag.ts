@@ -1,0 +1,28 @@
+/**
+ * Estimates how long a message currently waits until this host handles it. The lag is 0 on a healthy host.
+ *
+ * A host that is short of CPU runs its timers late, and before it reads the responses that wait in its
+ * sockets. Its peers often share the shortage. So time-outs grow by the lag for each hop of a message.
+ */
+
+/** Shorter delays are normal, and every time-out allows for them. */
+const MIN_MS = 50;
+/** The limit ensures that a host that is always late still detects failures. */
+const MAX_MS = 4000;
+/** A longer delay is a pause, as of a suspended machine, and predicts no further delays. */
+export const PAUSE_MS = 20_000;
+/** A delay fades within this multiple of its length. */
+const FADE = 10;
+
+export class Lag {
+  #endMs = -Infinity;
+
+  note(now: number, delayMs: number): void {
+    if (delayMs < MIN_MS || delayMs > PAUSE_MS) return;
+    this.#endMs = Math.max(this.#endMs, now + FADE * Math.min(delayMs, MAX_MS));
+  }
+
+  ms(now: number): number {
+    return Math.max(0, this.#endMs - now) / FADE;
+  }
+}
