@@ -54,6 +54,27 @@ export async function peakRssDuring<T>(
  * tick.
  */
 export function cpuSecondsWithChildren(pid: number): number {
+  return statSeconds(pid).reduce((sum, seconds) => sum + seconds, 0);
+}
+
+/**
+ * CPU seconds of the threads of a process and of all its descendants. Only the part of the processes that
+ * have ended is counted in clock ticks.
+ */
+export function cpuSecondsOfTree(pid: number): number {
+  const [, , endedUser = 0, endedSystem = 0] = statSeconds(pid);
+  let seconds = cpuSeconds(pid) + endedUser + endedSystem;
+  for (const child of readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? []) {
+    try {
+      seconds += cpuSecondsOfTree(Number(child));
+    } catch {
+      // The child has just ended, so the next reading includes it.
+    }
+  }
+  return seconds;
+}
+
+function statSeconds(pid: number): number[] {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // Fields 14 to 17 of proc_pid_stat(5) are utime, stime, cutime and cstime. The name before field 3 may
   // contain spaces.
@@ -61,5 +82,5 @@ export function cpuSecondsWithChildren(pid: number): number {
     .slice(stat.lastIndexOf(')') + 2)
     .split(' ')
     .slice(11, 15);
-  return ticks.reduce((sum, field) => sum + Number(field), 0) / TICKS_PER_SECOND;
+  return ticks.map((field) => Number(field) / TICKS_PER_SECOND);
 }

@@ -1,0 +1,205 @@
+/** One real daemon beside its simulated members, and the readings of its CPU time. */
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import type { Daemon } from '../../agent/demo/hosts.ts';
+import { sleep, spawnGuarded, until } from '../../agent/demo/process.ts';
+import type { Testbed } from '../../agent/demo/testbed.ts';
+import { ApiClient } from '../../agent/platform/api/client.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import { cpuSecondsOfTree } from '../harness/daemon-usage.ts';
+import { BenchError } from '../harness/errors.ts';
+import { CROWD_SUBNET, NETWORK } from './interface.ts';
+import type { CrowdStatus, EventKind, Request } from './interface.ts';
+
+const CROWD = fileURLToPath(new URL('crowd-child.js', import.meta.url));
+const PROFILER = new URL('profiler-child.js', import.meta.url).href;
+const WAIT_MS = 120_000;
+/** A window grows in steps of this length while the daemon is still busy. */
+const QUIET_MS = 2_000;
+const EXTENSIONS_MAX = 30;
+/** The daemon is busy if it needs this share of a core beyond twice its idle load. */
+const BUSY_SHARE = 0.02;
+/** V8 lists all compiled code when its profiler starts. */
+const PROFILER_START_MS = 2_000;
+
+export interface SubjectOptions {
+  readonly build: string;
+  /** The main.js of the build. */
+  readonly program: string;
+  readonly members: number;
+  /** The time after the last message of an event that still counts for it. */
+  readonly gapMs: number;
+  readonly profileDirectory: string | undefined;
+}
+
+interface Reading {
+  readonly cpuMs: number;
+  readonly wallMs: number;
+}
+
+export class Subject {
+  readonly options: SubjectOptions;
+  readonly daemon: Daemon;
+  readonly #crowd: ChildProcess;
+  readonly #ended: Promise<string>;
+  readonly #profileFile: string;
+  readonly #idle: Reading[] = [];
+  readonly #windows = new Map<EventKind, Reading[]>();
+  falseAccusations = 0;
+
+  constructor(testbed: Testbed, options: SubjectOptions) {
+    this.options = options;
+    const [host, crowd] = [testbed.addHost(), testbed.addHost()];
+    // Via a gateway, the members need no entries in the neighbour table, which all namespaces share.
+    crowd.ip('route', 'add', 'local', CROWD_SUBNET, 'dev', 'lo');
+    host.ip('route', 'add', CROWD_SUBNET, 'via', crowd.ipv4);
+    this.#profileFile = join(host.scratch, 'main.cpuprofile');
+    const profiler = ['env', `NODE_OPTIONS=--import=${PROFILER}`, `BENCH_PROFILE=${this.#profileFile}`];
+    this.daemon = host.startDaemon({
+      join: [],
+      // --open silences the warning of the moments before the join.
+      args: ['--fast-path', 'on', '--open'],
+      program: options.program,
+      wrapper: options.profileDirectory === undefined ? [] : profiler,
+    });
+    // This is the daemon's priority. With a lower one, the members would respond late while it is busy.
+    const command = [
+      'nice',
+      '-n',
+      '-15',
+      process.execPath,
+      CROWD,
+      host.name,
+      host.ipv4,
+      `${options.members}`,
+    ];
+    this.#crowd = spawnGuarded(crowd.inside(command), ['ignore', 'inherit', 'inherit', 'ipc']);
+    this.#ended = Promise.race([
+      once(this.#crowd, 'exit').then(() => 'the simulated members have failed'),
+      this.daemon.process.exited.then(() => 'the daemon has exited'),
+    ]);
+  }
+
+  get label(): string {
+    return `${this.options.build}, ${this.options.members} members`;
+  }
+
+  /** The share of a core that the idle daemon needs. */
+  get idleShare(): number {
+    const sum = (part: keyof Reading): number => this.#idle.reduce((total, each) => total + each[part], 0);
+    return sum('cpuMs') / sum('wallMs');
+  }
+
+  /** The CPU milliseconds of an idle second, in each idle window. */
+  idleCosts(): number[] {
+    return this.#idle.map(({ cpuMs, wallMs }) => (cpuMs / wallMs) * 1_000);
+  }
+
+  /** The CPU milliseconds of each event, without the idle cost. */
+  costs(kind: EventKind): number[] {
+    return (this.#windows.get(kind) ?? []).map(({ cpuMs, wallMs }) => cpuMs - wallMs * this.idleShare);
+  }
+
+  /** Lets the daemon join the cluster and attach a container. */
+  async setUp(): Promise<void> {
+    const { host, socket } = this.daemon;
+    const api = new ApiClient(socket);
+    await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
+    const [{ token }] = await Promise.all([this.#ask({ type: 'found' }), this.daemon.ready()]);
+    await api.ask(clusterApi.join, { body: { token } });
+    await this.#ask({ type: 'converge' });
+    const netns = `/run/netns/${host.testbed.addNamespace(`${host.name}c`)}`;
+    await api.ask(attachmentsApi.add, {
+      body: { runtime: 'bench', network: NETWORK, container: 'app', interface: 'eth0', netns },
+    });
+    await this.#verify();
+    await this.#ask({ type: 'begin' });
+  }
+
+  async measureIdle(durationMs: number): Promise<void> {
+    await this.#profiled('idle', async () => {
+      const start = this.#read();
+      await sleep(durationMs);
+      this.#idle.push(this.#read(start));
+    });
+  }
+
+  /** Measures `count` windows. In each, the event happens to `burst` members. */
+  async measure(kind: EventKind, count: number, burst: number): Promise<void> {
+    const before = await this.#ask({ type: 'prepare', kind, count: 0 });
+    const prepared = await this.#ask({ type: 'prepare', kind, count: count * burst });
+    if (prepared.up.length !== before.up.length) await this.#settle();
+    const windows: Reading[] = [];
+    await this.#profiled(kind, async () => {
+      while (windows.length < count) {
+        const start = this.#read();
+        await this.#ask({ type: 'event', kind, count: burst });
+        await this.#settle();
+        windows.push(this.#read(start));
+      }
+    });
+    this.#windows.set(kind, windows);
+    await this.#verify();
+    await sleep(QUIET_MS);
+  }
+
+  async #settle(): Promise<void> {
+    await sleep(Math.max(0, this.options.gapMs - QUIET_MS));
+    for (let step = 0; step <= EXTENSIONS_MAX; step++) {
+      const start = this.#read();
+      await sleep(QUIET_MS);
+      const { cpuMs, wallMs } = this.#read(start);
+      if (cpuMs / wallMs < 2 * this.idleShare + BUSY_SHARE) return;
+    }
+    throw new BenchError(`${this.label}: the daemon is still busy a minute after an event`);
+  }
+
+  /** Throws unless the daemon has a working path to each member, and an entry for each of their containers. */
+  async #verify(): Promise<void> {
+    const { up, containerIps } = await this.#ask({ type: 'converge' });
+    await until(`${this.label}: the daemon has a working path to each member`, WAIT_MS, async () => {
+      const working = (await this.daemon.peers()).filter(
+        ({ state, path, blocked, pathMtu, fastPath, networks }) =>
+          state === 'alive' &&
+          blocked === undefined &&
+          (!networks.includes(NETWORK) ||
+            (path === 'direct' && pathMtu !== undefined && fastPath === 'idle')),
+      );
+      return working.length === up.length;
+    });
+    await until(`${this.label}: the daemon forwards to the containers of the members`, WAIT_MS, async () => {
+      const remote = (await this.daemon.fdb()).flatMap(({ local, ips }) => (local ? [] : ips));
+      return remote.sort().join() === containerIps.toSorted().join();
+    });
+  }
+
+  async #profiled(name: string, work: () => Promise<void>): Promise<void> {
+    const { profileDirectory, build, members } = this.options;
+    if (profileDirectory === undefined) return work();
+    process.kill(this.daemon.process.pid, 'SIGUSR2');
+    await sleep(PROFILER_START_MS);
+    await work();
+    process.kill(this.daemon.process.pid, 'SIGUSR2');
+    await until('the daemon writes its profile', WAIT_MS, () => existsSync(this.#profileFile));
+    copyFileSync(this.#profileFile, join(profileDirectory, `${build}-${members}-${name}.cpuprofile`));
+    rmSync(this.#profileFile);
+  }
+
+  #read(since: Reading = { cpuMs: 0, wallMs: 0 }): Reading {
+    const cpuMs = cpuSecondsOfTree(this.daemon.process.pid) * 1_000;
+    return { cpuMs: cpuMs - since.cpuMs, wallMs: performance.now() - since.wallMs };
+  }
+
+  async #ask(request: Request): Promise<CrowdStatus> {
+    const responded = new Promise<CrowdStatus>((resolve) => this.#crowd.once('message', resolve));
+    this.#crowd.send(request, () => {});
+    const response = await Promise.race([responded, this.#ended]);
+    if (typeof response === 'string') throw new BenchError(`${this.label}: ${response}`);
+    this.falseAccusations = response.falseAccusations;
+    return response;
+  }
+}
