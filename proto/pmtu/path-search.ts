@@ -200,11 +200,12 @@ export class PathSearch {
 
   /** Whether this many probes can be sent now. Otherwise sets the time for the next attempt. */
   #maySend(now: number, count: number): boolean {
-    const { budget, canProbe, rng } = this.#options;
+    const { budget, canProbe } = this.#options;
     if (!canProbe()) {
       budget.refund(this.#reservation?.count ?? 0);
       this.#reservation = undefined;
-      this.#dueMs = now + NO_SESSION_MS * (1 + rng.float());
+      // All paths without a session share one wake-up.
+      this.#dueMs = (Math.floor(now / NO_SESSION_MS) + 1) * NO_SESSION_MS;
       return false;
     }
     // The sizes may have changed while the round was waiting.

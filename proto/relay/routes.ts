@@ -1,5 +1,6 @@
 import type { Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
+import { toggle } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { TimerHeap } from '../swim/timer-heap.ts';
 import type { Timer } from '../swim/timer-heap.ts';
@@ -51,6 +52,7 @@ export class Routes {
   readonly #requests: TokenBucket;
   readonly #answers = new TokenBucket(ANSWERS_PER_SECOND, ANSWERS_PER_SECOND);
   readonly #peers = new Map<string, Entry>();
+  readonly #active = new Set<string>();
   readonly #transmits: RouteTransmit[] = [];
   readonly #changed = new Set<string>();
   /** Position in the list of peers where the next search for candidates begins. */
@@ -92,6 +94,7 @@ export class Routes {
     if (known === undefined) return;
     known.timer?.cancel();
     this.#peers.delete(name);
+    this.#active.delete(name);
     this.#leave(now, name);
   }
 
@@ -173,10 +176,8 @@ export class Routes {
   }
 
   #everyMs(): number {
-    let active = 0;
-    for (const { route } of this.#peers.values()) if (route.isActive) active += 1;
     const perSecond = (this.#options.requestsPerSecond ?? REQUESTS_PER_SECOND) * STEADY_SHARE;
-    return Math.max(this.#timing.everyMs, (active * 1_000) / perSecond);
+    return Math.max(this.#timing.everyMs, (this.#active.size * 1_000) / perSecond);
   }
 
   /** The preferred relay, then relays already used for other peers, then the rest in turn. */
@@ -209,6 +210,7 @@ export class Routes {
 
   #settle(name: string, entry: Entry): void {
     const { relay } = entry.route;
+    toggle(this.#active, name, entry.route.isActive);
     if (relay !== entry.reported) {
       entry.reported = relay;
       this.#changed.add(name);

@@ -1,9 +1,12 @@
 import { viewOf } from '../bytes.ts';
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
-import { dropOldest } from '../maps.ts';
+import type { Lag } from '../lag.ts';
+import { dropOldest, getOrInsert } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { isSameAddress } from '../swim/peer.ts';
+import { TimerHeap } from '../swim/timer-heap.ts';
+import type { Timer } from '../swim/timer-heap.ts';
 import { concat, label, random } from './crypto.ts';
 import type { TunnelCrypto } from './crypto.ts';
 import { readU64, writeU64 } from './messages.ts';
@@ -57,6 +60,10 @@ const OPEN_PERIOD_MAX_MS = 400_000;
 const TOGETHER_MS = PERIOD_MS / 2;
 /** Consecutive losses until a port counts as blocked. */
 const FAILURES_MAX = 3;
+/** A peer that answers no gossip ping either is probably slow or down, and gets this much more time. */
+const SLOW_PEER_MS = 15_000;
+/** A late host waits this multiple of its lag longer. The peer may be late too, and not know this host yet. */
+const LAGS = 16;
 const ANSWERS_PER_SECOND = 500;
 const TRANSMITS_MAX = 4_096;
 const ASKED_MAX = 64;
@@ -65,7 +72,7 @@ export interface EchoPeer {
   readonly addr: Address;
   /** It has a cluster key, so requests to it need a mac. */
   readonly keyed: boolean;
-  /** One of the two hosts is starting, so an unanswered request is no sign of a firewall. */
+  /** One of the two hosts is starting or suspected, so an unanswered request is no sign of a firewall. */
   readonly isStarting?: boolean;
 }
 
@@ -107,7 +114,10 @@ interface Watched {
   nextMs: number;
   /** `nextMs` is the peer's regular turn, not an early check. */
   isInTurn: boolean;
+  timers: Timer[];
   failures: number;
+  /** From this time on, the peer's slowness no longer explains the failures. */
+  awakeMs: number;
   /** The number of answered requests, which selects the source port of the next one. */
   turn: number;
   /** The latest requests of both kinds, because answers may be late. */
@@ -124,6 +134,8 @@ export interface EchoOptions {
   readonly rng: Rng;
   /** Milliseconds since 1970. */
   readonly wall: () => number;
+  readonly lag?: Lag;
+  readonly pingByGossip?: (peer: string, waitMs: number, onAnswer: (now: number) => void) => void;
 }
 
 /** A pending request of `ping`. */
@@ -147,6 +159,15 @@ export function echoPeriodMs(peers: number, isOpen: boolean): number {
 export class DataPathEcho {
   readonly #options: EchoOptions;
   readonly #watched = new Map<string, Watched>();
+  /** Several names can temporarily share an address. Then they share the port, too. */
+  readonly #byIp = new Map<string, Set<Watched>>();
+  readonly #unanswered = new Set<Watched>();
+  readonly #timers = new TimerHeap();
+  /**
+   * The requests to open ports that are sent early if this host is awake anyway. The hosts of a small cluster
+   * then synchronize, and each wakes once per period for all requests and answers.
+   */
+  readonly #early = new TimerHeap();
   readonly #answers = new TokenBucket(ANSWERS_PER_SECOND, ANSWERS_PER_SECOND);
   readonly #transmits: EchoTransmit[] = [];
   readonly #changes: EchoChange[] = [];
@@ -167,14 +188,30 @@ export class DataPathEcho {
     this.#acceptsPlaintext = acceptsPlaintext;
   }
 
-  /** Sets the peers to check, by name. */
-  setPeers(now: number, wanted: ReadonlyMap<string, EchoPeer>): void {
-    for (const name of this.#watched.keys()) if (!wanted.has(name)) this.#watched.delete(name);
-    for (const [name, peer] of wanted) {
-      const known = this.#watched.get(name);
-      if (known !== undefined && isSameAddress(known.peer.addr, peer.addr)) known.peer = peer;
-      else this.#watched.set(name, this.#newcomer(now, name, peer));
-    }
+  /** Adds or updates the peers to check, and removes the others of `names`. */
+  setPeers(now: number, wanted: ReadonlyMap<string, EchoPeer>, names = [...this.#watched.keys()]): void {
+    for (const name of names) if (!wanted.has(name)) this.#remove(name);
+    for (const [name, peer] of wanted) this.#set(now, name, peer);
+  }
+
+  #set(now: number, name: string, peer: EchoPeer): void {
+    const known = this.#watched.get(name);
+    if (known !== undefined && isSameAddress(known.peer.addr, peer.addr)) return void (known.peer = peer);
+    this.#remove(name);
+    const watched = this.#newcomer(now, name, peer);
+    this.#watched.set(name, watched);
+    getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(watched);
+    this.#schedule(watched, watched.nextMs);
+  }
+
+  #remove(name: string): void {
+    const watched = this.#watched.get(name);
+    if (watched === undefined) return;
+    for (const timer of watched.timers) timer.cancel();
+    this.#watched.delete(name);
+    this.#unanswered.delete(watched);
+    const there = this.#byIp.get(watched.peer.addr.ip);
+    if (there?.delete(watched) === true && there.size === 0) this.#byIp.delete(watched.peer.addr.ip);
   }
 
   /** Handles a datagram from the data port or, with `aside`, from the socket that sends the requests. */
@@ -195,7 +232,7 @@ export class DataPathEcho {
     }
     if (type === ECHO_TYPE.answer) this.#handleAnswer(now, bytes, aside);
     else if (!aside) this.#handleRequest(now, bytes, from, key);
-    this.#askEarly(now);
+    this.#early.runDue(now);
   }
 
   /**
@@ -215,19 +252,17 @@ export class DataPathEcho {
   /** Call when other traffic to the peer got no answer. The peer is then checked early. */
   doubt(now: number, name: string): void {
     const watched = this.#watched.get(name);
-    if (watched !== undefined) askBy(watched, now);
+    if (watched !== undefined) this.#askBy(watched, now);
   }
 
   handleDeadline(now: number): void {
-    for (const watched of this.#watched.values()) if (watched.nextMs <= now) this.#turn(now, watched);
-    this.#askEarly(now);
+    this.#timers.runDue(now);
+    this.#early.runDue(now);
   }
 
   /** Infinity without peers. */
   nextDeadline(): number {
-    let next = Infinity;
-    for (const { nextMs } of this.#watched.values()) if (nextMs < next) next = nextMs;
-    return next;
+    return this.#timers.nextMs();
   }
 
   pollTransmit(): EchoTransmit | undefined {
@@ -261,7 +296,9 @@ export class DataPathEcho {
       state: 'unknown',
       nextMs: now + this.#options.rng.float() * FIRST_WITHIN_MS,
       isInTurn: false,
+      timers: [],
       failures: 0,
+      awakeMs: 0,
       turn: 0,
       sent: [],
       answeredMs: -Infinity,
@@ -272,33 +309,43 @@ export class DataPathEcho {
     };
   }
 
-  /**
-   * Sends the requests to open ports that are due soon, while this host is awake anyway. The hosts of a small
-   * cluster then synchronize, and each wakes once per period for all requests and answers.
-   */
-  #askEarly(now: number): void {
-    for (const watched of this.#watched.values()) {
-      const isSoon = watched.isInTurn && watched.nextMs <= now + TOGETHER_MS;
-      if (isSoon && isAnswered(watched)) this.#turn(now, watched);
-    }
+  #schedule(watched: Watched, atMs: number): void {
+    const turn = (now: number): void => this.#turn(now, watched);
+    for (const timer of watched.timers) timer.cancel();
+    watched.nextMs = atMs;
+    watched.timers = [this.#timers.at(atMs, turn)];
+    if (watched.isInTurn && isAnswered(watched))
+      watched.timers.push(this.#early.at(atMs - TOGETHER_MS, turn));
+  }
+
+  /** Schedules the next request to an open port earlier, but at least one period after the last request. */
+  #askBy(watched: Watched, ms: number): void {
+    const atMs = Math.max(ms, watched.answeredMs + PERIOD_MS);
+    if (!isAnswered(watched) || atMs >= watched.nextMs) return;
+    watched.isInTurn = false;
+    this.#schedule(watched, atMs);
   }
 
   /** The last request timed out, or the next one is due. */
   #turn(now: number, watched: Watched): void {
-    if (watched.sent.length > 0) {
+    const { lag, pingByGossip } = this.#options;
+    if (watched.sent.length > 0)
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
-      if (watched.failures >= FAILURES_MAX) {
-        const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();
-        // A request of the peer has reached our data port, so only our present source port is blocked.
-        const isReached = (watched.receivedAtMs ?? -Infinity) > watched.sent[0]!.ms;
-        if (watched.state === 'open') this.#doubtAll(now);
-        this.#become(watched, asideLately && !isReached ? 'shut-here' : 'silent');
-      }
+    if (watched.failures === 1) watched.awakeMs = now + (pingByGossip ? SLOW_PEER_MS : 0);
+    const patienceMs = ANSWER_TIMEOUT_MS + LAGS * (lag?.ms(now) ?? 0);
+    const isSettled = watched.failures >= FAILURES_MAX && now >= watched.awakeMs + patienceMs;
+    if (isSettled) {
+      const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();
+      // A request of the peer has reached our data port, so only our present source port is blocked.
+      const isReached = (watched.receivedAtMs ?? -Infinity) > watched.sent[0]!.ms;
+      if (watched.state === 'open') this.#doubtAll(now);
+      this.#become(watched, asideLately && !isReached ? 'shut-here' : 'silent');
     }
-    const isSettled = watched.failures >= FAILURES_MAX;
     this.#request(now, watched, false);
     if (watched.failures > 0) this.#request(now, watched, true);
-    watched.nextMs = now + (isSettled ? this.#periodMs() : ANSWER_TIMEOUT_MS);
+    this.#schedule(watched, now + (isSettled ? this.#periodMs() : ANSWER_TIMEOUT_MS));
+    if (watched.failures > 0 && now < watched.awakeMs)
+      pingByGossip?.(watched.name, ANSWER_TIMEOUT_MS, (later) => void (watched.awakeMs = later));
   }
 
   /**
@@ -308,11 +355,12 @@ export class DataPathEcho {
   #doubtAll(now: number): void {
     const periodMs = echoPeriodMs(this.#watched.size, false);
     for (const watched of this.#watched.values()) {
-      if (watched.nextMs > now + periodMs) askBy(watched, now + this.#options.rng.float() * periodMs);
+      if (watched.nextMs > now + periodMs) this.#askBy(watched, now + this.#options.rng.float() * periodMs);
     }
   }
 
   #request(now: number, watched: Watched, aside: boolean): void {
+    this.#unanswered.add(watched);
     watched.sent = [...watched.sent, { nonce: this.#ask(watched, aside), ms: now, aside }].slice(-4);
   }
 
@@ -334,11 +382,11 @@ export class DataPathEcho {
       this.#counters.add('drop:rate');
       return;
     }
-    const asker = this.#askerAt(from.ip);
+    const [asker] = this.#byIp.get(from.ip) ?? [];
     if (asker !== undefined) asker.receivedAtMs = now;
     const isAside = ((bytes[1] as number) & FLAG_ASIDE) !== 0;
     // A request for an answer to its source address shows that the peer has missed an answer.
-    if (isAside && asker !== undefined) askBy(asker, now);
+    if (isAside && asker !== undefined) this.#askBy(asker, now);
     const to = isAside ? from : asker?.peer.addr;
     if (to === undefined) return;
     const nonce = bytes.subarray(NONCE_AT, WALL_AT);
@@ -354,7 +402,7 @@ export class DataPathEcho {
       asked.onAnswer(now - asked.ms, aside);
       return;
     }
-    for (const watched of this.#watched.values()) {
+    for (const watched of this.#unanswered) {
       const request = watched.sent.find((sent) => sent.nonce === nonce && sent.aside === aside);
       if (request === undefined) continue;
       this.#counters.add('in:answer');
@@ -368,10 +416,12 @@ export class DataPathEcho {
       watched.sent = [];
       watched.failures = 0;
       watched.turn++;
-      watched.nextMs = now + this.#pauseMs(watched);
+      this.#unanswered.delete(watched);
+      const pauseMs = this.#pauseMs(watched);
       watched.isInTurn = true;
       watched.answeredMs = now;
       this.#become(watched, 'open');
+      this.#schedule(watched, now + pauseMs);
       return;
     }
     this.#counters.add('drop:unasked');
@@ -381,12 +431,6 @@ export class DataPathEcho {
     if (watched.state === state) return;
     this.#changes.push({ peer: watched.name, addr: watched.peer.addr, state, before: watched.state });
     watched.state = state;
-  }
-
-  /** Several names can temporarily share an address. Then they share the port, too. */
-  #askerAt(ip: string): Watched | undefined {
-    for (const watched of this.#watched.values()) if (watched.peer.addr.ip === ip) return watched;
-    return undefined;
   }
 
   /** After an answer. Peers that were new or asked out of turn together are spread over the period again. */
@@ -439,16 +483,6 @@ export class DataPathEcho {
 }
 
 const isAnswered = ({ state, sent }: Watched): boolean => state === 'open' && sent.length === 0;
-
-/**
- * Schedules the next request to an open port earlier, but never less than one period after the last request.
- */
-function askBy(watched: Watched, ms: number): void {
-  const atMs = Math.max(ms, watched.answeredMs + PERIOD_MS);
-  if (!isAnswered(watched) || atMs >= watched.nextMs) return;
-  watched.nextMs = atMs;
-  watched.isInTurn = false;
-}
 
 const CLEAR_KEY: EchoKey = { id: 0, mac: NO_KEY };
 

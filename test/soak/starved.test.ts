@@ -5,6 +5,8 @@
  * One is starved by a CPU quota of a control group (v1 or v2), where a busy loop beside it uses up the quota
  * each period; the other by being stopped for nine tenths of every three seconds. Where the machine gives no
  * such group both are stopped.
+ *
+ * In a second test, all daemons share one small quota.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -75,7 +77,7 @@ interface QuotaGroup {
 }
 
 /** Processes with all their threads in a group with a quota. undefined: there are no such groups here. */
-function quotaGroup(pids: readonly number[]): QuotaGroup | undefined {
+function quotaGroup(pids: readonly number[], share = SHARE, periodUs = PERIOD_US): QuotaGroup | undefined {
   const v1 = '/sys/fs/cgroup/cpu';
   const isV1 = existsSync(join(v1, 'cpu.cfs_quota_us'));
   const root = isV1 ? v1 : '/sys/fs/cgroup';
@@ -84,10 +86,10 @@ function quotaGroup(pids: readonly number[]): QuotaGroup | undefined {
   try {
     mkdirSync(directory);
     if (isV1) {
-      writeFileSync(join(directory, 'cpu.cfs_period_us'), String(PERIOD_US));
-      writeFileSync(join(directory, 'cpu.cfs_quota_us'), String(PERIOD_US * SHARE));
+      writeFileSync(join(directory, 'cpu.cfs_period_us'), String(periodUs));
+      writeFileSync(join(directory, 'cpu.cfs_quota_us'), String(periodUs * share));
     } else {
-      writeFileSync(join(directory, 'cpu.max'), `${PERIOD_US * SHARE} ${PERIOD_US}`);
+      writeFileSync(join(directory, 'cpu.max'), `${periodUs * share} ${periodUs}`);
     }
     for (const pid of pids) enter(directory, pid);
   } catch {
@@ -160,4 +162,40 @@ netnsTest(
   'a daemon starved of CPU for a minute is not declared dead; a killed one is, in time',
   [],
   checkStarved,
+);
+
+netnsTest(
+  'daemons that share a small quota blame no live host and no firewall, and detect a crash',
+  [],
+  async (test) => {
+    const { daemons } = await startCluster(test, { hosts: 6 });
+    const [victim, ...living] = daemons as [Daemon, ...Daemon[]];
+    const group = quotaGroup(
+      daemons.map(({ process: { pid } }) => pid),
+      0.02,
+      1_000_000,
+    );
+    if (group === undefined) return void test.pass('a shared quota', { skip: 'needs control groups' });
+    try {
+      await sleep(STARVED_MS);
+      await victim.stop('SIGKILL');
+      const killedMs = Date.now();
+      await until('the killed host is declared dead', 150_000, async () =>
+        living.every((each) => deaths(each, victim.host) > 0),
+      );
+      test.comment(`dead after ${Date.now() - killedMs} ms; ${group.throttledPeriods()} throttled periods`);
+    } finally {
+      await group.remove();
+    }
+    for (const daemon of living) {
+      const lines = daemon
+        .log()
+        .split('\n')
+        .filter((line) => !line.includes(victim.host.name));
+      test.same(
+        lines.filter((line) => /peer dead|though gossip works|but not to UDP|no direct path/.test(line)),
+        [],
+      );
+    }
+  },
 );

@@ -5,6 +5,7 @@
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import { DataPathEcho, isEcho } from '../../../proto/tunnel/echo.ts';
 import type { EchoChange, EchoStatus, EchoTransmit } from '../../../proto/tunnel/echo.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
@@ -28,17 +29,18 @@ const PAUSE_MS = 15_000;
 interface Peer extends Address {
   /** The peer announces gossip keys. */
   readonly keyed: boolean;
-  /** The peer or this host announces that it is starting. */
+  /** The peer or this host announces that it is starting, or the peer is a suspect. */
   readonly isStarting: boolean;
 }
 
 export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
-  /** The data port of a peer has started or stopped answering. */
+  /** The data port of a peer has stopped answering, or answers again. */
   readonly changed = new Signal();
-  protected protocol = newEcho();
+  protected protocol = newEcho(this.parts);
   readonly #relays: RelayDriver;
   #psks: readonly TunnelPsk[] = [];
   #pausedUntilMs = 0;
+  #isStarting = false;
 
   constructor(parts: DriverParts, relays: RelayDriver) {
     super(parts);
@@ -49,11 +51,7 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
         this.settle();
       }),
     );
-    const { members, keys } = parts.gossip.changed;
-    this.start(
-      [members, keys],
-      () => this.#pausedUntilMs > 0 || [...this.peers.values()].some((peer) => peer.isStarting),
-    );
+    this.startProbing([parts.gossip.changed.keys], () => this.#pausedUntilMs > 0 || this.#isStarting);
   }
 
   status(): EchoStatus[] {
@@ -70,29 +68,29 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
   /** Discards all results, because they were measured from the old address. */
   override setAddress(ip: string): void {
     super.setAddress(ip);
-    this.protocol = newEcho();
+    this.protocol = newEcho(this.parts);
     this.setKeys(monotonicMs(), this.#psks);
     this.#pausedUntilMs = monotonicMs() + PAUSE_MS;
     this.refresh();
   }
 
   /** The live hosts that announce support for echoes. */
-  protected selectPeers(now: number): ReadonlyMap<string, Peer> {
+  protected selectPeers(now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { swim } = this.parts.gossip;
     const peers = new Map<string, Peer>();
     // The other hosts ignore a host that has left, which is no sign of a firewall.
     if (now < this.#pausedUntilMs || swim.self.state === 'left') return peers;
     this.#pausedUntilMs = 0;
-    const ownCapabilities = decodeMeta(swim.self.meta)?.capabilities ?? 0;
-    for (const member of swim.members()) {
-      if (member.name === swim.self.name || member.state !== 'alive') continue;
+    this.#isStarting = ((decodeMeta(swim.self.meta)?.capabilities ?? 0) & CAPABILITY.starting) !== 0;
+    for (const member of names.flatMap((name) => swim.member(name) ?? []).filter(isUp)) {
       const meta = decodeMeta(member.meta);
       const vtep = this.parts.reconciler.view.vtep(member.name);
       const capabilities = meta?.capabilities ?? 0;
       if (vtep === undefined || (capabilities & CAPABILITY.echo) === 0) continue;
       // Two hosts behind routers have no direct path to check.
       if (this.isBehindRouter && isStandIn(vtep.ip)) continue;
-      const isStarting = ((capabilities | ownCapabilities) & CAPABILITY.starting) !== 0;
+      const isStarting =
+        this.#isStarting || (capabilities & CAPABILITY.starting) !== 0 || member.state === 'suspect';
       peers.set(member.name, {
         ip: vtep.ip,
         port: vtep.port,
@@ -103,12 +101,12 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
     return peers;
   }
 
-  protected override handlePeers(now: number): void {
+  protected override handlePeers(names: readonly string[], selected: ReadonlyMap<string, Peer>): void {
     const peers = Array.from(
-      this.peers,
+      selected,
       ([name, { keyed, isStarting, ...addr }]) => [name, { addr, keyed, isStarting }] as const,
     );
-    this.protocol.setPeers(now, new Map(peers));
+    this.protocol.setPeers(monotonicMs(), new Map(peers), [...names]);
   }
 
   protected override setKeys(_now: number, psks: readonly TunnelPsk[]): void {
@@ -137,7 +135,7 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
   protected applyResults(): void {
     for (let change = this.protocol.pollChange(); change !== undefined; change = this.protocol.pollChange()) {
       this.#logChange(change);
-      this.changed.emit();
+      if (change.before !== 'unknown' || change.state !== 'open') this.changed.emit();
     }
   }
 
@@ -168,6 +166,12 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
   }
 }
 
-function newEcho(): DataPathEcho {
-  return new DataPathEcho({ crypto: tunnelCrypto, rng: systemRng(), wall: wallMs });
+function newEcho({ gossip }: DriverParts): DataPathEcho {
+  return new DataPathEcho({
+    crypto: tunnelCrypto,
+    rng: systemRng(),
+    wall: wallMs,
+    lag: gossip.swim.lag,
+    pingByGossip: (name, waitMs, onAnswer) => gossip.ping(name, waitMs, () => onAnswer(monotonicMs())),
+  });
 }

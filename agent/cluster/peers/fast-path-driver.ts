@@ -23,7 +23,6 @@ import { lookUpRouteMtu } from '../../platform/io/netlink/route-lookup.ts';
 import type { DataplaneEvent } from '../../datapath/dataplane/dataplane.ts';
 import { DEVICE } from '../../datapath/fast-path/tunnel/device.ts';
 import type { VxlanTunnel } from '../../datapath/fast-path/tunnel/vxlan-tunnel.ts';
-import { otherMembers } from '../gossip/members.ts';
 import { PeerDriver } from './peer-driver.ts';
 import type { DriverParts, PeerRow } from './peer-driver.ts';
 
@@ -62,14 +61,12 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
     const { gossip, reconciler, running } = parts;
     gossip.setFastPathPort(running.now.fastPathPort);
     tunnel.setAddress(running.now.dataPathAddr);
-    const selection = new CoalescedTask(() => void this.refresh(), { delayMs: SELECTION_DELAY_MS });
+    const selection = new CoalescedTask(() => this.catchUp(), { delayMs: SELECTION_DELAY_MS });
     this.untilClosed(
       () => void selection.close(),
-      ...[reconciler.changed.peers, gossip.changed.members].map((source) =>
-        source.watch(() => selection.schedule()),
-      ),
+      reconciler.changed.peers.watch(() => selection.schedule()),
     );
-    this.start([gossip.changed.members]);
+    this.startProbing();
   }
 
   /** Undefined for a host that does not announce this host's fast path port. */
@@ -95,11 +92,12 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
     this.settle();
   }
 
-  protected selectPeers(): ReadonlyMap<string, Peer> {
+  protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { gossip, running } = this.parts;
     const peers = new Map<string, Peer>();
     // Hosts with the same address share a row. The one that is up decides about it.
-    const members = otherMembers(gossip.swim).sort((a, b) => Number(isUp(b)) - Number(isUp(a)));
+    const members = names.flatMap((name) => gossip.swim.member(name) ?? []);
+    members.sort((a, b) => Number(isUp(b)) - Number(isUp(a)));
     const decided = new Set<number>();
     for (const { name, meta } of members) {
       const row = this.rowOf(name);

@@ -86,7 +86,7 @@ export class PeerLinks implements Feature {
     this.#openFastPath();
     const driverPorts = (): number[] => this.#sockets().flatMap(({ port }) => port ?? []);
     this.#unwatch = unwatchAll(
-      options.reconciler.changed.peers.watch(() => this.#openTunnels()),
+      options.reconciler.changed.peers.watch((names) => this.#openTunnels(names)),
       options.fastPath.changed.watch(() => this.#openFastPath()),
       // When this host's address changes, the data path gets its new ports before these sockets do.
       watchBatched([this.#bound], () => announceSourcePorts(options, driverPorts()), {
@@ -158,11 +158,13 @@ export class PeerLinks implements Feature {
   /**
    * Sessions need the gossip keys, and a single packet thread. Without them, encrypted networks send nothing.
    */
-  #openTunnels(): void {
-    const { encryption, reconciler, running, staticKeys } = this.#options;
+  #openTunnels(changed?: ReadonlySet<string>): void {
+    const { encryption, reconciler, running, staticKeys, gossip } = this.#options;
     if (this.#tunnels !== undefined || encryption.mode === 'off' || running.now.workers > 1) return;
     const { view } = reconciler;
-    const hasRouters = supportsUplinks(running.now) && [...view.peerRows()].some((row) => row.isAcrossRouter);
+    const names = changed?.has(gossip.swim.self.name) === false ? changed : view.vteps().keys();
+    const rows = Array.from(names, (name) => view.peerRow(view.vtep(name)?.peer ?? 0));
+    const hasRouters = supportsUplinks(running.now) && rows.some((row) => row?.isAcrossRouter);
     if (hasRouters || [...view.participants()].some(({ own }) => own.encrypted))
       this.#tunnels = this.#add(new TunnelDriver(this.#options, this.relays, staticKeys));
   }

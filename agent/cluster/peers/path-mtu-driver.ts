@@ -28,7 +28,7 @@ interface Peer extends PeerRow {
 export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
   protected readonly protocol: Paths;
   readonly #relays: RelayDriver;
-  /** The proven MTU of a path has changed, or the hosts of a network may have. */
+  /** The proven MTU of a path has changed. */
   readonly #provenChanged = new Signal();
   #provenVersion = 0;
   #underlayMtu: number;
@@ -46,9 +46,13 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     this.#relays = relays;
     this.#underlayMtu = parts.running.now.underlayMtu;
     this.protocol = new Paths({ rng: systemRng(), encrypt: encryption });
-    this.start([]);
+    this.startProbing();
     const updateTaps = (): void => tapMtus.update(monotonicMs(), this.#provenByNetwork());
-    this.untilClosed(watchBatched([this.#provenChanged], updateTaps, { isPending: () => tapMtus.isPending }));
+    this.untilClosed(
+      watchBatched([this.#provenChanged, parts.reconciler.changed.peers], updateTaps, {
+        isPending: () => tapMtus.isPending,
+      }),
+    );
   }
 
   /** The state of the path to a host. Undefined for a host without a common network. */
@@ -77,21 +81,21 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     this.#underlayMtu = mtu;
   }
 
-  protected selectPeers(): ReadonlyMap<string, Peer> {
-    const isEncrypted = new Map<string, boolean>();
+  protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { view } = this.parts.reconciler;
-    for (const { own, owners } of view.participants()) {
-      // Containers also send to ingress hosts and egress hosts, which need not be attached.
-      const names = own.isPassive === true ? owners : [...owners, ...view.readersOf(own.vni)];
-      for (const name of names) isEncrypted.set(name, own.encrypted || isEncrypted.get(name) === true);
-    }
+    const networks = [...view.participants()];
     const peers = new Map<string, Peer>();
-    for (const [name, encrypted] of isEncrypted) {
+    for (const name of names) {
+      // Containers also send to ingress hosts and egress hosts, which need not be attached.
+      const common = networks.filter(
+        ({ own, owners }) =>
+          owners.has(name) || (own.isPassive !== true && view.readersOf(own.vni).has(name)),
+      );
       const row = this.rowOf(name);
-      if (row === undefined) continue;
+      if (row === undefined || common.length === 0) continue;
       const before = this.peers.get(name);
       const history = before?.index === row.index ? before : { sentBytes: 0, loggedMtu: this.#underlayMtu };
-      peers.set(name, { ...history, ...row, isEncrypted: encrypted });
+      peers.set(name, { ...history, ...row, isEncrypted: common.some(({ own }) => own.encrypted) });
     }
     return peers;
   }
@@ -105,9 +109,8 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     this.protocol.removePeer(name);
   }
 
-  protected override handlePeers(): void {
-    this.#writeRows();
-    this.#provenChanged.emit();
+  protected override handlePeers(names: readonly string[]): void {
+    this.#writeRows(names);
   }
 
   protected override handleTraffic(now: number): boolean {
@@ -143,12 +146,11 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
   }
 
   protected applyResults(): void {
-    let isChanged = false;
     for (let name = this.protocol.pollChange(); name !== undefined; name = this.protocol.pollChange()) {
-      isChanged = true;
+      this.#writeRows([name, ...this.sharing]);
+      this.#provenChanged.emit();
       this.#logChange(name);
     }
-    if (isChanged) this.#writeRows();
     if (this.#provenVersion !== this.protocol.provenVersion) this.#provenChanged.emit();
     this.#provenVersion = this.protocol.provenVersion;
   }
@@ -163,13 +165,12 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     this.parts.log.info({ peer: name, mtu, before }, `the path MTU to a peer has ${change}`);
   }
 
-  /**
-   * Compares all rows, because a new row starts with the link's MTU. Hosts with the same address share a row.
-   */
-  #writeRows(): void {
+  /** A new row starts with the link's MTU. Hosts with the same address share a row. */
+  #writeRows(names: readonly string[]): void {
     const { reconciler } = this.parts;
     const payloads = new Map<number, number>();
-    for (const [name, { index }] of this.peers) {
+    for (const name of names) {
+      const index = this.peers.get(name)?.index ?? 0;
       const path = this.path(name);
       const row = reconciler.view.peerRow(index);
       if (path === undefined || row === undefined) continue;

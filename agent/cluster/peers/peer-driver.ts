@@ -29,8 +29,11 @@ import type { UnderlaySocket } from '../../platform/io/sockets/underlay-socket.t
 
 export interface DriverParts {
   readonly running: RunningConfig;
-  readonly gossip: Pick<Gossip, 'swim' | 'changed' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'>;
-  readonly state: Pick<State, 'records' | 'interested' | 'identities' | 'rights'>;
+  readonly gossip: Pick<
+    Gossip,
+    'swim' | 'changed' | 'ping' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'
+  >;
+  readonly state: Pick<State, 'records' | 'claims' | 'interested' | 'identities' | 'rights'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload' | 'setMapping'>;
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */
@@ -51,16 +54,25 @@ export interface PeerRow extends Address {
   readonly index: number;
 }
 
+/** The longest time for which a late host postpones the time-outs of its probes. */
+const HOLD_MAX_MS = 500;
+
 export abstract class PeerDriver<Peer extends Address & { readonly index?: number }, Transmit> {
   protected readonly parts: DriverParts;
   /** The peers that the protocol has accepted, by name. */
   protected readonly peers = new Map<string, Peer>();
   protected abstract readonly protocol: Protocol<Transmit>;
   readonly #moved = new Signal();
-  readonly #timer = new DeadlineTimer(() => {
-    this.protocol.handleDeadline(monotonicMs());
-    this.settle();
-  });
+  readonly #timer = new DeadlineTimer(() => this.#handleDeadline(monotonicMs()));
+  /** The hosts that have changed since the last comparison. This host's name stands for all. */
+  readonly #changed = new Set<string>();
+  readonly #nameByIp = new Map<string, string>();
+  /** The hosts that have shared an address, and so a row. They are always compared together. */
+  protected readonly sharing = new Set<string>();
+  #memberVersion = 0;
+  #isSignalled = false;
+  #isProbing = false;
+  #heldUntilMs = 0;
   readonly #unwatch: Unwatch[] = [];
   #selected = 0;
   #keyVersion: number | undefined;
@@ -73,6 +85,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
 
   /** Call after the socket has moved to this host's new data path address. */
   setAddress(_ip: string): void {
+    this.#changed.add(this.parts.gossip.swim.self.name);
     this.#moved.emit();
   }
 
@@ -83,13 +96,13 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.#timer.stop();
   }
 
-  /** The peers that the protocol should have now, by name. */
-  protected abstract selectPeers(now: number): ReadonlyMap<string, Peer>;
+  /** The peers that the protocol should have now. After `startProbing`, only those among `names`. */
+  protected abstract selectPeers(now: number, names: readonly string[]): ReadonlyMap<string, Peer>;
   /** Adds or updates a peer. Returns false if the protocol refuses it. */
   protected setPeer?(now: number, name: string, peer: Peer, before: Peer | undefined): boolean;
   protected removePeer?(now: number, name: string, peer: Peer): void;
   /** Called after each comparison of the peers. */
-  protected handlePeers?(now: number): void;
+  protected handlePeers?(names: readonly string[], selected: ReadonlyMap<string, Peer>): void;
   protected setKeys?(now: number, psks: readonly TunnelPsk[]): void;
   /** These three return false if they have left the protocol unchanged. */
   protected abstract handleEvent(now: number, event: DataplaneEvent): boolean;
@@ -105,13 +118,19 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
    */
   protected start(sources: readonly Watchable<unknown>[], isPending?: () => boolean): void {
     const { dataplane, reconciler, socket, log } = this.parts;
+    // An audit has no signal, and compares all hosts.
+    const compare = (): boolean => {
+      const isPartial = this.#isSignalled && isPending?.() !== true;
+      this.#isSignalled = false;
+      return this.refresh(isPartial ? [] : undefined);
+    };
     dataplane.events.watch((event) => this.#input((now) => this.handleEvent(now, event)));
     dataplane.traffic.watch(() => this.#input((now) => this.handleTraffic?.(now) ?? false));
     this.untilClosed(
       socket.received.watch(({ bytes, from }) =>
         this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
       ),
-      watchBatched([reconciler.changed.peers, this.#moved, ...sources], () => this.refresh(), {
+      watchBatched([reconciler.changed.peers, this.#moved, ...sources], compare, {
         isPending: () => this.peers.size < this.#selected || isPending?.() === true,
         audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
@@ -119,30 +138,53 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.refresh();
   }
 
+  /** Like `start`, but compares only the hosts that have changed, and postpones time-outs on a late host. */
+  protected startProbing(sources: readonly Watchable<unknown>[] = [], isPending?: () => boolean): void {
+    const { gossip, reconciler } = this.parts;
+    this.#isProbing = true;
+    for (const source of [gossip.changed.members, reconciler.changed.peers])
+      this.untilClosed(
+        source.watch((names) => {
+          this.#isSignalled = true;
+          for (const name of names) this.#changed.add(name);
+        }),
+      );
+    this.start([gossip.changed.members, ...sources], isPending);
+  }
+
   protected untilClosed(...unwatch: readonly Unwatch[]): void {
     this.#unwatch.push(...unwatch);
   }
 
-  /** Returns true if a peer was added or removed. */
-  protected refresh(): boolean {
+  /** Compares the changed hosts at once. */
+  protected catchUp(): void {
+    const { swim } = this.parts.gossip;
+    if (this.#memberVersion !== swim.version || this.#changed.size > 0)
+      this.refresh(swim.changedSince(this.#memberVersion));
+    this.#memberVersion = swim.version;
+  }
+
+  /** Compares these hosts and the changed ones, by default all. True if a peer was added or removed. */
+  protected refresh(hosts?: Iterable<string>): boolean {
     const now = monotonicMs();
     // The version of the keyring also rises when the mode of gossip encryption changes.
     const { keyring } = this.parts.encryption;
     if (this.#keyVersion !== keyring.version) this.setKeys?.(now, psksOf(keyring));
     this.#keyVersion = keyring.version;
-    const selected = this.selectPeers(now);
+    const names = this.#isProbing ? this.#toCompare(hosts) : [...this.peers.keys()];
+    const selected = this.selectPeers(now, names);
     this.#selected = selected.size;
     // A peer with another index starts over, because the data path has dropped the state of its old row.
     const before = this.peers.size;
-    for (const [name, { index }] of this.peers) {
+    for (const name of names) {
       const peer = selected.get(name);
-      if (peer === undefined || peer.index !== index) this.forget(now, name);
+      if (peer === undefined || peer.index !== this.peers.get(name)?.index) this.forget(now, name);
     }
     const kept = this.peers.size;
     for (const [name, peer] of selected)
       if (this.setPeer?.(now, name, peer, this.peers.get(name)) !== false) this.peers.set(name, peer);
     const isChanged = kept < before || kept < this.peers.size;
-    this.handlePeers?.(now);
+    this.handlePeers?.(names, selected);
     this.settle();
     return isChanged;
   }
@@ -191,7 +233,39 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.applyResults();
     for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
       this.send(out);
-    this.#timer.arm(this.protocol.nextDeadline());
+    this.#timer.arm(Math.max(this.protocol.nextDeadline(), this.#heldUntilMs));
+  }
+
+  /** A late host first reads the responses that are waiting, and then handles all due probes together. */
+  #handleDeadline(now: number): void {
+    const { lag } = this.parts.gossip.swim;
+    const mayHold = this.#isProbing && this.protocol.nextDeadline() > this.#heldUntilMs;
+    if (mayHold) lag.note(now, now - this.protocol.nextDeadline());
+    if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), HOLD_MAX_MS);
+    else this.protocol.handleDeadline(now);
+    this.settle();
+  }
+
+  #toCompare(hosts: Iterable<string> | undefined): string[] {
+    const vteps = this.parts.reconciler.view.vteps();
+    let names = hosts && [...hosts, ...this.#changed, ...this.sharing];
+    this.#changed.clear();
+    // A comparison of all hosts also forgets the addresses that are no longer used.
+    if (!names || names.includes(this.parts.gossip.swim.self.name) || this.#nameByIp.size > 2 * vteps.size) {
+      names = [...this.peers.keys(), ...vteps.keys()];
+      this.#nameByIp.clear();
+      this.sharing.clear();
+    }
+    for (const name of names) {
+      const ip = vteps.get(name)?.ip;
+      if (ip === undefined) this.sharing.delete(name);
+      else {
+        const other = this.#nameByIp.get(ip) ?? name;
+        if (other !== name && vteps.get(other)?.ip === ip) this.sharing.add(name).add(other);
+        this.#nameByIp.set(ip, name);
+      }
+    }
+    return [...new Set([...names, ...this.sharing])].sort();
   }
 
   #input(handle: (now: number) => boolean): void {

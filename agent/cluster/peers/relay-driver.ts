@@ -54,19 +54,23 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   readonly #byIp = new Map<string, Peer>();
   /** The rows that the data path has now, by peer index. */
   readonly #rows = new Map<number, RelayRow>();
-  /**
-   * The version of the membership that the peers were selected from. Undefined after a change of addresses or
-   * networks.
-   */
-  #selectedVersion: number | undefined;
+  /** The rows of the peers that were removed since the last write. */
+  readonly #vacated: number[] = [];
+  /** The keys of the interest records of all hosts. */
+  readonly #interestKeys = new Set<string>();
 
   constructor(parts: DriverParts) {
     super(parts);
-    const { gossip, reconciler, running } = parts;
+    const { gossip, running, state } = parts;
     this.#isSupported = (capabilitiesOf(gossip.swim.self) & CAPABILITY.relayed) !== 0;
     this.setRelaying(running.now.isRelay);
-    this.untilClosed(reconciler.changed.peers.watch(() => void (this.#selectedVersion = undefined)));
-    this.start([gossip.changed.members]);
+    for (const { key } of state.records(0, TABLE.interest)) this.#interestKeys.add(toHex(key));
+    this.untilClosed(
+      gossip.changed.clusterRecords.watch((changes) => {
+        for (const { table, keyHex } of changes) if (table === TABLE.interest) this.#interestKeys.add(keyHex);
+      }),
+    );
+    this.startProbing();
   }
 
   /** Turns relaying for other hosts on or off. */
@@ -106,20 +110,21 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
    * The live hosts that support relayed datagrams. Hosts with the same address share a row and a route, so
    * only the first counts.
    */
-  protected selectPeers(): ReadonlyMap<string, Peer> {
+  protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { gossip, state, dataplane, reconciler } = this.parts;
     const peers = new Map<string, Peer>();
-    this.#selectedVersion = gossip.swim.version;
-    this.#byIp.clear();
+    for (const name of names) this.#byIp.delete(this.peers.get(name)?.ip ?? '');
     if (!this.#isSupported) return peers;
     const vnis = new Map<string, number[]>();
-    for (const { owner, key } of state.records(0, TABLE.interest)) {
-      const vni = vniOfKeyHex(toHex(key));
-      if (vni !== undefined) getOrInsert(vnis, owner, () => []).push(vni);
+    const owners = names.length < this.peers.size ? names : undefined;
+    for (const key of this.#interestKeys) {
+      const [vni, claims] = [vniOfKeyHex(key), state.claims(0, TABLE.interest, key, owners)];
+      if (vni === undefined || (!owners && claims.length === 0)) this.#interestKeys.delete(key);
+      else for (const { owner } of claims) getOrInsert(vnis, owner, () => []).push(vni);
     }
-    for (const member of gossip.swim.members()) {
-      const { name } = member;
-      const capabilities = name === gossip.swim.self.name || !isUp(member) ? 0 : capabilitiesOf(member);
+    for (const name of names) {
+      const member = gossip.swim.member(name);
+      const capabilities = member !== undefined && isUp(member) ? capabilitiesOf(member) : 0;
       const row = (capabilities & CAPABILITY.relayed) === 0 ? undefined : this.rowOf(name);
       // All hosts must derive the same id, also those that reach this peer at its local address.
       const announcedIp = reconciler.view.vtep(name)?.announcedIp ?? '';
@@ -142,12 +147,13 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     return true;
   }
 
-  protected override removePeer(now: number, name: string): void {
+  protected override removePeer(now: number, name: string, { index }: Peer): void {
     this.protocol.removePeer(now, name);
+    this.#vacated.push(index);
   }
 
-  protected override handlePeers(): void {
-    this.#writeRows();
+  protected override handlePeers(names: readonly string[]): void {
+    this.#writeRows(names);
   }
 
   protected override handleTraffic(now: number): boolean {
@@ -163,7 +169,7 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     if (event.type !== 'relay') return false;
     // An unknown sender is most likely a new peer, whose probe must not wait for the next comparison.
     const { ip } = this.senderAt(event);
-    if (!this.#byIp.has(ip) && this.#selectedVersion !== this.parts.gossip.swim.version) this.refresh();
+    if (!this.#byIp.has(ip)) this.catchUp();
     const from = this.#at(ip);
     const via =
       event.relay === undefined ? undefined : this.#at(this.parts.reconciler.view.peerRow(event.relay)?.addr);
@@ -192,7 +198,7 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
       } else if (relay === undefined) log.info({ peer }, 'peer is reached directly again');
       else log.warn({ peer, relay }, 'no direct path to this peer; traffic goes through a relay');
     }
-    if (changed.length > 0) this.#writeRows();
+    if (changed.length > 0) this.#writeRows(changed);
     for (const peer of changed) this.changed.emit(peer);
   }
 
@@ -213,18 +219,18 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
    * Writes the rows that differ from the routes. A row that the data path has deleted with its peer needs no
    * reset.
    */
-  #writeRows(): void {
+  #writeRows(names: readonly string[]): void {
     const { reconciler, dataplane } = this.parts;
     const wanted = new Map<number, RelayRow>();
     // A peer that has changed its path loses its row before the next comparison of the peers.
     const hasRow = (index: number): boolean => reconciler.view.peerRow(index) !== undefined;
-    for (const { name, index, id, networks } of this.peers.values()) {
+    for (const { name, index, id, networks } of names.flatMap((each) => this.peers.get(each) ?? [])) {
       if (!hasRow(index)) continue;
       const relay = this.peers.get(this.protocol.relayOf(name) ?? name);
       const next = relay !== undefined && hasRow(relay.index) ? relay.index : index;
       wanted.set(index, { op: 'peer-relay', peer: index, next, id, networks });
     }
-    for (const peer of this.#rows.keys()) {
+    for (const peer of this.#vacated.splice(0)) {
       if (wanted.has(peer)) continue;
       this.#rows.delete(peer);
       if (hasRow(peer)) dataplane.apply([{ op: 'peer-relay', peer, next: peer, id: 0, networks: 0 }]);

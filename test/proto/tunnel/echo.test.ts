@@ -1,6 +1,7 @@
 import t from 'tap';
 import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
+import { Lag } from '../../../proto/lag.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { random } from '../../../proto/tunnel/crypto.ts';
 import { DataPathEcho, ECHO_BYTES, ECHO_TYPE, isEcho } from '../../../proto/tunnel/echo.ts';
@@ -354,4 +355,28 @@ void t.test('one blocked source port is found, and stays reported until it passe
   pair.net.passes = () => true;
   pair.run(8_000);
   test.equal(pair.state(0), 'open');
+});
+
+void t.test('a silent port is reported later if the peer or this host is slow', async (test) => {
+  const reportedMs = (isPeerAwake: boolean, lagMs: number): number => {
+    let now = 0;
+    const lag = new Lag();
+    const echo = new DataPathEcho({
+      crypto: tunnelCrypto,
+      rng: new SeededRng(1),
+      wall: () => WALL,
+      lag,
+      pingByGossip: (_peer, _waitMs, onAnswer) => void (isPeerAwake && onAnswer(now)),
+    });
+    echo.setPeers(0, new Map([['h1', { addr: { ip: '10.0.0.2', port: PORT }, keyed: false }]]));
+    while (echo.pollChange() === undefined && now < 60_000) {
+      now = echo.nextDeadline();
+      lag.note(now, lagMs);
+      echo.handleDeadline(now);
+    }
+    return now;
+  };
+  test.ok(reportedMs(true, 0) <= 5_000);
+  for (const ms of [reportedMs(false, 0), reportedMs(true, 1_000)])
+    test.ok(ms > 15_000 && ms < 22_000, `${ms} ms`);
 });

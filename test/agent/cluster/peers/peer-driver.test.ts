@@ -1,0 +1,126 @@
+/** The drivers of the probes, with a simulated cluster and data path. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import t from 'tap';
+import { EchoDriver } from '../../../../agent/cluster/peers/echo-driver.ts';
+import { FastPathDriver } from '../../../../agent/cluster/peers/fast-path-driver.ts';
+import { PathMtuDriver } from '../../../../agent/cluster/peers/path-mtu-driver.ts';
+import type { DriverParts } from '../../../../agent/cluster/peers/peer-driver.ts';
+import { RelayDriver } from '../../../../agent/cluster/peers/relay-driver.ts';
+import type { TapMtus } from '../../../../agent/cluster/peers/tap-mtus.ts';
+import { everySeconds } from '../../../../agent/platform/base/beat.ts';
+import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
+import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { Lag } from '../../../../proto/lag.ts';
+import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+
+const meta = encodeMeta({
+  stateProtocolMin: 1,
+  stateProtocolMax: 1,
+  epoch: 1n,
+  capabilities: CAPABILITY.echo | CAPABILITY.relayed,
+});
+const ignore = (): undefined => undefined;
+
+function nextBeat(): Promise<void> {
+  return new Promise((resolve) => {
+    const stop = everySeconds(1, () => resolve(stop()));
+  });
+}
+
+class Cluster {
+  readonly vteps = new Map<string, { ip: string; announcedIp: string; port: number; peer: number }>();
+  readonly members = new Map<string, { name: string; state: string; meta: Uint8Array }>();
+  readonly changed = new Signal<ReadonlySet<string>>();
+  /** The hosts whose address a driver has looked up. */
+  readonly read = new Set<string>();
+  readonly relayIds = new Map<number, number>();
+  sent = 0;
+  readonly #swim = {
+    self: { name: 'self', meta, addr: { ip: '192.0.2.1' } },
+    lag: new Lag(),
+    version: 0,
+    changedSince: () => new Set(),
+    member: (name: string) => this.members.get(name),
+    members: () => [...this.members.values()],
+  };
+  readonly #view = {
+    vteps: () => this.vteps,
+    vtep: (name: string) => this.read.add(name) && this.vteps.get(name),
+    participants: () => [{ own: {}, owners: new Set(this.vteps.keys()) }],
+    readersOf: () => new Set(),
+    peerRow: () => ({ addr: '192.0.2.2' }),
+    peerWith: ignore,
+  };
+  readonly parts = {
+    running: { now: { underlayMtu: 1500, fastPathPort: 4799 } },
+    gossip: {
+      swim: this.#swim,
+      changed: { members: new Signal(), keys: new Signal(), clusterRecords: new Signal() },
+      ping: ignore,
+      setCapability: ignore,
+      setFastPathPort: ignore,
+    },
+    state: { records: () => [] },
+    reconciler: { view: this.#view, changed: { peers: this.changed }, setMaxPayload: ignore },
+    dataplane: {
+      events: new Signal(),
+      traffic: new Signal(),
+      peerCounters: () => ({}),
+      sendFromSourcePort: ignore,
+      apply: (rows: { peer: number; id: number }[]) =>
+        rows.map(({ peer, id }) => this.relayIds.set(peer, id)),
+    },
+    encryption: { keyring: { isEmpty: true } },
+    socket: { received: new Signal(), send: () => this.sent++ },
+    log: { warn: ignore },
+  } as unknown as DriverParts;
+
+  set(name: string, peer: number, state = 'alive'): void {
+    const ip = `198.51.100.${peer}`;
+    this.vteps.set(name, { ip, announcedIp: ip, port: 4789, peer });
+    this.members.set(name, { name, state, meta });
+    this.changed.emit(new Set([name]));
+  }
+}
+
+void t.test('a change of one host reads only that host, and the hosts at its address', async (test) => {
+  const cluster = new Cluster();
+  for (let i = 1; i <= 50; i++) cluster.set(`h${i}`, i);
+  const { parts } = cluster;
+  const relays = new RelayDriver(parts);
+  const echo = new EchoDriver(parts, relays);
+  const paths = new PathMtuDriver(parts, relays, { update: ignore } as unknown as TapMtus, ignore);
+  const fastPath = new FastPathDriver(parts, { sendProbe: ignore, setAddress: ignore });
+  test.teardown(() => [relays, echo, paths, fastPath].forEach((driver) => driver.close()));
+
+  cluster.read.clear();
+  cluster.set('new', 51);
+  cluster.set('renamed', 1);
+  await nextBeat();
+  test.same([...cluster.read].sort(), ['h1', 'new', 'renamed']);
+  test.ok(cluster.relayIds.get(51));
+  test.ok(paths.path('new'));
+  test.equal(echo.status().length, 52);
+
+  cluster.set('h1', 1, 'dead');
+  cluster.set('h2', 2, 'dead');
+  cluster.set('h3', 3, 'suspect');
+  await nextBeat();
+  test.ok(cluster.relayIds.get(1), 'the other host at the address keeps the row');
+  test.equal(cluster.relayIds.get(2), 0);
+  test.equal(echo.status().length, 50, 'the echo requests of a suspect are still answered');
+});
+
+void t.test('a late timer waits until the sockets have been read', async (test) => {
+  const cluster = new Cluster();
+  cluster.set('h1', 1);
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+  relays.noteMessage(cluster.vteps.get('h1')!);
+  const isAfterTimer = sleep(10);
+  for (const endMs = monotonicMs() + 100; monotonicMs() < endMs;);
+  await isAfterTimer;
+  test.equal(cluster.sent, 0);
+  await sleep(600);
+  test.ok(cluster.sent > 0);
+});
