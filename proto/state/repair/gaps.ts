@@ -37,11 +37,14 @@ interface IncompleteLog {
 
 const GAP_DELAY_MS = 300;
 const HEADS_DELAY_MS = 50;
-const RETRY_MS = 100;
+/** The owner of a log of which we have nothing is usually starting, and all hosts ask it at once. */
+const RETRY_MS = { gap: 100, empty: 400 } as const;
 /**
  * A random delay of up to this long keeps all receivers of an announcement from asking at the same moment.
  */
 const EMPTY_DELAY_MS = 10;
+/** A PULL for an earlier epoch is answered with the whole log. */
+const ANY_EPOCH = 0n;
 const TRIES_MAX = 6;
 const GAPS_MAX = 4_096;
 /** The digest may differ from the signed one while parts are still arriving, so wait before comparing. */
@@ -86,7 +89,8 @@ export class Gaps {
     const gap = { name: { scope, owner, epoch }, hint: head.head, source };
     if (this.#isAnswered({ ...gap, tries: 0, atMs: 0 })) return;
     const known = this.#gaps.get(keyOf(head));
-    if (known !== undefined) {
+    if (known?.name.epoch === ANY_EPOCH) this.#gaps.delete(keyOf(head));
+    else if (known !== undefined) {
       if (known.hint !== undefined && known.name.epoch === epoch)
         known.hint = Math.max(known.hint, head.head);
       // The owner repeats its announcement: a request or an answer was lost.
@@ -95,6 +99,11 @@ export class Gaps {
     }
     const log = this.#deps.store.log(scope, owner);
     this.#note(now, gap, log === undefined || log.have === 0 ? undefined : HEADS_DELAY_MS);
+  }
+
+  /** Requests the log of a new peer, unless it arrives within the delay. */
+  expect(now: number, scope: number, owner: string, delayMs: number): void {
+    this.#note(now, { name: { scope, owner, epoch: ANY_EPOCH }, hint: 1, source: owner }, delayMs);
   }
 
   #note(now: number, gap: Pick<Gap, 'name' | 'hint' | 'source'>, delayMs: number | undefined): void {
@@ -167,6 +176,8 @@ export class Gaps {
       gap.atMs = now + GAP_DELAY_MS;
       return;
     }
+    // The log of a network may be empty, and then no response comes.
+    if (epoch === ANY_EPOCH && scope !== 0 && gap.tries > 0) this.#gaps.delete(key);
     if (gap.tries >= TRIES_MAX) {
       this.#gaps.delete(key);
       // A hint from a host other than the owner may be false, so it does not justify a sync.
@@ -177,7 +188,7 @@ export class Gaps {
     const to = asks.find((name) => owners.isPeer(name));
     const above = log?.epoch === epoch ? log.have : 0;
     if (to !== undefined) outbox.send(URGENCY.control, to, encodePull({ scope, owner, epoch }, above), false);
-    gap.atMs = now + backoffMs(RETRY_MS, gap.tries);
+    gap.atMs = now + Math.max(backoffMs(RETRY_MS.gap, gap.tries), above === 0 ? RETRY_MS.empty : 0);
     gap.tries++;
   }
 

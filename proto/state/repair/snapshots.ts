@@ -28,7 +28,10 @@ export interface Chunk {
 
 interface Session {
   readonly mark: number;
+  readonly startMs: number;
   upTo: number;
+  /** Where the first chunk ends. */
+  firstTo?: number;
   lastMs: number;
   /** Hash over the listed records, to check the owner's signature. */
   readonly list: SnapshotList;
@@ -47,6 +50,8 @@ export interface CompleteSnapshot extends Readonly<Pick<Session, 'mark' | 'upTo'
 
 const EXPIRY_MS = 60_000;
 const STALL_MS = 3_000;
+/** A SYNC and a PULL can bring the same snapshot at once. The second copy must not undo the first. */
+const DUPLICATE_MS = 500;
 const LOGS_MAX = 64;
 /**
  * Limits the early chunks of one log, which have about 32 KiB each. A sender starts with a burst of eight,
@@ -104,16 +109,17 @@ export class Snapshots {
   /**
    * The session for a chunk. A first chunk starts a new one, which keeps the chunks that arrived before it.
    */
-  #session(now: number, log: OwnerLog, { from }: Chunk): Session {
+  #session(now: number, log: OwnerLog, { from, to }: Chunk): Session {
     const known = this.#sessions.get(log);
     if (known !== undefined && (from > 0 || known.upTo === 0)) return known;
+    if (known?.firstTo === to && now - known.startMs < DUPLICATE_MS) return known;
     this.#sessions.delete(log);
     for (const [other, { lastMs }] of this.#sessions) {
       if (lastMs < now - EXPIRY_MS || this.#sessions.size >= LOGS_MAX) this.#sessions.delete(other);
     }
     const early = known?.early ?? new Map<number, Chunk>();
     const list = new SnapshotList(this.#verifier);
-    const session = { mark: ++this.#marks, upTo: 0, lastMs: now, list, repairs: [], early };
+    const session = { mark: ++this.#marks, startMs: now, upTo: 0, lastMs: now, list, repairs: [], early };
     this.#sessions.set(log, session);
     return session;
   }
@@ -143,6 +149,7 @@ function takeEarly({ early, upTo }: Session): Chunk | undefined {
 /** Marks the listed records, and newer versions of them, as contained in the snapshot. */
 function absorb(log: OwnerLog, session: Session, { to, blocks }: Chunk): void {
   session.upTo = to;
+  session.firstTo ??= to;
   session.list.addChunk(
     to,
     blocks.flatMap(({ records }) => records),

@@ -8,9 +8,10 @@ import type { Bulk, Job } from './bulk.ts';
 import type { Counters } from '../../counters.ts';
 import type { Divergence } from './divergence.ts';
 import type { SyncLine, SyncMessage } from '../wire/messages.ts';
-import { SYNC_FLAG, encodeBusy, encodeSync, encodeUpdate } from '../wire/messages.ts';
+import { SYNC_FLAG, encodeBusy, encodeSync } from '../wire/messages.ts';
 import type { Outbox } from '../sending/outbox.ts';
 import { URGENCY } from '../sending/outbox.ts';
+import type { Targets } from '../sending/targets.ts';
 import type { OwnerLog } from '../log/owner-log.ts';
 import type { Owners } from '../log/owners.ts';
 import type { Store } from '../log/store.ts';
@@ -29,6 +30,7 @@ export interface SyncServerDeps {
   readonly owners: Owners;
   readonly unknownOwners: UnknownOwners;
   readonly outbox: Outbox;
+  readonly targets: Targets;
   readonly bulk: Bulk;
   readonly divergence: Divergence;
   readonly counters: Counters;
@@ -94,7 +96,7 @@ export class SyncServer {
   }
 
   handlePull(from: string, name: LogName, above: number): void {
-    const { store, outbox, packetBytes } = this.#deps;
+    const { store, outbox, targets, packetBytes } = this.#deps;
     const log = store.log(name.scope, name.owner);
     if (log === undefined) this.#deps.sendLeaveRecord(from, name.owner, name.epoch);
     if (log === undefined || name.epoch > log.epoch) return;
@@ -107,7 +109,7 @@ export class SyncServer {
     const blocks = log.blocksAbove(start);
     const packets = blocks.slice(0, PULL_PACKETS_MAX + 1).map((block, i) => {
       const after = Math.min(blocks[i - 1]?.to ?? start, block.from);
-      return encodeUpdate({ ...log.signed, from: after, blocks: [block.toWire()] });
+      return targets.encodeDirect({ ...log.signed, from: after, blocks: [block.toWire()] });
     });
     const fit = packets.every(({ length }) => length <= packetBytes);
     if (blocks.length > PULL_PACKETS_MAX || !fit) this.#push(from, [{ log, from: start, snapshot: false }]);

@@ -64,7 +64,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   const leaveRecords = new LeaveRecords();
   const host = { self, selfKey, rng, wall, signer, verifier, fault, packetBytes, recordsPerLog };
   const records = { counters, hlc, owners, store, identities, rights, ownLogs, unknownOwners, leaveRecords };
-  const base = { ...host, ...records, outbox, bulk, divergence };
+  const base = { ...host, ...records, targets, outbox, bulk, divergence };
 
   const merge = new Merge(base);
   const epidemic = new Epidemic(store, targets, outbox, counters);
@@ -75,7 +75,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   const clock = new ClusterClock(base);
   const revocations = new Revocations({ ...base, wall: () => clock.read(), saved: deps.revocations ?? [] });
   const peers = new Peers({ ...base, heads, gaps, merge, client });
-  const distributor = new Distributor({ ...base, merge, targets, epidemic, heads, gaps, piggyback });
+  const distributor = new Distributor({ ...base, merge, epidemic, heads, gaps, piggyback });
 
   /**
    * Another host has more of our own log than we do, with our signature: this host was cloned or has lost its
@@ -144,7 +144,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   gaps.isComing = (now, log) => merge.isComing(now, log);
   gaps.onGiveUp = (now, scope) => client.trigger(now, scope, undefined);
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
-  const spreading = { merge, targets, epidemic, heads, gaps, piggyback, distributor };
+  const spreading = { merge, epidemic, heads, gaps, piggyback, distributor };
   const repair = { sendLeaveRecord, handleOutdated, client, server, treeRepair };
   return { ...base, ...spreading, ...repair, clock, revocations, peers };
 }

@@ -16,7 +16,10 @@ import type { OwnerEvent, Owners } from '../log/owners.ts';
 import type { Store } from '../log/store.ts';
 import type { UnknownOwners } from '../trust/unknown-owners.ts';
 import type { SyncClient } from '../repair/sync-client.ts';
-import { DIRECT_MAX } from '../sending/targets.ts';
+import type { Outbox } from '../sending/outbox.ts';
+import { URGENCY } from '../sending/outbox.ts';
+import { DIRECT_MAX, MEDIUM_MAX } from '../sending/targets.ts';
+import { encodePull } from '../wire/messages.ts';
 import { vniOfKeyHex } from '../values/interest.ts';
 
 export interface PeersDeps {
@@ -28,6 +31,7 @@ export interface PeersDeps {
   readonly heads: Heads;
   readonly gaps: Gaps;
   readonly merge: Merge;
+  readonly outbox: Outbox;
   readonly bulk: Bulk;
   readonly client: SyncClient;
   readonly identities: Identities;
@@ -44,8 +48,8 @@ const RECENT_START_MS = 30_000;
 /** Keeps all hosts that saw the same member return from syncing with it at the same moment. */
 const HEAL_JITTER_MS = 1_000;
 /**
- * In a large cluster, about this many hosts sync with a returning member. That is enough, because each
- * exchange updates both sides, and digests reveal what is still missing.
+ * About this many hosts sync with a returning member. That is enough, because each exchange updates both
+ * sides, and digests reveal what is still missing.
  */
 const SYNCS_PER_RETURN = 8;
 
@@ -167,7 +171,7 @@ export class Peers {
     } else if (isOurs && owners.isPeer(owner)) {
       client.kick(now, vni);
       heads.announceTo(now, owner, ownLogs.log(vni));
-      this.#askIfUnknown(now, vni, owner);
+      if (store.log(vni, owner) === undefined) this.#ask(now, vni, owner);
     }
   }
 
@@ -185,19 +189,23 @@ export class Peers {
     for (const scope of [0, ...store.interests()]) {
       if (scope !== 0 && !store.participates(name, scope)) continue;
       client.kick(now, scope);
-      if (!isBack) this.#askIfUnknown(now, scope, name);
-      else if (this.#shouldSync(scope)) client.trigger(now, scope, name, this.#jitter());
+      if (isBack && this.#shouldSync(scope)) client.trigger(now, scope, name, this.#jitter());
+      else if (isBack || store.log(scope, name) === undefined) this.#ask(now, scope, name);
     }
   }
 
   /**
-   * Syncs with a peer whose log we lack. A host that left and joined again without a restart doesn't announce
-   * its logs. In small clusters all hosts ask it, and in large ones digests reveal the difference.
+   * Asks a peer for the part of its log that we lack, because only a host that has just started announces its
+   * logs. A peer without news does not respond. In large clusters, digests reveal the difference instead.
    */
-  #askIfUnknown(now: number, scope: number, name: string): void {
-    const { store, client } = this.#deps;
-    if (this.#isSmall(scope) && store.log(scope, name) === undefined)
-      client.trigger(now, scope, name, this.#jitter());
+  #ask(now: number, scope: number, name: string): void {
+    const { store, client, gaps, outbox } = this.#deps;
+    const log = store.log(scope, name);
+    if (log !== undefined) {
+      if (this.#isSmall(scope)) outbox.send(URGENCY.control, name, encodePull(log.name, log.have), false);
+    } else if (!client.isJoining(scope) && store.interested(scope).length <= MEDIUM_MAX)
+      gaps.expect(now, scope, name, this.#jitter());
+    else if (this.#isSmall(scope)) client.trigger(now, scope, name, this.#jitter());
   }
 
   /**
@@ -206,7 +214,7 @@ export class Peers {
    */
   #shouldSync(scope: number): boolean {
     const { store, rng } = this.#deps;
-    return this.#isSmall(scope) || rng.float() * store.interestedAtMost(scope) < SYNCS_PER_RETURN;
+    return rng.float() * store.interestedAtMost(scope) < SYNCS_PER_RETURN;
   }
 
   #isSmall(scope: number): boolean {

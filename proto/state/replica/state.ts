@@ -300,6 +300,9 @@ export class State implements StateNode {
         return this.#parts.server.handlePull(from, message.log, message.from);
       case 'delta': {
         const { update, flags, manifest } = message;
+        // The chunks of a transfer have a flag, or exceed a packet.
+        if (flags === 0 && bytes.length <= this.#parts.packetBytes)
+          return this.#parts.distributor.handleUpdate(now, from, update);
         // The sender offers a log that has ended: it missed the leave record.
         if (!this.#parts.store.log(0, update.owner))
           this.#parts.sendLeaveRecord(from, update.owner, update.epoch);
@@ -354,6 +357,8 @@ export class State implements StateNode {
   // Membership
 
   handleMemberAlive(now: number, name: string, epoch: bigint | undefined): void {
+    // A refutation or new metadata of a live peer changes nothing here.
+    if (epoch !== undefined && this.#parts.owners.isPeer(name)) return;
     this.#handleMember(now, name, ({ peers }) => peers.handleAlive(now, name, epoch));
   }
 

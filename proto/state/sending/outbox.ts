@@ -55,6 +55,13 @@ export class Outbox {
     this.#queues[urgency]!.push({ to, bytes, reliable });
   }
 
+  /** Whether these copies of a message would leave half of the bucket for other traffic. */
+  canAfford(now: number, bytes: number, copies: number): boolean {
+    this.#fill(now);
+    const left = this.#tokens - this.#queuedBytes[URGENCY.own]!;
+    return left - copies * (bytes + OVERHEAD_BYTES) >= this.#burstBytes / 2;
+  }
+
   /** Passes messages to `poll` as the bucket allows. Call after everything that may have sent. */
   release(now: number): void {
     this.#fill(now);

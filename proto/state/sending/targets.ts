@@ -1,12 +1,13 @@
 /** Chooses the receivers of messages about a scope. */
 import type { Rng } from '../../env.ts';
 import type { Store } from '../log/store.ts';
+import type { Update } from '../wire/messages.ts';
+import { encodeDelta, encodeUpdate } from '../wire/messages.ts';
 
-/**
- * Up to this many interested peers get each update directly. In larger groups, updates spread by gossip
- * (epidemic.ts).
- */
+/** Up to this many peers get each UPDATE directly. In larger groups, receivers forward it (epidemic.ts). */
 export const DIRECT_MAX = 32;
+/** Up to this many hosts get an update directly if the send rate allows: as DELTA, which no host forwards. */
+export const MEDIUM_MAX = 128;
 
 export class Targets {
   readonly #self: string;
@@ -30,9 +31,13 @@ export class Targets {
     return names.length <= DIRECT_MAX || (names.length === DIRECT_MAX + 1 && names.includes(this.#self));
   }
 
-  /** All interested peers if updates are sent directly; undefined if they spread by epidemic. */
-  direct(scope: number): string[] | undefined {
-    return this.isDirect(scope) ? this.peers(scope) : undefined;
+  isMedium(scope: number): boolean {
+    return !this.isDirect(scope) && this.#store.interested(scope).length <= MEDIUM_MAX;
+  }
+
+  /** Encodes an update that its receiver need not forward. */
+  encodeDirect(update: Update): Uint8Array {
+    return this.isMedium(update.scope) ? encodeDelta(update, 0) : encodeUpdate(update);
   }
 
   /** `count` different random items, or all. */

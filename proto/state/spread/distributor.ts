@@ -41,20 +41,26 @@ export class Distributor {
 
   /** Sends own writes that are due. */
   flush(now: number): void {
-    for (const { log, update } of this.#deps.ownLogs.takeUpdates(now)) this.#distribute(now, log, update);
+    const { ownLogs, piggyback, targets } = this.#deps;
+    for (const { log, update } of ownLogs.takeUpdates(now)) this.#distribute(now, log, update);
+    // A piggybacked UPDATE would start an epidemic.
+    if (!piggyback.isEmpty && !ownLogs.hasLeft && targets.isMedium(0)) piggyback.clear();
   }
 
   #distribute(now: number, log: OwnerLog, update: Update): void {
-    const { targets, outbox, epidemic, heads, piggyback } = this.#deps;
+    const { ownLogs, targets, outbox, epidemic, heads, piggyback } = this.#deps;
     const bytes = encodeUpdate(update);
-    const direct = targets.direct(log.scope);
+    const peers = targets.peers(log.scope);
+    // A host that leaves does not stay to repeat a lost update.
+    const isDirect = targets.isMedium(log.scope)
+      ? !ownLogs.hasLeft && outbox.canAfford(now, bytes.length, peers.length)
+      : targets.isDirect(log.scope);
     if (log.scope === 0) piggyback.add(bytes);
-    if (direct === undefined) {
-      epidemic.spread(now, update, bytes, true);
-    } else {
-      for (const to of direct) outbox.send(URGENCY.own, to, bytes, false);
-    }
-    heads.changed(now, log, true, direct && bytes);
+    if (isDirect) {
+      const direct = targets.encodeDirect(update);
+      for (const to of peers) outbox.send(URGENCY.own, to, direct, false);
+    } else epidemic.spread(now, update, bytes, true);
+    heads.changed(now, log, true, isDirect ? update : undefined);
   }
 
   /** Sends a peer the signed block that contains one of our records of scope 0. */
@@ -72,13 +78,15 @@ export class Distributor {
     );
   }
 
-  handleUpdate(now: number, from: string, update: Update, bytes: Uint8Array): void {
+  /** `bytes` is the message to forward. A DELTA has none. */
+  handleUpdate(now: number, from: string, update: Update, bytes?: Uint8Array): void {
     const { merge, targets, epidemic, heads, gaps } = this.#deps;
     const result = merge.update(now, from, update);
     if (result === undefined) return;
+    const isDirect = bytes === undefined || targets.isDirect(update.scope);
     // Acknowledge a known update too, because a repetition suggests that our acknowledgement was lost.
-    if (from === update.owner && targets.isDirect(update.scope)) heads.received(now, result.log);
-    if (result.isNew && !targets.isDirect(update.scope)) {
+    if (from === update.owner && isDirect) heads.received(now, result.log);
+    if (result.isNew && !isDirect) {
       epidemic.spread(now, update, bytes.slice(), false);
       heads.changed(now, result.log, false);
     }

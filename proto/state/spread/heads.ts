@@ -5,13 +5,15 @@
  * Where updates are sent directly, receivers acknowledge them with HEADS. A peer that hasn't acknowledged
  * gets the last update again, five times in the first second, and then HEADS once a second for 10 s. Where
  * updates spread by epidemic, all hosts send HEADS to a few others. A peer that is new to the cluster or to a
- * scope gets HEADS of our own logs, because it may have missed earlier updates.
+ * scope gets HEADS of our own logs, because it may have missed earlier updates. Above 32 peers, repetitions
+ * are fewer, and the pauses between HEADS grow.
  *
  * At 10 % packet loss, other hosts therefore follow a moved MAC within 0.35 s, and within 0.55 s in the worst
  * of 200 simulated clusters. A forged acknowledgement only prevents these repetitions, not the repair through
  * digests.
  */
 import { getOrInsert } from '../../maps.ts';
+import type { Update } from '../wire/messages.ts';
 import { packHeads } from '../wire/messages.ts';
 import type { Outbox } from '../sending/outbox.ts';
 import { URGENCY } from '../sending/outbox.ts';
@@ -23,6 +25,8 @@ import type { Targets } from '../sending/targets.ts';
  * despite losses.
  */
 const SOON_MS = [80, 180, 320, 500, 740] as const;
+/** The acknowledgements of many peers take longer, and hosts of 0.5.0 send none above 32 peers. */
+const SOON_MEDIUM_MS = [400, 740] as const;
 /** Updates of a burst are acknowledged together. */
 const ACK_MS = 10;
 const INTERVAL_MS = 1_000;
@@ -39,7 +43,7 @@ interface Changed {
   readonly isOwn: boolean;
   atMs: number;
   /** The last update, if it was our own and sent directly. */
-  readonly update: Uint8Array | undefined;
+  readonly update: Update | undefined;
   /** Peers that acknowledged the whole log. */
   readonly acknowledged: Set<string>;
 }
@@ -55,6 +59,7 @@ export class Heads {
   readonly #acks = new Set<OwnerLog>();
   #nextMs = Infinity;
   #ackMs = Infinity;
+  #receivedMs = -Infinity;
   #announceMs = Infinity;
 
   constructor(targets: Targets, outbox: Outbox, packetBytes: number) {
@@ -67,10 +72,10 @@ export class Heads {
    * Schedules announcements for a log that has new records. That is our own log, or another host's where
    * updates spread by epidemic. `update` is given if it was sent directly to all peers.
    */
-  changed(now: number, log: OwnerLog, isOwn: boolean, update?: Uint8Array): void {
+  changed(now: number, log: OwnerLog, isOwn: boolean, update?: Update): void {
     const known = this.#changed.get(log);
     if (this.#changed.size >= CHANGED_MAX && known === undefined) return;
-    const dueMs = isOwn ? now + SOON_MS[0] : nextTurn(now);
+    const dueMs = this.#dueMs(now, log, now, isOwn);
     // A new direct update itself reveals a missing earlier one, so the reminder for the earlier one can wait.
     const atMs = update === undefined ? Math.min(dueMs, known?.atMs ?? Infinity) : dueMs;
     this.#changed.set(log, { sinceMs: now, isOwn, atMs, update, acknowledged: new Set() });
@@ -82,6 +87,9 @@ export class Heads {
     if (this.#acks.size >= CHANGED_MAX) return;
     this.#acks.add(log);
     this.#ackMs = Math.min(this.#ackMs, now + ACK_MS);
+    // A single update needs no timer.
+    if (now >= this.#receivedMs + ACK_MS) this.#acknowledge();
+    this.#receivedMs = now;
   }
 
   /** A peer announces how much it has of our log. */
@@ -104,14 +112,15 @@ export class Heads {
     if (now >= this.#ackMs) this.#acknowledge();
     if (now < this.#nextMs) return;
     for (const [scope, due] of this.#takeDue(now)) {
-      const direct = this.#targets.direct(scope);
-      if (direct !== undefined) this.#remind(now, direct, due);
+      const peers = this.#targets.peers(scope);
+      const isDirect = this.#targets.isDirect(scope);
+      const isMedium = this.#targets.isMedium(scope);
+      const direct = [...due].filter(([, { update }]) => isDirect || (isMedium && update !== undefined));
+      this.#remind(now, peers, new Map(direct));
+      for (const [log] of direct) due.delete(log);
       // Many hosts announce the same logs, so one packet with some of them is enough.
-      else
-        this.#sendHeads(
-          this.#targets.sample(this.#targets.peers(scope), FANOUT),
-          this.#targets.sample([...due.keys()], SAMPLE),
-        );
+      if (due.size > 0)
+        this.#sendHeads(this.#targets.sample(peers, FANOUT), this.#targets.sample([...due.keys()], SAMPLE));
     }
   }
 
@@ -122,13 +131,18 @@ export class Heads {
     for (const [log, changed] of this.#changed) {
       if (changed.atMs <= now) {
         getOrInsert(due, log.scope, () => new Map()).set(log, changed);
-        const soon = changed.isOwn ? SOON_MS.find((ms) => changed.sinceMs + ms > now) : undefined;
-        changed.atMs = soon === undefined ? nextTurn(now) : changed.sinceMs + soon;
+        changed.atMs = this.#dueMs(now, log, changed.sinceMs, changed.isOwn);
       }
-      if (changed.sinceMs + FOR_MS <= now) this.#changed.delete(log);
+      if (changed.atMs >= changed.sinceMs + FOR_MS + INTERVAL_MS) this.#changed.delete(log);
       else this.#nextMs = Math.min(this.#nextMs, changed.atMs);
     }
     return due;
+  }
+
+  #dueMs(now: number, { scope }: OwnerLog, sinceMs: number, isOwn: boolean): number {
+    const soon = (this.#targets.isMedium(scope) ? SOON_MEDIUM_MS : SOON_MS).find((ms) => sinceMs + ms > now);
+    if (isOwn && soon !== undefined) return sinceMs + soon;
+    return nextTurn(this.#targets.isDirect(scope) ? now : now + (isOwn ? 1 : 2) * (now - sinceMs));
   }
 
   nextDeadline(): number {
@@ -139,10 +153,10 @@ export class Heads {
   #remind(now: number, direct: readonly string[], due: ReadonlyMap<OwnerLog, Changed>): void {
     const headsFor = new Map<string, OwnerLog[]>();
     for (const [log, { sinceMs, update, acknowledged }] of due) {
-      const isSoon = now - sinceMs < INTERVAL_MS;
+      const bytes = update && now - sinceMs < INTERVAL_MS ? this.#targets.encodeDirect(update) : undefined;
       for (const peer of direct) {
         if (acknowledged.has(peer)) continue;
-        if (isSoon && update !== undefined) this.#outbox.send(URGENCY.own, peer, update, false);
+        if (bytes !== undefined) this.#outbox.send(URGENCY.own, peer, bytes, false);
         else getOrInsert(headsFor, peer, () => []).push(log);
       }
     }

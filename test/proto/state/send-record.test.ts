@@ -3,9 +3,10 @@ import t from 'tap';
 import { SeededRng } from '../../../proto/rng.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { State } from '../../../proto/state/replica/state.ts';
+import { MEDIUM_MAX } from '../../../proto/state/sending/targets.ts';
 import { cheapIdentity } from '../../sim/cheap-identity.ts';
 
-const NAMES = Array.from({ length: 40 }, (_, i) => `h${i}`);
+const NAMES = Array.from({ length: MEDIUM_MAX + 1 }, (_, i) => `h${i}`);
 
 function start(node: string): State {
   const state = new State(
