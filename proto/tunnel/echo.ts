@@ -43,6 +43,8 @@ const KEY_LABEL = label('overlayd echo v1');
 const NO_KEY = new Uint8Array(32);
 
 const FIRST_WITHIN_MS = 500;
+/** The data path would drop the answers of a large cluster that all arrive at once. */
+const NEW_PEERS_PER_SECOND = 100;
 /** Loaded machines answer slowly. */
 const ANSWER_TIMEOUT_MS = 1_500;
 /** Small clusters find a blocked port within ten seconds. In large ones the probes must not become a load. */
@@ -169,6 +171,7 @@ export class DataPathEcho {
    */
   readonly #early = new TimerHeap();
   readonly #answers = new TokenBucket(ANSWERS_PER_SECOND, ANSWERS_PER_SECOND);
+  readonly #firstRequests = new TokenBucket(NEW_PEERS_PER_SECOND, NEW_PEERS_PER_SECOND);
   readonly #transmits: EchoTransmit[] = [];
   readonly #changes: EchoChange[] = [];
   readonly #counters = new Counters();
@@ -294,7 +297,7 @@ export class DataPathEcho {
       name,
       peer,
       state: 'unknown',
-      nextMs: now + this.#options.rng.float() * FIRST_WITHIN_MS,
+      nextMs: now + this.#options.rng.float() * FIRST_WITHIN_MS + this.#firstRequests.spend(now, 1),
       isInTurn: false,
       timers: [],
       failures: 0,

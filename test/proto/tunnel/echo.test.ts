@@ -380,3 +380,12 @@ void t.test('a silent port is reported later if the peer or this host is slow', 
   for (const ms of [reportedMs(false, 0), reportedMs(true, 1_000)])
     test.ok(ms > 15_000 && ms < 22_000, `${ms} ms`);
 });
+
+void t.test('the first requests to a thousand peers are spread over ten seconds', async (test) => {
+  const host = new Hundred();
+  const ips = Array.from({ length: 900 }, (_, i) => `10.1.${i >> 8}.${i & 255}`);
+  host.echo.setPeers(0, new Map(ips.map((ip) => [ip, { addr: { ip, port: PORT }, keyed: false }])), []);
+  test.ok(host.run(1_000) <= 200);
+  host.run(9_000);
+  test.same(host.notOpen(), []);
+});
