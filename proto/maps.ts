@@ -13,6 +13,15 @@ export function getOrInsert<Key, Value>(map: Entries<Key, Value>, key: Key, make
   return made;
 }
 
+/** Computes the result once for each object, which must never change. */
+export function memoized<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
+  const results = new WeakMap<Key, Value>();
+  return (key) => {
+    const known = results.get(key);
+    return known !== undefined || results.has(key) ? known! : results.set(key, compute(key)).get(key)!;
+  };
+}
+
 /** Sets an entry, or deletes it if the value is undefined. Returns whether that has changed the map. */
 export function update<Key, Value>(map: Map<Key, Value>, key: Key, value: Value | undefined): boolean {
   if (map.get(key) === value) return false;

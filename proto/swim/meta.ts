@@ -1,6 +1,7 @@
 import type { Address } from '../env.ts';
 import { bytesToIp, ipToBytes } from '../address.ts';
 import { fromHex, toHex } from '../bytes.ts';
+import { memoized } from '../maps.ts';
 import { isStandIn } from '../stand-in.ts';
 
 /**
@@ -170,14 +171,11 @@ export function encodeMeta(meta: OverlaydMeta): Uint8Array {
   return Uint8Array.from(bytes);
 }
 
-/** Membership keeps one array for each version of a member's metadata, and never changes its bytes. */
-const decodedMetas = new WeakMap<Uint8Array, OverlaydMeta | undefined>();
-
-/** undefined if the node does not run overlayd or the data is malformed. */
-export function decodeMeta(meta: Uint8Array): OverlaydMeta | undefined {
-  if (!decodedMetas.has(meta)) decodedMetas.set(meta, parseMeta(meta));
-  return decodedMetas.get(meta);
-}
+/**
+ * undefined if the node does not run overlayd or the data is malformed. Membership keeps one array for each
+ * version of a member's metadata.
+ */
+export const decodeMeta = memoized(parseMeta);
 
 function parseMeta(meta: Uint8Array): OverlaydMeta | undefined {
   if (!isOverlaydMeta(meta)) return undefined;

@@ -17,8 +17,8 @@ import type { Owners } from './owners.ts';
 
 interface Scope {
   readonly logs: Map<string, OwnerLog>;
-  /** Owners with a live record for each id. A single owner, the usual case, is stored without a set. */
-  readonly claimants: Map<string, OwnerLog | Set<OwnerLog>>;
+  /** Owners with a live record, by table and id. A single owner, the usual case, is stored without a set. */
+  readonly claimants: Map<number, Map<string, OwnerLog | Set<OwnerLog>>>;
   root: bigint | undefined;
 }
 
@@ -117,7 +117,7 @@ export class Store {
     const id = recordId(table, keyHex);
     const claims: Claim[] = [];
     const logs = owners && Array.from(owners, (owner) => this.log(scope, owner));
-    for (const log of logs ?? this.#claimants(scope, id)) {
+    for (const log of logs ?? this.#claimants(scope, table, keyHex)) {
       const record = log?.records.get(id);
       if (log === undefined || record?.tombstone !== false) continue;
       const liveness = this.#owners.liveness(log.owner);
@@ -130,11 +130,11 @@ export class Store {
   }
 
   *records(scope: number, table: Table, isVisible = true): Generator<StateRecord> {
-    for (const log of this.logs(scope)) {
-      if (this.#owners.isVisible(log.owner) !== isVisible) continue;
-      const { owner } = log;
-      for (const { table: t, key, keyHex, value, hlc, tombstone } of log.records.values()) {
-        if (t !== table || tombstone) continue;
+    for (const [id, logs] of this.#scopes.get(scope)?.claimants.get(table) ?? []) {
+      for (const { owner, records } of logs instanceof Set ? logs : [logs]) {
+        const record = records.get(id);
+        if (record?.tombstone !== false || this.#owners.isVisible(owner) !== isVisible) continue;
+        const { key, keyHex, value, hlc } = record;
         if (owner === this.#self || this.permits(owner, scope, table, keyHex))
           yield { scope, owner, table, key, value, hlc };
       }
@@ -164,7 +164,7 @@ export class Store {
     const names: string[] = [];
     if (scope === 0) names.push(this.#self, ...this.#owners.peers());
     else {
-      for (const { owner } of this.#claimants(0, recordId(TABLE.interest, interestKeyHex(scope)))) {
+      for (const { owner } of this.#claimants(0, TABLE.interest, interestKeyHex(scope))) {
         if (owner === this.#self || this.#owners.isPeer(owner)) names.push(owner);
       }
     }
@@ -175,8 +175,8 @@ export class Store {
   /** A cheap upper bound for the length of `interested`. */
   interestedAtMost(scope: number): number {
     if (scope === 0) return this.#owners.size + 1;
-    const known = this.#scopes.get(0)?.claimants.get(recordId(TABLE.interest, interestKeyHex(scope)));
-    return known instanceof Set ? known.size : Number(known !== undefined);
+    const known = this.#claimants(0, TABLE.interest, interestKeyHex(scope));
+    return known instanceof Set ? known.size : known.length;
   }
 
   /** Call when membership changed. */
@@ -212,8 +212,8 @@ export class Store {
     }));
   }
 
-  #claimants(scope: number, id: string): Iterable<OwnerLog> {
-    const known = this.#scopes.get(scope)?.claimants.get(id);
+  #claimants(scope: number, table: Table, keyHex: string): Set<OwnerLog> | OwnerLog[] {
+    const known = this.#scopes.get(scope)?.claimants.get(table)?.get(recordId(table, keyHex));
     if (known === undefined) return [];
     return known instanceof Set ? known : [known];
   }
@@ -228,9 +228,10 @@ export class Store {
     scope.root = undefined;
     const isLive = after !== undefined && !after.tombstone;
     const wasLive = before !== undefined && !before.tombstone;
-    if (isLive && !wasLive) addClaimant(scope.claimants, id, log);
-    if (!isLive && wasLive) dropClaimant(scope.claimants, id, log);
     const record = (after ?? before)!;
+    const index = getOrInsert(scope.claimants, record.table, () => new Map());
+    if (isLive && !wasLive) addClaimant(index, id, log);
+    if (!isLive && wasLive) dropClaimant(index, id, log);
     if (log.scope === 0 && record.table === TABLE.interest) this.#interestChanged(log, record.keyHex, isLive);
     this.onChange(log, record);
     if (this.#owners.isVisible(log.owner)) this.#queueChange(log, record);

@@ -21,6 +21,8 @@ const WRONG_MS = 90 * 24 * 3_600_000;
 /** Clocks that differ by less than this agree well enough on whether a token has expired. */
 const CLOSE_MS = 10 * 60_000;
 const CACHED_MS = 1_000;
+/** While this host's date is right, a median of many clocks is valid for this long for each of them. */
+const CACHED_PER_HOST_MS = 100;
 const REPORTS_MAX = 16_384;
 
 export interface ClusterClockDeps {
@@ -39,7 +41,7 @@ export class ClusterClock {
    */
   readonly #reported = new Map<string, number>();
   #nowMs = 0;
-  #cached = { atMs: -Infinity, wallMs: 0, errorMs: 0 };
+  #cached = { atMs: -Infinity, wallMs: 0, errorMs: 0, validMs: 0 };
 
   constructor(deps: ClusterClockDeps) {
     this.#deps = deps;
@@ -52,7 +54,9 @@ export class ClusterClock {
 
   /** Another host has sent the time of its wall clock. */
   note(name: string, wallMs: number): void {
-    if (!this.#reported.has(name)) this.#cached.atMs = -Infinity;
+    const mayMoveMedian = this.#cached.errorMs !== 0 || Math.abs(wallMs - this.#cached.wallMs) > WRONG_MS;
+    if (mayMoveMedian)
+      this.#cached.validMs = this.#reported.has(name) ? Math.min(CACHED_MS, this.#cached.validMs) : 0;
     setNewest(this.#reported, name, wallMs - this.#nowMs, REPORTS_MAX);
   }
 
@@ -60,8 +64,12 @@ export class ClusterClock {
   read(): number {
     const wallMs = this.#deps.wall();
     const cached = this.#cached;
-    if (this.#nowMs - cached.atMs >= CACHED_MS || Math.abs(wallMs - cached.wallMs) >= CACHED_MS)
-      this.#cached = { atMs: this.#nowMs, wallMs, errorMs: this.#errorOf(wallMs) };
+    if (this.#nowMs - cached.atMs >= cached.validMs || Math.abs(wallMs - cached.wallMs) >= cached.validMs) {
+      const times = this.#peerTimes();
+      const errorMs = this.#errorOf(wallMs, times);
+      const validMs = Math.max(CACHED_MS, errorMs === 0 ? times.length * CACHED_PER_HOST_MS : 0);
+      this.#cached = { atMs: this.#nowMs, wallMs, errorMs, validMs };
+    }
     return wallMs - this.#cached.errorMs;
   }
 
@@ -84,9 +92,8 @@ export class ClusterClock {
     return [...owners.peers()].flatMap((name) => (rights.isWorker(name) ? [] : (this.#timeOf(name) ?? [])));
   }
 
-  #errorOf(wallMs: number): number {
-    const times = [wallMs, ...this.#peerTimes()];
-    times.sort((a, b) => a - b);
+  #errorOf(wallMs: number, peerTimes: readonly number[]): number {
+    const times = [wallMs, ...peerTimes].sort((a, b) => a - b);
     const medianMs = Math.min(Math.max(wallMs, times[(times.length - 1) >> 1]!), times[times.length >> 1]!);
     return Math.abs(wallMs - medianMs) > WRONG_MS ? wallMs - medianMs : 0;
   }
