@@ -8,7 +8,7 @@
  */
 import { fromHex, toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
-import { getOrInsert } from '../maps.ts';
+import { getOrInsert, memoized } from '../maps.ts';
 import { TABLE } from '../state/interface.ts';
 import { decodeInterest, vniOfKeyHex } from '../state/values/interest.ts';
 import { REVISION_MAX, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
@@ -68,11 +68,16 @@ const HLC_COUNTER_BITS = 16n;
 const HLC_MAX = 2n ** 64n - 1n;
 const ID_BYTES = 16;
 
+/** Every host has records of both kinds, and a step reads all of them. */
+const networkIn = memoized((value: Uint8Array) => unlessMalformed(() => decodeNetwork(value)));
+const interestIn = memoized((value: Uint8Array) => unlessMalformed(() => decodeInterest(value)));
+const vniIn = memoized((key: Uint8Array) => vniOfKeyHex(toHex(key)));
+
 const DEFINITION: RecordType<MadeNetwork> = {
   table: TABLE.network,
   decode(_, value) {
-    const network = decodeNetwork(value);
-    return isMade(network) ? [network.made.id, network] : undefined;
+    const network = networkIn(value);
+    return network && isMade(network) ? [network.made.id, network] : undefined;
   },
   encode: encodeNetwork,
   authorOf: ({ made }) => made.creator,
@@ -253,7 +258,7 @@ export class NetworkKeeper {
     const isWorker = !state.administrators().includes(self);
     const configured: ConfiguredNetwork[] = [];
     for (const { owner, hlc, value: bytes } of state.records(0, TABLE.network)) {
-      const value = unlessMalformed(() => decodeNetwork(bytes));
+      const value = networkIn(bytes);
       if (value !== undefined && !isMade(value))
         configured.push({ owner, hlc: isWorker && owner === self ? HLC_MAX : hlc, value });
     }
@@ -379,8 +384,7 @@ export class NetworkKeeper {
     const configured = this.configured();
     const uses: HostUse[] = [];
     for (const { owner, key, value } of state.records(0, TABLE.interest)) {
-      const vni = vniOfKeyHex(toHex(key));
-      const use = unlessMalformed(() => decodeInterest(value));
+      const [vni, use] = [vniIn(key), interestIn(value)];
       if (vni !== undefined && use !== undefined) uses.push({ owner, vni, ...use });
     }
     this.#uses = uses;
@@ -394,7 +398,7 @@ export class NetworkKeeper {
    */
   #renumber(now: number): number {
     const { state, self } = this.#options;
-    const live = new Set(state.administrators());
+    const live = new Set(this.#resolution.renumberings.length > 0 ? state.administrators() : []);
     const first = [...live].sort()[0];
     const before = new Map(this.#renumberSinceMs);
     this.#renumberSinceMs.clear();

@@ -13,6 +13,7 @@
  * definitions, so hosts of all versions agree on which containers share a network.
  */
 import { ByteWriter, encodeText, toHex } from '../bytes.ts';
+import { memoized } from '../maps.ts';
 import { Hash64 } from '../state/records/hash.ts';
 import type { InterestValue } from '../state/values/interest.ts';
 import { isMade } from '../state/values/network.ts';
@@ -112,6 +113,8 @@ export function configuredId({ name, vni }: Pick<NetworkValue, 'name' | 'vni'>):
   return toHex(new ByteWriter(16).u64(half(1)).u64(half(2)).finish());
 }
 
+const idOfConfigured = memoized(configuredId);
+
 function candidatesOf({ made, configured }: ResolveInput): Candidate[] {
   const candidates: Candidate[] = [];
   for (const value of made) {
@@ -119,7 +122,7 @@ function candidatesOf({ made, configured }: ResolveInput): Candidate[] {
     candidates.push({ owner, hlc, id, value });
   }
   for (const { owner, hlc, value } of configured) {
-    candidates.push({ owner, hlc, id: configuredId(value), value });
+    candidates.push({ owner, hlc, id: idOfConfigured(value), value });
   }
   return candidates.sort(earlierFirst);
 }

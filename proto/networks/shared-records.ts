@@ -73,7 +73,7 @@ export class SharedRecords<V> {
       else if (current !== undefined && isOutdated?.(value, current)) continue;
       announcers.set(key, (announcers.get(key) ?? new Set()).add(owner));
     }
-    const live = state.administrators();
+    const live = known.size + ours.size > 0 ? state.administrators() : [];
     const isWorker = !live.includes(self);
     const items = isWorker ? [] : Array.from(known, ([key, value]) => ({ key, author: authorOf(value) }));
     const plan = this.#planner.plan(now, items, { self, live, announcers });

@@ -1,4 +1,5 @@
 /** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
+import type { StateChange } from '../../../proto/state/interface.ts';
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
@@ -47,7 +48,7 @@ const TOO_MANY_NETWORKS = limitFinding(
 );
 
 export interface NetworksFeatureOptions extends NetworkParts {
-  readonly clusterRecords: Watchable<unknown>;
+  readonly clusterRecords: Watchable<readonly StateChange[]>;
 }
 
 /** Keeps Docker's networks on this host in step with those of the cluster. */
@@ -81,8 +82,10 @@ export class NetworksFeature implements Feature {
     this.open = open;
     const { definitions, egress } = open;
     this.#losses = new LostProtections(definitions, options.log);
-    const sources = [options.clusterRecords, polled(() => definitions.role.networks)];
-    this.#unwatch = unwatchAll(...sources.map((source) => source.watch(() => definitions.touch())));
+    this.#unwatch = unwatchAll(
+      options.clusterRecords.watch((changes) => definitions.handleChanges(changes)),
+      polled(() => definitions.role.networks).watch(() => definitions.touch()),
+    );
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });

@@ -206,7 +206,8 @@ function followVnis(state: State, definitions: NetworkDefinitions, joined: Joine
 }
 
 function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHosts {
-  const isOther = (name: string): boolean => name !== swim.self.name;
+  const self = swim.self.name;
+  const isOther = (name: string): boolean => name !== self;
   return {
     present: () => Array.from(state.records(0, TABLE.vtep), ({ owner }) => owner).filter(isOther),
     members: () => [...cluster.node.members().keys()].filter(isOther),

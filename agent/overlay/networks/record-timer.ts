@@ -16,6 +16,8 @@ export interface RecordTimerOptions {
 
 /** Changes come in bursts. */
 const SOON_MS = 50;
+const PER_HOST_MS = 20;
+const LATER_MAX_MS = 2_000;
 /** The interval of attempts while the state file cannot be written. */
 const RETRY_MS = 2_000;
 
@@ -30,7 +32,13 @@ export class RecordTimer {
   }
 
   stepSoon(): void {
-    if (!this.#isClosed) this.#timer.armWithin(SOON_MS);
+    this.stepLater(0);
+  }
+
+  /** For a change that concerns only its host. A step reads all hosts, so a large cluster collects more. */
+  stepLater(hosts: number): void {
+    if (!this.#isClosed)
+      this.#timer.armWithin(Math.min(Math.max(SOON_MS, hosts * PER_HOST_MS), LATER_MAX_MS));
   }
 
   step(): void {

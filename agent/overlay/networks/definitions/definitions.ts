@@ -25,7 +25,8 @@ import { subnetsOf, originOf } from '../../../../proto/networks/resolve.ts';
 import { missedEgressLabels } from '../../../../proto/networks/successors.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
-import type { StateNode } from '../../../../proto/state/interface.ts';
+import { TABLE } from '../../../../proto/state/interface.ts';
+import type { StateChange, StateNode } from '../../../../proto/state/interface.ts';
 import { hlcMs } from '../../../../proto/state/records/hlc.ts';
 import type { GoneNetwork } from '../../../../proto/state/values/network-gone.ts';
 import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
@@ -79,6 +80,8 @@ export interface DefinitionsOptions {
 }
 
 const ID_BYTES = 16;
+const HOST_TABLES = new Set<number>([TABLE.vtep, TABLE.interest, TABLE.admission, TABLE.reservedSubnets]);
+const UNRELATED_TABLES = new Set<number>([TABLE.range, TABLE.rangeReplica, TABLE.keyring]);
 const SHORT_ID_MIN = 8;
 const USE_CREATED = 'Use a network created with "overlayd networks create" or "docker network create".';
 const ENCRYPT_CONFIGURED =
@@ -107,7 +110,6 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #timer: RecordTimer;
   readonly #newIds = new Set<string>();
   #signalledState = '';
-  #version = 0;
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
 
   constructor(options: DefinitionsOptions) {
@@ -136,14 +138,18 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.stepSoon();
   }
 
+  handleChanges(changes: readonly StateChange[]): void {
+    for (const { table, keyHex } of changes) {
+      // The key of a created network is its ID. Each host announces its configured ones by name.
+      const isOfHost = table === TABLE.network ? keyHex.length !== 2 * ID_BYTES : HOST_TABLES.has(table);
+      if (isOfHost) this.#timer.stepLater(this.#options.state.interested(0).length);
+      else if (!UNRELATED_TABLES.has(table)) this.touch();
+    }
+  }
+
   /** Reads the records at once. */
   refresh(): void {
     this.#timer.step();
-  }
-
-  /** This number rises when networks, or how hosts use them, may have changed. */
-  get version(): number {
-    return this.#version;
   }
 
   get resolution(): NetworkResolution {
@@ -611,7 +617,6 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   #afterStep(): void {
-    this.#version++;
     this.#reporter.check(this.resolution);
     this.#options.protections?.follow(this.#keeper.registry);
     for (const merge of this.#merges.splice(0)) this.merged.emit(merge);

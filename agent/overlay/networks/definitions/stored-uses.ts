@@ -61,8 +61,7 @@ export class StoredUses {
   #hosts: Map<string, StoredHost>;
   /** This host knows nothing of the uses before this date. */
   #sinceMs: number;
-  /** Omits the names and numbers of containers, whose changes are not worth a write. */
-  #summary: string | undefined;
+  #isSaved = false;
 
   constructor(stateDir: string, others: OtherHosts, wallMs: number, log: Log) {
     this.#others = others;
@@ -79,14 +78,15 @@ export class StoredUses {
     // A renamed host has its key under another name.
     const keys = new Set(present.map(({ key }) => key));
     const absent = [...this.#hosts.values()]
+      .filter(({ key }) => !keys.has(key))
       .map((host) => withName(host, others.nameOf(host.key) ?? host.name))
-      .filter(({ name, key }) => !keys.has(key) && others.keyOf(name) === key)
+      .filter(({ name, key }) => others.keyOf(name) === key)
       .map((host) => (others.hasLeft(host.name) ? { ...host, uses: [] } : host));
     const all = [...present, ...absent];
+    const before = this.#hosts;
     this.#hosts = new Map(all.map((host) => [host.name, host]));
-    const summary = all.map(summaryOf).join();
-    if (summary !== this.#summary) this.#saving.schedule();
-    this.#summary = summary;
+    const isSame = before.size === all.length && all.every((host) => isAlike(host, before.get(host.name)));
+    if (!isSame || !this.#isSaved) this.#saving.schedule();
     return (this.absent = absent.flatMap((host) => host.uses));
   }
 
@@ -114,9 +114,9 @@ export class StoredUses {
 
   #presentHosts(uses: readonly HostUse[]): StoredHost[] {
     const byHost = new Map<string, StoredHost['uses']>();
-    for (const { id, isReading, ...use } of uses)
+    for (const { id, isReading, owner, vni, isAttached, endpoints, names } of uses)
       if (id !== undefined && isReading !== true)
-        getOrInsert(byHost, use.owner, () => []).push({ id, ...use });
+        getOrInsert(byHost, owner, () => []).push({ id, owner, vni, isAttached, endpoints, names });
     return this.#others.present().flatMap((name) => {
       const key = this.#others.keyOf(name);
       const capabilities = this.#others.capabilitiesOf(name) ?? this.capabilitiesOf(name);
@@ -125,8 +125,7 @@ export class StoredUses {
   }
 
   #save(): void {
-    if (!this.#file.write({ sinceMs: this.#sinceMs, hosts: [...this.#hosts.values()] }))
-      this.#summary = undefined;
+    this.#isSaved = this.#file.write({ sinceMs: this.#sinceMs, hosts: [...this.#hosts.values()] });
   }
 }
 
@@ -136,11 +135,12 @@ function withName(host: StoredHost, name: string): StoredHost {
     : { ...host, name, uses: host.uses.map((use) => ({ ...use, owner: name })) };
 }
 
-function summaryOf({ name, key, capabilities, uses }: StoredHost): string {
-  return [
-    name,
-    key,
-    capabilities,
-    ...uses.map((use) => `${use.id} ${use.isAttached} ${use.endpoints > 0}`),
-  ].join();
+/** Ignores the names and numbers of containers, whose changes are not worth a write. */
+function isAlike({ key, capabilities, uses }: StoredHost, other: StoredHost | undefined): boolean {
+  if (key !== other?.key || capabilities !== other.capabilities || uses.length !== other.uses.length)
+    return false;
+  return uses.every(({ id, isAttached, endpoints }, index) => {
+    const use = other.uses[index]!;
+    return id === use.id && isAttached === use.isAttached && endpoints > 0 === use.endpoints > 0;
+  });
 }
