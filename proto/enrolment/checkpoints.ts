@@ -254,8 +254,9 @@ export class Checkpoints {
     );
     for (const { keyHex } of [self, ...membersWithoutRoles(this.#deps, this.#roster)])
       upgraded.delete(keyHex);
-    if (!isSameSet(older, ledger.older) || !isSameSet(upgraded, ledger.upgraded))
+    if (!isSameSet(older, ledger.older) || [...ledger.upgraded].some((each) => !upgraded.has(each)))
       this.#roster.learn(now, { ...ledger, older, upgraded });
+    else if (upgraded.size > ledger.upgraded.size) this.#roster.learnHints(now, { upgraded });
   }
 }
 

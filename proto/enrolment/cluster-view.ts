@@ -153,6 +153,7 @@ export class ClusterView {
 
   /** Whether a host knows the secret of an invitation, and must not use or issue it any more. */
   isCompromised(invitation: Invitation): boolean {
+    if (this.membership.revoked.size + this.membership.demoted.size === 0) return false;
     const holders = this.holdersOf(invitation);
     const barred = invitation.networks ? [invitation.inviterKeyHex, ...invitation.issuerKeys] : holders;
     return holders.some((key) => this.isRevoked(key)) || barred.some((key) => this.isDemoted(key));

@@ -90,8 +90,9 @@ interface Cluster {
 }
 
 const TICK_MS = 1_000;
-/** The pause between two turns of reading records. */
+/** The pause between two turns of reading records. Each turn may evaluate and store all members. */
 const READ_GAP_MS = 20;
+const READ_GAP_PER_MEMBER_MS = 2;
 const HANDSHAKES_PER_SECOND = 50;
 /**
  * Tokens from before a restart may have been cancelled meanwhile. They are accepted again after a successful
@@ -490,8 +491,9 @@ export class Enrolment implements EnrolmentNode {
   }
 
   #readRecords(now: number): void {
-    this.#readMs = now + READ_GAP_MS;
     const lists = this.#records.read();
+    const burstMs = this.#records.isDue ? 0 : Math.min(TICK_MS, this.members().size * READ_GAP_PER_MEMBER_MS);
+    this.#readMs = now + Math.max(READ_GAP_MS, burstMs);
     this.#offered = lists.admissions;
     this.#cluster?.roster.merge(now, lists);
     this.#adoptIfOffered(now);

@@ -48,6 +48,9 @@ export function noteAges({ state, wall }: EnrolmentDeps, { revocations, ages }: 
  * out stay valid this long, so that their traffic is not interrupted while a SYNC fetches those admissions.
  */
 const DOUBT_MS = 10_000;
+/** With this many stored addresses, a restarted host finds the cluster without those of the newest members. */
+const HINTS_WAIT_FROM = 16;
+const HINTS_WAIT_MS = 30_000;
 
 export class Roster {
   readonly self: Host;
@@ -57,6 +60,7 @@ export class Roster {
   #viewed: { readonly admissions: Ledger['admissions']; readonly revocationsVersion: number };
   #stored: { readonly ledger: Ledger; readonly revocationsVersion: number };
   #isSaveFailing = false;
+  #hintsDueMs = Infinity;
   /** By name. */
   readonly #inDoubt = new Map<string, AdmittedIdentity & { readonly untilMs: number }>();
   /** Whether the state layer has the current list of identities. */
@@ -158,7 +162,7 @@ export class Roster {
   /** Applies the ledger and any new revocations, and tries to store them. */
   learn(now: number, ledger: Ledger = this.#ledger): void {
     this.#apply(now, ledger);
-    if (this.isStored) return;
+    if (this.isStored && now < this.#hintsDueMs) return;
     try {
       this.#save(this.#ledger);
     } catch (error) {
@@ -166,6 +170,18 @@ export class Roster {
       this.#isSaveFailing = true;
       if (isNew) this.#deps.onEvent(now, { type: 'save-failed', error });
     }
+  }
+
+  /**
+   * Like `learn`, for facts about new members that this host would see again after a crash. In a large
+   * cluster they wait for the next write, because each write syncs the whole ledger to disk.
+   */
+  learnHints(now: number, hints: Partial<Pick<Ledger, 'addresses' | 'upgraded'>>): void {
+    const ledger = { ...this.#ledger, ...hints };
+    if (!this.isStored || this.#ledger.addresses.size < HINTS_WAIT_FROM) return this.learn(now, ledger);
+    this.#ledger = ledger;
+    this.#stored = { ...this.#stored, ledger };
+    this.#hintsDueMs = Math.min(this.#hintsDueMs, now + HINTS_WAIT_MS);
   }
 
   /**
@@ -323,6 +339,7 @@ export class Roster {
     this.#deps.save(savedOf(ledger, revocations.list()));
     this.#stored = { ledger, revocationsVersion: revocations.version };
     this.#isSaveFailing = false;
+    this.#hintsDueMs = Infinity;
   }
 
   #apply(now: number, ledger: Ledger): void {

@@ -306,7 +306,7 @@ export class Syncs {
     const up: Host[] = [];
     for (const host of view.members.values()) {
       const member = swim.member(host.name);
-      const addr = this.addressOf(host.name);
+      const addr = isUp(member) ? member!.addr : this.addressOf(host.name);
       if (host.keyHex === self.keyHex || addr === undefined) continue;
       // A host also leaves when it stops without containers. A permanent one may return from a backup that
       // knows no address. Across a router, only one of the two can call the other again.
@@ -317,10 +317,13 @@ export class Syncs {
     this.#noteRestarts(up.length);
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
     this.#scanned = { version: swim.version, hash: view.hash, lost, up, hasUnknown };
-    const isKnown = ([name, { ip, port }]: [string, Address]): boolean =>
-      ledger.addresses.get(name)?.ip === ip && ledger.addresses.get(name)?.port === port;
-    if (addresses.size !== ledger.addresses.size || ![...addresses].every(isKnown))
+    const isKept = ([name, { ip, port }]: [string, Address]): boolean =>
+      addresses.get(name)?.ip === ip && addresses.get(name)?.port === port;
+    const hasGrown = addresses.size > ledger.addresses.size;
+    // Only the host behind a router can open the connection to a new member.
+    if (![...ledger.addresses].every(isKept) || (hasGrown && isStandIn(swim.self.addr.ip)))
       this.#roster.learn(now, { ...ledger, addresses });
+    else if (hasGrown) this.#roster.learnHints(now, { addresses });
     return this.#scanned;
   }
 
