@@ -55,6 +55,9 @@ export interface AddressPoolsOptions extends PoolSetOptions {
 }
 
 const SOON_MS = 20;
+/** The rules of a pool read all hosts, so a larger cluster collects more records for each run. */
+const BURST_PER_HOST_MS = 4;
+const BURST_MAX_MS = 500;
 const RETRY_SECONDS = 10;
 const ENDPOINTS_CACHE_MS = 1_000;
 const PUMP_MAX_MS = 60_000;
@@ -76,9 +79,10 @@ export class AddressPools implements Addresses {
   #isClosed = false;
   /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
   #isPumping = false;
+  #pumpedMs = -Infinity;
   #aheadMs = wallMs() - monotonicMs();
   #epoch: bigint | undefined;
-  #alive = '';
+  #alive: ReadonlySet<string> = new Set();
   #endpointsRead = { version: '', atMs: -Infinity };
 
   constructor(options: AddressPoolsOptions) {
@@ -114,12 +118,13 @@ export class AddressPools implements Addresses {
   // Input
 
   handleChanges(changes: readonly StateChange[]): void {
-    if (this.#pools.updateMembers(monotonicMs())) this.#soon();
+    const delayMs = Math.min(BURST_MAX_MS, this.#alive.size * BURST_PER_HOST_MS);
+    if (this.#pools.updateMembers(monotonicMs())) this.#soon(delayMs);
     if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
     this.#pools.handleChanges(changes);
     // A change of ranges can cause or end a collision.
     this.#endpointsRead.version = '';
-    this.#soon();
+    this.#soon(this.#pumpedMs + delayMs - monotonicMs());
   }
 
   handleMessage(from: string, bytes: Uint8Array): void {
@@ -182,23 +187,21 @@ export class AddressPools implements Addresses {
 
   /** Returns true if the live hosts have changed. */
   #updateMembers(): boolean {
-    // Collisions also depend on the hosts that own ranges.
-    this.#endpointsRead = { version: '', atMs: -Infinity };
+    const alive = [...this.#options.alive()];
+    const isNews = alive.length !== this.#alive.size || !alive.every((host) => this.#alive.has(host));
+    if (isNews) this.#alive = new Set(alive.sort());
     const now = this.#now();
-    const alive = [...this.#options.alive()].sort();
     const isSettled = this.#options.isSettled();
-    const isNews = alive.join('\n') !== this.#alive;
-    this.#alive = alive.join('\n');
     for (const pool of this.#pools) {
-      if (isNews) pool.pool.setAlive(new Set(alive));
+      if (isNews) pool.pool.setAlive(this.#alive);
       pool.pool.setSettled(now, isSettled);
     }
     this.#pump();
     return isNews;
   }
 
-  #soon(): void {
-    if (!this.#isClosed && !this.#isPumping) this.#timer.armWithin(SOON_MS);
+  #soon(delayMs = 0): void {
+    if (!this.#isClosed && !this.#isPumping) this.#timer.armWithin(Math.max(SOON_MS, delayMs));
   }
 
   #pump(): void {
@@ -206,6 +209,7 @@ export class AddressPools implements Addresses {
     this.#timer.stop();
     this.#isPumping = true;
     const now = this.#now();
+    this.#pumpedMs = now;
     let next = now + PUMP_MAX_MS;
     for (const pool of this.#pools) {
       if (pool.pool.nextDeadline() <= now) pool.pool.handleDeadline(now);

@@ -1,5 +1,6 @@
 /** Finds address collisions by comparing announced endpoints with the owners of ranges. */
 import { anyHolds, parseAddress } from '../../../proto/ipam/block.ts';
+import { getOrInsert } from '../../../proto/maps.ts';
 import type { AddressCollision } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
 
@@ -72,10 +73,10 @@ export function findCollisions(
     }
   }
   const collisions: AddressCollision[] = [];
-  const owners = ownersOf(pool, self);
+  const ownerOf = indexOf(ownersOf(pool, self));
   for (const [address, macs] of claims) {
     if (collisions.length >= SHOWN_MAX) break;
-    const owner = owners.find(({ own }) => anyHolds(own, address));
+    const owner = ownerOf(address);
     if (macs.size === 1 && (owner === undefined || owner.host === macs.values().next().value)) continue;
     const hosts = [...new Set(macs.values())].sort();
     const place = { address: pool.text(address), hosts, owner: owner?.host };
@@ -85,7 +86,7 @@ export function findCollisions(
   }
   for (const address of pool.reclaimed) {
     if (collisions.length >= SHOWN_MAX) break;
-    const owner = owners.find(({ own }) => anyHolds(own, address))?.host;
+    const owner = ownerOf(address)?.host;
     collisions.push({ address: pool.text(address), hosts: [self], owner, kind: 'reclaimed' });
   }
   return collisions;
@@ -95,6 +96,19 @@ interface Owner {
   readonly host: string;
   readonly own: readonly { base: bigint; bits: number }[];
   readonly docker: readonly { base: bigint; bits: number }[];
+}
+
+/** The returned function finds the first owner of an address, with one lookup for each size of block. */
+function indexOf(owners: readonly Owner[]): (address: bigint) => Owner | undefined {
+  const bySize = new Map<bigint, Map<bigint, number>>();
+  for (const [index, { own }] of [...owners.entries()].toReversed())
+    for (const { base, bits } of own)
+      getOrInsert(bySize, BigInt(bits), () => new Map()).set(base >> BigInt(bits), index);
+  return (address) => {
+    let first = owners.length;
+    for (const [bits, blocks] of bySize) first = Math.min(first, blocks.get(address >> bits) ?? first);
+    return owners[first];
+  };
 }
 
 function ownersOf(pool: NetworkPool, self: string): Owner[] {

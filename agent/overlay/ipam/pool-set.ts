@@ -4,6 +4,7 @@
  */
 import { toHex } from '../../../proto/bytes.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
+import { getOrInsert, update } from '../../../proto/maps.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
@@ -73,25 +74,22 @@ export class PoolSet {
   // Input
 
   handleChanges(changes: readonly StateChange[]): void {
-    for (const { scope, table, keyHex } of changes) {
-      if (scope === 0 && (table === TABLE.range || table === TABLE.rangeReplica)) this.#learn(table, keyHex);
+    for (const { scope, table, keyHex, owners } of changes) {
+      if (scope === 0 && (table === TABLE.range || table === TABLE.rangeReplica))
+        this.#learn(table, keyHex, owners);
     }
   }
 
-  #learn(table: PoolTable, keyHex: string): void {
+  #learn(table: PoolTable, keyHex: string, owners?: ReadonlySet<string>): void {
     const pool = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS));
     if (pool === undefined) return;
     const id = `${table} ${keyHex}`;
-    const before = this.#authors.get(id);
-    const now = new Map<string, Uint8Array>();
-    for (const { owner, value } of this.#options.state.claims(0, table, keyHex)) {
-      now.set(owner, value);
-      if (before?.get(owner) !== value) pool.learn(table, owner, keyHex, value);
-    }
-    for (const owner of before?.keys() ?? [])
-      if (!now.has(owner)) pool.learn(table, owner, keyHex, undefined);
-    if (now.size === 0) this.#authors.delete(id);
-    else this.#authors.set(id, now);
+    const known = getOrInsert(this.#authors, id, () => new Map<string, Uint8Array>());
+    const claims = this.#options.state.claims(0, table, keyHex, owners);
+    const values = new Map(claims.map(({ owner, value }) => [owner, value]));
+    for (const owner of [...values.keys(), ...(owners ?? known.keys())])
+      if (update(known, owner, values.get(owner))) pool.learn(table, owner, keyHex, values.get(owner));
+    if (known.size === 0) this.#authors.delete(id);
   }
 
   /** Tells the pools the members, and returns whether these have changed. Call it before any other input. */
