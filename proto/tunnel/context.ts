@@ -21,6 +21,10 @@ export interface TunnelContext<Peer = unknown> {
   readonly indexes: IndexTable<Peer>;
   /** Limits our own initiations, since starting all peers at once would block everything else. */
   readonly initiations: TokenBucket;
+  /** The peers whose first initiation is unanswered. */
+  readonly starting: Set<Peer>;
+  /** The time by which a shortage of CPU may delay a response. */
+  readonly delayMs: (now: number) => number;
   readonly peerCount: () => number;
   /** Newest first. */
   readonly psks: () => readonly TunnelPsk[];

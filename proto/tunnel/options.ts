@@ -1,4 +1,5 @@
 import type { Rng } from '../env.ts';
+import type { Lag } from '../lag.ts';
 import type { VersionRange } from '../versions.ts';
 import type { KeyPair, TunnelCrypto } from './crypto.ts';
 
@@ -56,6 +57,7 @@ export interface TunnelsOptions {
   readonly staticKeys: KeyPair;
   /** The date at the monotonic time `now`, in ms since 1970. Base of our timestamps. */
   readonly wall: (now: number) => number;
+  readonly lag?: Lag;
   readonly timing?: Partial<TunnelTiming>;
   /** Supported versions; all known ones by default. */
   readonly versions?: VersionRange;

@@ -79,7 +79,7 @@ export class PeerSessions {
     }
     const replaced = this.#next;
     this.#next = session;
-    this.#after(now, session, UNCONFIRMED_MS, () => this.#remove(session));
+    this.#after(now, session, UNCONFIRMED_MS + this.#context.delayMs(now), () => this.#remove(session));
     if (replaced === undefined) return;
     // The initiator started again, but may have sent on the previous session.
     this.#supersede(replaced);
@@ -166,7 +166,7 @@ export class PeerSessions {
       return;
     }
     this.#send(session, true);
-    const wait = backoffMs(CONFIRM_FIRST_MS, session.unanswered);
+    const wait = backoffMs(CONFIRM_FIRST_MS, session.unanswered) + this.#context.delayMs(now);
     session.unanswered += 1;
     this.#after(now, session, wait, (later) => this.#confirm(later, session));
   }
@@ -203,7 +203,7 @@ export class PeerSessions {
     }
     session.unanswered += 1;
     this.#send(session, true);
-    this.#after(now, session, PROBE_EVERY_MS, (later) => {
+    this.#after(now, session, PROBE_EVERY_MS + this.#context.delayMs(now), (later) => {
       if (session.unanswered === 0) this.#watch(later, session, session.sent === sent);
       else this.#probe(later, session);
     });

@@ -33,6 +33,14 @@ const TIES_MAX = 2;
 /** A younger initiation is repeated instead of replaced, so that replays cannot keep cancelling it. */
 const REPEAT_WITHIN_MS = 4_000;
 const NOT_NOW_MS = 100;
+/** Further first attempts pause once, which reveals a lag. A late host lets them wait for their turn. */
+const STARTING_MAX = 8;
+/**
+ * A restarted host gets an initiation from each of its peers, and a repetition voids the response that is
+ * under way. So the first pause allows this much for each peer.
+ */
+const ANSWER_PER_PEER_MS = 40;
+const ANSWER_MAX_MS = 4_000;
 const AFTER_COOKIE_MS = 10;
 const LOST_PSK_WITHIN_MS = 5_000;
 const ATTEMPTS_BEFORE_COMPLAINT = 3;
@@ -57,6 +65,7 @@ export class PeerTunnel {
   #attempt: Timer | undefined;
   #attempts = 0;
   #ties = 0;
+  #hasPaused = false;
   #established = 0;
   #receivedTimestamp = -1;
   #sentTimestamp = -1;
@@ -180,7 +189,7 @@ export class PeerTunnel {
     this.#dropPending();
     this.#addSession(now, 'responder', handshake, localIndex, remoteIndex, pskId, version);
     if (this.sessions.current === undefined || this.sessions.current.isRekeyDue || this.sessions.isSilent)
-      this.#schedule(now, jittered(this.#context.rng, YIELD_MS));
+      this.#retryAfter(now, jittered(this.#context.rng, YIELD_MS));
   }
 
   /** Returns the reason if it is not a valid response to our initiation. */
@@ -201,6 +210,7 @@ export class PeerTunnel {
       return 'version';
     }
     this.#pending = undefined;
+    this.#context.starting.delete(this);
     const remoteIndex = senderIndexOf(payload);
     this.#addSession(now, 'initiator', pending.handshake, localIndex, remoteIndex, pending.pskId, version);
     forgetHandshake(pending);
@@ -319,15 +329,17 @@ export class PeerTunnel {
 
   #begin(now: number, from?: Address): void {
     this.#dropPending();
-    const { psks, initiations, timing, rng, counters } = this.#context;
+    const { psks, initiations, timing, rng, counters, starting, delayMs, peerCount } = this.#context;
     const all = psks();
     if (all.length === 0) {
       this.#problem = 'no cluster key';
       this.#schedule(now, timing.retryMaxMs);
       return;
     }
-    if (!initiations.take(now, 1)) {
-      this.#schedule(now, jittered(rng, NOT_NOW_MS));
+    const isCrowded = this.#attempts === 0 && starting.size >= STARTING_MAX;
+    this.#hasPaused = (isCrowded && (!this.#hasPaused || delayMs(now) > 0)) || !initiations.take(now, 1);
+    if (this.#hasPaused) {
+      this.#schedule(now, jittered(rng, NOT_NOW_MS + delayMs(now)));
       return;
     }
     const psk = all[this.#attempts % all.length]!;
@@ -340,6 +352,7 @@ export class PeerTunnel {
       return;
     }
     this.#pending = pending;
+    if (this.#attempts === 0) starting.add(this);
     this.#attempts += 1;
     if (this.#attempts > ATTEMPTS_BEFORE_COMPLAINT * all.length) this.#problem ??= 'no answer';
     // Try all psks before increasing the pause.
@@ -347,7 +360,17 @@ export class PeerTunnel {
     const mostMs = this.keepsMapping ? timing.keepMappingMs : timing.retryMaxMs;
     const wait = backoffMs(timing.retryFirstMs, round, mostMs);
     this.#send(pending, from);
-    this.#schedule(now, jittered(rng, wait));
+    this.#retryAfter(
+      now,
+      jittered(rng, Math.max(wait, Math.min(ANSWER_MAX_MS, peerCount() * ANSWER_PER_PEER_MS))),
+    );
+  }
+
+  /** A late host waits longer, because the peer's message may still be unread. */
+  #retryAfter(now: number, ms: number): void {
+    const { timers, delayMs } = this.#context;
+    this.#attempt?.cancel();
+    this.#attempt = timers.at(now + ms, (later) => this.#schedule(later, delayMs(later)));
   }
 
   #schedule(now: number, ms: number): void {
@@ -370,7 +393,12 @@ export class PeerTunnel {
   }
 
   #isWinnerOfTie(now: number, pending: PendingHandshake): boolean {
-    if (now - pending.sentMs > TIE_MS || this.#ties >= TIES_MAX || this.#isUnanswered) return false;
+    if (
+      now - pending.sentMs > TIE_MS + this.#context.delayMs(now) ||
+      this.#ties >= TIES_MAX ||
+      this.#isUnanswered
+    )
+      return false;
     const own = this.#context.staticKeys.publicKey;
     const at = own.findIndex((byte, i) => byte !== this.staticKey[i]);
     return (own[at] as number) > (this.staticKey[at] as number);
@@ -384,6 +412,7 @@ export class PeerTunnel {
 
   #dropPending(): void {
     if (this.#pending === undefined) return;
+    this.#context.starting.delete(this);
     this.#context.indexes.free(this.#pending.localIndex);
     forgetHandshake(this.#pending);
     this.#pending = undefined;

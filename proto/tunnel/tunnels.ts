@@ -43,6 +43,8 @@ import type { MacKeys, TunnelPsk } from './psk.ts';
  */
 const TRANSMITS_MAX = 4096;
 const INITIATIONS_PER_SECOND = 100;
+/** Each message waits for the packet thread and for the main thread of its receiver. */
+const ROUND_TRIP_LAGS = 4;
 /** A date in 2255. It leaves room to count on within the safe integers, beyond which peers refuse. */
 const DATE_MAX_US = 9e15;
 /** All unknown sources share the limits of one address. */
@@ -74,7 +76,7 @@ export class Tunnels {
   #psks: readonly OwnPsk[] = [];
   #lastTimestamp = 0;
 
-  constructor({ crypto, rng, staticKeys, wall, timing, versions = TUNNEL_VERSIONS }: TunnelsOptions) {
+  constructor({ crypto, rng, staticKeys, wall, lag, timing, versions = TUNNEL_VERSIONS }: TunnelsOptions) {
     const counters = this.#counters;
     const own = countingDh(crypto, () => counters.add('dh'));
     this.#timing = { ...DEFAULT_TIMING, ...timing };
@@ -90,6 +92,8 @@ export class Tunnels {
       timers: this.#timers,
       indexes: new IndexTable(rng),
       initiations: new TokenBucket(INITIATIONS_PER_SECOND, INITIATIONS_PER_SECOND),
+      starting: new Set(),
+      delayMs: (now) => ROUND_TRIP_LAGS * (lag?.ms(now) ?? 0),
       peerCount: () => this.#peers.size,
       psks: () => this.#psks.map(({ psk }) => psk),
       nextTimestamp: (now) => {

@@ -199,9 +199,10 @@ export class DownHosts implements Feature {
       const latest = identities.nameOf(key) ?? name;
       return keys.has(key) || (latest !== name && this.#hosts.has(latest));
     };
+    const self = swim.self.name;
     for (const name of this.#hosts.keys()) {
       const key = identities.usableKeyOf(name);
-      if (key === undefined || name === swim.self.name || (!names.has(name) && hasOtherName(name, key)))
+      if (key === undefined || name === self || (!names.has(name) && hasOtherName(name, key)))
         this.#delete(name);
     }
   }

@@ -51,7 +51,7 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
         this.settle();
       }),
     );
-    this.startProbing([parts.gossip.changed.keys], () => this.#pausedUntilMs > 0 || this.#isStarting);
+    this.start([parts.gossip.changed.keys], () => this.#pausedUntilMs > 0 || this.#isStarting);
   }
 
   status(): EchoStatus[] {

@@ -66,7 +66,7 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
       () => void selection.close(),
       reconciler.changed.peers.watch(() => selection.schedule()),
     );
-    this.startProbing();
+    this.start();
   }
 
   /** Undefined for a host that does not announce this host's fast path port. */

@@ -46,7 +46,7 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
     this.#relays = relays;
     this.#underlayMtu = parts.running.now.underlayMtu;
     this.protocol = new Paths({ rng: systemRng(), encrypt: encryption });
-    this.startProbing();
+    this.start();
     const updateTaps = (): void => tapMtus.update(monotonicMs(), this.#provenByNetwork());
     this.untilClosed(
       watchBatched([this.#provenChanged, parts.reconciler.changed.peers], updateTaps, {

@@ -33,7 +33,7 @@ export interface DriverParts {
     Gossip,
     'swim' | 'changed' | 'ping' | 'setCapability' | 'setSourcePorts' | 'setFastPathPort'
   >;
-  readonly state: Pick<State, 'records' | 'claims' | 'interested' | 'identities' | 'rights'>;
+  readonly state: Pick<State, 'records' | 'claims' | 'interested' | 'identities' | 'rights' | 'revocations'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'setMaxPayload' | 'setMapping'>;
   readonly dataplane: Dataplane;
   /** The gossip keys, from which the keys of echoes and handshakes are derived. */
@@ -71,7 +71,6 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected readonly sharing = new Set<string>();
   #memberVersion = 0;
   #isSignalled = false;
-  #isProbing = false;
   #heldUntilMs = 0;
   readonly #unwatch: Unwatch[] = [];
   #selected = 0;
@@ -96,7 +95,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.#timer.stop();
   }
 
-  /** The peers that the protocol should have now. After `startProbing`, only those among `names`. */
+  /** The hosts among `names` that the protocol should have as peers now. */
   protected abstract selectPeers(now: number, names: readonly string[]): ReadonlyMap<string, Peer>;
   /** Adds or updates a peer. Returns false if the protocol refuses it. */
   protected setPeer?(now: number, name: string, peer: Peer, before: Peer | undefined): boolean;
@@ -113,11 +112,16 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected abstract send(transmit: Transmit): void;
 
   /**
-   * Compares the peers now, and within a second after a change of hosts' addresses or networks, or of one of
-   * the `sources`. While the protocol refuses a peer, or `isPending` holds, it compares them every second.
+   * Compares all peers now, and each host within a second after its change. The `sources` also start a
+   * comparison. While the protocol refuses a peer, or `isPending` holds, one runs every second.
    */
-  protected start(sources: readonly Watchable<unknown>[], isPending?: () => boolean): void {
-    const { dataplane, reconciler, socket, log } = this.parts;
+  protected start(sources: readonly Watchable<unknown>[] = [], isPending?: () => boolean): void {
+    const { dataplane, gossip, reconciler, socket, log } = this.parts;
+    const ofHosts = [gossip.changed.members, reconciler.changed.peers];
+    const note = (names: ReadonlySet<string>): void => {
+      this.#isSignalled = true;
+      for (const name of names) this.#changed.add(name);
+    };
     // An audit has no signal, and compares all hosts.
     const compare = (): boolean => {
       const isPartial = this.#isSignalled && isPending?.() !== true;
@@ -130,26 +134,13 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
       socket.received.watch(({ bytes, from }) =>
         this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
       ),
-      watchBatched([reconciler.changed.peers, this.#moved, ...sources], compare, {
+      ...ofHosts.map((source) => source.watch(note)),
+      watchBatched([...ofHosts, this.#moved, ...sources], compare, {
         isPending: () => this.peers.size < this.#selected || isPending?.() === true,
         audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
     );
     this.refresh();
-  }
-
-  /** Like `start`, but compares only the hosts that have changed, and postpones time-outs on a late host. */
-  protected startProbing(sources: readonly Watchable<unknown>[] = [], isPending?: () => boolean): void {
-    const { gossip, reconciler } = this.parts;
-    this.#isProbing = true;
-    for (const source of [gossip.changed.members, reconciler.changed.peers])
-      this.untilClosed(
-        source.watch((names) => {
-          this.#isSignalled = true;
-          for (const name of names) this.#changed.add(name);
-        }),
-      );
-    this.start([gossip.changed.members, ...sources], isPending);
   }
 
   protected untilClosed(...unwatch: readonly Unwatch[]): void {
@@ -171,7 +162,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const { keyring } = this.parts.encryption;
     if (this.#keyVersion !== keyring.version) this.setKeys?.(now, psksOf(keyring));
     this.#keyVersion = keyring.version;
-    const names = this.#isProbing ? this.#toCompare(hosts) : [...this.peers.keys()];
+    const names = this.#toCompare(hosts);
     const selected = this.selectPeers(now, names);
     this.#selected = selected.size;
     // A peer with another index starts over, because the data path has dropped the state of its old row.
@@ -239,7 +230,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   /** A late host first reads the responses that are waiting, and then handles all due probes together. */
   #handleDeadline(now: number): void {
     const { lag } = this.parts.gossip.swim;
-    const mayHold = this.#isProbing && this.protocol.nextDeadline() > this.#heldUntilMs;
+    const mayHold = this.protocol.nextDeadline() > this.#heldUntilMs;
     if (mayHold) lag.note(now, now - this.protocol.nextDeadline());
     if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), HOLD_MAX_MS);
     else this.protocol.handleDeadline(now);

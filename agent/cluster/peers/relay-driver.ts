@@ -70,7 +70,7 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
         for (const { table, keyHex } of changes) if (table === TABLE.interest) this.#interestKeys.add(keyHex);
       }),
     );
-    this.startProbing();
+    this.start();
   }
 
   /** Turns relaying for other hosts on or off. */

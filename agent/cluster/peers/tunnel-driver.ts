@@ -10,7 +10,6 @@ import { fromHex } from '../../../proto/bytes.ts';
 import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { TABLE } from '../../../proto/state/interface.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
@@ -48,6 +47,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   /** The highest counter received in each session that the data path has, by local index. */
   readonly #installed = new Map<number, number>();
   readonly #limits: SessionLimits;
+  #rulesVersion = -1;
   #datagrams = 0;
 
   /** `staticKeys`: the X25519 keys of this host's identity. */
@@ -61,26 +61,25 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       rng: systemRng(),
       staticKeys,
       wall: wallMs,
+      lag: gossip.swim.lag,
       timing: { rekeyIntervalMs: running.now.rekeyMs },
       versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
     });
-    const { members, identities, keys, clusterRecords, rights } = gossip.changed;
+    const { identities, keys, clusterRecords, rights } = gossip.changed;
     this.untilClosed(
       everySeconds(1, () => this.#readCounters()),
       // These act at once: a new peer has no traffic before its handshake, and a revoked host must lose its
       // sessions.
-      reconciler.changed.peers.watch(() => this.refresh()),
+      reconciler.changed.peers.watch((hosts) => this.refresh(hosts)),
       rights.watch(() => this.#limits.update()),
       relays.silent.watch((name) => {
         // The router may have a new address, which the peer learns from a keepalive.
         if (this.peers.get(name)?.keepsMapping === true) this.#soon((now) => this.protocol.doubt(now, name));
       }),
       relays.changed.watch((name) => this.#soon((now) => this.protocol.notePath(now, name))),
-      clusterRecords.watch((changes) => {
-        if (changes.some(({ table }) => table !== TABLE.interest && table !== TABLE.vtep)) this.refresh();
-      }),
+      ...[clusterRecords, identities, keys].map((source) => source.watch(() => this.#followIdentities())),
     );
-    this.start([members, identities, keys]);
+    this.start();
   }
 
   /** Encrypts and decrypts path MTU probes with the keys of the sessions. */
@@ -130,18 +129,17 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
    * The hosts of this host's encrypted networks, and those on the other side of a router, whose identity is
    * known and not revoked.
    */
-  protected selectPeers(): ReadonlyMap<string, Peer> {
-    const { reconciler, state, gossip } = this.parts;
+  protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
+    const { reconciler, state } = this.parts;
     const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
     const peers = new Map<string, Peer>();
-    const names = new Set(networks.flatMap(({ own }) => state.interested(own.vni)));
+    const users = new Set(names.length === 0 ? [] : networks.flatMap(({ own }) => state.interested(own.vni)));
     const { isBehindRouter } = this;
-    for (const [name, vtep] of reconciler.view.vteps())
-      if (isStandIn(vtep.ip) !== isBehindRouter && this.isAcrossRouter(vtep)) names.add(name);
     for (const name of names) {
       const row = this.rowOf(name);
       const identity = state.identities.usableKeyOf(name);
-      if (name === gossip.swim.self.name || row === undefined || identity === undefined) continue;
+      if (row === undefined || identity === undefined) continue;
+      if (!users.has(name) && (isStandIn(row.ip) === isBehindRouter || !this.isAcrossRouter(row))) continue;
       const before = this.peers.get(name);
       const staticKey =
         before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
@@ -166,10 +164,6 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     // The protocol keeps only one name of a renamed host. Its other names must be added again.
     for (const [other, peer] of this.peers) if (isSameHost(peer, removed)) this.peers.delete(other);
     this.settle();
-  }
-
-  protected override handlePeers(): void {
-    this.#limits.update();
   }
 
   protected override setKeys(now: number, psks: readonly TunnelPsk[]): void {
@@ -232,6 +226,15 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
         dataplane.removeSession(event.localIndex);
       } else this.#install(event);
     }
+  }
+
+  /** Compares all peers after a change of the valid keys. A new pin comes with a record of its host. */
+  #followIdentities(): void {
+    const { identities, revocations } = this.parts.state;
+    const before = this.#rulesVersion;
+    this.#rulesVersion = identities.rulesVersion + revocations.version;
+    this.refresh(before === this.#rulesVersion ? [] : undefined);
+    if (before !== this.#rulesVersion) this.#limits.update();
   }
 
   /** The relay driver signals while this driver sends, so the protocol is not entered at once. */
