@@ -515,6 +515,8 @@ export interface Dataplane {
    */
   setTapMtu(port: number, mtu: number): void;
   counters(): DataplaneCounters;
+  /** One drop reason or counter of the core, which is much cheaper than all of them. */
+  count(name: string): number;
   /** Reads the forwarding table. Changes that are still queued are missing. */
   fdb(): FdbRow[];
   /**

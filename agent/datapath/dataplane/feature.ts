@@ -84,12 +84,9 @@ export const CORE_LIMITS = {
   ],
 } as const satisfies Record<string, readonly [what: string, fix: string]>;
 
-export function coreLimits(dataplane: Pick<Dataplane, 'counters'>): LimitCounter[] {
+export function coreLimits(dataplane: Pick<Dataplane, 'count'>): LimitCounter[] {
   return Object.entries(CORE_LIMITS).map(([name, [what, fix]]) => ({
-    count() {
-      const { drops, counters } = dataplane.counters();
-      return drops[name] ?? counters[name] ?? 0;
-    },
+    count: () => dataplane.count(name),
     finding: () => limitFinding(`${what} (${name})`, fix),
   }));
 }

@@ -117,6 +117,12 @@ export function readDrops(core: Core): Record<string, number> {
   return drops;
 }
 
+/** One drop count or counter by name. */
+export function readCount({ view, constants, reasons, counters }: Core, name: string): number {
+  const [names, base] = reasons.includes(name) ? [reasons, 'DROP_BASE'] : [counters, 'COUNTER_BASE'];
+  return names.includes(name) ? readU64(view, constant(constants, base) + names.indexOf(name) * 8) : 0;
+}
+
 function readBlock(core: Core, names: readonly (string | undefined)[], base: number): Record<string, number> {
   const block: Record<string, number> = {};
   names.forEach((name, index) => {

@@ -1,5 +1,5 @@
 /** Sums counters over all packet threads, including dead ones, so that totals never decrease. */
-import { readCounters, readDrops } from '../shared/core.ts';
+import { readCount, readCounters, readDrops } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { readPeer } from './core-reader.ts';
 import type { PeerCounters } from '../dataplane.ts';
@@ -39,6 +39,11 @@ export class CounterTotals {
       addAll(drops, readDrops(core));
     }
     return { counters, drops };
+  }
+
+  count(name: string, liveCores: readonly Core[]): number {
+    const retired = this.#drops[name] ?? this.#counters[name] ?? 0;
+    return liveCores.reduce((sum, core) => sum + readCount(core, name), retired);
   }
 
   peer(peer: number, liveCores: readonly Core[]): PeerCounters {

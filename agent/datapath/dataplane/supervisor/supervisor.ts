@@ -386,6 +386,10 @@ class Supervisor implements Dataplane, ThreadListener {
     return { counters: { ...counters, 'worker-restarts': this.#threads.restarts }, drops };
   }
 
+  count(name: string): number {
+    return this.#totals.count(name, this.#threads.cores());
+  }
+
   fdb(): FdbRow[] {
     return mergeFdbs(this.#threads.cores().map(readFdb));
   }

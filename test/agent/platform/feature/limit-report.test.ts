@@ -27,7 +27,9 @@ void tap.test('dropped frames are a warning, then a note, and are logged once', 
   const { log, lines } = recordingLog();
   const report = new LimitReport(log);
   const drops = { 'mac-quota': 0, 'tx-full': 5 };
-  const features = [{ limitCounters: coreLimits({ counters: () => ({ drops, counters: {} }) }) }];
+  const features = [
+    { limitCounters: coreLimits({ count: (name) => (drops as Record<string, number>)[name] ?? 0 }) },
+  ];
   const severities = (seconds: number): string[] =>
     report.update(seconds * 1000, features).map(({ severity }) => severity);
   t.strictSame(severities(0), []);
@@ -41,7 +43,7 @@ void tap.test('dropped frames are a warning, then a note, and are logged once', 
 
 void tap.test('a full flow cache is logged and shown', async (t) => {
   const { log, lines } = recordingLog();
-  const limitCounters = coreLimits({ counters: () => ({ drops: {}, counters: { 'cache-full': 1 } }) });
+  const limitCounters = coreLimits({ count: (name) => Number(name === 'cache-full') });
   t.match(new LimitReport(log).update(0, [{ limitCounters }]), [{ check: 'limits', what: /flow cache/ }]);
   t.match(lines, [{ level: 'warn', message: /flow cache/ }]);
 });
