@@ -1,11 +1,23 @@
 /** The other hosts as seen by the membership protocol. */
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateChange } from '../../../proto/state/interface.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { shownAddress } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
-import type { Watchable } from '../../platform/base/signal.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+
+interface MemberSources {
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'version' | 'changedSince'>;
+  readonly changed: { members: Watchable<unknown>; clusterRecords: Watchable<readonly StateChange[]> };
+}
+
+/** Hosts join in bursts, so an update waits this long for further ones. */
+const BURST_MS = 50;
 
 /** Signals the changed members once a second, and this host if `ownState` returns another value. */
 export function memberChanges(
@@ -24,6 +36,36 @@ export function memberChanges(
       });
     },
   };
+}
+
+/**
+ * For a feature that must know a member's addresses before that member sends frames. Calls `listener` with
+ * the changed members soon after a VTEP record, and otherwise within a second. The argument is undefined if
+ * the feature must read all members, because one has gone or this host has changed.
+ */
+export function watchAddresses(
+  { swim, changed }: MemberSources,
+  listener: (members: Member[] | undefined) => void,
+): Unwatch {
+  let version: number | undefined = swim.version;
+  const report = (): void => {
+    const names = swim.changedSince(version);
+    version = swim.version;
+    const members = [...(names ?? [])].flatMap((name) => swim.member(name) ?? []);
+    const isPartial = members.length === names?.size && members.every(({ state }) => state !== 'left');
+    if (names?.size !== 0) listener(isPartial ? members : undefined);
+  };
+  const task = new CoalescedTask(report, { delayMs: BURST_MS });
+  return unwatchAll(
+    () => void task.close(),
+    changed.members.watch(report),
+    changed.clusterRecords.watch((changes) => {
+      for (const { owners } of changes.filter(({ table }) => table === TABLE.vtep)) {
+        if (owners?.has(swim.self.name) !== false) version = undefined;
+        task.schedule();
+      }
+    }),
+  );
 }
 
 export function otherMembers(swim: Pick<SwimNode, 'self' | 'members'>): Member[] {

@@ -5,7 +5,6 @@
  * Gossip is not restricted, because it carries no frames and serves as the probe.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { TABLE } from '../../../proto/state/interface.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
@@ -20,6 +19,7 @@ import { bindAddress, interfaceWith } from '../../platform/config/own-address.ts
 import type { RunningConfig } from '../../platform/config/running.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
+import { foreignGeneration } from '../../platform/io/netfilter/nft-keeper.ts';
 import { concernsHost } from '../../platform/io/netlink/host-changes.ts';
 import { linkName } from '../../platform/io/netlink/links.ts';
 import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
@@ -30,7 +30,7 @@ import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { findDevice } from '../../datapath/fast-path/tunnel/device.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
 import type { Gossip } from '../gossip/gossip.ts';
-import { otherMembers } from '../gossip/members.ts';
+import { otherMembers, watchAddresses } from '../gossip/members.ts';
 import type { EchoDriver } from '../peers/echo-driver.ts';
 import { dataPortRules, fastPathRules } from './path-rules.ts';
 import { DataPortTable, fastPathTable } from './path-tables.ts';
@@ -70,6 +70,8 @@ export class PathGuard implements Feature {
   #formerIp: string;
   /** The names of the interfaces, by index. They are read when a route is looked up. */
   readonly #interfaceNames = new Map<number, string>();
+  /** The data ports of all hosts. */
+  #ports: readonly number[] = [];
   #echo: Echo | undefined;
   readonly #failure: LastFailure;
 
@@ -97,17 +99,22 @@ export class PathGuard implements Feature {
       this.#forgetRoutes();
       this.#task.schedule(SETTLE_MS + gossip.swim.upCount);
     };
-    const nftables = monitorNetlink('nftables', () => this.#task.schedule());
+    let generation = foreignGeneration();
+    const nftables = monitorNetlink('nftables', () => {
+      const before = generation;
+      generation = foreignGeneration();
+      if (before === undefined || before !== generation) this.#task.schedule();
+    });
     this.#unwatch = unwatchAll(
       monitorNetlink(['links', 'addresses', 'routes', 'rules'], lookAgain, concernsHost).unwatch,
       nftables.unwatch,
       () => void this.#task.close(),
       gossip.addressMap.changed.watch(() => this.#task.schedule(0)),
       fastPath.changed.watch(() => this.#refresh()),
-      gossip.changed.clusterRecords.watch((changes) => {
-        if (changes.some(({ table }) => table === TABLE.vtep)) this.#task.schedule();
+      watchAddresses(gossip, (members) => {
+        if (members?.every((member) => this.#addCovered(member)) !== true) this.#refresh();
       }),
-      watchBatched([gossip.changed.members], () => this.#refresh(), {
+      watchBatched([], () => this.#refresh(), {
         isPending: () =>
           this.#paths.diverted().length > 0 || (this.#failure.error !== undefined && nftables.isSupported),
       }),
@@ -191,6 +198,7 @@ export class PathGuard implements Feature {
     const facts = { ip: this.#ip, home: this.home, paths: this.paths };
     const peerPorts = members.flatMap(({ meta }) => decodeMeta(meta)?.vtep?.port ?? []);
     const ports = [...new Set([dataPort, ...peerPorts])].sort((a, b) => a - b);
+    this.#ports = ports;
     const passesEchoes = this.#paths.diverted().some((peer) => this.#probeFor(peer) === 'echo');
     const sources = [...new Set([this.#ip, this.#formerIp])];
     this.#dataPortTable.sync(dataPortRules({ ...facts, sources, ports, passesEchoes }));
@@ -214,16 +222,29 @@ export class PathGuard implements Feature {
       ...staticPeers.map(({ ip }) => ({ name: ip, ip, isProbed: false })),
       ...members
         .toSorted((a, b) => Number(isUp(a)) - Number(isUp(b)))
-        .flatMap(({ name, addr, meta }) => {
-          const { vtep, capabilities = 0 } = decodeMeta(meta) ?? {};
-          if (vtep === undefined) return [];
-          return {
-            name,
-            ip: gossip.addressMap.toLocal(vtep.ip),
-            isProbed: vtep.ip === addr.ip || (capabilities & CAPABILITY.echo) !== 0,
-          };
-        }),
+        .flatMap((each) => this.#peerOf(each) ?? []),
     ];
+  }
+
+  #peerOf({ name, addr, meta }: Member): PathPeer | undefined {
+    const { vtep, capabilities = 0 } = decodeMeta(meta) ?? {};
+    const isProbed = vtep?.ip === addr.ip || (capabilities & CAPABILITY.echo) !== 0;
+    return vtep && { name, ip: this.#options.gossip.addressMap.toLocal(vtep.ip), isProbed };
+  }
+
+  /** Adds a member that the present rules cover. Returns false for any other. */
+  #addCovered(member: Member): boolean {
+    const peer = this.#peerOf(member);
+    try {
+      return (
+        peer !== undefined &&
+        this.#ports.includes(decodeMeta(member.meta)!.vtep!.port) &&
+        this.#paths.add(peer)
+      );
+    } catch {
+      // The refresh repeats the route lookup, and reports its error.
+      return false;
+    }
   }
 
   /** A gossip ping shows the path only if it takes the same route as the frames. */

@@ -63,7 +63,8 @@ export class PeerPaths {
   #home: string;
   /** By address. A peer without an entry uses the home interface. */
   readonly #paths: Map<string, PeerPath>;
-  #peers: readonly PathPeer[] = [];
+  /** By address. */
+  #peers = new Map<string, PathPeer>();
   #diversions = new Map<string, Diversion>();
   /** By address. A change of members does not cost a lookup for each peer. */
   #routes = new Map<string, PeerRoute | undefined>();
@@ -94,7 +95,7 @@ export class PeerPaths {
    */
   setHome(home: string): void {
     if (home === this.#home) return;
-    const before = this.#peers.map((peer) => [peer, this.#interfacesOf(peer.ip)] as const);
+    const before = Array.from(this.#peers.values(), (peer) => [peer, this.#interfacesOf(peer.ip)] as const);
     this.#home = home;
     for (const [peer, interfaces] of before) this.#setPath(peer, interfaces);
   }
@@ -104,13 +105,23 @@ export class PeerPaths {
     this.#routes.clear();
   }
 
+  /** Adds a peer whose route matches its path. Returns false if it needs an `update` instead. */
+  add(peer: PathPeer): boolean {
+    // The peer may have had a path at a former address.
+    if (this.#paths.size > 0 && this.#peers.get(peer.ip)?.name !== peer.name) return false;
+    const route = this.#routes.get(peer.ip) ?? this.#options.routeTo(peer.ip);
+    this.#routes.set(peer.ip, route);
+    this.#peers.set(peer.ip, peer);
+    return route === undefined || this.#isAllowed(peer.ip, route);
+  }
+
   /** Compares the route of each peer with its path, and probes. */
   update(nowMs: number, peers: readonly PathPeer[]): void {
-    this.#peers = [...new Map(peers.map((peer) => [peer.ip, peer])).values()];
+    this.#peers = new Map(peers.map((peer) => [peer.ip, peer]));
     this.#prune();
     const [routes, diversions] = [this.#routes, this.#diversions];
     [this.#routes, this.#diversions] = [new Map(), new Map()];
-    for (const peer of this.#peers) {
+    for (const peer of this.#peers.values()) {
       const route = routes.has(peer.ip) ? routes.get(peer.ip) : this.#options.routeTo(peer.ip);
       this.#routes.set(peer.ip, route);
       if (route === undefined || this.#isAllowed(peer.ip, route)) continue;
@@ -129,11 +140,8 @@ export class PeerPaths {
 
   /** A host without containers leaves the cluster when it stops, so its path is kept for its return. */
   #prune(): void {
-    const [ips, names] = [
-      new Set(this.#peers.map(({ ip }) => ip)),
-      new Set(this.#peers.map(({ name }) => name)),
-    ];
-    const absent = this.list().filter(({ ip }) => !ips.has(ip));
+    const names = new Set(Array.from(this.#peers.values(), ({ name }) => name));
+    const absent = this.list().filter(({ ip }) => !this.#peers.has(ip));
     for (const [index, { ip, name }] of absent.entries())
       if (names.has(name) || index < absent.length - ABSENT_MAX) this.#paths.delete(ip);
   }

@@ -96,6 +96,8 @@ export class PrivatePeers {
     const { members, self } = this.#options;
     const own = self();
     const before = this.#candidates;
+    const hasLocalIp = ({ meta }: Pick<Member, 'meta'>): boolean => decodeMeta(meta)?.localIp !== undefined;
+    if (before.size + this.#options.map.entries.size === 0 && !members().some(hasLocalIp)) return;
     const all = members().toSorted((a, b) => Number(isUp(a)) - Number(isUp(b)));
     // Of several members with one address, one that is up counts.
     const byIp = new Map(all.map((member) => [member.addr.ip, member]));

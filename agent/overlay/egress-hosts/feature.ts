@@ -221,13 +221,12 @@ export class EgressHostsFeature implements Feature {
       reconciler.changed.peers.watch(() => this.#writeSets()),
       // Neither the end of FAILOVER_MS nor a grant of another host has a signal.
       everySeconds(1, () => this.#writeSets()),
-      watchBatched(
-        [addresses, gossip.changed.members, reconciler.changed.peers],
-        () => this.#followSurroundings(),
-        {
-          isPending: () => this.#surroundings === undefined,
-        },
+      ...[gossip.changed.members, reconciler.changed.peers].map((source) =>
+        source.watch((hosts) => void (this.#hosts.update(hosts).addresses && addresses.emit())),
       ),
+      watchBatched([addresses], () => this.#followSurroundings(), {
+        isPending: () => this.#surroundings === undefined,
+      }),
     );
   }
 

@@ -7,10 +7,11 @@
  * seconds after any change in the kernel, and once a minute. A sync that finds no change does not run
  * iptables.
  */
+import { cidrContains } from '../../../proto/prefix.ts';
 import { hostRoute } from '../../../proto/prefix.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
-import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
+import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
@@ -23,6 +24,7 @@ import type { Endpoint, EndpointChange, EndpointSource } from '../endpoints/endp
 import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import { watchAddresses } from '../../cluster/gossip/members.ts';
 import { egressHostsOf } from '../networks/egress-via.ts';
 import { listSubnets } from '../networks/host-gateway.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
@@ -269,7 +271,7 @@ export class GatewayFeature implements Feature {
         .release()
         .then(refresh, (err: unknown) => log.warn({ err }, 'cannot close the port of the deleted host link'));
     });
-    const kernel = new KernelWatch();
+    const [kernel, conflict] = [new KernelWatch(), new Signal()];
     this.#routes.isWatched = kernel.isSupported;
     const isPending = (): boolean =>
       !kernel.isSupported ||
@@ -282,7 +284,13 @@ export class GatewayFeature implements Feature {
       networks.joined.changed.watch(refresh),
       networks.ownSubnets.changed.watch(refresh),
       endpoints.watch((change) => this.#handleEndpoint(change)),
-      watchBatched([kernel.changed, gossip.changed.members], () => void this.#audit(), {
+      // A route must give way to a host inside its subnet. `isPending` covers the end of such a conflict.
+      watchAddresses(gossip, (members) => {
+        const isInside = ({ subnet }: Link): boolean =>
+          members?.some(({ addr }) => cidrContains(subnet, addr.ip)) !== false;
+        if (this.#planned?.some(isInside) === true) conflict.emit();
+      }),
+      watchBatched([kernel.changed, conflict], () => void this.#audit(), {
         seconds: BATCH_SECONDS,
         auditSeconds: AUDIT_SECONDS,
         isPending,

@@ -379,8 +379,8 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       gossip.changed.records.watch((changes) => {
         for (const change of changes) this.#index.handleChange(change);
       }),
-      gossip.changed.members.watch(() => this.#followHosts()),
-      reconciler.changed.peers.watch(() => this.#followHosts()),
+      gossip.changed.members.watch((hosts) => this.#followHosts(hosts)),
+      reconciler.changed.peers.watch((hosts) => this.#followHosts(hosts)),
       monitorNetlink(['addresses'], () => this.#addressReading.schedule()).unwatch,
     );
   }
@@ -395,9 +395,10 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.#followHosts();
   }
 
-  #followHosts(): void {
-    const changed = this.#hosts.update();
-    this.#options.dataplane.policy.setOldHosts(this.#hosts.oldPeers());
+  #followHosts(hosts?: ReadonlySet<string>): void {
+    const changed = this.#hosts.update(hosts);
+    if (changed.peers || changed.capabilities)
+      this.#options.dataplane.policy.setOldHosts(this.#hosts.oldPeers());
     if (changed.addresses) this.#sets.markAll('classes');
     if (changed.peers) this.#sets.markAll('names');
   }

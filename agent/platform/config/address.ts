@@ -7,6 +7,7 @@
 import { isIPv4, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { formatIp, ipToBytes } from '../../../proto/address.ts';
+import { dropOldest, getOrInsert } from '../../../proto/maps.ts';
 import { canonicalCidr } from '../../../proto/prefix.ts';
 
 export function canonicalIp(text: string): string | undefined {
@@ -35,9 +36,14 @@ const PRIVATE_KINDS: ReadonlySet<string> = new Set([
   'loopback',
 ]);
 
+/** The results of `isPrivateIp`, which is called for each member and each gossip packet. */
+const privateIps = new Map<string, boolean>();
+const PRIVATE_IPS_MAX = 8_192;
+
 /** Whether the address is valid only within a private network or a VPN. */
 export function isPrivateIp(ip: string): boolean {
-  return PRIVATE_KINDS.has(ipKind(ip));
+  dropOldest(privateIps, PRIVATE_IPS_MAX);
+  return getOrInsert(privateIps, ip, () => PRIVATE_KINDS.has(ipKind(ip)));
 }
 
 /** Lower-case with colons; undefined unless it is a unicast MAC address. */

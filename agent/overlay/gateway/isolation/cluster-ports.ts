@@ -71,9 +71,13 @@ export class HeldPorts {
     this.#goneMs = new Map(Array.from(inherited, (key) => [key, undefined]));
   }
 
+  list(ports: Iterable<PortKey>): void {
+    for (const key of ports) this.#goneMs.set(key, undefined);
+  }
+
   /** Returns the listed ports and the held ones. */
   update(nowMs: number, listed: ReadonlySet<PortKey>): Set<PortKey> {
-    for (const key of listed) this.#goneMs.set(key, undefined);
+    this.list(listed);
     for (const [key, goneMs] of this.#goneMs) {
       if (listed.has(key)) continue;
       if (goneMs === undefined) this.#goneMs.set(key, nowMs);

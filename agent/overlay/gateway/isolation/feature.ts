@@ -9,13 +9,12 @@
  * This feature also turns on IP forwarding, because its table must restrict the forwarding first.
  */
 import { existsSync, realpathSync } from 'node:fs';
-import { TABLE } from '../../../../proto/state/interface.ts';
+import type { Member } from '../../../../proto/swim/interface.ts';
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../../platform/base/last-failure.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
-import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import { unwatchAll, watchBatched } from '../../../platform/base/signal.ts';
 import type { Unwatch } from '../../../platform/base/signal.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
@@ -24,7 +23,7 @@ import { FAR_AWAY, thisMachine } from '../../../platform/config/underlay.ts';
 import type { CloseOptions, Feature } from '../../../platform/feature/feature.ts';
 import { repairMessage } from '../../../datapath/repair/messages.ts';
 import type { Gossip } from '../../../cluster/gossip/gossip.ts';
-import { otherMembers } from '../../../cluster/gossip/members.ts';
+import { otherMembers, watchAddresses } from '../../../cluster/gossip/members.ts';
 import { listLinks } from '../../../platform/io/netlink/links.ts';
 import type { Link } from '../../../platform/io/netlink/links.ts';
 import { lookUpRoute } from '../../../platform/io/netlink/route-lookup.ts';
@@ -51,8 +50,6 @@ export interface IsolationOptions {
 }
 
 const AUDIT_SECONDS = 60;
-/** Hosts join in bursts, so the update waits this long for further ones. */
-const DELAY_MS = 50;
 
 export class IsolationFeature implements Feature {
   readonly #options: IsolationOptions;
@@ -82,15 +79,13 @@ export class IsolationFeature implements Feature {
     if (!turnsOnForwarding) this.#releaseForwarding();
     const { gossip, joined } = options;
     const kernel = new KernelWatch();
-    const task = new CoalescedTask(() => this.refresh(), { delayMs: DELAY_MS });
     this.#unwatch = unwatchAll(
       () => kernel.close(),
-      () => void task.close(),
       joined.changed.watch(() => this.refresh()),
-      gossip.changed.clusterRecords.watch((changes) => {
-        if (changes.some(({ table }) => table === TABLE.vtep)) task.schedule();
-      }),
-      watchBatched([kernel.changed, gossip.changed.members], () => this.refresh(), {
+      watchAddresses(gossip, (members) =>
+        members ? this.#attempt(() => this.#add(members)) : this.refresh(),
+      ),
+      watchBatched([kernel.changed], () => this.refresh(), {
         auditSeconds: AUDIT_SECONDS,
         isPending: () => this.#failure.error !== undefined && kernel.isSupported,
       }),
@@ -167,6 +162,14 @@ export class IsolationFeature implements Feature {
     if (options?.removeTaps === true) this.#remove();
   }
 
+  /** Closes the ports of these members. The next audit finds the ports that they no longer have. */
+  #add(members: readonly Member[]): void {
+    const ports = [...clusterPorts(members, [], { ...this.#options.running.now, join: [], staticPeers: [] })];
+    this.#held.list(ports);
+    const add = ([name, keys]: [string, Set<string>]): boolean => this.#table.add(name, [...keys]);
+    if (!this.isInstalled || !Object.entries(portSets(ports)).every(add)) this.#sync(listLinks());
+  }
+
   #sync(links: readonly Link[]): void {
     const { running, gossip, known, downHosts, joined, log } = this.#options;
     const { dataPort, fastPathPort, gossipPort, publicAddr } = running.now;
@@ -185,8 +188,7 @@ export class IsolationFeature implements Feature {
       {
         overlay_interfaces: new Set([HOST_LINK, ...joined.list().flatMap(({ tap }) => tap ?? [])]),
         other_bridges: new Set(this.#bridges.others(links, underlay)),
-        cluster_ports4: new Set(ports.filter((key) => !key.includes(':'))),
-        cluster_ports6: new Set(ports.filter((key) => key.includes(':'))),
+        ...portSets(ports),
       },
     );
     if (this.#table.sync(content)) log.warn({}, repairMessage(['the nftables table inet overlayd']));
@@ -240,6 +242,13 @@ export class IsolationFeature implements Feature {
       this.#options.log.warn({ err }, 'cannot remove the nftables table "inet overlayd"');
     }
   }
+}
+
+function portSets(ports: readonly string[]): Record<`cluster_ports${4 | 6}`, Set<string>> {
+  return {
+    cluster_ports4: new Set(ports.filter((key) => !key.includes(':'))),
+    cluster_ports6: new Set(ports.filter((key) => key.includes(':'))),
+  };
 }
 
 /**

@@ -100,6 +100,22 @@ export class TableKeeper {
     return intact?.length !== before?.sets.length;
   }
 
+  /** Adds elements to a set without comparing the table. Returns false if it needs a `sync` instead. */
+  add(name: string, elements: readonly string[]): boolean {
+    const written = this.#written;
+    const set = written?.sets.find((each) => each.name === name);
+    const added = elements.filter((element) => set?.elements.has(element) !== true);
+    if (added.length === 0) return true;
+    if (set === undefined || written?.generation !== foreignGeneration()) return false;
+    const encoded = added.map(set.encode);
+    this.commit(elementChanges('newElements', this.table, name, encoded));
+    for (const element of encoded) this.#encoded.get(name)!.add(textOf(element));
+    // The keeper owns the sets that `sync` was given.
+    for (const element of added) (set.elements as Set<string>).add(element);
+    this.#written = written;
+    return true;
+  }
+
   /** Applies changes that the caller tracks itself. A later `sync` replaces the table. */
   commit(changes: readonly Uint8Array[]): void {
     this.#written = undefined;

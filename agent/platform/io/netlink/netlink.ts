@@ -41,6 +41,8 @@ const [SO_SNDBUF, SO_SNDBUFFORCE] = [7, 32];
 const ACK_SIZE = 256;
 const SOCKADDR_NL_SIZE = 12;
 const BUFFER_SIZE = 64 * 1024;
+/** All responses are read into this buffer, and copied from there. */
+const buffer = new Uint8Array(BUFFER_SIZE);
 
 export interface NetlinkMessage {
   readonly type: number;
@@ -94,7 +96,6 @@ export function queryNetlink(
 export function queryOn(fd: number, request: Uint8Array, isWanted?: BodyFilter): Uint8Array[] | string {
   if (request.length > BUFFER_SIZE) growSendBuffer(fd, request.length);
   if (!sendToKernel(fd, request)) return errnoName(errno());
-  const buffer = new Uint8Array(BUFFER_SIZE);
   const bodies: Uint8Array[] = [];
   for (;;) {
     const length = recv(fd, buffer, buffer.length, MSG_DONTWAIT);
