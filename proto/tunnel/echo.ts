@@ -64,7 +64,7 @@ const TOGETHER_MS = PERIOD_MS / 2;
 const FAILURES_MAX = 3;
 /** A peer that answers no gossip ping either is probably slow or down, and gets this much more time. */
 const SLOW_PEER_MS = 15_000;
-/** A late host waits this multiple of its lag longer. The peer may be late too, and not know this host yet. */
+/** A late host waits this multiple of its lag longer. A late peer may not know this host yet. */
 const LAGS = 16;
 const ANSWERS_PER_SECOND = 500;
 const TRANSMITS_MAX = 4_096;

@@ -207,7 +207,7 @@ void t.test('a suspect is declared dead sooner when more members confirm the sus
     for (const name of confirmers) bench.hear('10.0.0.3', accuse('suspect', 'a', 1, name));
     while (bench.stateOf('a') === 'suspect' && bench.now < 60_000) {
       bench.wait(1);
-      // Answer all probes, so that the prober doesn't confirm the suspicion itself. The pings of the suspicion
+      // Answer all probes, so that the prober doesn't confirm the suspicion itself. The other pings
       // follow an accusation, and get no answer.
       for (const { messages } of bench.sent) {
         const [first] = messages;
