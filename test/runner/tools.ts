@@ -68,7 +68,7 @@ const RUNTIMES = [
   {
     name: 'podman5',
     what: 'Podman 5',
-    files: /^test\/(docker\/podman|soak\/podman-parity)\./,
+    files: /^test\/(docker\/podman|soak\/podman-(parity|first-query))\./,
     script: 'podman5.sh',
     args: [],
     newestFile: 'bin/aardvark-dns',
@@ -77,9 +77,16 @@ const RUNTIMES = [
   {
     name: 'podman4',
     what: 'Podman 4',
-    files: /^test\/soak\/podman-cni\./,
+    files: /^test\/soak\/podman-(cni|first-query)\./,
     script: 'unpack-packages.sh',
-    args: ['podman', 'conmon'],
+    args: [
+      'podman',
+      'conmon',
+      'containernetworking-plugins',
+      'golang-github-containernetworking-plugin-dnsname',
+      'dnsmasq-base',
+    ],
+    newestFile: 'unpacked/usr/lib/cni/dnsname',
   },
   {
     name: 'firewalld2',

@@ -8,7 +8,6 @@ import { checkInput, parseInput } from '../attachments/plugin-call.ts';
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
 import { PORTS_MAX } from '../attachments/schemas.ts';
 import type { AttachmentPort } from '../attachments/schemas.ts';
-import type { BridgeNames } from '../podman/bridge-names.ts';
 import { PODMAN } from '../podman/health-watcher.ts';
 import type { HealthWatcher } from '../podman/health-watcher.ts';
 import { checkProtection, createNetwork } from './create.ts';
@@ -19,7 +18,6 @@ import type { PortMapping, Setup, Teardown } from './messages.ts';
 export interface NetavarkDeps extends CreateDeps {
   readonly attachments: Pick<Attachments, 'add' | 'remove' | 'ensureNetwork'>;
   readonly podman: Pick<HealthWatcher, 'initialHealth'>;
-  readonly bridgeNames: Pick<BridgeNames, 'update'>;
 }
 
 export class NetavarkAdapter implements PluginAdapter {
@@ -40,7 +38,6 @@ export class NetavarkAdapter implements PluginAdapter {
         return this.#setup(checkInput(setupSchema, parseInput(input)), netns);
       case 'teardown':
         await this.#deps.attachments.remove(keyOf(checkInput(teardownSchema, parseInput(input))));
-        await this.#deps.bridgeNames.update();
         return undefined;
       default:
         throw usageError(`unknown subcommand "${verb}"; the plugin has create, setup, teardown and info`);
@@ -52,7 +49,7 @@ export class NetavarkAdapter implements PluginAdapter {
   }
 
   async #setup(setup: Setup, netns: string): Promise<object> {
-    const { attachments, podman, bridgeNames } = this.#deps;
+    const { attachments, podman } = this.#deps;
     const { aliases, static_ips, static_mac, options } = setup.network_options;
     const request = {
       ...keyOf(setup),
@@ -71,7 +68,6 @@ export class NetavarkAdapter implements PluginAdapter {
     };
     checkProtection(setup.network, request.network, this.#deps.networks);
     const attachment = await attachments.add(request);
-    await bridgeNames.update();
     const subnets = attachment.addresses.map(({ cidr, gateway }) => ({ ipnet: cidr, gateway }));
     return {
       dns_search_domains: [],

@@ -16,6 +16,7 @@ import type { Pods } from '../cni/pods.ts';
 import { NetavarkAdapter } from '../netavark/adapter.ts';
 import type { NetavarkDeps } from '../netavark/adapter.ts';
 import { UnencryptedNetworks } from '../netavark/unencrypted.ts';
+import type { BridgeNames } from '../podman/bridge-names.ts';
 import type { HealthWatcher } from '../podman/health-watcher.ts';
 import { pluginRoutes } from './api.ts';
 import type { PluginReply, Protocol } from './api.ts';
@@ -28,6 +29,7 @@ export type PluginsOptions = CniDeps &
     /** The admin socket. */
     readonly socket: string;
     readonly podman: Pick<HealthWatcher, 'attachmentsChanged'>;
+    readonly bridgeNames: Pick<BridgeNames, 'update'>;
     readonly log: Log;
   };
 
@@ -90,6 +92,7 @@ export class PluginsFeature implements Feature {
       return { exitCode: 1, output: adapter.errorOutput(this.#reportable(error), input) };
     } finally {
       this.#options.podman.attachmentsChanged();
+      await this.#options.bridgeNames.update();
     }
   }
 

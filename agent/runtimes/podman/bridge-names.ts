@@ -6,8 +6,8 @@
  * (dns-redirect.ts), which also answers for the names on the container's bridges (bridges.ts).
  *
  * netavark tells a plugin nothing about the container's other networks, and may set them up later. A new
- * attachment therefore redirects the servers of all bridges for a while, which covers the container's first
- * query. A bridge that is connected later is noticed within a second.
+ * attachment therefore redirects the servers of all known bridges for a while, which covers the container's
+ * first query. inotify reports any other bridge, before Podman writes its server into resolv.conf.
  */
 import type { RuntimeNames } from '../../overlay/names/feature.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -56,19 +56,21 @@ export class BridgeNames implements Feature {
   /** By the ID of the attachment. */
   readonly #redirected = new Map<string, Redirected>();
   readonly #task = new CoalescedTask(() => this.#updateAll());
+  /** The timer covers retries, the end of STARTING_MS, and a host that has run out of inotify watches. */
   readonly #stopTimer = everySeconds(1, () => void this.update());
 
   constructor(options: BridgeNamesOptions) {
     this.#options = options;
     for (const record of this.#served())
       this.#redirected.set(record.id, { record, allServers: [], startingUntilMs: 0, written: undefined });
+    this.#task.schedule();
   }
 
   /** Undefined unless the endpoint belongs to a container of Podman. */
   namesOf(endpoint: string): RuntimeNames | undefined {
     const record = this.#options.records.get(endpoint);
     if (record?.runtime !== PODMAN) return undefined;
-    const networks = this.#bridges.of(record.container, monotonicMs());
+    const networks = this.#bridges.of(record.container, monotonicMs(), record.name);
     const own = networks[0]?.entries.get(record.container)?.upstream ?? [];
     const upstream = own.length > 0 ? own : networks.flatMap((bridge) => bridge.upstream);
     return { networks, upstream, domain: DOMAIN };
@@ -82,8 +84,7 @@ export class BridgeNames implements Feature {
   findings(): Finding[] {
     return limited(
       [...this.#redirected.values()].flatMap(({ record, failure }): Finding[] => {
-        if (failure === undefined || this.#bridges.of(record.container, monotonicMs()).length === 0)
-          return [];
+        if (failure === undefined || !this.namesOf(record.id)?.networks.length) return [];
         return [
           {
             check: 'names',
@@ -98,6 +99,7 @@ export class BridgeNames implements Feature {
 
   close(): Promise<void> {
     this.#stopTimer();
+    this.#bridges.unwatch();
     return this.#task.close();
   }
 
@@ -110,6 +112,7 @@ export class BridgeNames implements Feature {
 
   async #updateAll(): Promise<void> {
     const served = new Map(this.#served().map((record) => [record.id, record]));
+    if (served.size > 0) this.#bridges.watchOnce(() => void this.update());
     for (const [id, each] of this.#redirected) {
       if (served.get(id)?.netns === each.record.netns) continue;
       const mayExist = each.written !== '';
@@ -123,7 +126,7 @@ export class BridgeNames implements Feature {
   }
 
   #add(record: AttachmentRecord): Redirected {
-    const allServers = this.#bridges.allServers();
+    const allServers = this.#bridges.allServers(monotonicMs());
     const each = { record, allServers, startingUntilMs: monotonicMs() + STARTING_MS, written: '' };
     this.#redirected.set(record.id, each);
     return each;
@@ -131,7 +134,8 @@ export class BridgeNames implements Feature {
 
   async #refresh(each: Redirected): Promise<void> {
     const nowMs = monotonicMs();
-    const attached = this.#bridges.of(each.record.container, nowMs).flatMap(({ servers }) => servers);
+    const { container, name } = each.record;
+    const attached = this.#bridges.of(container, nowMs, name).flatMap(({ servers }) => servers);
     const servers = [
       ...new Set([...attached, ...(nowMs < each.startingUntilMs ? each.allServers : [])]),
     ].sort();

@@ -1,28 +1,35 @@
 /**
  * Reads Podman's bridge networks and the names on them, from the files that netavark writes for aardvark-dns,
  * Podman's DNS server. The format is described in config.md of aardvark-dns. Podman's API cannot replace
- * these files: it may be off, and it blocks while a container starts.
+ * these files: it may be off, and it blocks while a container starts. With the CNI backend, the plugin
+ * dnsname writes similar files for dnsmasq.
  *
  * aardvark-dns itself cannot be asked on a container's behalf, because it selects the networks by the query's
  * source address.
  */
-import { readFileSync, readdirSync, statSync } from 'node:fs';
+import { readFileSync, readdirSync, statSync, watch } from 'node:fs';
+import type { FSWatcher } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
+import { readLink } from '../../platform/io/netlink/links.ts';
+import { SCOPE, rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 
 export interface BridgeDirectories {
-  /** The definitions of Podman's networks. */
+  /** The definitions of Podman's networks, unless `network_config_dir` has moved them. */
   readonly networks: string;
   /** One file for each bridge network that has DNS and running containers. */
   readonly aardvark: string;
+  /** One directory for each such network of the CNI backend. */
+  readonly dnsname: string;
 }
 
 const DIRECTORIES: BridgeDirectories = {
   networks: '/etc/containers/networks',
   aardvark: '/run/containers/networks/aardvark-dns',
+  dnsname: '/run/containers/cni/dnsname',
 };
 const PID_FILE = 'aardvark.pid';
 const INTERNAL_SUFFIX = /%int$/;
@@ -50,7 +57,7 @@ export interface Bridge extends NamedNetwork {
   readonly servers: readonly string[];
   /** `podman network create --dns`. */
   readonly upstream: readonly string[];
-  /** By container ID. */
+  /** By container ID, or by container name with the CNI backend. */
   readonly entries: ReadonlyMap<string, Entry>;
 }
 
@@ -60,42 +67,76 @@ interface BridgeFile {
   readonly changedMs: number | undefined;
 }
 
-/** No method throws. A file that cannot be read counts as missing. */
+/** No method throws. A file that cannot be read keeps its earlier contents. */
 export class Bridges {
   readonly #directories: BridgeDirectories;
   #files = new Map<string, BridgeFile>();
   #readMs = -Infinity;
+  #watchers: FSWatcher[] = [];
 
   constructor(directories: BridgeDirectories = DIRECTORIES) {
     this.#directories = directories;
   }
 
   /** The bridge networks with DNS to which the container is attached. */
-  of(container: string, nowMs: number): Bridge[] {
-    if (nowMs - this.#readMs >= REREAD_MS) {
-      this.#readMs = nowMs;
-      const names = filesIn(this.#directories.aardvark).filter((name) => name !== PID_FILE);
-      this.#files = new Map(names.flatMap((name) => orNone(() => [[name, this.#read(name)] as const])));
-    }
-    return [...this.#files.values()].flatMap(({ bridge }) => (bridge.entries.has(container) ? bridge : []));
+  of(container: string, nowMs: number, name = container): Bridge[] {
+    return this.#running(nowMs).filter(({ entries }) => entries.has(container) || entries.has(name));
   }
 
-  /** The addresses of aardvark-dns on all defined networks, also on those without containers. */
-  allServers(): string[] {
+  /** The addresses of the DNS servers of all bridges that have containers or a known definition. */
+  allServers(nowMs: number): string[] {
     const { networks } = this.#directories;
-    return filesIn(networks).flatMap((name) =>
+    const defined = filesIn(networks).flatMap((name) =>
       orNone(() => {
         const { data } = definitionSchema.safeParse(JSON.parse(readFileSync(join(networks, name), 'utf8')));
         return data?.subnets.flatMap(({ gateway }) => addressesIn(gateway)) ?? [];
       }),
     );
+    return [...defined, ...this.#running(nowMs).flatMap(({ servers }) => servers)];
   }
 
-  #read(name: string): BridgeFile {
-    const path = join(this.#directories.aardvark, name);
-    const before = this.#files.get(name);
+  /** Calls `onChange` once, at the next change of the files. Does nothing while an earlier call waits. */
+  watchOnce(onChange: () => void): void {
+    if (this.#watchers.length > 0) return;
+    const { aardvark, dnsname } = this.#directories;
+    const changed = (): void => {
+      this.unwatch();
+      onChange();
+    };
+    const add = (path: string): number =>
+      this.#watchers.push(...orNone(() => [watch(path, changed).on('error', changed)]));
+    // The first container on a bridge creates the directories, so their parents are watched first.
+    for (const up of ['../..', '..', '.']) for (const path of [aardvark, dnsname]) add(join(path, up));
+    for (const name of filesIn(dnsname)) add(join(dnsname, name));
+    this.#readMs = -Infinity;
+  }
+
+  unwatch(): void {
+    for (const watcher of this.#watchers.splice(0)) watcher.close();
+  }
+
+  #running(nowMs: number): Bridge[] {
+    if (nowMs - this.#readMs >= REREAD_MS) {
+      this.#readMs = nowMs;
+      const { aardvark, dnsname } = this.#directories;
+      const files = new Map<string, BridgeFile>();
+      const add = (name: string, path: string, read: (path: string) => string): void => {
+        // dnsname renames its file while it removes a container.
+        const [file = this.#files.get(path)] = orNone(() => [this.#read(name, path, read)]);
+        if (file !== undefined) files.set(path, file);
+      };
+      for (const name of filesIn(aardvark))
+        if (name !== PID_FILE) add(name, join(aardvark, name), (path) => readFileSync(path, 'utf8'));
+      for (const name of filesIn(dnsname)) add(name, join(dnsname, name, 'addnhosts'), readDnsname);
+      this.#files = files;
+    }
+    return Array.from(this.#files.values(), ({ bridge }) => bridge);
+  }
+
+  #read(name: string, path: string, read: (path: string) => string): BridgeFile {
+    const before = this.#files.get(path);
     if (before?.changedMs === statSync(path).mtimeMs) return before;
-    const text = readFileSync(path, 'utf8');
+    const text = read(path);
     const { mtimeMs } = statSync(path);
     const isSettled = Math.abs(Date.now() - mtimeMs) > SETTLE_MS;
     return {
@@ -103,6 +144,19 @@ export class Bridges {
       changedMs: isSettled ? mtimeMs : undefined,
     };
   }
+}
+
+/** Translates a hosts file of dnsname, which has one line for each address, into aardvark's format. */
+function readDnsname(path: string): string {
+  const device = /^interface=(.+)$/m.exec(readFileSync(join(path, '../dnsmasq.conf'), 'utf8'))?.[1];
+  const link = device === undefined ? undefined : readLink(device);
+  const addresses = link === undefined ? [] : rtnetlink.addresses(link.index);
+  const servers = addresses.flatMap(({ ip, scope }) => (scope === SCOPE.universe ? ip : []));
+  const ipsByNames = new Map<string, string[]>();
+  for (const [, ip = '', names = ''] of readFileSync(path, 'utf8').matchAll(/^(\S+)\t(.+)\n/gm))
+    getOrInsert(ipsByNames, names.replaceAll('\t', ','), () => []).push(ip);
+  const lines = Array.from(ipsByNames, ([names, ips]) => `${names.split(',')[0]} ${ips.join()}  ${names}\n`);
+  return `${servers.join()}\n${lines.join('')}`;
 }
 
 /** Anything that the text lacks is taken from `earlier`. */

@@ -1,5 +1,5 @@
 /** Reading Podman's bridge networks from the files of netavark. */
-import { rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { Bridges } from '../../../../agent/runtimes/podman/bridges.ts';
@@ -15,7 +15,7 @@ void tap.test('a container has the names of its own bridges only', async (t) => 
     'aardvark.pid': '57',
     directory: {},
   });
-  const bridges = new Bridges({ aardvark, networks: '' });
+  const bridges = new Bridges({ aardvark, networks: '', dnsname: '' });
   t.strictSame(
     bridges.of('c1', 0).map(({ name, addresses }) => [name, addresses('cache')]),
     [
@@ -34,7 +34,7 @@ void tap.test('a container has the names of its own bridges only', async (t) => 
 
 void tap.test('a file that is being rewritten loses no name', async (t) => {
   const aardvark = t.testdir({});
-  const bridges = new Bridges({ aardvark, networks: '' });
+  const bridges = new Bridges({ aardvark, networks: '', dnsname: '' });
   const file = join(aardvark, 'local');
   const CHANGED_SECONDS = 1_000_000;
   const now = t.capture(Date, 'now', () => CHANGED_SECONDS * 1_000);
@@ -61,6 +61,43 @@ void tap.test('the servers of all bridges with DNS are known before they have co
     'blue.json': definition('overlayd', true, '10.55.0.1'),
     'netavark.lock': '',
   });
-  t.strictSame(new Bridges({ networks, aardvark: '' }).allServers(), ['10.89.0.1', 'fd89::1']);
-  t.strictSame(new Bridges({ networks: join(networks, 'missing'), aardvark: '' }).allServers(), []);
+  t.strictSame(new Bridges({ networks, aardvark: '', dnsname: '' }).allServers(0), ['10.89.0.1', 'fd89::1']);
+  t.strictSame(
+    new Bridges({ networks: join(networks, 'missing'), aardvark: '', dnsname: '' }).allServers(0),
+    [],
+  );
+});
+
+void tap.test('the servers of a bridge with containers are known without its definition', async (t) => {
+  const aardvark = t.testdir({ local: HEAD + CACHE });
+  t.strictSame(new Bridges({ aardvark, networks: '', dnsname: '' }).allServers(0), ['10.89.0.1', 'fd89::1']);
+});
+
+void tap.test('the first container of a bridge is noticed while no time passes', async (t) => {
+  const root = t.testdir({});
+  const [aardvark, dnsname] = [join(root, 'networks/aardvark-dns'), join(root, 'cni/dnsname')];
+  const bridges = new Bridges({ aardvark, dnsname, networks: '' });
+  t.teardown(() => bridges.unwatch());
+  const after = async (change: () => unknown): Promise<unknown[]> => {
+    bridges.unwatch();
+    await new Promise<void>((resolve) => {
+      bridges.watchOnce(resolve);
+      bridges.of('c1', 0);
+      change();
+    });
+    bridges.watchOnce(() => undefined);
+    return bridges.of('c1', 0, 'cache').map(({ name, addresses }) => [name, addresses('pair')]);
+  };
+  const expected = [['local', ['10.89.0.2', 'fd89::2']]];
+  t.strictSame(await after(() => mkdirSync(aardvark, { recursive: true })), []);
+  t.strictSame(await after(() => writeFileSync(join(aardvark, 'local'), HEAD + CACHE)), expected);
+  t.strictSame(await after(() => rmSync(aardvark, { recursive: true })), []);
+
+  const hosts = join(dnsname, 'local/addnhosts');
+  await after(() => mkdirSync(join(dnsname, 'local'), { recursive: true }));
+  await after(() => writeFileSync(join(dnsname, 'local/dnsmasq.conf'), 'interface=lo\n'));
+  const text = '10.89.0.2\tcache\tpair\nfd89::2\tcache\tpair\n10.89.0.3\tproxy\n';
+  t.strictSame(await after(() => writeFileSync(hosts, text)), expected, 'with the CNI backend');
+  t.strictSame(await after(() => rmSync(hosts)), expected, 'dnsname is about to write the file again');
+  t.strictSame(await after(() => rmSync(dnsname, { recursive: true })), []);
 });
