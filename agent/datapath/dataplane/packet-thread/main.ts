@@ -3,7 +3,7 @@
  * trap ends only the thread, never the daemon: the thread reports it, and the supervisor starts
  * another one with new memory and tables.
  */
-import { parentPort, workerData } from 'node:worker_threads';
+import { parentPort } from 'node:worker_threads';
 import { addressOf } from '../../../platform/io/libc.ts';
 import { openCipher } from './cipher.ts';
 import { ControlBlock } from '../shared/control-block.ts';
@@ -24,8 +24,7 @@ function failed(error: unknown): void {
   parentPort?.close();
 }
 
-function start(): void {
-  const options = workerData as ThreadOptions;
+function start(options: ThreadOptions): void {
   try {
     const control = new ControlBlock(options.control);
     const board = new PortBoard(options.board);
@@ -49,4 +48,4 @@ function start(): void {
   }
 }
 
-start();
+parentPort?.once('message', (options?: ThreadOptions) => options && start(options));

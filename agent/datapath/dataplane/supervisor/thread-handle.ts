@@ -3,9 +3,8 @@
  * and eventfd. After a crash, the supervisor creates a new PacketThread.
  */
 import { randomInt } from 'node:crypto';
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { PROGRAM_ROOT } from '../../../platform/base/program-root.ts';
 import {
   EFD_CLOEXEC,
   EFD_NONBLOCK,
@@ -24,6 +23,7 @@ import { createCoreMemory, loadCore } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { EventRing } from './events.ts';
 import { PuntRing } from './punts.ts';
+import { takeThread } from './spare-thread.ts';
 import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
 /** A packet thread that does not stop within this time is terminated. */
@@ -82,7 +82,7 @@ export class PacketThread {
     this.events = new EventRing(this.core);
     this.punts = new PuntRing(this.core);
     this.#ring = spec.withUring ? openRing() : undefined;
-    const workerData: ThreadOptions = {
+    const options: ThreadOptions = {
       ...spec,
       memory,
       control: this.control.buffer,
@@ -91,10 +91,8 @@ export class PacketThread {
       ring: this.#ring,
       seed: randomInt(SEED_LIMIT),
     };
-    this.#thread = new Worker(new URL('build/agent/datapath/dataplane/packet-thread/main.js', PROGRAM_ROOT), {
-      workerData,
-      name: 'dataplane',
-    });
+    this.#thread = takeThread();
+    this.#thread.postMessage(options, []);
     this.#exited = new Promise((resolve) => this.#thread.once('exit', () => resolve()));
     this.#listen(listener);
   }
