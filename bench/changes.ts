@@ -55,6 +55,9 @@ const testbed = new Testbed();
 const subjects = sizes.flatMap((members) =>
   builds.map((build) => new Subject(testbed, { ...build, members, gapMs, profileDirectory: values.profile })),
 );
+// The test bed deletes the logs when a signal ends the run.
+for (const signal of ['SIGINT', 'SIGTERM'] as const)
+  process.prependOnceListener(signal, () => subjects.forEach(reportLog));
 try {
   await forAll('ready', (subject) => subject.setUp());
   await sleep(settleMs);
@@ -91,7 +94,7 @@ function measureIdle(): Promise<void> {
   return forAll(
     'idle second',
     (subject) => subject.measureIdle(idleMs),
-    (subject) => subject.idleCosts().slice(-1),
+    (subject) => subject.idleCosts(),
   );
 }
 

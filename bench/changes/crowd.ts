@@ -239,7 +239,7 @@ export class Crowd {
     await this.#gossip.drain(this.#founder);
   }
 
-  /** Each member announces that it holds the new key, that it uses it, and that it has deleted the old one. */
+  /** Each member announces that it holds the new key, uses it, and has deleted the old one. */
   async #replaceKey(old: string, next: string): Promise<void> {
     const gossip = this.#gossip;
     const announce = async (keys: readonly string[]): Promise<void> => {

@@ -1,4 +1,4 @@
-/** A simulated member: its identity, its membership entry and its own logs. It stores nothing about others. */
+/** A simulated member: its identity, its membership entry and its own logs. It stores nothing else. */
 import { monotonicMs, wallMs } from '../../agent/platform/base/clock.ts';
 import { newSeed, signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
 import { toHex } from '../../proto/bytes.ts';

@@ -12,12 +12,15 @@ import { ApiClient } from '../../agent/platform/api/client.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { cpuSecondsOfTree } from '../harness/daemon-usage.ts';
 import { BenchError } from '../harness/errors.ts';
+import { median } from '../harness/statistics.ts';
 import { CROWD_SUBNET, NETWORK } from './interface.ts';
 import type { CrowdStatus, EventKind, Request } from './interface.ts';
 
 const CROWD = fileURLToPath(new URL('crowd-child.js', import.meta.url));
 const PROFILER = new URL('profiler-child.js', import.meta.url).href;
 const WAIT_MS = 120_000;
+/** A multiple of the periods of the daemon's frequent checks. */
+const IDLE_WINDOW_MS = 10_000;
 /** A window grows in steps of this length while the daemon is still busy. */
 const QUIET_MS = 2_000;
 const EXTENSIONS_MAX = 30;
@@ -88,10 +91,9 @@ export class Subject {
     return `${this.options.build}, ${this.options.members} members`;
   }
 
-  /** The share of a core that the idle daemon needs. */
+  /** The idle daemon's share of a core. The median ignores rare work, as that of events does. */
   get idleShare(): number {
-    const sum = (part: keyof Reading): number => this.#idle.reduce((total, each) => total + each[part], 0);
-    return sum('cpuMs') / sum('wallMs');
+    return median(this.idleCosts()) / 1_000;
   }
 
   /** The CPU milliseconds of an idle second, in each idle window. */
@@ -122,9 +124,11 @@ export class Subject {
 
   async measureIdle(durationMs: number): Promise<void> {
     await this.#profiled('idle', async () => {
-      const start = this.#read();
-      await sleep(durationMs);
-      this.#idle.push(this.#read(start));
+      for (let leftMs = durationMs; leftMs > 0; leftMs -= IDLE_WINDOW_MS) {
+        const start = this.#read();
+        await sleep(Math.min(leftMs, IDLE_WINDOW_MS));
+        this.#idle.push(this.#read(start));
+      }
     });
   }
 
@@ -158,7 +162,7 @@ export class Subject {
     throw new BenchError(`${this.label}: the daemon is still busy a minute after an event`);
   }
 
-  /** Throws unless the daemon has a working path to each member, and an entry for each of their containers. */
+  /** Throws unless the daemon has a working path to each member, and an entry for each container. */
   async #verify(): Promise<void> {
     const { up, containerIps } = await this.#ask({ type: 'converge' });
     await until(`${this.label}: the daemon has a working path to each member`, WAIT_MS, async () => {
