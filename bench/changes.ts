@@ -57,7 +57,7 @@ const subjects = sizes.flatMap((members) =>
 );
 // The test bed deletes the logs when a signal ends the run.
 for (const signal of ['SIGINT', 'SIGTERM'] as const)
-  process.prependOnceListener(signal, () => subjects.forEach(reportLog));
+  process.prependOnceListener(signal, () => subjects.forEach(reportProblems));
 try {
   await forAll('ready', (subject) => subject.setUp());
   await sleep(settleMs);
@@ -74,7 +74,7 @@ try {
   await measureIdle();
   process.stdout.write(`${table()}\n`);
 } finally {
-  subjects.forEach(reportLog);
+  subjects.forEach(reportProblems);
   testbed.close();
 }
 
@@ -114,8 +114,12 @@ async function forAll(
   await Promise.all(subjects.map(run));
 }
 
-/** Prints the daemon's warnings, because the figures of an unhealthy daemon mean little. */
-function reportLog({ daemon, label, options, falseAccusations }: Subject): void {
+/** Prints the reasons to distrust a daemon's figures, and saves its log. */
+function reportProblems(subject: Subject): void {
+  const { daemon, label, options, falseAccusations } = subject;
+  const starved = subject.starvedSteps().join(', ');
+  if (starved !== '')
+    process.stderr.write(`${label}: the machine was too busy for reliable figures of: ${starved}\n`);
   const log = daemon.log();
   if (values.logs !== undefined)
     writeFileSync(join(values.logs, `${options.build}-${options.members}.log`), log);

@@ -10,9 +10,10 @@ import { revocationKey } from '../../proto/state/trust/revocation.ts';
 import { tunnelPsk } from '../../proto/tunnel/psk.ts';
 import type { TunnelPsk } from '../../proto/tunnel/psk.ts';
 import { DataPort } from '../harness/data-port.ts';
-import { Gossip, WAIT_MS } from './gossip.ts';
+import { Gossip } from './gossip.ts';
 import type { DaemonHost } from './gossip.ts';
 import { Hub } from './hub.ts';
+import { WAIT_MS } from './interface.ts';
 import type { CrowdStatus, EventKind } from './interface.ts';
 import { Member } from './member.ts';
 import type { OwnRecord } from './member.ts';
@@ -30,7 +31,8 @@ const STARTING_MS = 1_500;
 const MARKER_MS = 1_500;
 const SUSPECT_MS = 1_500;
 const DOWN_MS = { restart: 1_500, return: 5_000, 'false-death': 2_000 } as const;
-const CENSUS_BATCH = 20;
+/** After this many packets the members wait for the daemon, because they repeat none that it drops. */
+const UNACKED_MAX = 50;
 const ALIVE_IN_BULK = 100;
 const ALIVE_PER_PACKET = 6;
 /** A member sends and receives 15 packets of broadcasts a second. */
@@ -243,11 +245,12 @@ export class Crowd {
   async #replaceKey(old: string, next: string): Promise<void> {
     const gossip = this.#gossip;
     const announce = async (keys: readonly string[]): Promise<void> => {
-      for (const waiting = gossip.up; waiting.length > 0; await sleep(PACKET_EVERY_MS)) {
+      const waiting = gossip.up;
+      for (let packets = 1; waiting.length > 0; packets++) {
         const members = waiting.splice(0, ALIVE_PER_PACKET);
         for (const member of members) member.keys = keys;
         gossip.announce(members);
-        await gossip.ping(this.#founder);
+        await (packets % UNACKED_MAX === 0 ? gossip.ping(this.#founder) : sleep(PACKET_EVERY_MS));
       }
     };
     const psks = this.#psks();
@@ -269,8 +272,7 @@ export class Crowd {
       for (const member of this.#gossip.up) {
         pool.setCensus(member, { id, hash, isAsking: member === leader });
         hub.write(member, [pool.range(member)]);
-        // Without this pause, the daemon's socket would overflow.
-        if (member.number % CENSUS_BATCH === 0) await this.#gossip.ping(leader);
+        if (member.number % UNACKED_MAX === 0) await this.#gossip.ping(leader);
       }
       await until(
         'the daemon responds to the census',

@@ -11,7 +11,6 @@ import { decodeRangeMessage, isRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Ask } from '../../proto/ipam/ask.ts';
 import type { Accusation, Message, PushPullNode } from '../../proto/memberlist/messages.ts';
 import type { PushPull, StreamMessage } from '../../proto/memberlist/stream-parser.ts';
-import { DIRECT_MAX } from '../../proto/state/sending/targets.ts';
 import { decodeRoots } from '../../proto/state/wire/digest.ts';
 import { KIND, decodeMessage, encodeHeads, endOf } from '../../proto/state/wire/messages.ts';
 import { NODE_STATE } from '../../proto/swim/membership.ts';
@@ -19,6 +18,7 @@ import { CAPABILITY, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../proto/swim/meta.ts';
 import { DATA_PORT } from '../harness/data-port.ts';
 import type { Hub } from './hub.ts';
+import { WAIT_MS } from './interface.ts';
 import { GOSSIP_PORT } from './member.ts';
 import type { Member } from './member.ts';
 import { Wire } from './wire.ts';
@@ -29,7 +29,6 @@ export interface DaemonHost {
   readonly ip: string;
 }
 
-export const WAIT_MS = 120_000;
 /** The daemon may join before it has announced its own source ports. */
 const SOURCE_PORTS = Array.from({ length: 10 }, (_, index) => 50_000 + index);
 const BULK = { bytes: 28_000, messages: 200, pings: 8 } as const;
@@ -55,6 +54,8 @@ export class Gossip implements WireListener {
   readonly #onAck = new Map<number, (hasBroadcasts: boolean) => void>();
   /** By their content, because the daemon repeats its request while it waits. */
   readonly #snapshots = new Map<string, Uint8Array>();
+  /** The scopes in which the daemon forwards updates. The size from which it does depends on its version. */
+  readonly #epidemicScopes = new Set<number>();
   #seqNo = 0;
 
   constructor(hub: Hub, daemon: DaemonHost) {
@@ -201,14 +202,14 @@ export class Gossip implements WireListener {
       if (ask.kind === 'ask') this.onAsk(member, ask);
       return false;
     }
-    const isEpidemic = (scope: number): boolean => this.#hub.state.interested(scope).length > DIRECT_MAX + 1;
     const message = decodeMessage(bytes, 0);
     if (message.kind !== 'update' || message.update.owner === this.#daemon.name)
       this.#hub.handleMessage(member, Uint8Array.from(bytes));
-    if (message.kind === 'heads') return message.heads.every(({ scope }) => isEpidemic(scope));
+    if (message.kind === 'heads') return message.heads.every(({ scope }) => this.#epidemicScopes.has(scope));
     if (message.kind !== 'update') return false;
     const { update } = message;
-    if (isEpidemic(update.scope)) return true;
+    if (update.owner !== this.#daemon.name) this.#epidemicScopes.add(update.scope);
+    if (this.#epidemicScopes.has(update.scope)) return true;
     this.#hub.send(member, encodeHeads([{ ...update, head: endOf(update) }]), false);
     return false;
   }

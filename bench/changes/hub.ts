@@ -149,15 +149,16 @@ export class Hub {
     while (this.state.pollChange() !== undefined);
   }
 
-  /** The founder gossips to random members, so its updates are taken from the messages to all of them. */
+  /** The daemon gets each update of the founder once, whichever members the founder has chosen for it. */
   #flush(responder?: Member): void {
     const { state } = this;
     for (let out = state.pollTransmit(); out !== undefined; out = state.pollTransmit()) {
-      if (out.to === this.#daemon) {
+      const message = decodeMessage(out.bytes, 0);
+      const isGossip = responder === undefined && (message.kind === 'update' || message.kind === 'heads');
+      if (out.to === this.#daemon && !isGossip) {
         this.send(responder ?? this.#founder, out.bytes, out.reliable);
         continue;
       }
-      const message = decodeMessage(out.bytes, 0);
       if (message.kind === 'sync') {
         const { id, scope } = message.sync;
         const noDifference = encodeSync({ id, scope, flags: SYNC_FLAG.answer, lines: [] });

@@ -11,6 +11,7 @@ export const EVENTS = [
 ] as const;
 export type EventKind = (typeof EVENTS)[number];
 
+export const WAIT_MS = 300_000;
 export const NETWORK = 'blue';
 /** The underlay addresses of the simulated members. */
 export const CROWD_SUBNET = '10.78.0.0/16';

@@ -1,7 +1,7 @@
 /** One real daemon beside its simulated members, and the readings of its CPU time. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, rmSync } from 'node:fs';
+import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
@@ -13,12 +13,11 @@ import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { cpuSecondsOfTree } from '../harness/daemon-usage.ts';
 import { BenchError } from '../harness/errors.ts';
 import { median } from '../harness/statistics.ts';
-import { CROWD_SUBNET, NETWORK } from './interface.ts';
+import { CROWD_SUBNET, NETWORK, WAIT_MS } from './interface.ts';
 import type { CrowdStatus, EventKind, Request } from './interface.ts';
 
 const CROWD = fileURLToPath(new URL('crowd-child.js', import.meta.url));
 const PROFILER = new URL('profiler-child.js', import.meta.url).href;
-const WAIT_MS = 120_000;
 /** A multiple of the periods of the daemon's frequent checks. */
 const IDLE_WINDOW_MS = 10_000;
 /** A window grows in steps of this length while the daemon is still busy. */
@@ -26,6 +25,7 @@ const QUIET_MS = 2_000;
 const EXTENSIONS_MAX = 30;
 /** The daemon is busy if it needs this share of a core beyond twice its idle load. */
 const BUSY_SHARE = 0.02;
+const STARVED_SHARE = 0.25;
 /** V8 lists all compiled code when its profiler starts. */
 const PROFILER_START_MS = 2_000;
 
@@ -42,6 +42,8 @@ export interface SubjectOptions {
 interface Reading {
   readonly cpuMs: number;
   readonly wallMs: number;
+  /** The time for which the main thread has waited for a CPU. */
+  readonly waitMs: number;
 }
 
 export class Subject {
@@ -94,6 +96,13 @@ export class Subject {
   /** The idle daemon's share of a core. The median ignores rare work, as that of events does. */
   get idleShare(): number {
     return median(this.idleCosts()) / 1_000;
+  }
+
+  /** The steps in which the daemon was short of CPU. It then merges and skips work, and seems cheaper. */
+  starvedSteps(): string[] {
+    return [['idle', this.#idle] as const, ...this.#windows]
+      .filter(([, windows]) => windows.some(({ waitMs, wallMs }) => waitMs > STARVED_SHARE * wallMs))
+      .map(([step]) => step);
   }
 
   /** The CPU milliseconds of an idle second, in each idle window. */
@@ -193,9 +202,15 @@ export class Subject {
     rmSync(this.#profileFile);
   }
 
-  #read(since: Reading = { cpuMs: 0, wallMs: 0 }): Reading {
-    const cpuMs = cpuSecondsOfTree(this.daemon.process.pid) * 1_000;
-    return { cpuMs: cpuMs - since.cpuMs, wallMs: performance.now() - since.wallMs };
+  #read(since: Reading = { cpuMs: 0, wallMs: 0, waitMs: 0 }): Reading {
+    const { pid } = this.daemon.process;
+    const cpuMs = cpuSecondsOfTree(pid) * 1_000;
+    const waitMs = Number(readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ')[1]) / 1e6;
+    return {
+      cpuMs: cpuMs - since.cpuMs,
+      wallMs: performance.now() - since.wallMs,
+      waitMs: waitMs - since.waitMs,
+    };
   }
 
   async #ask(request: Request): Promise<CrowdStatus> {

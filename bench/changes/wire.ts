@@ -36,7 +36,7 @@ export class Wire {
   readonly #listener: WireListener;
   /** By IP address. */
   readonly #bound = new Map<string, { member: Member; socket: UdpSocket }>();
-  /** The key that the daemon has used last. */
+  /** The newest key that the daemon has used. */
   #key: SecretKey;
   /** Streams are dialled in turn, because the daemon limits the number of open ones. */
   #dialling: Promise<unknown> = Promise.resolve();
@@ -123,7 +123,7 @@ export class Wire {
   readonly #open: Opener = (block, aad) => {
     const keys = this.#hub.keys.map(({ key }) => key);
     const { plain, key } = openBlock(aesGcm, keys, aad, block);
-    this.#key = key;
+    if (keys.indexOf(key) < keys.indexOf(this.#key)) this.#key = key;
     return plain;
   };
 
