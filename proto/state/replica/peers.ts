@@ -55,6 +55,8 @@ const SYNCS_PER_RETURN = 8;
 
 export class Peers {
   readonly #deps: PeersDeps;
+  /** For a peer's log of scope 0: the VNIs whose logs were announced to it, with its epoch at that time. */
+  readonly #announced = new WeakMap<OwnerLog, Map<number, bigint>>();
   #startedMs = 0;
 
   constructor(deps: PeersDeps) {
@@ -157,11 +159,14 @@ export class Peers {
   }
 
   /** A host, possibly this one, joined or left a network. */
-  interestChanged(now: number, owner: string, keyHex: string): void {
+  interestChanged(now: number, log: OwnerLog, keyHex: string): void {
+    const { owner, epoch } = log;
     const { self, store, ownLogs, client, owners, heads } = this.#deps;
     const vni = vniOfKeyHex(keyHex);
     if (vni === undefined) return;
     const isOurs = store.interests().has(vni);
+    const announced = this.#announced.get(log) ?? new Map<number, bigint>();
+    if (!store.participates(owner, vni)) announced.delete(vni);
     if (owner === self && isOurs) {
       ownLogs.open(now, vni);
       client.open(now, vni);
@@ -170,6 +175,9 @@ export class Peers {
       store.leaveScope(vni);
     } else if (isOurs && owners.isPeer(owner)) {
       client.kick(now, vni);
+      // The record also changes with each container of its owner.
+      if (announced.get(vni) === epoch || !store.participates(owner, vni)) return;
+      this.#announced.set(log, announced.set(vni, epoch));
       heads.announceTo(now, owner, ownLogs.log(vni));
       if (store.log(vni, owner) === undefined) this.#ask(now, vni, owner);
     }

@@ -83,7 +83,7 @@ export class State implements StateNode {
       if (log.owner !== this.#node && isLeaveRecord(record)) this.#parts.leaveRecords.note(log);
       this.#clusterChangedMs = this.#nowMs;
       if (record.table === TABLE.interest) {
-        this.#parts.peers.interestChanged(this.#nowMs, log.owner, record.keyHex);
+        this.#parts.peers.interestChanged(this.#nowMs, log, record.keyHex);
       }
     };
     this.delegate = {

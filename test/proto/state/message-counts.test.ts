@@ -1,6 +1,7 @@
 /** Counts the messages that an event costs the average member, because each message costs CPU time. */
 import t from 'tap';
 import { TABLE } from '../../../proto/state/interface.ts';
+import { interestKey } from '../../../proto/state/values/interest.ts';
 import { KIND } from '../../../proto/state/wire/messages.ts';
 import { Cluster } from './cluster.ts';
 
@@ -53,6 +54,16 @@ void t.test('40 hosts: a write and a join start no epidemic, but a burst does', 
   for (let key = 0; key < 15; key++) write(cluster, 'h1', key, 900);
   cluster.run(2_000);
   test.ok(forwarded > 0 && agree(cluster), 'the burst does not wait for the send rate');
+});
+
+void t.test('a changed interest record is only acknowledged', async (test) => {
+  const cluster = formed(4);
+  for (const { state } of cluster.hosts.values()) {
+    state.put(cluster.now, 0, TABLE.interest, interestKey(7), Uint8Array.of(0));
+    cluster.run(15_000);
+  }
+  cluster.state('h3').put(cluster.now, 0, TABLE.interest, interestKey(7), Uint8Array.of(1));
+  test.strictSame(cost(cluster), { datagrams: (2 * 3) / 4, streams: 0 });
 });
 
 void t.test('30 hosts: only a few sync with a member that returns, but all get its news', async (test) => {
