@@ -17,7 +17,7 @@ export type ClusterMembers = Pick<
 
 export interface ClusterKeysParts {
   readonly ring: ClusterRing;
-  readonly swim: Pick<SwimNode, 'self' | 'member' | 'setMeta'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'version' | 'setMeta'>;
   /** undefined until the enrolment protocol runs. */
   readonly enrolment: () => ClusterMembers | undefined;
   /** Called when the ring has changed, so that it can be stored before it is announced. */
@@ -31,6 +31,7 @@ export class ClusterKeysDriver {
   readonly #requests: KeyRequests;
   #basis: string | undefined;
   #savedVersion: number;
+  #cached: { version: number; admitted: unknown; members: ClusterView['members'] } | undefined;
 
   constructor(parts: ClusterKeysParts) {
     this.#parts = parts;
@@ -79,14 +80,18 @@ export class ClusterKeysDriver {
     const { swim } = this.#parts;
     const enrolment = this.#parts.enrolment();
     if (enrolment?.cluster === undefined) return { basis: undefined, isMember: false, members: [] };
-    const names = [...enrolment.members().keys()].filter((name) => name !== swim.self.name);
-    const members = names.map((name) => {
-      const member = swim.member(name);
-      const isLive = member !== undefined && isUp(member);
-      return { name, isLive, keys: (member && announcedKeys(member.meta)) ?? [] };
-    });
+    const admitted = enrolment.members();
+    if (this.#cached?.version !== swim.version || this.#cached.admitted !== admitted) {
+      const names = [...admitted.keys()].filter((name) => name !== swim.self.name);
+      const members = names.map((name) => {
+        const member = swim.member(name);
+        const isLive = member !== undefined && isUp(member);
+        return { name, isLive, keys: (member && announcedKeys(member.meta)) ?? [] };
+      });
+      this.#cached = { version: swim.version, admitted, members };
+    }
     const isMember = enrolment.phase === 'member' || enrolment.phase === 'adopting';
-    return { basis: enrolment.cluster.id + enrolment.revokedHash, isMember, members };
+    return { basis: enrolment.cluster.id + enrolment.revokedHash, isMember, members: this.#cached.members };
   }
 
   #step(now: number, view: ClusterView): void {
@@ -98,7 +103,10 @@ export class ClusterKeysDriver {
     if (meta === undefined) return;
     const capabilities = (meta.capabilities ?? 0) | (ring.adoption === undefined ? CAPABILITY.closed : 0);
     const keys = ring.keyring.fingerprints;
-    if (capabilities !== meta.capabilities || keys.join() !== (meta.keys ?? []).join())
+    // The order is only shown to users, so it can wait for the deletion of an unfit key, 10 s later.
+    const textOf = (list: readonly string[]): string =>
+      (ring.adoption === undefined && ring.isRenewing(view) ? list.toSorted() : list).join();
+    if (capabilities !== meta.capabilities || textOf(keys) !== textOf(meta.keys ?? []))
       swim.setMeta(now, encodeMeta({ ...meta, capabilities, keys }));
   }
 }

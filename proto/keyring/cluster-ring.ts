@@ -59,6 +59,8 @@ const WAIT_MS = { adoption: 60_000, revocation: 20_000, partition: 20_000, rotat
 const DRAIN_MS = { rotated: 60_000, other: 10_000 } as const;
 /** Before it creates a key, a host waits this long for each live member whose name sorts before its own. */
 const TURN_MS = { unfit: 1_000, rotation: 60_000 } as const;
+/** The further wait while a member announces an unknown key. Every host would have to fetch a second key. */
+const FETCH_MS = 5_000;
 const ROTATION_TURNS = 8;
 /**
  * After its start, a host delays an overdue rotation for this long, because another member may already have
@@ -170,14 +172,11 @@ export class ClusterRing {
     const others = view.members.filter(
       ({ isLive, keys }) => isLive && keys.some((key) => !fit.includes(key)),
     );
-    return [
-      ...(this.#isRenewing(view) ? [this.#options.self] : []),
-      ...others.map(({ name }) => name),
-    ].sort();
+    return [...(this.isRenewing(view) ? [this.#options.self] : []), ...others.map(({ name }) => name)].sort();
   }
 
   /** True while this host holds no key, or a key that a revoked host may know. */
-  #isRenewing({ basis }: ClusterView): boolean {
+  isRenewing({ basis }: ClusterView): boolean {
     return this.#keys.length === 0 || this.#keys.some((held) => held.basis !== basis);
   }
 
@@ -196,7 +195,11 @@ export class ClusterRing {
     const { self } = this.#options;
     const turn = view.members.filter(({ name, isLive }) => isLive && name < self).length;
     const newest = this.#newest(view);
-    if (newest === undefined) return now >= this.#unfitSinceMs + turn * TURN_MS.unfit;
+    if (newest === undefined) {
+      const isUnknown = (key: string): boolean => this.keyring.find(key) === undefined;
+      const isComing = turn > 0 && view.members.some(({ isLive, keys }) => isLive && keys.some(isUnknown));
+      return now >= this.#unfitSinceMs + turn * TURN_MS.unfit + (isComing ? FETCH_MS : 0);
+    }
     if (newest !== this.#inUse || now - this.#startMs < SETTLE_MS) return false;
     const turnMs = Math.min(TURN_MS.rotation, this.intervalMs / ROTATION_TURNS);
     return now >= this.#newestSinceMs + this.intervalMs + Math.min(turn, ROTATION_TURNS) * turnMs;
@@ -250,7 +253,7 @@ export class ClusterRing {
 
   #waitMs(view: ClusterView): number {
     if (this.#adoption !== undefined) return WAIT_MS.adoption;
-    if (this.#isRenewing(view)) return WAIT_MS.revocation;
+    if (this.isRenewing(view)) return WAIT_MS.revocation;
     return this.#isApart ? WAIT_MS.partition : WAIT_MS.rotation;
   }
 

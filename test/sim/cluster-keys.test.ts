@@ -90,6 +90,16 @@ void t.test('two halves that each revoked a host end with a key that neither rev
   test.end();
 });
 
+void t.test('a revocation changes the metadata of a member twice', (test) => {
+  const cluster = new ClosedCluster(1);
+  const [a, b, c] = cluster.chain('a', 'b', 'c');
+  const before = b.node.swim.self.incarnation;
+  a.revoke(c);
+  test.ok(cluster.together([a, b]));
+  test.equal(b.node.swim.self.incarnation - before, 2);
+  test.end();
+});
+
 void t.test('a live member that cannot fetch the key delays a revocation by 35 s at most', (test) => {
   const cluster = new ClosedCluster();
   const [a, b, stuck, revoked] = cluster.chain('a', 'b', 'c', 'd');

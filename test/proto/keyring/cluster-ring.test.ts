@@ -49,6 +49,17 @@ void t.test('a host that is not admitted makes no key', (test) => {
   test.end();
 });
 
+void t.test('a host waits a limited time for an announced key before it creates another', (test) => {
+  const ring = ringOf({ keys: [keyOf(1)] });
+  const keys = [keyOf(2, AFTER).key.fingerprint];
+  const view = { ...viewOf(AFTER), members: [{ name: '0', isLive: true, keys }] };
+  for (const now of [0, 5_000]) ring.step(now, view);
+  test.equal(ring.keyring.fingerprints.length, 1);
+  ring.step(6_000, view);
+  test.equal(ring.keyring.fingerprints.length, 2);
+  test.end();
+});
+
 void t.test('a flood of keys does not displace the primary', (test) => {
   const ring = ringOf({ keys: [keyOf(1)] });
   for (let generation = 2; generation < 100; generation++) ring.take(0, [keyOf(generation)], viewOf(BEFORE));
