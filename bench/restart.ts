@@ -63,7 +63,11 @@ async function prepare(program: string): Promise<() => Promise<Sample>> {
     await second.stop();
     const exitMs = Date.now();
     second = second.host.startDaemon({ join: [], args: ARGS, program });
-    const replyMs = await until('a ping is answered again', WAIT_MS, () => repliesAfter(exitMs)[0]);
+    const replyMs = await until('a ping is answered again', WAIT_MS, () => repliesAfter(exitMs)[0]).catch(
+      (cause: unknown) => {
+        throw new Error([program, first.log(), second.log()].join('\n'), { cause });
+      },
+    );
     const up = await until(
       'the daemon is up',
       WAIT_MS,
