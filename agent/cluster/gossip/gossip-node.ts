@@ -33,6 +33,12 @@ import { openGossipTransport, type GossipTransport } from './transport.ts';
  * this host would look dead.
  */
 const CHANGES_PER_TURN = 250;
+/**
+ * So many events in one turn show that more are waiting. The time-outs of the state layer then wait too, or
+ * this host would repeat requests whose responses it has yet to read.
+ */
+const BACKLOG_EVENTS = 16;
+const BACKLOG_MAX_MS = 5_000;
 
 export interface GossipNodeOptions {
   readonly bindAddr: string;
@@ -66,10 +72,9 @@ export class GossipNode {
   readonly #joinWaiters = new Map<string, ((error: string | undefined) => void)[]>();
   #transport: GossipTransport | undefined;
   #leaveDone: (() => void) | undefined;
-  readonly #timer = new DeadlineTimer(() => {
-    this.state.handleDeadline(monotonicMs());
-    this.touch();
-  });
+  readonly #timer = new DeadlineTimer(() => this.touch());
+  /** The events since the last `#settle`. */
+  #events = 0;
   readonly #settling = new CoalescedTask(() => this.#settle());
 
   private constructor(options: GossipNodeOptions) {
@@ -198,6 +203,7 @@ export class GossipNode {
 
   #handle(event: SwimEvent): void {
     const now = monotonicMs();
+    this.#events++;
     const listener =
       event.type === 'user' && this.#messageListeners.find((each) => each.isTheirs(event.bytes));
     if (listener) {
@@ -284,6 +290,10 @@ export class GossipNode {
   }
 
   #settle(): void {
+    const overdueMs = monotonicMs() - this.state.nextDeadline();
+    if (overdueMs >= (this.#events >= BACKLOG_EVENTS ? BACKLOG_MAX_MS : 0))
+      this.state.handleDeadline(monotonicMs());
+    this.#events = 0;
     this.#handOutChanges();
     sendState(monotonicMs(), this.state, this.swim);
     this.#transport?.kick();

@@ -38,8 +38,9 @@ export class KeptServicePorts {
     this.#timer = new RecordTimer({ protocol: this.#ports, subject: 'published ports', log: options.log });
     this.#timer.stepSoon();
     this.#unwatch = options.clusterRecords.watch((changes) => {
-      // Interest records count endpoints, so they change with every new MAC.
-      if (changes.some(({ table }) => table !== TABLE.interest)) this.#timer.stepSoon();
+      // Interest records and ranges count endpoints, so they change with every container.
+      if (changes.some(({ table }) => table !== TABLE.interest && table !== TABLE.range))
+        this.#timer.stepSoon();
     });
   }
 

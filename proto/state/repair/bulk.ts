@@ -1,5 +1,5 @@
 /**
- * Sends large parts of logs over TCP, as DELTA chunks that are built when the outbox has capacity.
+ * Sends large parts of logs as DELTA chunks that are built when the outbox has capacity.
  *
  * A session contains what one peer gets for one SYNC or PULL. Memory is bounded by the number of sessions,
  * because chunks are not built in advance. A record that is superseded during a transfer may be sent in its
@@ -27,6 +27,7 @@ interface Session {
   readonly to: string;
   readonly jobs: Job[];
   current: Chunks | undefined;
+  chunks: number;
 }
 
 interface Chunks {
@@ -40,6 +41,11 @@ interface Chunks {
 
 /** Small enough for a receiver to process in a short turn of the event loop (some 700 endpoints). */
 const CHUNK_BYTES = 32 * 1_024;
+/**
+ * Each chunk takes a TCP connection of its own, and a first sync has one for each host. Further chunks are
+ * sent over UDP if they fit a packet. The next sync brings those that were lost.
+ */
+const RELIABLE_CHUNKS = 16;
 /** With this many sessions running, further requests are answered with BUSY. */
 const SESSIONS_MAX = 4;
 /** The hard limit, for transfers that can't be answered with BUSY. Further ones are left to the next sync. */
@@ -76,7 +82,7 @@ export class Bulk {
     );
     if (fresh.length === 0) return true;
     if (this.#sessions.length >= SESSIONS_LIMIT) return false;
-    this.#sessions.push({ to, jobs: fresh, current: undefined });
+    this.#sessions.push({ to, jobs: fresh, current: undefined, chunks: 0 });
     return true;
   }
 
@@ -94,7 +100,7 @@ export class Bulk {
       // The receiver notices an aborted snapshot and requests it again.
       if (bytes === undefined || this.#deps.fault?.('snapshot.cut') === true) continue;
       this.#sessions.push(session);
-      return { to: session.to, bytes, reliable: true };
+      return { to: session.to, bytes, reliable: ++session.chunks <= RELIABLE_CHUNKS };
     }
   }
 

@@ -35,6 +35,8 @@ interface IncompleteLog {
   atMs: number;
 }
 
+/** More hosts than this can overload one that starts, so they repeat their requests more slowly. */
+export const FEW_HOSTS = 16;
 const GAP_DELAY_MS = 300;
 const HEADS_DELAY_MS = 50;
 /** The owner of a log of which we have nothing is usually starting, and all hosts ask it at once. */
@@ -66,6 +68,8 @@ export class Gaps {
   #nextMs = Infinity;
   /** A snapshot of the log is arriving, so there is no need to ask. */
   isComing: (now: number, log: OwnerLog) => boolean = () => false;
+  /** The first sync of the scope is about to bring the logs of many hosts. */
+  isSyncing: (scope: number) => boolean = () => false;
   /** Called when nobody answered. */
   onGiveUp: (now: number, scope: number) => void = () => {};
   /** Called when the log must be compared with the owner's copy. */
@@ -172,8 +176,9 @@ export class Gaps {
     }
     const { scope, owner, epoch } = gap.name;
     const log = store.log(scope, owner);
-    if (log !== undefined && this.isComing(now, log)) {
-      gap.atMs = now + GAP_DELAY_MS;
+    if (log === undefined ? this.isSyncing(scope) : this.isComing(now, log)) {
+      // All waiting gaps share one wake-up.
+      gap.atMs = (Math.floor(now / GAP_DELAY_MS) + 1) * GAP_DELAY_MS;
       return;
     }
     // The log of a network may be empty, and then no response comes.
@@ -186,9 +191,11 @@ export class Gaps {
     }
     const asks = gap.tries % 2 === 0 ? [gap.source, owner] : [owner, gap.source];
     const to = asks.find((name) => owners.isPeer(name));
+    const emptyMs =
+      RETRY_MS.empty * Math.min(gap.tries + 1, Math.ceil(store.interestedAtMost(scope) / FEW_HOSTS)) ** 2;
     const above = log?.epoch === epoch ? log.have : 0;
     if (to !== undefined) outbox.send(URGENCY.control, to, encodePull({ scope, owner, epoch }, above), false);
-    gap.atMs = now + Math.max(backoffMs(RETRY_MS.gap, gap.tries), above === 0 ? RETRY_MS.empty : 0);
+    gap.atMs = now + Math.max(backoffMs(RETRY_MS.gap, gap.tries), above === 0 ? emptyMs : 0);
     gap.tries++;
   }
 

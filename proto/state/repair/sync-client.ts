@@ -5,6 +5,7 @@
  * synced periodically, less often in large clusters, and at once when a digest shows a difference. Each scope
  * has one exchange at a time. A busy or silent peer is replaced by another.
  */
+import { backoffMs } from '../../backoff.ts';
 import type { Rng } from '../../env.ts';
 import type { SyncMessage } from '../wire/messages.ts';
 import { SYNC_FLAG, encodeSync } from '../wire/messages.ts';
@@ -23,6 +24,8 @@ interface ScopeClock {
   isWanted: boolean;
   /** A peer whose digest differs. */
   hint: string | undefined;
+  /** The exchanges in a row that got no answer. */
+  silences: number;
   lastPeer: string | undefined;
   running: { id: number; peer: string; untilMs: number; hasSums: boolean } | undefined;
   readonly avoid: Map<string, number>;
@@ -33,6 +36,7 @@ const JOIN_ROUNDS = 2;
 const JOINING_MAX = 2;
 const JOIN_TURN_MS = 50;
 const ANSWER_MS = 2_000;
+const ANSWER_PER_HOST_MS = 200;
 const AVOID_SILENT_MS = 10_000;
 /** The second peer is asked once the first has sent no data for this long. */
 const QUIET_MS = 1_000;
@@ -70,6 +74,7 @@ export class SyncClient {
       sentMs: -Infinity,
       isWanted: false,
       hint: undefined,
+      silences: 0,
       lastPeer: undefined,
       running: undefined,
       avoid: new Map(),
@@ -121,13 +126,14 @@ export class SyncClient {
     if (clock?.running?.id !== id || clock.running.peer !== from) return;
     if (some !== undefined && clock.running.hasSums) {
       // These groups differ: send our lines for them.
-      clock.running = { ...clock.running, hasSums: false, untilMs: now + ANSWER_MS };
+      clock.running = { ...clock.running, hasSums: false, untilMs: now + this.#waitMs(scope, clock) };
       const lines = linesOf(this.#store.logs(scope), some.of, some.buckets);
       this.#send(from, { id, scope, flags: SYNC_FLAG.some, lines, some });
       return;
     }
     clock.running = undefined;
     clock.lastPeer = from;
+    clock.silences = 0;
     if (clock.toJoin > 0) clock.toJoin--;
     clock.dueMs = now + (clock.toJoin > 0 || clock.isWanted ? QUIET_MS : this.#interval(scope));
   }
@@ -145,6 +151,7 @@ export class SyncClient {
     for (const [scope, clock] of this.#clocks) {
       if (clock.running !== undefined && clock.running.untilMs <= now) {
         clock.avoid.set(clock.running.peer, now + AVOID_SILENT_MS);
+        clock.silences++;
         clock.running = undefined;
         clock.dueMs = now;
       }
@@ -171,7 +178,7 @@ export class SyncClient {
     const id = ++this.#ids;
     const logs = [...this.#store.logs(scope)];
     const hasSums = logs.length > SYNC_LINES_DIRECT;
-    clock.running = { id, peer, untilMs: now + ANSWER_MS, hasSums };
+    clock.running = { id, peer, untilMs: now + this.#waitMs(scope, clock), hasSums };
     clock.sentMs = now;
     clock.hint = undefined;
     clock.isWanted = false;
@@ -179,6 +186,12 @@ export class SyncClient {
       const sums = bucketSums(logs, SYNC_BUCKETS);
       this.#send(peer, { id, scope, flags: SYNC_FLAG.sums, lines: [], sums });
     } else this.#send(peer, { id, scope, flags: 0, lines: linesOf(logs) });
+  }
+
+  /** A slow peer still sends all that this host lacks, so the more hosts, the more a second request costs. */
+  #waitMs(scope: number, { silences }: ScopeClock): number {
+    const mostMs = Math.min(AVOID_SILENT_MS, this.#store.interestedAtMost(scope) * ANSWER_PER_HOST_MS);
+    return Math.max(ANSWER_MS, backoffMs(ANSWER_MS, silences, mostMs));
   }
 
   #send(peer: string, sync: SyncMessage): void {

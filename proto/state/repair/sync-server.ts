@@ -4,11 +4,12 @@
  */
 import type { LogName } from '../../signing.ts';
 import type { FaultInjector } from '../../env.ts';
+import { encodeText } from '../../bytes.ts';
 import type { Bulk, Job } from './bulk.ts';
 import type { Counters } from '../../counters.ts';
 import type { Divergence } from './divergence.ts';
 import type { SyncLine, SyncMessage } from '../wire/messages.ts';
-import { SYNC_FLAG, encodeBusy, encodeSync } from '../wire/messages.ts';
+import { SYNC_FLAG, encodeBusy, encodeSync, packBlocks, updateRoom } from '../wire/messages.ts';
 import type { Outbox } from '../sending/outbox.ts';
 import { URGENCY } from '../sending/outbox.ts';
 import type { Targets } from '../sending/targets.ts';
@@ -107,10 +108,11 @@ export class SyncServer {
       return;
     }
     const blocks = log.blocksAbove(start);
-    const packets = blocks.slice(0, PULL_PACKETS_MAX + 1).map((block, i) => {
-      const after = Math.min(blocks[i - 1]?.to ?? start, block.from);
-      return targets.encodeDirect({ ...log.signed, from: after, blocks: [block.toWire()] });
-    });
+    const first = blocks.slice(0, PULL_PACKETS_MAX).map((block) => block.toWire());
+    const room = packetBytes - updateRoom(encodeText(log.owner).length);
+    const packets = Array.from(packBlocks(log.signed, start, first, room), (each) =>
+      targets.encodeDirect(each),
+    );
     const fit = packets.every(({ length }) => length <= packetBytes);
     if (blocks.length > PULL_PACKETS_MAX || !fit) this.#push(from, [{ log, from: start, snapshot: false }]);
     else for (const bytes of packets) outbox.send(URGENCY.forward, from, bytes, false);

@@ -7,7 +7,7 @@ import { Divergence } from '../repair/divergence.ts';
 import { Epidemic } from '../spread/epidemic.ts';
 import { LeaveRecords } from '../log/leave-records.ts';
 import { Distributor } from '../spread/distributor.ts';
-import { Gaps } from '../repair/gaps.ts';
+import { FEW_HOSTS, Gaps } from '../repair/gaps.ts';
 import { Heads } from '../spread/heads.ts';
 import { Hlc } from '../records/hlc.ts';
 import { ClusterClock } from '../trust/cluster-clock.ts';
@@ -142,6 +142,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   outbox.bulk = () => bulk.next();
   outbox.hasBulk = () => !bulk.isIdle;
   gaps.isComing = (now, log) => merge.isComing(now, log);
+  gaps.isSyncing = (scope) => client.isJoining(scope) && store.interestedAtMost(scope) > FEW_HOSTS;
   gaps.onGiveUp = (now, scope) => client.trigger(now, scope, undefined);
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
   const spreading = { merge, epidemic, heads, gaps, piggyback, distributor };

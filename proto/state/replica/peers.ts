@@ -6,6 +6,7 @@ import type { Rng } from '../../env.ts';
 import type { Bulk } from '../repair/bulk.ts';
 import type { Counters } from '../../counters.ts';
 import type { LeaveRecords } from '../log/leave-records.ts';
+import { FEW_HOSTS } from '../repair/gaps.ts';
 import type { Gaps } from '../repair/gaps.ts';
 import type { Heads } from '../spread/heads.ts';
 import type { Identities } from '../trust/identities.ts';
@@ -74,7 +75,10 @@ export class Peers {
     if (wasUnknown) unknownOwners.becameMember(name);
     store.forgetInterested();
     this.#follow(event);
-    if (isNew && epoch !== undefined) this.#peerAppeared(now, name, event !== undefined);
+    if (!isNew || epoch === undefined) return;
+    // A restarted host announces its logs, and syncs by itself.
+    const isStarting = epoch > this.#epochOf(name) && store.interestedAtMost(0) > FEW_HOSTS;
+    this.#peerAppeared(now, name, event !== undefined && !isStarting);
   }
 
   handleDead(now: number, name: string): void {
