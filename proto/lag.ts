@@ -13,13 +13,25 @@ const MAX_MS = 4000;
 export const PAUSE_MS = 20_000;
 /** A delay fades within this multiple of its length. */
 const FADE = 10;
+/** See `isCautious`. */
+const CAUTION = { fromMembers: 32, delayMs: 200, forMs: 60_000 };
 
 export class Lag {
   #endMs = -Infinity;
+  #lateMs = -Infinity;
 
   note(now: number, delayMs: number): void {
     if (delayMs < MIN_MS || delayMs > PAUSE_MS) return;
+    if (delayMs >= CAUTION.delayMs) this.#lateMs = now;
     this.#endMs = Math.max(this.#endMs, now + FADE * Math.min(delayMs, MAX_MS));
+  }
+
+  /**
+   * Whether this host should leave accusations to the punctual members. If none is punctual, the busiest
+   * host of a large cluster is far later than this one.
+   */
+  isCautious(now: number, members: number): boolean {
+    return members >= CAUTION.fromMembers && now - this.#lateMs < CAUTION.forMs;
   }
 
   ms(now: number): number {

@@ -10,6 +10,7 @@ import type { Membership } from './membership.ts';
 import type { PacketSender } from './packet-sender.ts';
 import { addressKey, isSameAddress, isUp } from './peer.ts';
 import type { Peer } from './peer.ts';
+import { startGraceMs } from './suspicions.ts';
 import type { Timer } from './timer-heap.ts';
 import { MIN_PROTOCOL, maxProtocol } from './versions.ts';
 
@@ -70,6 +71,8 @@ export interface ProberParts {
 const MAX_INDIRECT_PROBES = 1024;
 /** An ack for one of this many latest probes still measures the delay. */
 const TIMED_PROBES = 16;
+/** After a failed probe, a cautious host waits this long for the ack of one more ping. */
+const LAST_PING_MS = 20_000;
 
 export class Prober {
   readonly #context: SwimContext;
@@ -273,7 +276,8 @@ export class Prober {
           return !isUp(old) && old !== self && now - old.stateChangeMs > gossipToTheDeadMs;
         });
       } else if (isUp(peer) && peer !== this.#membership.self) {
-        return peer;
+        const graceMs = peer.state === 'alive' ? startGraceMs(peer, this.#table.size) : 0;
+        if (graceMs === 0 || now - peer.stateChangeMs >= graceMs) return peer;
       }
     }
   }
@@ -351,7 +355,11 @@ export class Prober {
     this.#awareness.apply(probe.expectedNacks > 0 ? Math.max(0, probe.expectedNacks - probe.nacks.size) : 1);
     this.#context.counts.add('probe-failed');
     const { peer, incarnation } = probe;
-    this.#membership.suspect(now, { ...this.#accusation(peer), incarnation });
+    const accuse = (later: number): void =>
+      this.#membership.suspect(later, { ...this.#accusation(peer), incarnation });
+    if (!this.#context.lag.isCautious(now, this.#table.size)) return accuse(now);
+    const timer = this.#context.timers.at(now + LAST_PING_MS, accuse);
+    this.ask(now, peer, LAST_PING_MS, () => timer.cancel());
   }
 
   /**

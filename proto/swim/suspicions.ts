@@ -1,5 +1,6 @@
 import type { SwimContext } from './context.ts';
 import type { Members } from './member-table.ts';
+import { CAPABILITY, hasCapability } from './meta.ts';
 import type { OwnPeer, Peer, Suspicion } from './peer.ts';
 import { confirmationsWanted, suspicionMinMs, suspicionTimeoutMs } from './timing.ts';
 
@@ -17,6 +18,7 @@ const READ_SOCKET_MS = 250;
 const PING_SHARES = [0.5, 0.75];
 /** A late host waits this multiple of its lag for an ack. */
 const LAGS = 8;
+const START_GRACE = { fromMembers: 16, perMemberMs: 500, maxMs: 30_000 };
 
 export type AskSuspect = (now: number, peer: Peer, waitMs: number, onAnswer: (now: number) => void) => void;
 
@@ -42,8 +44,11 @@ export class Suspicions {
   start(now: number, peer: OwnPeer, accuser: string): void {
     const { suspicionMult, suspicionMaxMult, probeIntervalMs } = this.#context.settings;
     // These values stay fixed even if the size of the cluster changes.
-    const minMs = suspicionMinMs(suspicionMult, this.#table.size, probeIntervalMs);
-    const maxMs = minMs * suspicionMaxMult;
+    const { size } = this.#table;
+    const usualMs = suspicionMinMs(suspicionMult, size, probeIntervalMs);
+    const maxMs = usualMs * suspicionMaxMult;
+    const graceMs = this.#context.lag.isCautious(now, size) ? maxMs : startGraceMs(peer, size);
+    const minMs = Math.min(Math.max(usualMs, graceMs), maxMs);
     const wanted = confirmationsWanted(suspicionMult, this.#table.size);
     const { name } = peer;
     const suspicion = { name, startMs: now, minMs, maxMs, wanted, from: new Set([accuser]), pingsMs: [] };
@@ -109,6 +114,16 @@ export class Suspicions {
     counts.add('suspicion-expired');
     this.#onExpired(now, suspicion.name);
   }
+}
+
+/**
+ * A host that starts must meet all members at once. In a large cluster, it is not probed for this long, and a
+ * suspicion lasts at least as long.
+ */
+export function startGraceMs({ meta }: Peer, members: number): number {
+  const { fromMembers, perMemberMs, maxMs } = START_GRACE;
+  const isBusy = members >= fromMembers && meta !== null && hasCapability({ meta }, CAPABILITY.starting);
+  return isBusy ? Math.min(maxMs, members * perMemberMs) : 0;
 }
 
 /** When the suspicion expires, given the confirmations so far. */

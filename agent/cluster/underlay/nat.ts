@@ -27,6 +27,8 @@ const ANSWER_MS = 3_000;
 const DOCTOR_MS = 5_000;
 /** Hosts join in bursts, so an update or a write waits this long for further ones. */
 const DELAY_MS = 50;
+/** With this lag, a connection from another host can time out. */
+const LATE_MS = 300;
 
 export class NatFeature implements Feature {
   readonly publicAddress: PublicAddress;
@@ -69,6 +71,7 @@ export class NatFeature implements Feature {
       },
       refreshMembers: (witness) => refreshMembers(gossip, witness),
       now: monotonicMs,
+      isLate: () => gossip.swim.lag.ms(monotonicMs()) > LATE_MS,
       random: () => rng.float(),
       log,
     });

@@ -41,6 +41,7 @@ export interface PublicAddressOptions {
   readonly announce: (ip: string | undefined, witness: Address) => void;
   /** Fetches the current members from a witness. Never rejects. */
   readonly refreshMembers: (witness: Address) => Promise<void>;
+  readonly isLate?: () => boolean;
   readonly now: () => number;
   readonly random: () => number;
   readonly log: Log;
@@ -60,6 +61,8 @@ const ISSUER_MS = 20_000;
 const WITNESSES_MAX = 3;
 /** A host gives up forwarded ports only after this many earlier checks have failed too. */
 const FORWARDING_FAILURES = 2;
+
+const LATE_REPEATS = 3;
 
 export class PublicAddress {
   readonly #options: PublicAddressOptions;
@@ -175,9 +178,12 @@ export class PublicAddress {
   /** Undefined if the witness gave no report, or this host has changed its address meanwhile. */
   async #consult(witness: Witness): Promise<{ problem?: Problem | undefined } | undefined> {
     const { name, addr } = witness;
-    const { config, members, refreshMembers, ask, standIn } = this.#options;
+    const { config, members, refreshMembers, ask, standIn, isLate } = this.#options;
     const askAbout = async (ip?: string): Promise<AddressReport | undefined> => {
-      const report = await ask({ witness: name, addr, ip });
+      let report = await ask({ witness: name, addr, ip });
+      // This host may have been too late to answer the witness.
+      for (let count = 0; count < LATE_REPEATS && report?.isReached === false && isLate?.(); count++)
+        report = await ask({ witness: name, addr, ip });
       return this.#isClosed || this.#subject !== this.#addresses() ? undefined : report;
     };
     const seen = await askAbout();
