@@ -20,6 +20,9 @@ interface Request {
   asked?: string;
 }
 
+/** About this many hosts ask each holder at a time, or all would meet at the creator of a new key. */
+const ASKERS_PER_HOLDER = 12;
+
 export class KeyRequests {
   readonly #rng: Rng;
   /** By the fingerprints that members announce. */
@@ -44,6 +47,11 @@ export class KeyRequests {
     for (const [fingerprint, names] of holders) {
       const request = getOrInsert(this.#requests, fingerprint, (): Request => ({ nextMs: 0, tries: 0 }));
       if (now < request.nextMs) continue;
+      const share = (ASKERS_PER_HOLDER * names.length) / live.length;
+      if (share < 1 && request.tries === 0 && this.#rng.float() > share) {
+        request.nextMs = now + RETRY_FROM_MS;
+        continue;
+      }
       const name = names[below(this.#rng, names.length)]!;
       if (!ask(name)) continue;
       request.asked = name;
