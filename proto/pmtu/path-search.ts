@@ -42,6 +42,8 @@ interface Round {
 
 /** Sizes in one round, besides the control. */
 const SIZES_PER_ROUND = 6;
+/** With more paths, a search first tries only the MTU of the link, which most paths carry. */
+const FEW_PATHS = 16;
 /** Earlier probes whose late answers are still accepted. */
 const REMEMBERED = 64;
 const REMEMBERED_MS = 5_000;
@@ -178,10 +180,11 @@ export class PathSearch {
   }
 
   #openRound(now: number): void {
-    const { timing, rng } = this.#options;
+    const { timing, rng, budget, linkBytes } = this.#options;
     if (now >= this.#raiseAtMs) this.#beginRaise();
     const isSuspect = this.#fails.has(this.#low);
-    const wanted = isSuspect ? this.#below(this.#fallbackSizes()) : this.#below([this.#low, ...this.#batch]);
+    const batch = this.#low === 0 && budget.paths > FEW_PATHS ? [linkBytes] : this.#batch;
+    const wanted = this.#below(isSuspect ? this.#fallbackSizes() : [this.#low, ...batch]);
     const sizes = [timing.floorBytes, ...wanted.filter((size) => size > timing.floorBytes)];
     if (!this.#maySend(now, sizes.length)) return;
     const tokens = new Map<number, number>();

@@ -43,6 +43,10 @@ export class ProbeBudget {
     this.#paths += by;
   }
 
+  get paths(): number {
+    return this.#paths;
+  }
+
   /** Traffic on a path started (1) or ended (-1). */
   countActive(by: 1 | -1): void {
     this.#active += by;

@@ -30,6 +30,10 @@ export interface RouteTransmit {
   readonly bytes: Uint8Array;
 }
 
+/** Up to this many peers, any traffic has their paths probed. */
+export const FEW_PEERS = 16;
+/** A flood to more peers has about this many of their paths probed. */
+const PROBED_PER_FLOOD = 4;
 const REQUESTS_PER_SECOND = 1_000;
 /** The share of the request limit that is used to probe current paths. */
 const STEADY_SHARE = 0.5;
@@ -113,6 +117,17 @@ export class Routes {
     if (entry === undefined) return;
     entry.route.noteTraffic(now);
     this.#settle(name, entry);
+  }
+
+  /**
+   * Takes the number of frames that each peer was sent since the last call. Among many peers, the lowest
+   * number counts as flooded, like the multicast of each starting container.
+   */
+  noteFrames(now: number, sent: ReadonlyMap<string, number>): void {
+    const flooded = sent.size > FEW_PEERS ? Math.min(...sent.values()) : 0;
+    for (const [name, count] of sent)
+      if (count > flooded || this.#options.rng.float() * sent.size < PROBED_PER_FLOOD)
+        this.noteTraffic(now, name);
   }
 
   /** Handles a message of peer `from`, which came through the relay `via` if given. */

@@ -30,6 +30,8 @@ export interface TunnelTransmit {
    * data port.
    */
   readonly isReply?: true;
+  /** The peer has not answered the previous message of this kind. */
+  readonly isRepeated?: boolean;
 }
 
 /** The address of a peer, from its signed records. */

@@ -221,6 +221,7 @@ export class PeerSessions {
     this.#context.transmit({
       to: this.#peer.addr,
       bytes: session.encryptKeepalive(this.#context.crypto, wantsAnswer),
+      isRepeated: session.unanswered > 2,
     });
   }
 

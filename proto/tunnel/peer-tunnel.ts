@@ -290,7 +290,7 @@ export class PeerTunnel {
   /** `from` is the source of the initiation that this one answers. */
   #send({ message }: PendingHandshake, from: Address = this.#addr): void {
     this.#context.counters.add('out:initiation');
-    this.#context.transmit({ ...this.replyTo(from), bytes: message });
+    this.#context.transmit({ ...this.replyTo(from), bytes: message, isRepeated: this.#attempts > 1 });
   }
 
   #onEstablished(session: Session): void {

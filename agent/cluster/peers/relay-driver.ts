@@ -7,12 +7,12 @@ import type { Address } from '../../../proto/env.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
 import { wrapForRelay } from '../../../proto/relay/messages.ts';
-import { Routes } from '../../../proto/relay/routes.ts';
+import { FEW_PEERS, Routes } from '../../../proto/relay/routes.ts';
 import type { RouteTransmit } from '../../../proto/relay/routes.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { vniOfKeyHex } from '../../../proto/state/values/interest.ts';
-import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
@@ -95,9 +95,15 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
    * Counts a control message as traffic, so that a relay is searched if the path to its destination is
    * broken.
    */
-  noteMessage(to: Address): void {
+  noteMessage(to: Address, isRepeated: boolean): void {
     const peer = this.#at(to.ip);
     if (peer === undefined) return;
+    const { swim } = this.parts.gossip;
+    const isBusy = (member = swim.self): boolean =>
+      member.state !== 'alive' || hasCapability(member, CAPABILITY.starting);
+    // With many peers, probes would cost more than the handshakes, and all would meet at a host that starts.
+    const isSilent = isRepeated && !isBusy() && !isBusy(swim.member(peer.name));
+    if (!isSilent && this.peers.size > FEW_PEERS && !this.isAcrossRouter(to)) return;
     this.protocol.noteTraffic(monotonicMs(), peer.name);
     this.settle();
   }
@@ -157,12 +163,14 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   }
 
   protected override handleTraffic(now: number): boolean {
+    const sent = new Map<string, number>();
     for (const peer of this.peers.values()) {
       const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
-      if (txFrames > peer.sentFrames) this.protocol.noteTraffic(now, peer.name);
+      if (txFrames > peer.sentFrames) sent.set(peer.name, txFrames - peer.sentFrames);
       peer.sentFrames = txFrames;
     }
-    return true;
+    this.protocol.noteFrames(now, sent);
+    return sent.size > 0;
   }
 
   protected handleEvent(now: number, event: DataplaneEvent): boolean {

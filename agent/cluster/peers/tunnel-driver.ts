@@ -200,7 +200,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       else dataplane.sendFromDataPort(datagram.bytes, datagram.to);
       return;
     }
-    this.#relays.noteMessage(datagram.to);
+    this.#relays.noteMessage(datagram.to, datagram.isRepeated === true);
     const routed = this.#relays.route(datagram);
     // Only a direct message shows the mapping, which the direct path needs in order to work again.
     if (routed !== datagram && this.isAcrossRouter(datagram.to)) this.transmit(datagram.bytes, datagram.to);
