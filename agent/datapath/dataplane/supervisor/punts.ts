@@ -33,6 +33,7 @@ export class PuntRing {
   readonly #size: number;
   readonly #head: number;
   readonly #tail: number;
+  #inTurn = 0;
 
   constructor(core: Core) {
     this.#core = core;
@@ -44,7 +45,22 @@ export class PuntRing {
     this.#tail = constant(core.constants, 'PUNT_TAIL') >>> 2;
   }
 
-  /** Takes all waiting messages, oldest first. */
+  /**
+   * Handles the waiting messages, but only about one ring of them in each turn of the event loop. A flood
+   * refills the ring as fast as it is read, and must not keep this host from answering gossip.
+   */
+  handle(onPunt: (punt: Punt) => void): void {
+    const punts = this.#inTurn < this.#slots ? this.drain() : [];
+    if (punts.length > 0 && this.#inTurn === 0)
+      setImmediate(() => {
+        this.#inTurn = 0;
+        this.handle(onPunt);
+      });
+    this.#inTurn += punts.length;
+    for (const punt of punts) onPunt(punt);
+  }
+
+  /** Takes the waiting messages, oldest first, and stops after a full ring. */
   drain(): Punt[] {
     const punts: Punt[] = [];
     let tail = this.#load(this.#tail);
@@ -56,6 +72,7 @@ export class PuntRing {
         if (punt !== undefined) punts.push(punt);
       }
       Atomics.store(this.#words, this.#tail, tail | 0);
+      if (punts.length >= this.#slots) break;
     }
     return punts;
   }

@@ -446,7 +446,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   onEvents(thread: PacketThread): void {
     for (const event of thread.events.drain()) this.#handleEvent(event, thread);
-    for (const punt of thread.punts.drain()) this.events.emit(eventOfPunt(punt));
+    thread.punts.handle((punt) => this.events.emit(eventOfPunt(punt)));
     this.policy.drain(thread.core);
     if (thread.events.takeLost()) {
       this.#log.warn({}, 'data plane events were lost; comparing tables');
