@@ -17,6 +17,8 @@ import { pushPullScale, suspicionMinMs } from './timing.ts';
 const LEAVE_GOSSIP_MS = 50;
 /** A stop is usually part of a restart, and encrypted traffic pauses from its first message on. */
 const STOP_GOSSIP_MS = 5;
+/** Probes are the largest part of an idle host's work, so a cautious host (lag.ts) sends fewer. */
+const CAUTIOUS_PROBE_SCALE = 3;
 
 export interface PeriodicTaskParts {
   readonly table: Members;
@@ -42,7 +44,7 @@ export class PeriodicTasks {
     const { table, prober } = this.#parts;
     this.#repeat(
       now,
-      () => probeIntervalMs,
+      (at) => probeIntervalMs * (this.#context.lag.isCautious(at, table.size) ? CAUTIOUS_PROBE_SCALE : 1),
       (later) => prober.tick(later),
     );
     this.#nextGossipMs = now + this.#context.rng.float() * gossipIntervalMs;
@@ -105,12 +107,12 @@ export class PeriodicTasks {
   /**
    * Starts at a random time in the interval, so that hosts that started together don't act simultaneously.
    */
-  #repeat(now: number, intervalMs: () => number, run: (now: number) => void): void {
+  #repeat(now: number, intervalMs: (now: number) => number, run: (now: number) => void): void {
     const next = (later: number): void => {
-      this.#context.timers.at(later + intervalMs(), next);
+      this.#context.timers.at(later + intervalMs(later), next);
       run(later);
     };
-    this.#context.timers.at(now + this.#context.rng.float() * intervalMs(), next);
+    this.#context.timers.at(now + this.#context.rng.float() * intervalMs(now), next);
   }
 
   /** Advances to the first round after now, keeping the phase. */

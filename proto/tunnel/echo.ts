@@ -120,6 +120,8 @@ interface Watched {
   failures: number;
   /** From this time on, the peer's slowness no longer explains the failures. */
   awakeMs: number;
+  /** The peer has answered a gossip ping since the first failure. */
+  isAwake: boolean;
   /** The number of answered requests, which selects the source port of the next one. */
   turn: number;
   /** The latest requests of both kinds, because answers may be late. */
@@ -302,6 +304,7 @@ export class DataPathEcho {
       timers: [],
       failures: 0,
       awakeMs: 0,
+      isAwake: false,
       turn: 0,
       sent: [],
       answeredMs: -Infinity,
@@ -334,7 +337,10 @@ export class DataPathEcho {
     const { lag, pingByGossip } = this.#options;
     if (watched.sent.length > 0)
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
-    if (watched.failures === 1) watched.awakeMs = now + (pingByGossip ? SLOW_PEER_MS : 0);
+    // A cautious host blames a port only after a gossip ack, and does not add to the load of a slow peer.
+    const isCautious = lag?.isCautious(now, this.#watched.size) === true;
+    if (watched.failures === 1 || (isCautious && !watched.isAwake))
+      [watched.isAwake, watched.awakeMs] = [false, now + (pingByGossip ? SLOW_PEER_MS : 0)];
     const patienceMs = ANSWER_TIMEOUT_MS + LAGS * (lag?.ms(now) ?? 0);
     const isSettled = watched.failures >= FAILURES_MAX && now >= watched.awakeMs + patienceMs;
     if (isSettled) {
@@ -346,9 +352,16 @@ export class DataPathEcho {
     }
     this.#request(now, watched, false);
     if (watched.failures > 0) this.#request(now, watched, true);
-    this.#schedule(watched, now + (isSettled ? this.#periodMs() : ANSWER_TIMEOUT_MS));
+    this.#schedule(
+      watched,
+      now + (isSettled ? this.#periodMs() : isCautious ? SLOW_PEER_MS : ANSWER_TIMEOUT_MS),
+    );
     if (watched.failures > 0 && now < watched.awakeMs)
-      pingByGossip?.(watched.name, ANSWER_TIMEOUT_MS, (later) => void (watched.awakeMs = later));
+      pingByGossip?.(
+        watched.name,
+        ANSWER_TIMEOUT_MS,
+        (later) => void ([watched.isAwake, watched.awakeMs] = [true, later]),
+      );
   }
 
   /**

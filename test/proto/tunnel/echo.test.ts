@@ -381,6 +381,28 @@ void t.test('a silent port is reported later if the peer or this host is slow', 
     test.ok(ms > 15_000 && ms < 22_000, `${ms} ms`);
 });
 
+void t.test('a late host among many blames only the port of a peer that answers gossip', async (test) => {
+  let now = 0;
+  const lag = new Lag();
+  const echo = new DataPathEcho({
+    crypto: tunnelCrypto,
+    rng: new SeededRng(1),
+    wall: () => WALL,
+    lag,
+    pingByGossip: (peer, _waitMs, onAnswer) => void (peer === '10.1.0.1' && onAnswer(now)),
+  });
+  const ips = Array.from({ length: 40 }, (_, i) => `10.1.0.${i}`);
+  echo.setPeers(0, new Map(ips.map((ip) => [ip, { addr: { ip, port: PORT }, keyed: false }])));
+  for (; now < 120_000; now = echo.nextDeadline()) {
+    lag.note(now, 200);
+    echo.handleDeadline(now);
+  }
+  test.same(
+    echo.status().flatMap(({ peer, state }) => (state === 'silent' ? peer : [])),
+    ['10.1.0.1'],
+  );
+});
+
 void t.test('the first requests to a thousand peers are spread over ten seconds', async (test) => {
   const host = new Hundred();
   const ips = Array.from({ length: 900 }, (_, i) => `10.1.${i >> 8}.${i & 255}`);
