@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import { dataPortRules, fastPathRules } from '../../agent/cluster/underlay/path-rules.ts';
 import { DataPortTable, fastPathTable } from '../../agent/cluster/underlay/path-tables.ts';
 import { meshContent, meshTable } from '../../agent/overlay/gateway/mesh-table.ts';
+import { TableKeeper } from '../../agent/platform/io/netfilter/nft-keeper.ts';
 import type { TableContent } from '../../agent/platform/io/netfilter/nft-keeper.ts';
 import { nftGeneration } from '../../agent/platform/io/netfilter/nft-ruleset.ts';
 import { testbedFor } from './cluster.ts';
@@ -103,4 +104,24 @@ netnsTest('a change of a large set encodes only the elements that differ', ['nft
   await nft('delete table inet other');
   t.equal(mesh.sync(meshPorts(1, '10.0.0.3')), false, 'changed elements are not taken for damage');
   t.match(await nft('list map ip overlayd-mesh tcp_addresses'), 'elements = { 8080 : 10.0.0.3 }');
+});
+
+netnsTest('an added element is one transaction, and is kept like the others', ['nft'], async (t) => {
+  const nft = start(t);
+  const table = new TableKeeper({ family: 'inet', table: 'hosts' }, 'persistent');
+  const sync = (...ips: string[]): boolean =>
+    table.sync({
+      ...PATHS,
+      sets: PATHS.sets.map((set) => (set.name === 'routed_peers' ? { ...set, elements: new Set(ips) } : set)),
+    });
+  t.notOk(table.add('routed_peers', ['192.0.2.3']), 'a missing table needs a sync');
+  sync('192.0.2.2');
+  const before = nftGeneration()!;
+  for (let count = 0; count < 2; count++) t.ok(table.add('routed_peers', ['192.0.2.2', '192.0.2.3']));
+  t.equal(nftGeneration(), before + 1);
+  t.match(await nft('list set inet hosts routed_peers'), '192.0.2.3');
+  await nft('add table inet other');
+  t.notOk(table.add('routed_peers', ['192.0.2.4']), "so does another program's change");
+  t.notOk(sync('192.0.2.2'), 'the added element is no damage');
+  t.notMatch(await nft('list set inet hosts routed_peers'), '192.0.2.3');
 });

@@ -63,11 +63,11 @@ const GATING_REPEATS = [
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
 /**
- * The fleet's dozens of daemons and the benchmark's busy cgroups would make other files miss their bounds on
+ * The daemons of the fleets and the benchmark's busy cgroups would make other files miss their bounds on
  * time. The other files bound the duration of a restart, which depends on the machine's load.
  */
 const RUNS_ALONE =
-  /^test\/soak\/(encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|restart-requests)\./;
+  /^test\/soak\/(encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
 const RELEASE_MODULE = 'test/released/build.ts';
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';

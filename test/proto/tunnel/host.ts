@@ -1,5 +1,6 @@
 import { tunnelCrypto } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
+import type { Lag } from '../../../proto/lag.ts';
 import { nonceOf } from '../../../proto/tunnel/crypto.ts';
 import type { KeyPair, TunnelCrypto } from '../../../proto/tunnel/crypto.ts';
 import type { SessionEvent, TunnelStatus, TunnelTransmit } from '../../../proto/tunnel/interface.ts';
@@ -24,6 +25,7 @@ export interface HostOptions {
   readonly timing?: Partial<TunnelTiming>;
   readonly crypto?: TunnelCrypto;
   readonly staticByte?: number;
+  readonly lag?: Lag;
 }
 
 interface Installed {
@@ -53,7 +55,17 @@ export class TunnelHost {
   clockErrorMs = 0;
   readonly #received = new Set<number>();
 
-  constructor({ name, addr, seed, nowMs = 0, wallMs = WALL_MS, timing, crypto, staticByte }: HostOptions) {
+  constructor({
+    name,
+    addr,
+    seed,
+    nowMs = 0,
+    wallMs = WALL_MS,
+    timing,
+    crypto,
+    staticByte,
+    lag,
+  }: HostOptions) {
     this.name = name;
     this.addr = addr;
     this.staticKeys = staticKeysOf(staticByte ?? seed);
@@ -64,6 +76,7 @@ export class TunnelHost {
       staticKeys: this.staticKeys,
       wall: (now) => wallMs + now - nowMs + this.clockErrorMs,
       ...(timing === undefined ? {} : { timing }),
+      ...(lag && { lag }),
     });
   }
 

@@ -116,7 +116,7 @@ void t.test('a late timer waits until the sockets have been read', async (test) 
   cluster.set('h1', 1);
   const relays = new RelayDriver(cluster.parts);
   test.teardown(() => relays.close());
-  relays.noteMessage(cluster.vteps.get('h1')!);
+  relays.noteMessage(cluster.vteps.get('h1')!, false);
   const isAfterTimer = sleep(10);
   for (const endMs = monotonicMs() + 100; monotonicMs() < endMs;);
   await isAfterTimer;

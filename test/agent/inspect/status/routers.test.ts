@@ -89,6 +89,7 @@ function hostOf(self: Name, scene: Scene = {}) {
     swim: {
       self: members[names.indexOf(self)]!,
       members: () => members,
+      counters: () => ({ counts: new Map() }),
       member: (name: Name) => members[names.indexOf(name)],
     },
     reconciler: {

@@ -1,0 +1,56 @@
+import t from 'tap';
+import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
+import { SeededRng, below } from '../../../../proto/rng.ts';
+import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { testSeed } from '../../../seed.ts';
+
+function cluster() {
+  const [members, vteps] = [new Map<string, object>(), new Map<string, { peer: number }>()];
+  const listings = { count: 0 };
+  const options = {
+    swim: {
+      self: { name: 'self' },
+      member: (name: string) => members.get(name),
+      members() {
+        listings.count++;
+        return [...members.values()];
+      },
+    },
+    known: { hosts: [] },
+    view: { vteps: () => vteps, peerRows: () => vteps.values() },
+  } as never;
+  const set = (name: string, peer: number, state = 'alive', capabilities: number = CAPABILITY.policy) => {
+    const ip = `192.0.2.${peer}`;
+    const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n, capabilities });
+    members.set(name, { name, addr: { ip }, meta, state });
+    const vtep = { ip, announcedIp: ip, peer };
+    if (state === 'left') vteps.delete(name);
+    else vteps.set(name, vtep);
+    return new Set([name]);
+  };
+  return { hosts: new Hosts(options), reference: new Hosts(options), listings, set };
+}
+
+void t.test('a join, a death and a return list no members', async (test) => {
+  const { hosts, listings, set } = cluster();
+  test.match(hosts.update(set('a', 1)), { addresses: true, peers: true });
+  for (const state of ['dead', 'alive'])
+    test.strictSame(hosts.update(set('a', 1, state)), {
+      addresses: false,
+      peers: false,
+      capabilities: false,
+    });
+  test.equal(listings.count, 0);
+});
+
+void t.test('reading the changed hosts gives the same result as reading all', async (test) => {
+  const { hosts, reference, set } = cluster();
+  const rng = new SeededRng(testSeed());
+  const factsOf = (each: Hosts) => [Object.fromEntries(each.addresses), each.oldPeers(), each.ownerOf('h0')];
+  for (let step = 0; step < 200; step++) {
+    const state = ['alive', 'dead', 'left'][below(rng, 3)];
+    hosts.update(set(`h${below(rng, 4)}`, 1 + below(rng, 6), state, below(rng, 2) * CAPABILITY.policy));
+    reference.update();
+    if (!test.strictSame(factsOf(hosts), factsOf(reference), `step ${step}`)) return;
+  }
+});
