@@ -48,7 +48,7 @@ export function noteAges({ state, wall }: EnrolmentDeps, { revocations, ages }: 
  * out stay valid this long, so that their traffic is not interrupted while a SYNC fetches those admissions.
  */
 const DOUBT_MS = 10_000;
-/** With this many stored addresses, a restarted host finds the cluster without those of the newest members. */
+/** With this many stored addresses, a restarted host finds the cluster without the newest ones. */
 const HINTS_WAIT_FROM = 16;
 const HINTS_WAIT_MS = 30_000;
 

@@ -178,11 +178,11 @@ export class PublicAddress {
   /** Undefined if the witness gave no report, or this host has changed its address meanwhile. */
   async #consult(witness: Witness): Promise<{ problem?: Problem | undefined } | undefined> {
     const { name, addr } = witness;
-    const { config, members, refreshMembers, ask, standIn, isLate } = this.#options;
+    const { config, members, refreshMembers, ask, standIn, isLate = () => false } = this.#options;
     const askAbout = async (ip?: string): Promise<AddressReport | undefined> => {
       let report = await ask({ witness: name, addr, ip });
       // This host may have been too late to answer the witness.
-      for (let count = 0; count < LATE_REPEATS && report?.isReached === false && isLate?.(); count++)
+      for (let count = 0; count < LATE_REPEATS && report?.isReached === false && isLate(); count++)
         report = await ask({ witness: name, addr, ip });
       return this.#isClosed || this.#subject !== this.#addresses() ? undefined : report;
     };

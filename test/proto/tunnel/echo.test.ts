@@ -398,7 +398,7 @@ void t.test('a late host among many blames only the port of a peer that answers 
     echo.handleDeadline(now);
   }
   test.same(
-    echo.status().flatMap(({ peer, state }) => (state === 'silent' ? peer : [])),
+    echo.status(now).flatMap(({ peer, state }) => (state === 'silent' ? peer : [])),
     ['10.1.0.1'],
   );
 });
