@@ -18,7 +18,10 @@ export function memoized<Key extends object, Value>(compute: (key: Key) => Value
   const results = new WeakMap<Key, Value>();
   return (key) => {
     const known = results.get(key);
-    return known !== undefined || results.has(key) ? known! : results.set(key, compute(key)).get(key)!;
+    if (known !== undefined || results.has(key)) return known!;
+    const result = compute(key);
+    results.set(key, result);
+    return result;
   };
 }
 

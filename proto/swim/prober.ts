@@ -1,6 +1,6 @@
 import type { Address } from '../env.ts';
 import { bytesToIp } from '../address.ts';
-import { dropOldest } from '../maps.ts';
+import { setNewest } from '../maps.ts';
 import type { Accusation, Ack, IndirectPing, Nack, Ping } from '../memberlist/messages.ts';
 import type { Awareness } from './awareness.ts';
 import type { SwimContext } from './context.ts';
@@ -298,7 +298,7 @@ export class Prober {
       nacks: new Set(),
     };
     this.#probe = probe;
-    dropOldest(this.#unanswered.set(probe.seqNo, probe), TIMED_PROBES);
+    setNewest(this.#unanswered, probe.seqNo, probe, TIMED_PROBES);
     this.#afterRoundTrip(now + probeTimeoutMs, (later) => this.#tryOtherWays(later, probe), probe.timers);
     const ping = { type: 'ping', ...this.#ping(peer.name, probe.seqNo) } as const;
     if (!this.#mustRefute(peer)) {

@@ -93,7 +93,8 @@ export class Fleet {
 
   /** Runs `peers rm` on the first host for a daemon that has crashed. */
   async remove({ host }: Daemon): Promise<void> {
-    await succeeds(this.daemons[0]!, 'peers', 'rm', host.name, '--timeout', '10m');
+    const { status, stderr } = await this.daemons[0]!.client('peers', 'rm', host.name, '--timeout', '10m');
+    if (status !== 0) throw new Error(`"peers rm ${host.name}" ended with ${status}: ${stderr}`);
     this.containers.delete(host);
   }
 
@@ -122,11 +123,6 @@ export class Fleet {
 
 function renice({ process: { pid } }: Daemon, nice: number): void {
   for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), nice);
-}
-
-async function succeeds(daemon: Daemon, ...args: string[]): Promise<void> {
-  const { status, stderr } = await daemon.client(...args);
-  if (status !== 0) throw new Error(`${daemon.host.name}: "${args[0]}" ended with ${status}: ${stderr}`);
 }
 
 /** Calls `work` for each item, with at most `atOnce` calls running. */

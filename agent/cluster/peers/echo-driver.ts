@@ -4,7 +4,7 @@
  */
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { DataPathEcho, isEcho } from '../../../proto/tunnel/echo.ts';
 import type { EchoChange, EchoStatus, EchoTransmit } from '../../../proto/tunnel/echo.ts';
@@ -81,7 +81,7 @@ export class EchoDriver extends PeerDriver<Peer, EchoTransmit> {
     // The other hosts ignore a host that has left, which is no sign of a firewall.
     if (now < this.#pausedUntilMs || swim.self.state === 'left') return peers;
     this.#pausedUntilMs = 0;
-    this.#isStarting = ((decodeMeta(swim.self.meta)?.capabilities ?? 0) & CAPABILITY.starting) !== 0;
+    this.#isStarting = hasCapability(swim.self, CAPABILITY.starting);
     for (const member of names.flatMap((name) => swim.member(name) ?? []).filter(isUp)) {
       const meta = decodeMeta(member.meta);
       const vtep = this.parts.reconciler.view.vtep(member.name);

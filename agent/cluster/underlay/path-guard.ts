@@ -70,7 +70,7 @@ export class PathGuard implements Feature {
   #formerIp: string;
   /** The names of the interfaces, by index. They are read when a route is looked up. */
   readonly #interfaceNames = new Map<number, string>();
-  /** The data ports of all hosts. */
+  /** The data ports that the rules cover. */
   #ports: readonly number[] = [];
   #echo: Echo | undefined;
   readonly #failure: LastFailure;

@@ -61,7 +61,7 @@ const ISSUER_MS = 20_000;
 const WITNESSES_MAX = 3;
 /** A host gives up forwarded ports only after this many earlier checks have failed too. */
 const FORWARDING_FAILURES = 2;
-
+/** A late host repeats a failed check this many times. */
 const LATE_REPEATS = 3;
 
 export class PublicAddress {

@@ -152,10 +152,10 @@ const hasRelay = (swim: SwimNode): boolean =>
 
 /** Live hosts without a round-trip time. Only UDP probes measure it. */
 function tcpOnly(swim: SwimNode): string[] {
-  const members = swim.members();
   // A host that has been late may not have probed them yet.
   const { counts } = swim.counters();
   if (counts.has('stall') && !counts.has('udp-broken')) return [];
+  const members = swim.members();
   const patienceMs = Math.max(PROBED_AFTER_MS, members.length * PROBED_PER_PEER_MS);
   return members
     .filter(({ name, state, rttMs, stateChangeMs }) => {

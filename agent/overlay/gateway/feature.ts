@@ -7,8 +7,7 @@
  * seconds after any change in the kernel, and once a minute. A sync that finds no change does not run
  * iptables.
  */
-import { cidrContains } from '../../../proto/prefix.ts';
-import { hostRoute } from '../../../proto/prefix.ts';
+import { cidrContains, hostRoute } from '../../../proto/prefix.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';

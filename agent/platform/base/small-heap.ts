@@ -15,8 +15,8 @@ const NO_TASKS = '--no-minor-gc-task';
 
 /**
  * A function must run 32 times as long as by default before V8 optimises it. Compiling the control plane took
- * a quarter of its CPU time, and gained little, because it runs in short bursts with cold caches. The packet
- * loop passes the threshold within its first second under load.
+ * a quarter of its CPU time, and gained little, because it runs in short bursts with cold caches. The flag
+ * also applies to the packet loop.
  */
 const LATE_OPTIMISATION =
   Number.parseInt(process.versions.v8, 10) < 12

@@ -153,9 +153,10 @@ export class Heads {
   #remind(now: number, direct: readonly string[], due: ReadonlyMap<OwnerLog, Changed>): void {
     const headsFor = new Map<string, OwnerLog[]>();
     for (const [log, { sinceMs, update, acknowledged }] of due) {
+      const waiting = direct.filter((peer) => !acknowledged.has(peer));
+      if (waiting.length === 0) continue;
       const bytes = update && now - sinceMs < INTERVAL_MS ? this.#targets.encodeDirect(update) : undefined;
-      for (const peer of direct) {
-        if (acknowledged.has(peer)) continue;
+      for (const peer of waiting) {
         if (bytes !== undefined) this.#outbox.send(URGENCY.own, peer, bytes, false);
         else getOrInsert(headsFor, peer, () => []).push(log);
       }
