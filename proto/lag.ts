@@ -14,7 +14,7 @@ export const PAUSE_MS = 20_000;
 /** A delay fades within this multiple of its length. */
 const FADE = 10;
 /** See `isCautious`. */
-const CAUTION = { fromMembers: 32, delayMs: 200, forMs: 60_000 };
+const CAUTION = { fromMembers: 32, delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
 
 export class Lag {
   #endMs = -Infinity;
@@ -32,6 +32,11 @@ export class Lag {
    */
   isCautious(now: number, members: number): boolean {
     return members >= CAUTION.fromMembers && now - this.#lateMs < CAUTION.forMs;
+  }
+
+  /** How long a cautious host waits at least before it repeats a request. It is 0 for any other host. */
+  patienceMs(now: number, members: number): number {
+    return this.isCautious(now, members) ? CAUTION.patienceMs + 2 * this.ms(now) : 0;
   }
 
   ms(now: number): number {

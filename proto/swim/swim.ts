@@ -62,6 +62,7 @@ export interface SwimDeps {
   /** Checks signed changes of address. Without it live members can't change theirs. */
   readonly isSignedRelocation?: RelocationCheck | undefined;
   readonly onReached?: ReachedListener | undefined;
+  readonly lag?: Lag;
   /** In simulations only. */
   readonly fault?: FaultInjector | undefined;
   /** For simulations of many hosts, which share member tables. */
@@ -71,8 +72,8 @@ export interface SwimDeps {
 export class Swim implements SwimNode {
   /** Set while this host is in a closed cluster. */
   detour: Detour | undefined;
-  /** The probes of the data path share this estimate. */
-  readonly lag = new Lag();
+  /** The state layer and the probes of the data path share this estimate. */
+  readonly lag: Lag;
   readonly #settings: SwimSettings;
   readonly #context: SwimContext;
   readonly #timers = new TimerHeap();
@@ -103,6 +104,7 @@ export class Swim implements SwimNode {
     const { rng, delegate, encryption, fault, isSignedRelocation } = deps;
     const settings = settingsOf(options);
     this.#settings = settings;
+    this.lag = deps.lag ?? new Lag();
     this.#table = deps.members ?? new MemberTable(rng);
     const currentEncryption = this.#encryptionOf(encryption, rng);
     this.#context = {

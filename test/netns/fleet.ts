@@ -1,5 +1,4 @@
 /** Many real daemons as one closed cluster. */
-import { readdirSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
@@ -9,13 +8,6 @@ import type { Testbed } from '../../agent/demo/testbed.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { WAIT_MS, apiOf, invite } from './tokens.ts';
-
-/**
- * The issuer of the token, and a host that starts its first container, work with every other host within a
- * time limit. An equal share would give them a fiftieth of a core, so they get a higher priority. Neither
- * value is 0, at which a daemon chooses its priority itself.
- */
-const NICE = { normal: 1, favoured: -6 };
 
 export class Fleet {
   readonly failedStarts: string[] = [];
@@ -35,14 +27,14 @@ export class Fleet {
 
   /** Creates a cluster of one host, with the network "blue". */
   static async open(testbed: Testbed, options: DaemonOptions = {}): Promise<Fleet> {
-    setPriority(NICE.normal);
+    // At nice 0, the daemons would raise their priority and starve the test.
+    setPriority(1);
     const fleet = new Fleet(testbed, options);
     const first = await fleet.#start(testbed.addHost());
     await apiOf(first).ask(clusterApi.init, { body: {} });
     await apiOf(first).ask(networksApi.create, { body: { name: 'blue', subnets: ['10.44.0.0/16'] } });
     fleet.#token = (await invite(first, { reusable: true, ttlSeconds: 7_200 })).token;
     fleet.daemons.push(first);
-    renice(first, NICE.favoured);
     return fleet;
   }
 
@@ -70,9 +62,7 @@ export class Fleet {
       new AttachClient(socket)
         .attach(namespace)
         .catch((error: Error) => void this.failedStarts.push(`${host.name}: ${error.message}`));
-    renice(daemon, NICE.favoured);
     const attachment = await until(`${host.name} has a container`, WAIT_MS, attempt);
-    if (daemon !== this.daemons[0]) renice(daemon, NICE.normal);
     this.containers.set(host, { namespace, ip: ipOf(attachment) });
   }
 
@@ -119,10 +109,6 @@ export class Fleet {
     });
     return daemon;
   }
-}
-
-function renice({ process: { pid } }: Daemon, nice: number): void {
-  for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), nice);
 }
 
 /** Calls `work` for each item, with at most `atOnce` calls running. */

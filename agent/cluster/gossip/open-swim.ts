@@ -108,6 +108,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     },
     {
       rng: systemRng(),
+      lag: state.lag,
       delegate: state.delegate,
       encryption,
       isSignedRelocation: relocationCheck(state.identities, verifier),

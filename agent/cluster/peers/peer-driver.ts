@@ -56,12 +56,19 @@ export interface PeerRow extends Address {
 
 /** The longest time for which a late host postpones the time-outs of its probes. */
 const HOLD_MAX_MS = 500;
+/**
+ * A cautious host (proto/lag.ts) handles the time-outs of all probes together, at this interval. Otherwise
+ * two slow hosts keep starting each other's search for a relay.
+ */
+const CAUTIOUS_STEP_MS = 1_000;
 
 export abstract class PeerDriver<Peer extends Address & { readonly index?: number }, Transmit> {
   protected readonly parts: DriverParts;
   /** The peers that the protocol has accepted, by name. */
   protected readonly peers = new Map<string, Peer>();
   protected abstract readonly protocol: Protocol<Transmit>;
+  /** Whether traffic waits for the protocol, so that a cautious host does not slow it down. */
+  protected readonly isUrgent: boolean = false;
   readonly #moved = new Signal();
   readonly #timer = new DeadlineTimer(() => this.#handleDeadline(monotonicMs()));
   /** The hosts that have changed since the last comparison. This host's name stands for all. */
@@ -71,9 +78,10 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected readonly sharing = new Set<string>();
   #memberVersion = 0;
   #isSignalled = false;
+  #dueMs = Infinity;
   #heldUntilMs = 0;
   readonly #unwatch: Unwatch[] = [];
-  #selected = 0;
+  readonly #refused = new Set<string>();
   #keyVersion: number | undefined;
   #isClosed = false;
 
@@ -136,7 +144,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
       ),
       ...ofHosts.map((source) => source.watch(note)),
       watchBatched([...ofHosts, this.#moved, ...sources], compare, {
-        isPending: () => this.peers.size < this.#selected || isPending?.() === true,
+        isPending: () => this.#refused.size > 0 || isPending?.() === true,
         audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
     );
@@ -164,7 +172,6 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.#keyVersion = keyring.version;
     const names = this.#toCompare(hosts);
     const selected = this.selectPeers(now, names);
-    this.#selected = selected.size;
     // A peer with another index starts over, because the data path has dropped the state of its old row.
     const before = this.peers.size;
     for (const name of names) {
@@ -174,6 +181,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const kept = this.peers.size;
     for (const [name, peer] of selected)
       if (this.setPeer?.(now, name, peer, this.peers.get(name)) !== false) this.peers.set(name, peer);
+    for (const name of selected.keys()) if (!this.peers.has(name)) this.#refused.add(name);
     const isChanged = kept < before || kept < this.peers.size;
     this.handlePeers?.(names, selected);
     this.settle();
@@ -224,14 +232,17 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.applyResults();
     for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
       this.send(out);
-    this.#timer.arm(Math.max(this.protocol.nextDeadline(), this.#heldUntilMs));
+    this.#dueMs = this.protocol.nextDeadline();
+    if (!this.isUrgent && this.parts.gossip.swim.lag.isCautious(monotonicMs(), this.peers.size))
+      this.#dueMs = Math.ceil((this.#dueMs + HOLD_MAX_MS) / CAUTIOUS_STEP_MS) * CAUTIOUS_STEP_MS;
+    this.#timer.arm(Math.max(this.#dueMs, this.#heldUntilMs));
   }
 
   /** A late host first reads the responses that are waiting, and then handles all due probes together. */
   #handleDeadline(now: number): void {
     const { lag } = this.parts.gossip.swim;
-    const mayHold = this.protocol.nextDeadline() > this.#heldUntilMs;
-    if (mayHold) lag.note(now, now - this.protocol.nextDeadline());
+    const mayHold = this.#dueMs > this.#heldUntilMs;
+    if (mayHold) lag.note(now, now - this.#dueMs);
     if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), HOLD_MAX_MS);
     else this.protocol.handleDeadline(now);
     this.settle();
@@ -239,7 +250,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
 
   #toCompare(hosts: Iterable<string> | undefined): string[] {
     const vteps = this.parts.reconciler.view.vteps();
-    let names = hosts && [...hosts, ...this.#changed, ...this.sharing];
+    let names = hosts && [...hosts, ...this.#changed, ...this.#refused, ...this.sharing];
+    this.#refused.clear();
     this.#changed.clear();
     // A comparison of all hosts also forgets the addresses that are no longer used.
     if (!names || names.includes(this.parts.gossip.swim.self.name) || this.#nameByIp.size > 2 * vteps.size) {

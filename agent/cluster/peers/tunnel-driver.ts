@@ -43,6 +43,7 @@ interface Peer extends PeerRow {
 
 export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   protected readonly protocol: Tunnels;
+  protected override readonly isUrgent = true;
   readonly #relays: RelayDriver;
   /** The highest counter received in each session that the data path has, by local index. */
   readonly #installed = new Map<number, number>();

@@ -16,6 +16,7 @@ import type { Head } from '../wire/messages.ts';
 import { encodePull } from '../wire/messages.ts';
 import type { Outbox } from '../sending/outbox.ts';
 import { URGENCY } from '../sending/outbox.ts';
+import type { Targets } from '../sending/targets.ts';
 import type { OwnerLog } from '../log/owner-log.ts';
 import type { Owners } from '../log/owners.ts';
 import type { Store } from '../log/store.ts';
@@ -25,6 +26,8 @@ interface Gap {
   /** End of the log as claimed by an unsigned message; undefined if our own copy shows the gap. */
   hint: number | undefined;
   readonly source: string;
+  /** A late host sends no further PULL before this time, whatever it learns about the log meanwhile. */
+  patientUntilMs?: number | undefined;
   tries: number;
   atMs: number;
 }
@@ -58,6 +61,7 @@ export interface GapsDeps {
   readonly store: Store;
   readonly owners: Owners;
   readonly outbox: Outbox;
+  readonly targets: Pick<Targets, 'patienceMs'>;
   readonly rng: Rng;
 }
 
@@ -93,8 +97,7 @@ export class Gaps {
     const gap = { name: { scope, owner, epoch }, hint: head.head, source };
     if (this.#isAnswered({ ...gap, tries: 0, atMs: 0 })) return;
     const known = this.#gaps.get(keyOf(head));
-    if (known?.name.epoch === ANY_EPOCH) this.#gaps.delete(keyOf(head));
-    else if (known !== undefined) {
+    if (known !== undefined && known.name.epoch !== ANY_EPOCH) {
       if (known.hint !== undefined && known.name.epoch === epoch)
         known.hint = Math.max(known.hint, head.head);
       // The owner repeats its announcement: a request or an answer was lost.
@@ -107,17 +110,19 @@ export class Gaps {
 
   /** Requests the log of a new peer, unless it arrives within the delay. */
   expect(now: number, scope: number, owner: string, delayMs: number): void {
-    this.#note(now, { name: { scope, owner, epoch: ANY_EPOCH }, hint: 1, source: owner }, delayMs);
+    const gap = { name: { scope, owner, epoch: ANY_EPOCH }, hint: 1, source: owner };
+    this.#note(now, gap, delayMs + this.#deps.targets.patienceMs(now));
   }
 
   #note(now: number, gap: Pick<Gap, 'name' | 'hint' | 'source'>, delayMs: number | undefined): void {
     const key = keyOf(gap.name);
     const known = this.#gaps.get(key);
-    // A gap in our own copy takes precedence over a hint.
-    const isBetter = known !== undefined && known.hint !== undefined && gap.hint === undefined;
+    // A gap in our own copy takes precedence over a hint, and both over an expectation.
+    const isBetter =
+      known?.name.epoch === ANY_EPOCH ? gap.name.epoch !== ANY_EPOCH : known?.hint !== undefined && gap.hint === undefined;
     if (known !== undefined ? !isBetter : this.#gaps.size >= GAPS_MAX) return;
     const atMs = now + (delayMs ?? EMPTY_DELAY_MS * this.#deps.rng.float());
-    this.#gaps.set(key, { ...gap, tries: 0, atMs });
+    this.#gaps.set(key, { ...gap, tries: 0, atMs, patientUntilMs: known?.patientUntilMs });
     this.#nextMs = Math.min(this.#nextMs, atMs);
   }
 
@@ -169,7 +174,7 @@ export class Gaps {
   }
 
   #ask(now: number, key: string, gap: Gap): void {
-    const { store, owners, outbox } = this.#deps;
+    const { store, owners, outbox, targets } = this.#deps;
     if (this.#isAnswered(gap)) {
       this.#gaps.delete(key);
       return;
@@ -181,6 +186,8 @@ export class Gaps {
       gap.atMs = (Math.floor(now / GAP_DELAY_MS) + 1) * GAP_DELAY_MS;
       return;
     }
+    gap.atMs = gap.patientUntilMs ?? now;
+    if (gap.atMs > now) return;
     // The log of a network may be empty, and then no response comes.
     if (epoch === ANY_EPOCH && scope !== 0 && gap.tries > 0) this.#gaps.delete(key);
     if (gap.tries >= TRIES_MAX) {
@@ -197,6 +204,7 @@ export class Gaps {
     if (to !== undefined) outbox.send(URGENCY.control, to, encodePull({ scope, owner, epoch }, above), false);
     gap.atMs = now + Math.max(backoffMs(RETRY_MS.gap, gap.tries), above === 0 ? emptyMs : 0);
     gap.tries++;
+    gap.patientUntilMs = now + gap.tries * targets.patienceMs(now);
   }
 
   #askOwner(now: number, log: OwnerLog, incomplete: IncompleteLog): void {

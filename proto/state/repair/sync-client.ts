@@ -126,7 +126,7 @@ export class SyncClient {
     if (clock?.running?.id !== id || clock.running.peer !== from) return;
     if (some !== undefined && clock.running.hasSums) {
       // These groups differ: send our lines for them.
-      clock.running = { ...clock.running, hasSums: false, untilMs: now + this.#waitMs(scope, clock) };
+      clock.running = { ...clock.running, hasSums: false, untilMs: now + this.#waitMs(now, scope, clock) };
       const lines = linesOf(this.#store.logs(scope), some.of, some.buckets);
       this.#send(from, { id, scope, flags: SYNC_FLAG.some, lines, some });
       return;
@@ -178,7 +178,7 @@ export class SyncClient {
     const id = ++this.#ids;
     const logs = [...this.#store.logs(scope)];
     const hasSums = logs.length > SYNC_LINES_DIRECT;
-    clock.running = { id, peer, untilMs: now + this.#waitMs(scope, clock), hasSums };
+    clock.running = { id, peer, untilMs: now + this.#waitMs(now, scope, clock), hasSums };
     clock.sentMs = now;
     clock.hint = undefined;
     clock.isWanted = false;
@@ -189,9 +189,9 @@ export class SyncClient {
   }
 
   /** A slow peer still sends all that this host lacks, so the more hosts, the more a second request costs. */
-  #waitMs(scope: number, { silences }: ScopeClock): number {
+  #waitMs(now: number, scope: number, { silences }: ScopeClock): number {
     const mostMs = Math.min(AVOID_SILENT_MS, this.#store.interestedAtMost(scope) * ANSWER_PER_HOST_MS);
-    return Math.max(ANSWER_MS, backoffMs(ANSWER_MS, silences, mostMs));
+    return Math.max(ANSWER_MS, backoffMs(ANSWER_MS, silences, mostMs)) + this.#targets.patienceMs(now);
   }
 
   #send(peer: string, sync: SyncMessage): void {

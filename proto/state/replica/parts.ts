@@ -1,5 +1,6 @@
 /** Creates the parts of a State and connects them. */
 import { Backoff } from '../../backoff.ts';
+import { Lag } from '../../lag.ts';
 import type { LogName } from '../../signing.ts';
 import { Bulk } from '../repair/bulk.ts';
 import { Counters } from '../../counters.ts';
@@ -57,7 +58,8 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   identities.isMember = (name) => owners.isMember(name);
   const ownLogs = new OwnLogs(config, store, hlc, signer, verifier);
   const unknownOwners = new UnknownOwners(store, owners, identities);
-  const targets = new Targets(self, store, rng);
+  const lag = new Lag();
+  const targets = new Targets(self, store, rng, lag);
   const outbox = new Outbox(config.rateBytes, config.burstBytes, () => counters.add('drop:outbox'), fault);
   const bulk = new Bulk({ self, signer, verifier, fault });
   const divergence = new Divergence();
@@ -147,5 +149,5 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
   const spreading = { merge, epidemic, heads, gaps, piggyback, distributor };
   const repair = { sendLeaveRecord, handleOutdated, client, server, treeRepair };
-  return { ...base, ...spreading, ...repair, clock, revocations, peers };
+  return { ...base, ...spreading, ...repair, lag, clock, revocations, peers };
 }

@@ -1,5 +1,6 @@
 /** Chooses the receivers of messages about a scope. */
 import type { Rng } from '../../env.ts';
+import type { Lag } from '../../lag.ts';
 import type { Store } from '../log/store.ts';
 import type { Update } from '../wire/messages.ts';
 import { encodeDelta, encodeUpdate } from '../wire/messages.ts';
@@ -13,8 +14,10 @@ export class Targets {
   readonly #self: string;
   readonly #store: Store;
   readonly #rng: Rng;
+  readonly #lag: Lag;
 
-  constructor(self: string, store: Store, rng: Rng) {
+  constructor(self: string, store: Store, rng: Rng, lag: Lag) {
+    this.#lag = lag;
     this.#self = self;
     this.#store = store;
     this.#rng = rng;
@@ -33,6 +36,11 @@ export class Targets {
 
   isMedium(scope: number): boolean {
     return !this.isDirect(scope) && this.#store.interested(scope).length <= MEDIUM_MAX;
+  }
+
+  /** The least time that the receivers get for a response. */
+  patienceMs(now: number): number {
+    return this.#lag.patienceMs(now, this.#store.interested(0).length);
   }
 
   /** Encodes an update that its receiver need not forward. */

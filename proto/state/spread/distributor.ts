@@ -65,7 +65,7 @@ export class Distributor {
 
   /** Sends a peer the signed block that contains one of our records of scope 0. */
   sendRecord(to: string, table: number, keyHex: string): void {
-    const { ownLogs, outbox } = this.#deps;
+    const { ownLogs, outbox, targets } = this.#deps;
     const log = ownLogs.log(0);
     const seq = log?.records.get(recordId(table, keyHex))?.seq;
     const block = seq === undefined ? undefined : log?.blocksAbove(seq - 1)[0];
@@ -73,7 +73,7 @@ export class Distributor {
     outbox.send(
       URGENCY.control,
       to,
-      encodeUpdate({ ...log.signed, from: block.from, blocks: [block.toWire()] }),
+      targets.encodeDirect({ ...log.signed, from: block.from, blocks: [block.toWire()] }),
       false,
     );
   }

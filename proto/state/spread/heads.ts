@@ -132,14 +132,16 @@ export class Heads {
       if (changed.atMs <= now) {
         getOrInsert(due, log.scope, () => new Map()).set(log, changed);
         changed.atMs = this.#dueMs(now, log, changed.sinceMs, changed.isOwn);
+        if (changed.atMs >= changed.sinceMs + FOR_MS + INTERVAL_MS) this.#changed.delete(log);
       }
-      if (changed.atMs >= changed.sinceMs + FOR_MS + INTERVAL_MS) this.#changed.delete(log);
-      else this.#nextMs = Math.min(this.#nextMs, changed.atMs);
+      if (this.#changed.has(log)) this.#nextMs = Math.min(this.#nextMs, changed.atMs);
     }
     return due;
   }
 
   #dueMs(now: number, { scope }: OwnerLog, sinceMs: number, isOwn: boolean): number {
+    const patienceMs = this.#targets.patienceMs(now);
+    if (patienceMs > 0) return nextTurn(now + patienceMs + (now - sinceMs));
     const soon = (this.#targets.isMedium(scope) ? SOON_MEDIUM_MS : SOON_MS).find((ms) => sinceMs + ms > now);
     if (isOwn && soon !== undefined) return sinceMs + soon;
     return nextTurn(this.#targets.isDirect(scope) ? now : now + (isOwn ? 1 : 2) * (now - sinceMs));

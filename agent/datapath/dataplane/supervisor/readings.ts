@@ -75,10 +75,12 @@ export class ServiceConnectionsReader {
 
 const NOTIFY_MS = 200;
 /**
- * Notifications stop after this much idle time. It exceeds the core's PAUSE_MS, so the core always reports
+ * Polling stops after this much idle time. It exceeds the core's PAUSE_MS, so the core always reports
  * the next frame.
  */
 const QUIET_MS = 2_000;
+/** Listeners read all peers, so only this poll after the last frame notifies those that had skipped it. */
+const LAST_NOTIFIED_POLL = 3;
 
 export class TrafficNotifier {
   readonly #cores: () => readonly Core[];
@@ -86,6 +88,7 @@ export class TrafficNotifier {
   #timer: NodeJS.Timeout | undefined;
   #lastSentCount = 0;
   #lastSentMs = 0;
+  #quietPolls = 0;
 
   constructor(cores: () => readonly Core[]) {
     this.#cores = cores;
@@ -93,9 +96,7 @@ export class TrafficNotifier {
 
   /** Starts the notifications. Call this when the core reports traffic after an idle period. */
   begin(): void {
-    if (this.#timer !== undefined) return;
-    this.#lastSentMs = monotonicMs();
-    this.#poll();
+    if (this.#timer === undefined) this.#poll(true);
   }
 
   end(): void {
@@ -103,12 +104,13 @@ export class TrafficNotifier {
     this.#timer = undefined;
   }
 
-  #poll(): void {
+  #poll(isFirst = false): void {
     const sent = this.#cores().reduce((sum, core) => sum + readCounter(core, 'COUNTER_TO_TUNNEL'), 0);
     const now = monotonicMs();
-    if (sent !== this.#lastSentCount) this.#lastSentMs = now;
+    if (isFirst || sent !== this.#lastSentCount) [this.#lastSentMs, this.#quietPolls] = [now, 0];
+    else this.#quietPolls++;
     this.#lastSentCount = sent;
     this.#timer = now - this.#lastSentMs > QUIET_MS ? undefined : setTimeout(() => this.#poll(), NOTIFY_MS);
-    this.active.emit();
+    if (this.#quietPolls === 0 || this.#quietPolls === LAST_NOTIFIED_POLL) this.active.emit();
   }
 }
