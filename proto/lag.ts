@@ -15,6 +15,8 @@ export const PAUSE_MS = 20_000;
 const FADE = 10;
 /** See `isCautious`. */
 const CAUTION = { fromMembers: 32, delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
+/** See `lastPingMs`. */
+const LAST_PING_MS = { short: 20_000, long: 180_000 };
 
 export class Lag {
   #endMs = -Infinity;
@@ -37,6 +39,16 @@ export class Lag {
   /** How long a cautious host waits at least before it repeats a request. It is 0 for any other host. */
   patienceMs(now: number, members: number): number {
     return this.isCautious(now, members) ? CAUTION.patienceMs + 2 * this.ms(now) : 0;
+  }
+
+  /**
+   * How long the ack of one more ping may take after a failed probe, before this host accuses the peer.
+   * `isPeerRunning`: its daemon is slow or frozen, but has not crashed.
+   */
+  lastPingMs(now: number, members: number, isPeerRunning: boolean): number {
+    if (this.isCautious(now, members))
+      return isPeerRunning || this.ms(now) > MAX_MS / 2 ? LAST_PING_MS.long : LAST_PING_MS.short;
+    return isPeerRunning && members >= CAUTION.fromMembers ? LAST_PING_MS.short : 0;
   }
 
   ms(now: number): number {

@@ -8,14 +8,18 @@ export class Members {
   readonly keys: ReadonlyMap<string, string>;
   /** The role of this host. */
   readonly role: Role;
-  /** Equal on two hosts that have the same members. */
-  readonly hash: bigint;
+  #hash: bigint | undefined;
 
   constructor(keys: ReadonlyMap<string, string>, role: Role) {
     this.keys = keys;
     this.role = role;
-    const lines = Array.from(keys, ([name, key]) => `${key} ${name}`);
-    this.hash = new Hash64().bytes(encodeText(lines.sort().join('\n'))).finish();
+  }
+
+  /** Equal on two hosts that have the same members. Only a census needs it. */
+  get hash(): bigint {
+    if (this.#hash !== undefined) return this.#hash;
+    const lines = Array.from(this.keys, ([name, key]) => `${key} ${name}`);
+    return (this.#hash = new Hash64().bytes(encodeText(lines.sort().join('\n'))).finish());
   }
 
   has(name: string): boolean {

@@ -2,6 +2,7 @@
 import { WireError } from '../bytes.ts';
 import type { EnrolmentNode } from '../enrolment/interface.ts';
 import type { Rng } from '../env.ts';
+import { memoized } from '../maps.ts';
 import type { Sha256 } from '../secret-key.ts';
 import type { SwimNode } from '../swim/interface.ts';
 import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../swim/meta.ts';
@@ -26,6 +27,8 @@ export interface ClusterKeysParts {
   readonly sha256: Sha256;
 }
 
+const liveOf = memoized((members: ClusterView['members']) => members.filter(({ isLive }) => isLive));
+
 export class ClusterKeysDriver {
   readonly #parts: ClusterKeysParts;
   readonly #requests: KeyRequests;
@@ -48,7 +51,7 @@ export class ClusterKeysDriver {
     if (enrolment === undefined || !view.isMember) return;
     if (view.basis !== this.#basis) this.#requests.reset();
     this.#basis = view.basis;
-    const live = swim.self.state === 'left' ? [] : view.members.filter(({ isLive }) => isLive);
+    const live = swim.self.state === 'left' ? [] : liveOf(view.members);
     this.#requests.run(now, ring.keyring.fingerprints, live, (name) => enrolment.sync(now, { name }));
     if (enrolment.phase === 'adopting' && ring.adoption === undefined) enrolment.finishAdoption(now);
   }
@@ -82,7 +85,8 @@ export class ClusterKeysDriver {
     if (enrolment?.cluster === undefined) return { basis: undefined, isMember: false, members: [] };
     const admitted = enrolment.members();
     if (this.#cached?.version !== swim.version || this.#cached.admitted !== admitted) {
-      const names = [...admitted.keys()].filter((name) => name !== swim.self.name);
+      const self = swim.self.name;
+      const names = [...admitted.keys()].filter((name) => name !== self);
       const members = names.map((name) => {
         const member = swim.member(name);
         const isLive = member !== undefined && isUp(member);

@@ -193,8 +193,9 @@ export class ClusterRing {
 
   #isKeyDue(now: number, view: ClusterView): boolean {
     const { self } = this.#options;
-    const turn = view.members.filter(({ name, isLive }) => isLive && name < self).length;
     const newest = this.#newest(view);
+    if (newest !== undefined && now < this.#newestSinceMs + this.intervalMs) return false;
+    const turn = view.members.filter(({ name, isLive }) => isLive && name < self).length;
     if (newest === undefined) {
       const isUnknown = (key: string): boolean => this.keyring.find(key) === undefined;
       const isComing = turn > 0 && view.members.some(({ isLive, keys }) => isLive && keys.some(isUnknown));

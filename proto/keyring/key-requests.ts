@@ -4,7 +4,7 @@
  */
 import { backoffMs } from '../backoff.ts';
 import type { Rng } from '../env.ts';
-import { getOrInsert } from '../maps.ts';
+import { getOrInsert, memoized } from '../maps.ts';
 import { below } from '../rng.ts';
 import type { KeyHolder } from './recent-primaries.ts';
 
@@ -23,6 +23,13 @@ interface Request {
 /** About this many hosts ask each holder at a time, or all would meet at the creator of a new key. */
 const ASKERS_PER_HOLDER = 12;
 
+/** The names of the holders, by fingerprint. */
+const holdersAmong = memoized((live: readonly KeyHolder[]) => {
+  const holders = new Map<string, string[]>();
+  for (const { name, keys } of live) for (const key of keys) getOrInsert(holders, key, () => []).push(name);
+  return holders;
+});
+
 export class KeyRequests {
   readonly #rng: Rng;
   /** By the fingerprints that members announce. */
@@ -39,8 +46,7 @@ export class KeyRequests {
     live: readonly KeyHolder[],
     ask: (name: string) => boolean,
   ): void {
-    const holders = new Map<string, string[]>(held.map((fingerprint) => [fingerprint, []]));
-    for (const { name, keys } of live) for (const key of keys) getOrInsert(holders, key, () => []).push(name);
+    const holders = holdersAmong(live);
     for (const key of this.#requests.keys()) if (!holders.has(key)) this.#requests.delete(key);
     // This host may delete a key before the others do. It must not ask for that key again.
     for (const key of held) this.#requests.set(key, { nextMs: Infinity, tries: 0 });

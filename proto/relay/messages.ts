@@ -14,6 +14,7 @@ const RELAY_MESSAGE = 0x20;
 const TO_RELAY = 0x40;
 const WRAPPER_BYTES = 4;
 const PROBE_BYTES = 16;
+export const RELAYED_PROBE_BYTES = WRAPPER_BYTES + PROBE_BYTES;
 const TOKEN_AT = 8;
 const KIND = { request: 1, answer: 2 } as const;
 

@@ -23,6 +23,9 @@ import type { VersionHolder } from './versions.ts';
  */
 type Done = (now: number, error: string | undefined) => void;
 
+/** `connected`: the peer's kernel has accepted the connection, so its daemon exists, but has not read it. */
+export type TcpPingState = 'connected' | 'acked' | 'failed';
+
 export class Exchange {
   readonly streams: StreamSessions;
   readonly #context: SwimContext;
@@ -61,21 +64,22 @@ export class Exchange {
     });
   }
 
-  /** Pings over TCP, which works even if UDP is blocked. `onAck` is not called after `endMs`. */
-  ping(now: number, to: Address, ping: Ping, endMs: number, onAck: () => void): void {
+  /** Pings over TCP, which works even if UDP is blocked. `onState` is not called after `endMs`. */
+  ping(now: number, to: Address, ping: Ping, endMs: number, onState: (state: TcpPingState) => void): void {
     this.streams.dial(now, to, { type: 'ping', ...ping }, endMs - now, {
-      onAnswer: (_now, message) => {
-        if (message.type === 'ack' && message.seqNo === ping.seqNo) onAck();
+      onConnect: () => onState('connected'),
+      onAnswer: (_now, message) =>
+        onState(message.type === 'ack' && message.seqNo === ping.seqNo ? 'acked' : 'failed'),
+      onFailure: (later) => {
+        if (later < endMs) onState('failed');
       },
-      // The probe has its own deadline.
-      onFailure: () => undefined,
     });
   }
 
   /** Unacknowledged, like user messages over UDP. Failures are counted. */
   sendUser(now: number, to: Address, bytes: Uint8Array): void {
     const request = { type: 'user', bytes, signedInts: false } as const;
-    this.streams.dial(now, to, request, this.#context.settings.tcpTimeoutMs, {
+    this.streams.dial(now, to, request, this.#timeoutMs(now), {
       onAnswer: () => undefined,
       onFailure: () => this.#context.counts.drop('user-undelivered'),
     });
@@ -103,9 +107,13 @@ export class Exchange {
         this.#pushPull(later, to, join, encryptAs, false, onDone);
       else onDone(later, error);
     };
-    const { tcpTimeoutMs } = this.#context.settings;
     const handlers = { onAnswer, onFailure: onDone };
-    this.streams.dial(now, to, this.#localState(now, join), tcpTimeoutMs, handlers, encryptAs);
+    this.streams.dial(now, to, this.#localState(now, join), this.#timeoutMs(now), handlers, encryptAs);
+  }
+
+  #timeoutMs(now: number): number {
+    const { settings, lag } = this.#context;
+    return settings.tcpTimeoutMs + lag.patienceMs(now, this.#table.size);
   }
 
   #serve(

@@ -16,6 +16,9 @@ import type { Peer } from './peer.ts';
 import { retransmitLimit } from './timing.ts';
 import { MIN_PROTOCOL, maxProtocol } from './versions.ts';
 
+/** A compound message has at most 255 parts, and one may be a probe. */
+const PARTS_MAX = 254;
+
 /**
  * Builds UDP packets: the message itself, then as many broadcasts as fit, those about members first.
  *
@@ -77,19 +80,30 @@ export class PacketSender {
     return this.budgetBytes - 1;
   }
 
-  /** Throws RangeError when it does not fit a packet. */
-  sendUser(to: Address, bytes: Uint8Array): void {
-    if (bytes.length > this.userBytes) {
+  /** Sends the messages in as few packets as their order allows. Throws RangeError if one exceeds a packet. */
+  sendUser(to: Address, messages: readonly Uint8Array[]): void {
+    if (messages.some(({ length }) => length > this.userBytes)) {
       throw new RangeError(`a user message over UDP has ${this.userBytes} bytes at most`);
     }
-    this.sendPlain(to, [{ type: 'user', bytes }], this.#table.atExactly(to));
+    const packets: Message[][] = [];
+    let left = 0;
+    for (const bytes of messages) {
+      const size = COMPOUND_PART_BYTES + 1 + bytes.length;
+      if (size > left || packets.at(-1)?.length === PARTS_MAX) {
+        packets.push([]);
+        left = this.budgetBytes - COMPOUND_HEADER_BYTES;
+      }
+      packets.at(-1)!.push({ type: 'user', bytes });
+      left -= size;
+    }
+    for (const parts of packets) this.sendPlain(to, parts, this.#table.atExactly(to));
   }
 
   #broadcasts(now: number, budget: number, peer: Peer): Uint8Array[] {
     const { settings, delegate } = this.#context;
     const isLost = this.#context.fault?.('broadcast.lost') === true;
     const limit = isLost ? 1 : retransmitLimit(settings.retransmitMult, this.#table.size);
-    const messages = this.#queue.take(COMPOUND_PART_BYTES, budget, limit, 254);
+    const messages = this.#queue.take(COMPOUND_PART_BYTES, budget, limit, PARTS_MAX);
     if (!settings.takesUserData(peer.meta ?? new Uint8Array(0))) return messages;
     let left = budget;
     for (const message of messages) left -= message.length + COMPOUND_PART_BYTES;
@@ -98,7 +112,7 @@ export class PacketSender {
     if (left <= overhead) return messages;
     for (const bytes of delegate.broadcasts(now, overhead, left)) {
       left -= bytes.length + overhead;
-      if (left < 0 || messages.length >= 254) {
+      if (left < 0 || messages.length >= PARTS_MAX) {
         this.#context.counts.drop('user-broadcast-too-long');
         break;
       }

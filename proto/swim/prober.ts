@@ -4,7 +4,7 @@ import { setNewest } from '../maps.ts';
 import type { Accusation, Ack, IndirectPing, Nack, Ping } from '../memberlist/messages.ts';
 import type { Awareness } from './awareness.ts';
 import type { SwimContext } from './context.ts';
-import type { Exchange } from './exchange.ts';
+import type { Exchange, TcpPingState } from './exchange.ts';
 import type { Members } from './member-table.ts';
 import type { Membership } from './membership.ts';
 import type { PacketSender } from './packet-sender.ts';
@@ -31,8 +31,8 @@ interface Probe {
   readonly timers: Timer[];
   /** Intermediaries were asked, so an ack no longer measures the direct round-trip time. */
   isIndirect: boolean;
-  /** Acknowledged over TCP only: the peer is alive, but UDP to it is broken. */
-  tcpAcked: boolean;
+  /** If only the TCP ping is acknowledged, the peer is alive, but UDP to it is broken. */
+  tcp?: TcpPingState;
   expectedNacks: number;
   /** The intermediaries that sent a nack. This is a set, so that a duplicated packet counts only once. */
   readonly nacks: Set<string>;
@@ -71,8 +71,6 @@ export interface ProberParts {
 const MAX_INDIRECT_PROBES = 1024;
 /** An ack for one of this many latest probes still measures the delay. */
 const TIMED_PROBES = 16;
-/** After a failed probe, a cautious host waits this long for the ack of one more ping. */
-const LAST_PING_MS = 20_000;
 
 export class Prober {
   readonly #context: SwimContext;
@@ -293,7 +291,6 @@ export class Prober {
       endMs,
       timers: [],
       isIndirect: false,
-      tcpAcked: false,
       expectedNacks: 0,
       nacks: new Set(),
     };
@@ -319,7 +316,7 @@ export class Prober {
       lagMs === 0 ? probe.endMs : Math.max(probe.endMs, now + settings.probeTimeoutMs + 4 * lagMs);
     const onEnd = (later: number): void => {
       // If this host has become later meanwhile, the ack may be unread or lost.
-      if (lag.ms(later) > lagMs && !isRepeated && !probe.tcpAcked) this.#tryOtherWays(later, probe);
+      if (lag.ms(later) > lagMs && !isRepeated && probe.tcp !== 'acked') this.#tryOtherWays(later, probe);
       else this.#judge(later, probe);
     };
     probe.timers.push(timers.at(endMs, onEnd));
@@ -336,15 +333,15 @@ export class Prober {
       this.#sender.send(now, via.addr, { type: 'indirectPing', ...ask }, via);
     }
     if (maxProtocol(peer.vsn) >= MIN_PROTOCOL.tcpPing) {
-      this.#exchange.ping(now, peer.addr, this.#ping(peer.name, seqNo), endMs, () => {
-        probe.tcpAcked = true;
+      this.#exchange.ping(now, peer.addr, this.#ping(peer.name, seqNo), endMs, (state) => {
+        probe.tcp = state;
       });
     }
   }
 
   #judge(now: number, probe: Probe): void {
     this.#finish(probe);
-    if (probe.tcpAcked) {
+    if (probe.tcp === 'acked') {
       // The peer is alive. Broken UDP is a problem for the operator, not a reason for a suspicion.
       this.#context.counts.add('udp-broken');
       this.#awareness.apply(-1);
@@ -357,9 +354,10 @@ export class Prober {
     const { peer, incarnation } = probe;
     const accuse = (later: number): void =>
       this.#membership.suspect(later, { ...this.#accusation(peer), incarnation });
-    if (!this.#context.lag.isCautious(now, this.#table.size)) return accuse(now);
-    const timer = this.#context.timers.at(now + LAST_PING_MS, accuse);
-    this.ask(now, peer, LAST_PING_MS, () => timer.cancel());
+    const waitMs = this.#context.lag.lastPingMs(now, this.#table.size, probe.tcp === 'connected');
+    if (waitMs === 0) return accuse(now);
+    const timer = this.#context.timers.at(now + waitMs, accuse);
+    this.ask(now, peer, waitMs, () => timer.cancel());
   }
 
   /**

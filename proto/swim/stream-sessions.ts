@@ -31,6 +31,7 @@ interface Session {
   /** Sent by the dialler once connected. */
   readonly request: StreamMessage | undefined;
   readonly encryptAs: EncryptAs;
+  readonly onConnect?: () => void;
   readonly onAnswer: (now: number, message: StreamMessage) => void;
   readonly onFailure: (now: number, error: string) => void;
   /** The key that the peer used, for the answer. */
@@ -48,7 +49,7 @@ interface Session {
  */
 export type EncryptAs = 'known' | 'base' | 'clear';
 
-export type DialHandlers = Pick<Session, 'onAnswer' | 'onFailure'>;
+export type DialHandlers = Pick<Session, 'onConnect' | 'onAnswer' | 'onFailure'>;
 
 /**
  * Handles the request of an accepted stream, and must call `answer` or `close`. For `reachedAt`, see
@@ -154,6 +155,7 @@ export class StreamSessions {
     const session = this.#sessions.get(id);
     if (session?.request === undefined) return this.enrolment.handleConnect(id);
     if (this.#context.encryption?.isSilent === true) return this.#fail(now, session, NO_KEY_YET);
+    session.onConnect?.();
     const { request } = session;
     this.#write(id, request, this.#context.settings.label, this.#requestEncryptor(session));
     if (request.type !== 'user') return;

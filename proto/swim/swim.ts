@@ -344,9 +344,9 @@ export class Swim implements SwimNode {
     if (peer !== undefined) this.#prober.ask(now, peer, waitMs, onAnswer);
   }
 
-  sendUser(now: number, to: Address, bytes: Uint8Array): void {
+  sendUser(now: number, to: Address, ...messages: Uint8Array[]): void {
     this.#enter(now);
-    this.#sender.sendUser(to, bytes);
+    this.#sender.sendUser(to, messages);
   }
 
   sendUserReliable(now: number, to: Address, bytes: Uint8Array): void {

@@ -176,3 +176,44 @@ void t.test('a late host starts few handshakes at once, and repeats none that is
   }
   test.strictSame([late.count('session:first'), late.count('out:initiation'), most], [30, 30, 8]);
 });
+
+void t.test('state messages for one host share packets, and arrive in order', async (test) => {
+  const [sender, receiver] = [new Bench(), new Bench()];
+  const sizes = [...Array<number>(12).fill(200), sender.swim.userPacketBytes, ...Array<number>(300).fill(1)];
+  const messages = sizes.map((size, index) => new Uint8Array(size).fill(index));
+  const addr = { ip: '10.0.0.9', port: 7946 };
+  sender.swim.sendUser(sender.now, addr, ...messages);
+  const packets = drain(() => sender.swim.pollTransmit());
+  test.equal(packets.filter(({ bytes }) => bytes.length <= 1_400).length, 5);
+  for (const { bytes } of packets) receiver.swim.handleDatagram(receiver.now, bytes, addr);
+  const events = drain(() => receiver.swim.pollEvent());
+  test.same(
+    events.flatMap((event) => (event.type === 'user' ? [event.bytes] : [])),
+    messages,
+  );
+});
+
+void t.test(
+  'a peer whose port accepts connections gets more time, but a frozen one is found',
+  async (test) => {
+    const secondsUntilAccused = (members: number, port: 'silent' | 'closes', delayMs = 0): number => {
+      const bench = new Bench();
+      for (const [i, name] of namesOf(members).entries()) bench.alive(name, i + 2);
+      while (bench.said('suspect').length === 0 && bench.now < 300_000) {
+        bench.swim.lag.note(bench.now, delayMs);
+        bench.wait(100);
+        for (const { id } of bench.actions.splice(0).filter(({ type }) => type === 'dial')) {
+          bench.swim.handleStreamConnect(bench.now, id);
+          if (port === 'closes') bench.swim.handleStreamEnd(bench.now, id, undefined);
+        }
+      }
+      return Math.floor(bench.now / 10_000) * 10;
+    };
+    test.equal(secondsUntilAccused(5, 'silent'), 0, 'a small cluster does not wait');
+    test.strictSame([secondsUntilAccused(40, 'closes'), secondsUntilAccused(40, 'silent')], [0, 20]);
+    test.strictSame(
+      [secondsUntilAccused(40, 'closes', 200), secondsUntilAccused(40, 'silent', 200)],
+      [20, 180],
+    );
+  },
+);

@@ -85,7 +85,9 @@ export class GossipStreams {
       ...(!isWildcard && { localAddress: bindAddr }),
     });
     this.#attach(id, socket);
-    const timer = setTimeout(() => socket.destroy(new Error('connection timed out')), timeoutMs);
+    const giveUp = (): void => void (socket.connecting && socket.destroy(new Error('connection timed out')));
+    // A late host runs its timers before it learns that the kernel has connected.
+    const timer = setTimeout(() => setImmediate(giveUp), timeoutMs);
     socket.once('connect', () => {
       clearTimeout(timer);
       this.#hand((swim, now) => swim.handleStreamConnect(now, id));

@@ -164,6 +164,8 @@ export class GossipTransport {
     this.#isPumping = true;
     const { swim, clock } = this.#options;
     try {
+      // Events come first, because the state layer chooses its broadcasts by the number of members.
+      while (!this.#isClosed && this.#pumpOnce());
       if (swim.nextDeadline() <= clock.now()) swim.handleDeadline(clock.now());
       while (!this.#isClosed && this.#pumpOnce());
     } finally {

@@ -6,7 +6,7 @@ import { toHex } from '../../../proto/bytes.ts';
 import type { Address } from '../../../proto/env.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
-import { wrapForRelay } from '../../../proto/relay/messages.ts';
+import { RELAYED_PROBE_BYTES, wrapForRelay } from '../../../proto/relay/messages.ts';
 import { FEW_PEERS, Routes } from '../../../proto/relay/routes.ts';
 import type { RouteTransmit } from '../../../proto/relay/routes.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
@@ -37,8 +37,8 @@ interface Peer extends PeerRow {
   readonly canRelay: boolean;
   /** The hashed VNIs of its networks (proto/relay/id.ts). */
   readonly networks: number;
-  /** The frames sent to the peer until the last count. */
-  sentFrames: number;
+  /** What was sent to the peer until the last count. */
+  sent: { readonly txFrames: number; readonly txBytes: number };
 }
 
 type RelayRow = Extract<RelayChange, { op: 'peer-relay' }>;
@@ -137,11 +137,10 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
       const id = row && relayIdOf(announcedIp);
       if (row === undefined || id === undefined || this.#byIp.has(row.ip)) continue;
       const before = this.peers.get(name);
-      const sentFrames =
-        before?.index === row.index ? before.sentFrames : dataplane.peerCounters(row.index).txFrames;
+      const sent = before?.index === row.index ? before.sent : dataplane.peerCounters(row.index);
       // A host behind a router may be a laptop on a slow line.
       const canRelay = (capabilities & CAPABILITY.relay) !== 0 && !isStandIn(announcedIp);
-      const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sentFrames };
+      const peer = { ...row, name, id, canRelay, networks: networkBits(vnis.get(name) ?? []), sent };
       peers.set(name, peer);
       this.#byIp.set(row.ip, peer);
     }
@@ -165,9 +164,12 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   protected override handleTraffic(now: number): boolean {
     const sent = new Map<string, number>();
     for (const peer of this.peers.values()) {
-      const { txFrames } = this.parts.dataplane.peerCounters(peer.index);
-      if (txFrames > peer.sentFrames) sent.set(peer.name, txFrames - peer.sentFrames);
-      peer.sentFrames = txFrames;
+      const before = peer.sent;
+      peer.sent = this.parts.dataplane.peerCounters(peer.index);
+      const frames = peer.sent.txFrames - before.txFrames;
+      // If forwarded probes counted, each search for a crashed host would start six more on the relays.
+      if (frames > 0 && peer.sent.txBytes - before.txBytes > frames * RELAYED_PROBE_BYTES)
+        sent.set(peer.name, frames);
     }
     this.protocol.noteFrames(now, sent);
     return sent.size > 0;

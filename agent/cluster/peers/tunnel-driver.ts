@@ -10,6 +10,8 @@ import { fromHex } from '../../../proto/bytes.ts';
 import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
+import type { Member } from '../../../proto/swim/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
@@ -39,6 +41,8 @@ interface Peer extends PeerRow {
   readonly staticKey: Uint8Array;
   /** See TunnelPeer. */
   readonly keepsMapping: boolean;
+  /** The epoch of a peer that was declared dead. It may be running, so it keeps its session for now. */
+  readonly deadEpoch: bigint | undefined;
 }
 
 export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
@@ -123,7 +127,9 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   }
 
   sessions(): readonly TunnelStatus[] {
-    return this.protocol.sessions(monotonicMs());
+    return this.protocol
+      .sessions(monotonicMs())
+      .filter(({ peer }) => this.peers.get(peer)?.deadEpoch === undefined);
   }
 
   /**
@@ -140,19 +146,27 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       const row = this.rowOf(name);
       const identity = state.identities.usableKeyOf(name);
       if (row === undefined || identity === undefined) continue;
-      if (!users.has(name) && (isStandIn(row.ip) === isBehindRouter || !this.isAcrossRouter(row))) continue;
       const before = this.peers.get(name);
+      const isWanted = users.has(name) || (isStandIn(row.ip) !== isBehindRouter && this.isAcrossRouter(row));
+      const isHeld = !isWanted && before !== undefined && networks.some(({ owners }) => owners.has(name));
+      const deadEpoch = isHeld ? (before.deadEpoch ?? this.#epochIfAccused(name)) : undefined;
+      if (!isWanted && deadEpoch === undefined) continue;
       const staticKey =
         before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
       const keepsMapping = isBehindRouter && !isStandIn(row.ip) && this.isAcrossRouter(row);
-      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey, keepsMapping });
+      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey, keepsMapping, deadEpoch });
     }
     return peers;
   }
 
   protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
-    if (before !== undefined && isSameHost(before, peer) && before.keepsMapping === peer.keepsMapping)
+    const isBack = before?.deadEpoch !== undefined && peer.deadEpoch === undefined;
+    if (isBack && before.deadEpoch !== epochOf(this.parts.gossip.swim.member(name)))
+      this.protocol.removePeer(name);
+    else if (before !== undefined && isSameHost(before, peer) && before.keepsMapping === peer.keepsMapping) {
+      if (isBack) this.protocol.notePath(now, name);
       return true;
+    }
     return this.protocol.setPeer(now, name, {
       staticKey: peer.staticKey,
       addr: { ip: peer.ip, port: peer.port },
@@ -229,6 +243,11 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     }
   }
 
+  #epochIfAccused(name: string): bigint | undefined {
+    const member = this.parts.gossip.swim.member(name);
+    return member?.state === 'dead' && member.hasStopped !== true ? epochOf(member) : undefined;
+  }
+
   /** Compares all peers after a change of the valid keys. A new pin comes with a record of its host. */
   #followIdentities(): void {
     const { identities, revocations } = this.parts.state;
@@ -279,6 +298,8 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     this.settle();
   }
 }
+
+const epochOf = (member: Member | undefined): bigint | undefined => member && decodeMeta(member.meta)?.epoch;
 
 function isSameHost(a: Peer, b: Peer): boolean {
   return a.identity === b.identity && isSameAddress(a, b);

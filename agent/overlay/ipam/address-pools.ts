@@ -13,6 +13,7 @@ import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { total, without } from '../../../proto/ipam/block.ts';
 import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
+import { burstMs } from '../../platform/base/burst.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -55,9 +56,10 @@ export interface AddressPoolsOptions extends PoolSetOptions {
 }
 
 const SOON_MS = 20;
-/** The rules of a pool read all hosts, so a larger cluster collects more records for each run. */
-const BURST_PER_HOST_MS = 4;
-const BURST_MAX_MS = 500;
+/** The rules of a pool read all hosts. Even a host that takes part in a transfer pauses between two runs. */
+const BUSY_BURST_SHARE = 0.2;
+/** The search for collisions reads all endpoints and ranges, and only the log waits for it. */
+const COLLISIONS_PER_HOST_MS = 100;
 const RETRY_SECONDS = 10;
 const ENDPOINTS_CACHE_MS = 1_000;
 const PUMP_MAX_MS = 60_000;
@@ -84,6 +86,9 @@ export class AddressPools implements Addresses {
   #epoch: bigint | undefined;
   #alive: ReadonlySet<string> = new Set();
   #endpointsRead = { version: '', atMs: -Infinity };
+  /** Endpoints, ranges or members have changed since the last search for collisions. */
+  #mayCollide = false;
+  #collisionsReadMs = -Infinity;
 
   constructor(options: AddressPoolsOptions) {
     this.#options = options;
@@ -118,13 +123,10 @@ export class AddressPools implements Addresses {
   // Input
 
   handleChanges(changes: readonly StateChange[]): void {
-    const delayMs = Math.min(BURST_MAX_MS, this.#alive.size * BURST_PER_HOST_MS);
-    if (this.#pools.updateMembers(monotonicMs())) this.#soon(delayMs);
+    if (this.#pools.updateMembers(monotonicMs())) this.#afterBurst();
     if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
     this.#pools.handleChanges(changes);
-    // A change of ranges can cause or end a collision.
-    this.#endpointsRead.version = '';
-    this.#soon(this.#pumpedMs + delayMs - monotonicMs());
+    this.#afterBurst();
   }
 
   handleMessage(from: string, bytes: Uint8Array): void {
@@ -159,8 +161,9 @@ export class AddressPools implements Addresses {
     if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
     this.#aheadMs = aheadMs;
     this.#followEpoch(now);
-    if (this.#pools.updateMembers(now)) this.#soon();
+    if (this.#pools.updateMembers(now)) this.#afterBurst();
     this.#readEndpoints(now);
+    this.#logCollisions(now);
     return now;
   }
 
@@ -173,16 +176,23 @@ export class AddressPools implements Addresses {
   }
 
   #readEndpoints(now: number): void {
-    const { self, endpoints, endpointsVersion } = this.#options;
+    const { endpoints, endpointsVersion } = this.#options;
     const version = `${endpointsVersion()} ${this.#pools.opened}`;
     const last = this.#endpointsRead;
     if (version === last.version || now - last.atMs < ENDPOINTS_CACHE_MS) return;
     this.#endpointsRead = { version, atMs: now };
-    for (const pool of this.#pools) {
-      const all = [...endpoints(pool.network.vni)];
-      pool.pool.space.setSeen(seenAddresses(pool, all));
-      this.#collisionLog.report(pool.network, findCollisions(pool, all, self));
-    }
+    this.#mayCollide = true;
+    for (const pool of this.#pools)
+      pool.pool.space.setSeen(seenAddresses(pool, [...endpoints(pool.network.vni)]));
+  }
+
+  #logCollisions(now: number): void {
+    const { self, endpoints } = this.#options;
+    const pauseMs = Math.max(ENDPOINTS_CACHE_MS, this.#alive.size * COLLISIONS_PER_HOST_MS);
+    if (!this.#mayCollide || now < this.#collisionsReadMs + pauseMs) return;
+    [this.#mayCollide, this.#collisionsReadMs] = [false, now];
+    for (const pool of this.#pools)
+      this.#collisionLog.report(pool.network, findCollisions(pool, [...endpoints(pool.network.vni)], self));
   }
 
   /** Returns true if the live hosts have changed. */
@@ -196,8 +206,16 @@ export class AddressPools implements Addresses {
       if (isNews) pool.pool.setAlive(this.#alive);
       pool.pool.setSettled(now, isSettled);
     }
-    this.#pump();
+    this.#afterBurst();
     return isNews;
+  }
+
+  /** Runs the rules after a change of other hosts or their ranges. */
+  #afterBurst(): void {
+    const [now, delayMs] = [monotonicMs(), burstMs(this.#alive.size)];
+    const isBystander = this.pools().every(({ pool }) => pool.isBystander(now));
+    this.#mayCollide = true;
+    this.#soon(isBystander ? delayMs : this.#pumpedMs + delayMs * BUSY_BURST_SHARE - now);
   }
 
   #soon(delayMs = 0): void {

@@ -62,12 +62,13 @@ export function findCollisions(
   endpoints: readonly EndpointSeen[],
   self: string,
 ): AddressCollision[] {
+  const { gateway } = pool;
   const claims = new Map<bigint, Map<number, string>>();
   const addressOf = parserFor(pool, endpoints.length);
   for (const { mac, owner, ips } of endpoints) {
     for (const ip of ips) {
       const address = addressOf(ip);
-      if (address === undefined || address === pool.gateway) continue;
+      if (address === undefined || address === gateway) continue;
       const of = claims.get(address) ?? new Map<number, string>();
       claims.set(address, of.set(mac, owner));
     }

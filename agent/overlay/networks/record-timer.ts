@@ -1,6 +1,7 @@
 /**
  * Runs a protocol object with shared records (proto/networks) soon after a change, and at its own deadlines.
  */
+import { burstMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -16,8 +17,6 @@ export interface RecordTimerOptions {
 
 /** Changes come in bursts. */
 const SOON_MS = 50;
-const PER_HOST_MS = 20;
-const LATER_MAX_MS = 2_000;
 /** The interval of attempts while the state file cannot be written. */
 const RETRY_MS = 2_000;
 
@@ -37,8 +36,7 @@ export class RecordTimer {
 
   /** For a change that concerns only its host. A step reads all hosts, so a large cluster collects more. */
   stepLater(hosts: number): void {
-    if (!this.#isClosed)
-      this.#timer.armWithin(Math.min(Math.max(SOON_MS, hosts * PER_HOST_MS), LATER_MAX_MS));
+    if (!this.#isClosed) this.#timer.armWithin(Math.max(SOON_MS, burstMs(hosts)));
   }
 
   step(): void {

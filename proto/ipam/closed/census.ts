@@ -59,8 +59,8 @@ export class Census {
       this.#lookedVersion = -1;
       this.#answer(members, alive);
     }
-    if (isComplete && state.closed.census?.hash === members.hash)
-      this.#markPrunable(state.closed.census, all);
+    if (isComplete && state.closed.census !== undefined)
+      this.#markPrunable(state.closed.census, members, all);
   }
 
   #leads(members: Members, all: readonly Owned[]): boolean {
@@ -79,7 +79,7 @@ export class Census {
       .filter(({ name, record }) => record.census?.isAsking === true && alive.has(name))
       .sort((a, b) => members.compare(a.name, b.name));
     const mark = leader?.record.census;
-    if (mark?.hash !== members.hash || mark.id === state.closed.census?.id) return;
+    if (mark === undefined || mark.hash !== members.hash || mark.id === state.closed.census?.id) return;
     if (this.#settleReplicas(members, mark)) state.closed.setCensus({ ...mark, isAsking: false });
   }
 
@@ -161,10 +161,10 @@ export class Census {
   }
 
   /** Once all members have answered, their records show which takeovers concern no member any more. */
-  #markPrunable({ id }: CensusMark, all: readonly Owned[]): void {
+  #markPrunable({ id, hash }: CensusMark, members: Members, all: readonly Owned[]): void {
     const { allocation } = this.#state;
     const { prunable } = this.#state.closed;
-    if (allocation.takenOver.length === prunable.length) return;
+    if (allocation.takenOver.length === prunable.length || hash !== members.hash) return;
     if (!all.every(({ record }) => record.census?.id === id)) return;
     const isUnused = (each: number): boolean =>
       !prunable.includes(each) && all.every(({ record }) => record.incarnation !== each);

@@ -88,13 +88,13 @@ export class Demand {
 
   /** The next request, if one is due. */
   poll(now: number, alive: ReadonlySet<string>): { readonly to: string; readonly ask: Ask } | undefined {
-    if (!this.#isOpen) return undefined;
+    if (!this.isOpen) return undefined;
     const { hasAllocation, session, incarnation, options } = this.#state;
     const { members } = this.#state.closed;
     const usable = this.#state.forEndpoints(now);
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
     if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;
-    if (!this.#isOpen) {
+    if (!this.isOpen) {
       this.#asking.reset();
       return undefined;
     }
@@ -118,7 +118,7 @@ export class Demand {
     };
   }
 
-  get #isOpen(): boolean {
+  get isOpen(): boolean {
     return this.#more !== undefined || this.#address !== undefined;
   }
 

@@ -641,6 +641,13 @@ export class RangePool {
 
   // Readers
 
+  /** Whether this host neither waits for another host, nor owes one a response. */
+  isBystander(now: number): boolean {
+    const { closed, allocation, replicas } = this.#state;
+    const isBusy = this.#demand.isOpen || allocation.transfers.length + replicas.size > 0;
+    return closed.isLeaseless && this.#state.isValid(now) && !isBusy;
+  }
+
   isAlive(host: string): boolean {
     return this.#alive.has(host);
   }

@@ -232,7 +232,8 @@ export class Store {
     const index = getOrInsert(scope.claimants, record.table, () => new Map());
     if (isLive && !wasLive) addClaimant(index, id, log);
     if (!isLive && wasLive) dropClaimant(index, id, log);
-    if (log.scope === 0 && record.table === TABLE.interest) this.#interestChanged(log, record.keyHex, isLive);
+    if (log.scope === 0 && record.table === TABLE.interest && isLive !== wasLive)
+      this.#interestChanged(log, record.keyHex, isLive);
     this.onChange(log, record);
     if (this.#owners.isVisible(log.owner)) this.#queueChange(log, record);
   };

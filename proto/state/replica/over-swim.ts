@@ -1,4 +1,5 @@
 /** Connects membership and replicated state, so that neither depends on the other. */
+import { getOrInsert } from '../../maps.ts';
 import type { SwimEvent, SwimNode } from '../../swim/interface.ts';
 import { decodeMeta } from '../../swim/meta.ts';
 import type { StateNode, StateTransmit } from '../interface.ts';
@@ -70,13 +71,15 @@ export function sendState(
   swim: SwimNode,
   onSent: (out: StateTransmit) => void = () => {},
 ): void {
+  const datagrams = new Map<string, Uint8Array[]>();
   for (let out = state.pollTransmit(); out !== undefined; out = state.pollTransmit()) {
     const to = swim.member(out.to);
     if (to === undefined) continue;
     onSent(out);
     const isReliable = out.reliable || out.bytes.length > swim.userPacketBytes;
     if (isReliable) swim.sendUserReliable(now, to.addr, out.bytes);
-    else swim.sendUser(now, to.addr, out.bytes);
+    else getOrInsert(datagrams, out.to, () => []).push(out.bytes);
   }
+  for (const [name, messages] of datagrams) swim.sendUser(now, swim.member(name)!.addr, ...messages);
   swim.setBans(now, state.bans());
 }

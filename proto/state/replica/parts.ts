@@ -135,6 +135,7 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
     suspect: (log, peer, atMs) => divergence.suspect(log, peer, atMs),
   });
 
+  targets.admitted = () => identities.admitted?.size ?? 0;
   merge.onOwnHint = onOwnHint;
   gaps.onIncomplete = (now, log) => {
     counters.add('withheld');

@@ -193,7 +193,7 @@ export class Peers {
    */
   #peerAppeared(now: number, name: string, isBack: boolean): void {
     const { store, ownLogs, heads, client } = this.#deps;
-    if (now - this.#startedMs < RECENT_START_MS || this.#isSmall(0)) {
+    if (now - this.#startedMs < RECENT_START_MS || client.isJoining(0) || this.#isSmall(0)) {
       for (const log of ownLogs.all()) {
         if (log.scope === 0 || store.participates(name, log.scope)) heads.announceTo(now, name, log);
       }

@@ -15,6 +15,8 @@ export class Targets {
   readonly #store: Store;
   readonly #rng: Rng;
   readonly #lag: Lag;
+  /** The number of members of a closed cluster. A host that starts has met only some of them. */
+  admitted: () => number = () => 0;
 
   constructor(self: string, store: Store, rng: Rng, lag: Lag) {
     this.#lag = lag;
@@ -38,6 +40,12 @@ export class Targets {
     return !this.isDirect(scope) && this.#store.interested(scope).length <= MEDIUM_MAX;
   }
 
+  /** Whether the receivers of an UPDATE may forward it, although this host can reach all of them itself. */
+  avoidsEpidemic(scope: number): boolean {
+    const admitted = this.admitted();
+    return this.isMedium(scope) || (admitted > DIRECT_MAX + 1 && admitted <= MEDIUM_MAX);
+  }
+
   /** The least time that the receivers get for a response. */
   patienceMs(now: number): number {
     return this.#lag.patienceMs(now, this.#store.interested(0).length);
@@ -45,7 +53,7 @@ export class Targets {
 
   /** Encodes an update that its receiver need not forward. */
   encodeDirect(update: Update): Uint8Array {
-    return this.isMedium(update.scope) ? encodeDelta(update, 0) : encodeUpdate(update);
+    return this.avoidsEpidemic(update.scope) ? encodeDelta(update, 0) : encodeUpdate(update);
   }
 
   /** `count` different random items, or all. */

@@ -44,7 +44,7 @@ export class Distributor {
     const { ownLogs, piggyback, targets } = this.#deps;
     for (const { log, update } of ownLogs.takeUpdates(now)) this.#distribute(now, log, update);
     // A piggybacked UPDATE would start an epidemic.
-    if (!piggyback.isEmpty && !ownLogs.hasLeft && targets.isMedium(0)) piggyback.clear();
+    if (!piggyback.isEmpty && !ownLogs.hasLeft && targets.avoidsEpidemic(0)) piggyback.clear();
   }
 
   #distribute(now: number, log: OwnerLog, update: Update): void {

@@ -96,3 +96,27 @@ void t.test(
     test.ok(datagrams < 10, `${datagrams} datagrams`);
   },
 );
+
+void t.test('late hosts do not repeat their requests to a slow newcomer, but repair a loss', async (test) => {
+  const cluster = settled(40);
+  cluster.start('new');
+  write(cluster, 'new');
+  cluster.run(2_000);
+  for (const { state } of cluster.hosts.values()) state.lag.note(cluster.now, 200);
+  let pulls = 0;
+  cluster.onDelivery = (bytes) => (pulls += Number(bytes[2] === KIND.pull));
+  cluster.faults.latencyMs = 1_200;
+  cluster.meet();
+  cluster.run(20_000);
+  test.ok(pulls <= 40 && agree(cluster), `${pulls} PULLs`);
+  write(cluster, 'new', 1);
+  test.ok(cost(cluster).datagrams <= 2, 'one update and one acknowledgement');
+
+  cluster.cuts.add('new>h0');
+  write(cluster, 'new', 2);
+  cluster.run(2_000);
+  test.notOk(agree(cluster));
+  cluster.cuts.clear();
+  cluster.run(7_000);
+  test.ok(agree(cluster));
+});

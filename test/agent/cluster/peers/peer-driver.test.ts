@@ -4,13 +4,15 @@ import t from 'tap';
 import { EchoDriver } from '../../../../agent/cluster/peers/echo-driver.ts';
 import { FastPathDriver } from '../../../../agent/cluster/peers/fast-path-driver.ts';
 import { PathMtuDriver } from '../../../../agent/cluster/peers/path-mtu-driver.ts';
-import type { DriverParts } from '../../../../agent/cluster/peers/peer-driver.ts';
+import { PeerDriver } from '../../../../agent/cluster/peers/peer-driver.ts';
+import type { DriverParts, PeerRow } from '../../../../agent/cluster/peers/peer-driver.ts';
 import { RelayDriver } from '../../../../agent/cluster/peers/relay-driver.ts';
 import type { TapMtus } from '../../../../agent/cluster/peers/tap-mtus.ts';
 import { everySeconds } from '../../../../agent/platform/base/beat.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { Lag } from '../../../../proto/lag.ts';
+import { Routes } from '../../../../proto/relay/routes.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
 
 const meta = encodeMeta({
@@ -34,9 +36,11 @@ class Cluster {
   /** The hosts whose address a driver has looked up. */
   readonly read = new Set<string>();
   readonly relayIds = new Map<number, number>();
+  readonly traffic = new Signal();
+  counters = { txFrames: 0, txBytes: 0 };
   sent = 0;
   readonly #swim = {
-    self: { name: 'self', meta, addr: { ip: '192.0.2.1' } },
+    self: { name: 'self', state: 'alive', meta, addr: { ip: '192.0.2.1' } },
     lag: new Lag(),
     version: 0,
     changedSince: () => new Set(),
@@ -64,8 +68,8 @@ class Cluster {
     reconciler: { view: this.#view, changed: { peers: this.changed }, setMaxPayload: ignore },
     dataplane: {
       events: new Signal(),
-      traffic: new Signal(),
-      peerCounters: () => ({}),
+      traffic: this.traffic,
+      peerCounters: () => this.counters,
       sendFromSourcePort: ignore,
       apply: (rows: { peer: number; id: number }[]) =>
         rows.map(({ peer, id }) => this.relayIds.set(peer, id)),
@@ -123,4 +127,59 @@ void t.test('a late timer waits until the sockets have been read', async (test) 
   test.equal(cluster.sent, 0);
   await sleep(600);
   test.ok(cluster.sent > 0);
+});
+
+void t.test('a refused peer is offered again, also after a change of another host', async (test) => {
+  let refused = 'h1';
+  class Driver extends PeerDriver<PeerRow, never> {
+    protocol = { pollTransmit: ignore, handleDeadline: ignore, nextDeadline: () => Infinity };
+    selectPeers = (_: number, names: readonly string[]) =>
+      new Map(names.map((name) => [name, this.rowOf(name)!]));
+    override setPeer = (_: number, name: string) => name !== refused;
+    handleEvent = () => false;
+    applyResults = ignore;
+    send = ignore;
+    open = () => this.start();
+    has = (name: string) => this.peers.has(name);
+  }
+  const keepAlive = setInterval(ignore, 1_000);
+  const cluster = new Cluster();
+  cluster.set('h1', 1);
+  const driver = new Driver(cluster.parts);
+  test.teardown(() => [driver.close(), clearInterval(keepAlive)]);
+  driver.open();
+  cluster.set('h2', 2);
+  await nextBeat();
+  test.notOk(driver.has('h1'));
+  refused = '';
+  await nextBeat();
+  test.ok(driver.has('h1'));
+});
+
+void t.test('a late host of a large cluster takes one step of a relay search in a second', async (test) => {
+  const cluster = new Cluster();
+  for (let i = 1; i <= 50; i++) cluster.set(`h${i}`, i);
+  cluster.parts.gossip.swim.lag.note(monotonicMs() - 10_000, 200);
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+  const beganMs = monotonicMs();
+  while (cluster.sent < 2) {
+    relays.noteMessage(cluster.vteps.get('h1')!, true);
+    await sleep(20);
+  }
+  test.ok(monotonicMs() - beganMs >= 1_000);
+});
+
+void t.test('a relay probes no path for the probes that it forwards, but does for frames', async (test) => {
+  const cluster = new Cluster();
+  cluster.set('h1', 1);
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+  const noteTraffic = test.capture(Routes.prototype, 'noteTraffic');
+  cluster.counters = { txFrames: 2, txBytes: 2 * 20 };
+  cluster.traffic.emit();
+  test.equal(noteTraffic().length, 0);
+  cluster.counters = { txFrames: 4, txBytes: 3 * 20 + 50 };
+  cluster.traffic.emit();
+  test.equal(noteTraffic().length, 1);
 });

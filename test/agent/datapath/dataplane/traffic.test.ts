@@ -29,11 +29,12 @@ void t.test('begins with the first frame, and ends after a pause', (test) => {
   traffic.begin();
   test.equal(looks, 1, 'at once');
   pass(1_000);
-  test.equal(looks, 6);
+  test.equal(looks, 2, 'one more notification follows the last frame');
   send(6);
   pass(5_000);
   const after = looks;
-  test.ok(after > 11 && after < 20, `ended after ${after} looks`);
+  test.equal(after, 4);
+  send(7);
   pass(1_000);
   test.equal(looks, after);
   traffic.begin();

@@ -8,6 +8,9 @@ import { decodeRangeMessage, encodeAsk } from '../../../../proto/ipam/ask.ts';
 import { allocationKey } from '../../../../proto/ipam/records.ts';
 import { fromHex } from '../../../../proto/bytes.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { until } from '../../../../agent/demo/process.ts';
+import { RangePool } from '../../../../proto/ipam/pool/range-pool.ts';
+import { TABLE } from '../../../../proto/state/interface.ts';
 import { BLUE, PoolHosts } from './pool-hosts.ts';
 
 const red = { ...BLUE, id: 'e'.repeat(32), name: 'red', vni: 8, subnet: '10.43.0.0/24' };
@@ -16,6 +19,8 @@ const ipv4 = { family: 4 } as const;
 interface Opened {
   readonly pools: AddressPools;
   readonly cluster: PoolHosts;
+  readonly members: Signal;
+  readonly lines: readonly { readonly message: string }[];
   readonly sent: { readonly to: string; readonly bytes: Uint8Array }[];
 }
 
@@ -31,6 +36,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
   cluster.run(5_000);
   await Promise.all(asked);
   const sent: Opened['sent'] = [];
+  const [members, { log, lines }] = [new Signal(), recordingLog()];
   const pools = new AddressPools({
     self: 'a',
     leaseMs: 86_400_000,
@@ -41,13 +47,13 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     alive: () => ['a'],
     isSettled: () => true,
     endpointsVersion: () => cluster.endpoints.length,
-    members: new Signal(),
+    members,
     endpoints: (vni) => (vni === BLUE.vni ? cluster.endpoints : []),
     send: (to, bytes) => sent.push({ to, bytes }),
-    log: recordingLog().log,
+    log,
   });
   try {
-    await use({ pools, cluster, sent });
+    await use({ pools, cluster, members, lines, sent });
   } finally {
     pools.close();
   }
@@ -115,5 +121,33 @@ void t.test('the pools read announced addresses when they allocate, without a si
     } finally {
       clock.mock.restore();
     }
+  }),
+);
+
+void t.test('a change of the members starts a search for collisions', (test) =>
+  nextRun(test, async ({ pools, cluster, members, lines }) => {
+    const logged = (ip: string) =>
+      until(`${ip} is logged`, 20_000, () => {
+        members.emit();
+        pools.totals();
+        return lines.find(({ message }) => message.startsWith(`${ip} `));
+      });
+    cluster.endpoint('b', 1, '10.42.0.7');
+    await logged('10.42.0.7');
+    // The version of the endpoints stays the same.
+    cluster.endpoints = [{ owner: 'b', mac: 1, ips: ['10.42.0.8'] }];
+    test.match(await logged('10.42.0.8'), { message: /outside of its host's range/ });
+  }),
+);
+
+void t.test('a burst of changed ranges is handled together', (test) =>
+  nextRun(test, async ({ pools, cluster }) => {
+    const runs = test.capture(RangePool.prototype, 'flush', RangePool.prototype.flush);
+    const reads = test.intercept(cluster, 'endpoints', { value: [] });
+    const keyHex = Buffer.from(allocationKey(fromHex(BLUE.id), 4)).toString('hex');
+    for (let i = 0; i < 100; i++) pools.handleChanges([{ scope: 0, table: TABLE.range, keyHex }]);
+    test.strictSame([runs.calls.length, reads().length], [0, 0]);
+    await until('the pools have run', 20_000, () => runs.calls.length > 0);
+    test.ok(runs.calls.length < 10, `${runs.calls.length} runs`);
   }),
 );
