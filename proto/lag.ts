@@ -13,8 +13,10 @@ const MAX_MS = 4000;
 export const PAUSE_MS = 20_000;
 /** A delay fades within this multiple of its length. */
 const FADE = 10;
+/** From this many members on, a change of the cluster can keep a slow host busy for minutes. */
+export const MANY_MEMBERS = 32;
 /** See `isCautious`. */
-const CAUTION = { fromMembers: 32, delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
+const CAUTION = { delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
 /** See `lastPingMs`. */
 const LAST_PING_MS = { short: 20_000, long: 180_000 };
 
@@ -33,7 +35,7 @@ export class Lag {
    * host of a large cluster is far later than this one.
    */
   isCautious(now: number, members: number): boolean {
-    return members >= CAUTION.fromMembers && now - this.#lateMs < CAUTION.forMs;
+    return members >= MANY_MEMBERS && now - this.#lateMs < CAUTION.forMs;
   }
 
   /** How long a cautious host waits at least before it repeats a request. It is 0 for any other host. */
@@ -48,7 +50,7 @@ export class Lag {
   lastPingMs(now: number, members: number, isPeerRunning: boolean): number {
     if (this.isCautious(now, members))
       return isPeerRunning || this.ms(now) > MAX_MS / 2 ? LAST_PING_MS.long : LAST_PING_MS.short;
-    return isPeerRunning && members >= CAUTION.fromMembers ? LAST_PING_MS.short : 0;
+    return isPeerRunning && members >= MANY_MEMBERS ? LAST_PING_MS.short : 0;
   }
 
   ms(now: number): number {

@@ -19,6 +19,8 @@ import type { OverlayLayer } from './layers/overlay.ts';
  * return.
  */
 const WAIT_MAX_MS = 30_000;
+/** A host that is short of CPU needs minutes for the records of a large cluster. */
+const LATE_WAIT_MAX_MS = 300_000;
 /** On a busy host, the data path can need some seconds more than the main thread. */
 const ECHO_WAIT_MAX_MS = 15_000;
 /** The time for the features to turn the records into rows. */
@@ -53,6 +55,8 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
     });
   } else allowErrors();
   await waitFor(() => hasFirstSync(gossip, state));
+  const { swim } = gossip;
+  if (swim.isCautious) await waitFor(() => hasFirstSync(gossip, state) || !swim.isCautious, LATE_WAIT_MAX_MS);
   // A host that is being set up does not wait, because its operator should learn of a firewall at once.
   if (isInUse) await waitFor(isEchoed, ECHO_WAIT_MAX_MS);
   if (!stopping.aborted) gossip.setCapability(CAPABILITY.starting, false);

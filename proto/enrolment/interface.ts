@@ -70,8 +70,8 @@ export interface SavedInvitation {
 
 /** The driver transports gossip keys as opaque bytes, at most 60,000, and only between members that agree. */
 export interface GossipKeyPort {
-  /** The keys of this host, for another member. */
-  give(now: number): Uint8Array;
+  /** The keys of this host, for another member. With `isWelcome` that host has no key yet. */
+  give(now: number, isWelcome?: boolean): Uint8Array;
   /**
    * Takes and stores the keys that another member gave. With `isWelcome` this host has just been admitted,
    * and must use these keys from now on. An exception fails the stream; a later SYNC repeats the transfer.

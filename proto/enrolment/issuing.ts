@@ -178,7 +178,7 @@ export class Issuing {
         const via = forwardersOf(this.#deps, this.#roster)
           .filter(({ addr }) => isSameAddress(addr, request.addr))
           .map(({ keyHex }) => ({ type: 'forwarder', keyHex }) as const);
-        channel.send([{ type: 'welcome' }, ...via, ...lists, { type: 'keys', bytes: keys.give(now) }]);
+        channel.send([{ type: 'welcome' }, ...via, ...lists, { type: 'keys', bytes: keys.give(now, true) }]);
       }
     } catch (error) {
       onEvent(now, { type: 'save-failed', error });

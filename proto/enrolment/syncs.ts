@@ -50,6 +50,8 @@ const SILENT_MS = 30_000;
 const ANSWER_KEPT_MS = 300_000;
 const SOUGHT_MAX = 4;
 const RUNNING_MAX = 16;
+/** If slow hosts dialled faster than they accept, no SYNC would finish in time. */
+const CAUTIOUS_RUNNING_MAX = 2;
 const REMEMBERED_MAX = 16_384;
 
 export class Syncs {
@@ -189,7 +191,8 @@ export class Syncs {
   start(now: number, keyHex: string, addr: Address, gapMs: number, onDone?: OnDone): boolean {
     const { swim } = this.#deps;
     const isTooSoon = now - (this.#startedMs.get(keyHex) ?? -Infinity) < gapMs;
-    if (isTooSoon || this.#running.has(keyHex) || this.#running.size >= RUNNING_MAX) return false;
+    const runningMax = swim.isCautious && onDone === undefined ? CAUTIOUS_RUNNING_MAX : RUNNING_MAX;
+    if (isTooSoon || this.#running.has(keyHex) || this.#running.size >= runningMax) return false;
     // A host that has left dials only on behalf of a command, which waits for the outcome.
     if (!this.mayDial(keyHex) || (!isUp(swim.self) && onDone === undefined)) return false;
     const finish: OnDone = (later, outcome) => {

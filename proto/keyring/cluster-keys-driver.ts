@@ -8,6 +8,7 @@ import type { SwimNode } from '../swim/interface.ts';
 import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../swim/meta.ts';
 import { isUp } from '../swim/peer.ts';
 import { decodeClusterKeys, encodeClusterKeys } from './cluster-key.ts';
+import { slowdownOf } from './cluster-ring.ts';
 import type { ClusterRing, ClusterView } from './cluster-ring.ts';
 import { KeyRequests } from './key-requests.ts';
 
@@ -18,7 +19,7 @@ export type ClusterMembers = Pick<
 
 export interface ClusterKeysParts {
   readonly ring: ClusterRing;
-  readonly swim: Pick<SwimNode, 'self' | 'member' | 'version' | 'setMeta'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'version' | 'setMeta' | 'isCautious'>;
   /** undefined until the enrolment protocol runs. */
   readonly enrolment: () => ClusterMembers | undefined;
   /** Called when the ring has changed, so that it can be stored before it is announced. */
@@ -52,14 +53,20 @@ export class ClusterKeysDriver {
     if (view.basis !== this.#basis) this.#requests.reset();
     this.#basis = view.basis;
     const live = swim.self.state === 'left' ? [] : liveOf(view.members);
-    this.#requests.run(now, ring.keyring.fingerprints, live, (name) => enrolment.sync(now, { name }));
+    this.#requests.run(
+      now,
+      ring.keyring.fingerprints,
+      live,
+      (name) => enrolment.sync(now, { name }),
+      slowdownOf(view),
+    );
     if (enrolment.phase === 'adopting' && ring.adoption === undefined) enrolment.finishAdoption(now);
   }
 
   /** Encodes the keys to send to a member that agrees with this host about members and revoked keys. */
-  give(now: number): Uint8Array {
+  give(now: number, isWelcome = false): Uint8Array {
     const view = this.view();
-    const keys = this.#parts.ring.give(now, view);
+    const keys = this.#parts.ring.give(now, view, isWelcome);
     this.#step(now, view);
     return encodeClusterKeys(keys);
   }
@@ -95,7 +102,12 @@ export class ClusterKeysDriver {
       this.#cached = { version: swim.version, admitted, members };
     }
     const isMember = enrolment.phase === 'member' || enrolment.phase === 'adopting';
-    return { basis: enrolment.cluster.id + enrolment.revokedHash, isMember, members: this.#cached.members };
+    return {
+      basis: enrolment.cluster.id + enrolment.revokedHash,
+      isMember,
+      members: this.#cached.members,
+      isCautious: swim.isCautious,
+    };
   }
 
   #step(now: number, view: ClusterView): void {

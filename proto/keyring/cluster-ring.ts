@@ -51,12 +51,20 @@ export interface ClusterView {
   readonly isMember: boolean;
   /** All other admitted hosts, including those that are down. */
   readonly members: readonly KeyHolder[];
+  /** See proto/lag.ts. */
+  readonly isCautious?: boolean;
 }
+
+/**
+ * The factor for the waits after a revocation. If the hosts cannot fetch the first new key in time, each
+ * creates its own and deletes the common one, which splits the cluster.
+ */
+export const slowdownOf = ({ isCautious }: ClusterView): number => (isCautious === true ? 15 : 1);
 
 /** How long a new key waits for members that do not announce it. */
 const WAIT_MS = { adoption: 60_000, revocation: 20_000, partition: 20_000, rotation: 600_000 } as const;
 /** How long a replaced key still decrypts. */
-const DRAIN_MS = { rotated: 60_000, other: 10_000 } as const;
+const DRAIN_MS = { rotated: 60_000, cautious: 30_000, other: 10_000 } as const;
 /** Before it creates a key, a host waits this long for each live member whose name sorts before its own. */
 const TURN_MS = { unfit: 1_000, rotation: 60_000 } as const;
 /** The further wait while a member announces an unknown key. Every host would have to fetch a second key. */
@@ -132,10 +140,12 @@ export class ClusterRing {
 
   /**
    * The fit keys, for a member that agrees with this host about the revoked keys. If there is none, one is
-   * created at once, because a joining host cannot wait for this host's turn.
+   * created at once, because a joining host cannot wait for this host's turn. A cautious host does that only
+   * for a newcomer, because all members would have to fetch a second key.
    */
-  give(now: number, view: ClusterView): ClusterKey[] {
-    if (view.isMember && this.#newest(view) === undefined) this.#make(now, view);
+  give(now: number, view: ClusterView, isWelcome = false): ClusterKey[] {
+    const mayMake = view.isMember && (isWelcome || view.isCautious !== true);
+    if (mayMake && this.#newest(view) === undefined) this.#make(now, view);
     return this.#keys.filter(({ basis }) => basis === view.basis);
   }
 
@@ -199,7 +209,9 @@ export class ClusterRing {
     if (newest === undefined) {
       const isUnknown = (key: string): boolean => this.keyring.find(key) === undefined;
       const isComing = turn > 0 && view.members.some(({ isLive, keys }) => isLive && keys.some(isUnknown));
-      return now >= this.#unfitSinceMs + turn * TURN_MS.unfit + (isComing ? FETCH_MS : 0);
+      return (
+        now >= this.#unfitSinceMs + (turn * TURN_MS.unfit + (isComing ? FETCH_MS : 0)) * slowdownOf(view)
+      );
     }
     if (newest !== this.#inUse || now - this.#startMs < SETTLE_MS) return false;
     const turnMs = Math.min(TURN_MS.rotation, this.intervalMs / ROTATION_TURNS);
@@ -238,7 +250,8 @@ export class ClusterRing {
     const others = this.#keys.filter((held) => held !== newest);
     const drainEndMs = (isRotated: boolean): number => {
       if (live.length === 0) return now;
-      return now + (isRotated ? Math.min(DRAIN_MS.rotated, this.intervalMs / 2) : DRAIN_MS.other);
+      if (isRotated) return now + Math.min(DRAIN_MS.rotated, this.intervalMs / 2);
+      return now + (view.isCautious === true ? DRAIN_MS.cautious : DRAIN_MS.other);
     };
     for (const { key, basis, generation } of others) {
       // A key of the same generation was not rotated out. It lost against one that was created at the same
@@ -254,7 +267,7 @@ export class ClusterRing {
 
   #waitMs(view: ClusterView): number {
     if (this.#adoption !== undefined) return WAIT_MS.adoption;
-    if (this.isRenewing(view)) return WAIT_MS.revocation;
+    if (this.isRenewing(view)) return WAIT_MS.revocation * slowdownOf(view);
     return this.#isApart ? WAIT_MS.partition : WAIT_MS.rotation;
   }
 

@@ -45,6 +45,7 @@ export class KeyRequests {
     held: readonly string[],
     live: readonly KeyHolder[],
     ask: (name: string) => boolean,
+    slowdown = 1,
   ): void {
     const holders = holdersAmong(live);
     for (const key of this.#requests.keys()) if (!holders.has(key)) this.#requests.delete(key);
@@ -53,7 +54,7 @@ export class KeyRequests {
     for (const [fingerprint, names] of holders) {
       const request = getOrInsert(this.#requests, fingerprint, (): Request => ({ nextMs: 0, tries: 0 }));
       if (now < request.nextMs) continue;
-      const share = (ASKERS_PER_HOLDER * names.length) / live.length;
+      const share = (ASKERS_PER_HOLDER * names.length) / live.length / slowdown;
       if (share < 1 && request.tries === 0 && this.#rng.float() > share) {
         request.nextMs = now + RETRY_FROM_MS;
         continue;
@@ -61,7 +62,7 @@ export class KeyRequests {
       const name = names[below(this.#rng, names.length)]!;
       if (!ask(name)) continue;
       request.asked = name;
-      request.nextMs = now + backoffMs(RETRY_FROM_MS, request.tries++, RETRY_TO_MS);
+      request.nextMs = now + backoffMs(RETRY_FROM_MS * slowdown, request.tries++, RETRY_TO_MS);
       return;
     }
   }

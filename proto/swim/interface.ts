@@ -170,6 +170,8 @@ export interface SwimNode {
   relocate(now: number, addr: Address, meta: Uint8Array): void;
   /** Pings a known member once, for `overlayd ping`. Answers after `waitMs` are dropped. */
   ping(now: number, name: string, waitMs: number, onAnswer: (now: number) => void): void;
+  /** Whether this host is short of CPU in a large cluster (proto/lag.ts). */
+  readonly isCautious: boolean;
   /** Sends user messages over UDP, several in a packet. Throws RangeError for one above `userPacketBytes`. */
   sendUser(now: number, to: Address, ...messages: Uint8Array[]): void;
   /** Sends one user message over TCP. */

@@ -113,6 +113,7 @@ export class Swim implements SwimNode {
       delegate,
       timers: this.#timers,
       lag: this.lag,
+      isCautious: () => this.isCautious,
       transmits: this.#transmits,
       streamActions: this.#streamActions,
       events: this.#events,
@@ -352,6 +353,10 @@ export class Swim implements SwimNode {
   sendUserReliable(now: number, to: Address, bytes: Uint8Array): void {
     this.#enter(now);
     this.#exchange.sendUser(now, to, bytes);
+  }
+
+  get isCautious(): boolean {
+    return this.lag.isCautious(this.#nowMs, this.#table.size);
   }
 
   undecryptableSenders(): ReadonlyMap<string, number> {

@@ -1,6 +1,7 @@
 import { viewOf } from '../bytes.ts';
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
+import { MANY_MEMBERS } from '../lag.ts';
 import type { Lag } from '../lag.ts';
 import { dropOldest, getOrInsert } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
@@ -64,6 +65,8 @@ const TOGETHER_MS = PERIOD_MS / 2;
 const FAILURES_MAX = 3;
 /** A peer that answers no gossip ping either is probably slow or down, and gets this much more time. */
 const SLOW_PEER_MS = 15_000;
+/** In a large cluster, a slow peer may answer pings this long before it has the records of this host. */
+const CATCH_UP_MS = 75_000;
 /** A late host waits this multiple of its lag longer. A late peer may not know this host yet. */
 const LAGS = 16;
 const ANSWERS_PER_SECOND = 500;
@@ -122,6 +125,8 @@ interface Watched {
   awakeMs: number;
   /** The peer has answered a gossip ping since the first failure. */
   isAwake: boolean;
+  /** It has missed such a ping, in a large cluster. */
+  isSlow: boolean;
   /** The number of answered requests, which selects the source port of the next one. */
   turn: number;
   /** The latest requests of both kinds, because answers may be late. */
@@ -305,6 +310,7 @@ export class DataPathEcho {
       failures: 0,
       awakeMs: 0,
       isAwake: false,
+      isSlow: false,
       turn: 0,
       sent: [],
       answeredMs: -Infinity,
@@ -337,11 +343,14 @@ export class DataPathEcho {
     const { lag, pingByGossip } = this.#options;
     if (watched.sent.length > 0)
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
+    const hasMissedPing =
+      pingByGossip !== undefined && !watched.isAwake && this.#watched.size >= MANY_MEMBERS;
+    watched.isSlow = watched.failures > 1 && (watched.isSlow || hasMissedPing);
     // A cautious host blames a port only after a gossip ack, and does not add to the load of a slow peer.
-    const isCautious = lag?.isCautious(now, this.#watched.size) === true;
+    const isCautious = watched.isSlow || lag?.isCautious(now, this.#watched.size) === true;
     if (watched.failures === 1 || (isCautious && !watched.isAwake))
       [watched.isAwake, watched.awakeMs] = [false, now + (pingByGossip ? SLOW_PEER_MS : 0)];
-    const patienceMs = ANSWER_TIMEOUT_MS + LAGS * (lag?.ms(now) ?? 0);
+    const patienceMs = (isCautious ? CATCH_UP_MS : ANSWER_TIMEOUT_MS) + LAGS * (lag?.ms(now) ?? 0);
     const isSettled = watched.failures >= FAILURES_MAX && now >= watched.awakeMs + patienceMs;
     if (isSettled) {
       const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();

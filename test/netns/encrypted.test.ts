@@ -188,6 +188,26 @@ netnsTest('a host that dies and comes back is sealed again', ['ping'], async (t)
   await allEncrypted(daemons);
 });
 
+netnsTest('a running host that is declared dead keeps its session', ['ping', 'iptables'], async (t) => {
+  const { testbed, daemons } = await startCluster(t, { hosts: 2, argsOf: (host) => sealed(host) });
+  const containers = testbed.hosts.map((host) => host.addContainer());
+  await allEncrypted(daemons);
+  await allLearnt(daemons, containers);
+  const blockGossip = async (verb: string): Promise<void> => {
+    for (const host of testbed.hosts)
+      for (const protocol of ['udp', 'tcp'])
+        await host.exec(['iptables', verb, 'OUTPUT', '-p', protocol, '--dport', '7946', '-j', 'DROP']);
+  };
+  await blockGossip('-I');
+  await until('both hosts declare a death', 60_000, () =>
+    daemons.every((each) => each.log().includes('peer dead')),
+  );
+  t.strictSame(await unreachable(containers), []);
+  await blockGossip('-D');
+  await allEncrypted(daemons);
+  t.strictSame(await unreachable(containers), []);
+});
+
 netnsTest('one host encrypted, the other not: an error on both, and no traffic', ['ping'], async (t) => {
   const argsOf = (host: Host): string[] => {
     const args = sealed(host);

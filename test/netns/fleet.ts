@@ -7,7 +7,10 @@ import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
-import { WAIT_MS, apiOf, invite } from './tokens.ts';
+import { apiOf, invite } from './tokens.ts';
+
+/** A host that starts among a hundred busy ones gets a fiftieth of a core. */
+export const WAIT_MS = 300_000;
 
 export class Fleet {
   readonly failedStarts: string[] = [];
@@ -54,7 +57,7 @@ export class Fleet {
       });
   }
 
-  /** Starts a container on "blue". Like a runtime's restart policy, it tries again after a failure. */
+  /** Starts a container on "blue". A failure is recorded, and the start is repeated, so that the run goes on. */
   async attach(daemon: Daemon): Promise<void> {
     const { host, socket } = daemon;
     const namespace = addNamespace(host, `c${host.number}`);
@@ -72,8 +75,8 @@ export class Fleet {
     for (const daemon of victims) this.daemons.splice(this.daemons.indexOf(daemon), 1);
     for (const daemon of this.daemons)
       await until(`${daemon.host.name} has noticed the crash`, WAIT_MS, async () => {
-        const { alive, suspect } = (await daemon.status()).peers;
-        return alive + suspect < this.daemons.length;
+        const peers = (await daemon.status().catch(() => undefined))?.peers;
+        return peers !== undefined && peers.alive + peers.suspect < this.daemons.length;
       });
   }
 
@@ -102,7 +105,13 @@ export class Fleet {
     const args = ['--fast-path', 'on', ...more];
     const daemon = host.startDaemon({ join: [], open: false, args, ...this.#options });
     this.#runs.push(daemon);
-    await daemon.ready(this.daemons.length);
+    const others = this.daemons.length;
+    await until(
+      `${host.name} is up`,
+      WAIT_MS,
+      () => !daemon.process.running || daemon.log().includes(' is up'),
+    );
+    await daemon.ready(others);
     await until(`${host.name} has the records of all hosts`, WAIT_MS, async () => {
       const peers = await daemon.peers().catch(() => undefined);
       return peers?.every(({ state, networks }) => state !== 'alive' || networks.length > 0);

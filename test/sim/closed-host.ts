@@ -268,8 +268,8 @@ export class ClosedHost implements Host {
         this.saved = saved;
       },
       keys: {
-        give: (now) => {
-          const bytes = keys.give(now);
+        give: (now, isWelcome) => {
+          const bytes = keys.give(now, isWelcome);
           this.onGive?.(bytes);
           return bytes;
         },

@@ -21,7 +21,7 @@ export interface LateResult {
 const SOCKET_DATAGRAMS = 100;
 const META_BYTES = 300;
 
-function starve(sim: Simulation, node: SimNode, { lateMs, reads }: Shortage): void {
+export function starve(sim: Simulation, node: SimNode, { lateMs, reads }: Shortage): void {
   const rng = sim.rng.fork(`late/${node.name}`);
   const socket: Parameters<SimNode['onDatagram']>[] = [];
   const read = node.onDatagram.bind(node);

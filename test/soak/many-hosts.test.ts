@@ -6,11 +6,10 @@
 import { until } from '../../agent/demo/process.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { keysOf } from '../netns/closed-hosts.ts';
-import { Fleet, inTurns } from '../netns/fleet.ts';
+import { Fleet, WAIT_MS, inTurns } from '../netns/fleet.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { WAIT_MS } from '../netns/tokens.ts';
 
-const HOSTS = Number(process.env['OVERLAYD_FLEET'] ?? 50);
+const HOSTS = Number(process.env['OVERLAYD_FLEET'] ?? 100);
 const CRASHED = HOSTS / 10;
 /** Each container pings the ones that are this many hosts further. */
 const STRIDE = 37;
@@ -42,8 +41,8 @@ netnsTest(
     await step('all hosts have joined, and have started a container', async () => {
       await fleet.attach(daemons[0]!);
       await inTurns(Array.from({ length: HOSTS - 1 }), 4, async () => fleet.attach(await fleet.join()));
-      t.comment(`starts of containers that were repeated: ${fleet.failedStarts.join('; ') || 'none'}`);
     });
+    t.strictSame(fleet.failedStarts, [], 'each container has started at the first attempt');
     t.equal(
       new Set(Array.from(fleet.containers.values(), ({ ip }) => ip)).size,
       HOSTS,
@@ -63,13 +62,14 @@ netnsTest(
         });
     });
     t.strictSame(deaths().slice(0, 5), [], 'no running host was declared dead');
-    t.strictSame(fleet.logged(/firewalls/).slice(0, 5), [], 'no host has blamed a firewall');
 
     const victims = daemons.filter((_, index) => index % (HOSTS / CRASHED) === 5);
     await step(`${CRASHED} hosts have crashed and returned`, async () => {
       await fleet.crash(victims);
       await fleet.restart(victims);
     });
+
+    t.equal(deaths().length, CRASHED * (HOSTS - CRASHED), 'each survivor has declared each victim dead once');
 
     const [removed, [formerKey]] = [daemons.at(-1)!, await keysOf(daemons[0]!)];
     await step('one host is removed', async () => {
@@ -78,16 +78,10 @@ netnsTest(
     });
     for (const daemon of daemons)
       await until(`${daemon.host.name} has dropped the former gossip key`, WAIT_MS, async () => {
-        return !(await keysOf(daemon)).includes(formerKey!);
+        return (await keysOf(daemon).catch(() => undefined))?.includes(formerKey!) === false;
       });
-    const isOfVictim = (line: string): boolean =>
-      victims.some(({ host }) => line.includes(`"peer":"${host.name}"`));
-    t.strictSame(
-      deaths()
-        .filter((line) => !isOfVictim(line))
-        .slice(0, 5),
-      [],
-      'only crashed hosts were declared dead',
-    );
+    t.equal(deaths().length, CRASHED * (HOSTS - CRASHED) + HOSTS - 1, 'only the removed host has died since');
+    const blames = fleet.logged(/though gossip works|but not to UDP/);
+    t.strictSame(blames.slice(0, 5), [], 'no host has blamed a firewall');
   },
 );

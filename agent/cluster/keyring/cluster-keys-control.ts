@@ -56,8 +56,8 @@ export class ClusterKeysControl {
     this.#options.onAnnounce();
   }
 
-  give(now: number): Uint8Array {
-    const bytes = this.#driver.give(now);
+  give(now: number, isWelcome?: boolean): Uint8Array {
+    const bytes = this.#driver.give(now, isWelcome);
     this.#options.onAnnounce();
     return bytes;
   }

@@ -45,7 +45,7 @@ export class KeyringFeature implements Feature {
   readonly routes = keyringRoutes(() => this.#needed());
   /** For the enrolment protocol. */
   readonly handover: GossipKeyPort = {
-    give: (now) => this.#closed()?.give(now) ?? encodeClusterKeys([]),
+    give: (now, isWelcome) => this.#closed()?.give(now, isWelcome) ?? encodeClusterKeys([]),
     take: (now, bytes, { name }) => this.#closed()?.take(now, bytes, name),
   };
   readonly #options: KeyringOptions;

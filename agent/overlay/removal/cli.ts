@@ -85,7 +85,10 @@ async function wait(
   for (;;) {
     let now: Removal = { ranges: [] };
     for (const name of names) {
-      const next = await client.ask(removalApi.progress, { parameters: { name } });
+      const next = await client.ask(removalApi.progress, {
+        parameters: { name },
+        waitMs: endMs - performance.now(),
+      });
       const warnings = now.warnings?.concat(next.warnings ?? []);
       now = { ...next, ranges: [...now.ranges, ...next.ranges], ...(warnings && { warnings }) };
     }

@@ -25,6 +25,8 @@ export interface Question<Body> {
   readonly parameters?: Readonly<Record<string, string>>;
   readonly query?: Record<string, string>;
   readonly body?: Body;
+  /** The request may take this long, if that exceeds the usual timeout, but no longer than a join. */
+  readonly waitMs?: number;
 }
 
 export class ApiClient {
@@ -45,17 +47,23 @@ export class ApiClient {
   /** `parameters` go into the path. */
   ask<Answer, Body>(
     { method, path, response }: RouteSpec<Answer, Body>,
-    { parameters = {}, query = {}, body }: Question<Body> = {},
+    { parameters = {}, query = {}, body, waitMs = 0 }: Question<Body> = {},
   ): Promise<Answer> {
     const filled = path.replaceAll(/:(\w+)/g, (_, name: string) =>
       encodeURIComponent(parameters[name] ?? ''),
     );
     const search = new URLSearchParams(query).toString();
-    return this.#request(method, search === '' ? filled : `${filled}?${search}`, response, body);
+    return this.#request(method, search === '' ? filled : `${filled}?${search}`, response, body, waitMs);
   }
 
-  async #request<T>(method: Method, path: string, schema: z.ZodType<T>, body?: unknown): Promise<T> {
-    const { status, text } = await this.#exchange(method, path, body);
+  async #request<T>(
+    method: Method,
+    path: string,
+    schema: z.ZodType<T>,
+    body: unknown,
+    waitMs: number,
+  ): Promise<T> {
+    const { status, text } = await this.#exchange(method, path, body, waitMs);
     let answer: unknown;
     try {
       answer = JSON.parse(text);
@@ -74,9 +82,16 @@ export class ApiClient {
   }
 
   /** One connection per request, so that nothing has to be closed. */
-  #exchange(method: Method, path: string, body: unknown): Promise<{ status: number; text: string }> {
+  #exchange(
+    method: Method,
+    path: string,
+    body: unknown,
+    waitMs: number,
+  ): Promise<{ status: number; text: string }> {
     const usualMs = method === 'GET' ? ANSWER_TIMEOUT_MS : JOIN_TIMEOUT_MS;
-    const timeoutMs = Math.ceil(Math.min(usualMs, this.#patienceMs));
+    const timeoutMs = Math.ceil(
+      Math.min(Math.max(usualMs, Math.min(waitMs, JOIN_TIMEOUT_MS)), this.#patienceMs),
+    );
     const content = body === undefined ? undefined : JSON.stringify(body);
     return new Promise((resolve, reject) => {
       const fail = (error: Error): void => reject(this.#unreachable(error));

@@ -403,6 +403,27 @@ void t.test('a late host among many blames only the port of a peer that answers 
   );
 });
 
+void t.test(
+  'among many peers, one that was slow gets time to catch up, and a prompt one none',
+  async (test) => {
+    let now = 0;
+    const echo = new DataPathEcho({
+      crypto: tunnelCrypto,
+      rng: new SeededRng(1),
+      wall: () => WALL,
+      pingByGossip: (peer, _waitMs, onAnswer) =>
+        void ((peer !== '10.1.0.0' || now > 10_000) && onAnswer(now)),
+    });
+    const ips = Array.from({ length: 40 }, (_, i) => `10.1.0.${i}`);
+    echo.setPeers(0, new Map(ips.map((ip) => [ip, { addr: { ip, port: PORT }, keyed: false }])));
+    const blamedAt = (ms: number): number => {
+      for (; now < ms; now = echo.nextDeadline()) echo.handleDeadline(now);
+      return echo.status(now).filter(({ state }) => state === 'silent').length;
+    };
+    test.strictSame([6_000, 80_000, 120_000].map(blamedAt), [39, 39, 40]);
+  },
+);
+
 void t.test('the first requests to a thousand peers are spread over ten seconds', async (test) => {
   const host = new Hundred();
   const ips = Array.from({ length: 900 }, (_, i) => `10.1.${i >> 8}.${i & 255}`);
