@@ -62,6 +62,9 @@ export class Syncs {
   readonly #roster: Roster;
   readonly #checkpoints: Checkpoints;
   readonly #proofs: Proofs;
+  /** The first two members with which this host has agreed, and the suspects until then. */
+  readonly #witnesses = new Set<string>();
+  readonly #suspects = new Set<string>();
   readonly #isCurrent: () => boolean;
   /** These four are by key. */
   readonly #silentMs = new Map<string, number>();
@@ -288,6 +291,19 @@ export class Syncs {
     }
   }
 
+  /**
+   * A newcomer may have joined behind a short partition. If its issuer is restored meanwhile, no other host
+   * has its admission, so it calls the first suspect that turns out to be alive.
+   */
+  #noteRefutation(name: string, state: string | undefined): void {
+    if (this.#deps.saved !== undefined || this.#witnesses.size > 1) return;
+    if (state === 'suspect') this.#suspects.add(name);
+    else if (this.#suspects.delete(name) && state === 'alive' && !this.#witnesses.has(name)) {
+      this.#restarted.add(name);
+      this.#suspects.clear();
+    }
+  }
+
   /** Tries the members that are down in turn. */
   #tryLost(now: number, lost: Host[], upCount: number, uplinks: UplinkPauses): void {
     if (upCount > 0 && now - this.#lostMs < LOST_EVERY_MS * Math.max(1, upCount / LOST_SHARED_BY)) return;
@@ -316,6 +332,7 @@ export class Syncs {
       const isSought = member?.state !== 'left' || !host.isEphemeral;
       if (isSought || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip)) addresses.set(host.name, addr);
       if (isSought) (isUp(member) ? up : lost).push(host);
+      this.#noteRefutation(host.name, member?.state);
     }
     this.#noteRestarts(up.length);
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));
@@ -383,6 +400,7 @@ export class Syncs {
     if (outcome.type !== 'refused') this.#deps.counters.add(`sync:${outcome.type}`);
     if (outcome.type === 'agreed') {
       this.hasAgreed = true;
+      if (this.#witnesses.size <= 1) this.#witnesses.add(host);
       this.#disputes.delete(keyHex);
       for (const id of outcome.delivered) setNewest(this.#delivered, `${id} ${keyHex}`, true, REMEMBERED_MAX);
       return;
