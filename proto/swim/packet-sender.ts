@@ -80,7 +80,7 @@ export class PacketSender {
     return this.budgetBytes - 1;
   }
 
-  /** Sends the messages in as few packets as their order allows. Throws RangeError if one exceeds a packet. */
+  /** Sends the messages in order, in few packets. Throws RangeError if one exceeds a packet. */
   sendUser(to: Address, messages: readonly Uint8Array[]): void {
     if (messages.some(({ length }) => length > this.userBytes)) {
       throw new RangeError(`a user message over UDP has ${this.userBytes} bytes at most`);

@@ -57,7 +57,7 @@ export class Fleet {
       });
   }
 
-  /** Starts a container on "blue". A failure is recorded, and the start is repeated, so that the run goes on. */
+  /** Starts a container on "blue". A failure is recorded, and the start is repeated. */
   async attach(daemon: Daemon): Promise<void> {
     const { host, socket } = daemon;
     const namespace = addNamespace(host, `c${host.number}`);

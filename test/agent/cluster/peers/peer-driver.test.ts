@@ -156,18 +156,20 @@ void t.test('a refused peer is offered again, also after a change of another hos
   test.ok(driver.has('h1'));
 });
 
-void t.test('a late host of a large cluster takes one step of a relay search in a second', async (test) => {
+void t.test('a late host of a large cluster postpones its probes to the next common step', async (test) => {
   const cluster = new Cluster();
   for (let i = 1; i <= 50; i++) cluster.set(`h${i}`, i);
   cluster.parts.gossip.swim.lag.note(monotonicMs() - 10_000, 200);
   const relays = new RelayDriver(cluster.parts);
   test.teardown(() => relays.close());
-  const beganMs = monotonicMs();
-  while (cluster.sent < 2) {
+  const isBeforeStep = sleep(300);
+  relays.noteMessage(cluster.vteps.get('h1')!, true);
+  await isBeforeStep;
+  test.equal(cluster.sent, 0);
+  while (cluster.sent === 0) {
     relays.noteMessage(cluster.vteps.get('h1')!, true);
     await sleep(20);
   }
-  test.ok(monotonicMs() - beganMs >= 1_000);
 });
 
 void t.test('a relay probes no path for the probes that it forwards, but does for frames', async (test) => {

@@ -142,7 +142,8 @@ void t.test('a change of the members starts a search for collisions', (test) =>
 
 void t.test('a burst of changed ranges is handled together', (test) =>
   nextRun(test, async ({ pools, cluster }) => {
-    const runs = test.capture(RangePool.prototype, 'flush', RangePool.prototype.flush);
+    const runs = mock.method(RangePool.prototype, 'flush').mock;
+    test.teardown(() => runs.restore());
     const reads = test.intercept(cluster, 'endpoints', { value: [] });
     const keyHex = Buffer.from(allocationKey(fromHex(BLUE.id), 4)).toString('hex');
     for (let i = 0; i < 100; i++) pools.handleChanges([{ scope: 0, table: TABLE.range, keyHex }]);
