@@ -119,7 +119,9 @@ export class Gaps {
     const known = this.#gaps.get(key);
     // A gap in our own copy takes precedence over a hint, and both over an expectation.
     const isBetter =
-      known?.name.epoch === ANY_EPOCH ? gap.name.epoch !== ANY_EPOCH : known?.hint !== undefined && gap.hint === undefined;
+      known?.name.epoch === ANY_EPOCH
+        ? gap.name.epoch !== ANY_EPOCH
+        : known?.hint !== undefined && gap.hint === undefined;
     if (known !== undefined ? !isBetter : this.#gaps.size >= GAPS_MAX) return;
     const atMs = now + (delayMs ?? EMPTY_DELAY_MS * this.#deps.rng.float());
     this.#gaps.set(key, { ...gap, tries: 0, atMs, patientUntilMs: known?.patientUntilMs });
