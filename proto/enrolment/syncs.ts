@@ -80,8 +80,8 @@ export class Syncs {
   readonly #delivered = new Map<string, true>();
   /** The last known epoch of each permanent member, by key. */
   #epochs = new Map<string, bigint | undefined>();
-  /** The names of the members that this host has yet to call after their restart. */
-  readonly #restarted = new Set<string>();
+  /** The names of the members that this host has yet to call after their restart or refutation. */
+  readonly #toCall = new Set<string>();
   #lostMs = -Infinity;
   #randomMs = -Infinity;
   #tickMs = -Infinity;
@@ -270,8 +270,8 @@ export class Syncs {
       if (view.membership.admitted.has(keyHex)) this.withName(now, view.nameOf(keyHex), RETRY_GAP_MS);
       else this.#disputes.delete(keyHex);
     }
-    for (const name of this.#restarted)
-      if (!view.members.has(name) || this.withName(now, name)) this.#restarted.delete(name);
+    for (const name of this.#toCall)
+      if (!view.members.has(name) || this.withName(now, name)) this.#toCall.delete(name);
     this.deliver(now, REQUEST_GAP_MS);
   }
 
@@ -287,7 +287,7 @@ export class Syncs {
       const epoch = member === undefined ? known : decodeMeta(member.meta)?.epoch;
       this.#epochs.set(keyHex, epoch);
       if (known !== undefined && epoch !== known && rng.float() * upCount < RESTART_CALLERS)
-        this.#restarted.add(name);
+        this.#toCall.add(name);
     }
   }
 
@@ -299,7 +299,7 @@ export class Syncs {
     if (this.#deps.saved !== undefined || this.#witnesses.size > 1) return;
     if (state === 'suspect') this.#suspects.add(name);
     else if (this.#suspects.delete(name) && state === 'alive' && !this.#witnesses.has(name)) {
-      this.#restarted.add(name);
+      this.#toCall.add(name);
       this.#suspects.clear();
     }
   }

@@ -56,7 +56,7 @@ export interface AddressPoolsOptions extends PoolSetOptions {
 }
 
 const SOON_MS = 20;
-/** The rules of a pool read all hosts. Even a host that takes part in a transfer pauses between two runs. */
+/** The rules of a pool read all hosts. Even a host with a pending transfer pauses between two runs. */
 const BUSY_BURST_SHARE = 0.2;
 /** The search for collisions reads all endpoints and ranges, and only the log waits for it. */
 const COLLISIONS_PER_HOST_MS = 100;
