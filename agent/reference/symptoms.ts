@@ -228,7 +228,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'No address is free, or the free addresses belong to a host that is down.',
-        'Start that host. If it is permanently gone, run `overlayd peers rm HOST`; see [addresses](../reference/addresses.md).',
+        'Start that host. If it is permanently gone, run `overlayd peers rm HOST`; see [addresses](../reference/failures.md#when-another-host-is-down).',
       ],
       ['"port is already allocated".', 'Publish another port. `overlayd services` lists the ports in use.'],
     ],
@@ -273,7 +273,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The token is cut, used or expired, or its inviter is down.',
-        'Repeat the command that created the token, and join with the new one; see [the errors of `join`](../reference/membership.md#when-a-host-cannot-join).',
+        'Repeat the command that created the token, and join with the new one; see [the errors of `join`](../reference/hosts.md#when-a-host-cannot-join).',
       ],
       [
         'The host was removed, or is in another cluster.',

@@ -1,4 +1,4 @@
-/** Checks the promises of docs/reference/promises.md, with the same deadlines and exceptions. */
+/** Checks "Promises and their exceptions" of docs/internals/protocol.md, with the same deadlines. */
 import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';

@@ -39,7 +39,7 @@ export const DIFFERENCES = {
   },
   ipRange: {
     what: '`--ip-range` is refused.',
-    reason: 'overlayd divides the subnet [among the hosts](addresses.md).',
+    reason: 'overlayd divides the subnet [among the hosts](hosts.md#addresses).',
   },
   reportedPorts: {
     what: '`docker ps`, `docker port`, `docker compose port` and `NetworkSettings.Ports` show no ports.',

@@ -9,7 +9,7 @@ export const CHECKS = {
   ],
   addresses: [
     'New containers get no address in a network, because this host needs a host that is down. Or containers use addresses that another host has taken over. Or a network is running out of addresses, or a member pauses their clean-up.',
-    'Bring that host back or reclaim its ranges, or restart those containers; see [addresses](../reference/addresses.md#when-another-host-is-down).',
+    'Bring that host back or reclaim its ranges, or restart those containers; see [addresses](../reference/failures.md#when-another-host-is-down).',
   ],
   'ambiguous-name': [
     'A name means different containers on two networks of a container, or an alias is hidden because it contains the name of another network.',
@@ -113,7 +113,7 @@ export const CHECKS = {
   ],
   ephemeral: [
     'Ephemeral hosts that are gone are not removed, because this host is cut off, too few permanent hosts are up, or a removal fails.',
-    'Start the permanent hosts that the finding names; see [ephemeral hosts](../reference/membership.md#ephemeral-hosts).',
+    'Start the permanent hosts that the finding names; see [ephemeral hosts](../reference/hosts.md#ephemeral-hosts).',
   ],
   examined: [
     'No daemon is running, so the doctor checked the configuration that a daemon would start with.',
@@ -145,7 +145,7 @@ export const CHECKS = {
   ],
   identity: [
     'Two hosts use the same name, the key of a host is not accepted, this host is revoked, or its list of keys was damaged.',
-    'Set another `node-name`, or run `overlayd identities forget HOST` for a reinstalled host; see [identities](../reference/identities.md).',
+    'Set another `node-name`, or run `overlayd identities forget HOST` for a reinstalled host; see [identities](../reference/hosts.md#what-a-revocation-does).',
   ],
   interface: [
     'A running container has lost its interface on an overlayd network, so it sends and receives nothing there. The finding names the cause, such as a removed network or a duplicate address.',
@@ -197,7 +197,7 @@ export const CHECKS = {
   ],
   membership: [
     'A token has not admitted this host, a host has dropped out of a closed cluster, or two members apply different revocations.',
-    'Follow the finding; see [hosts](../reference/membership.md#when-a-host-cannot-join).',
+    'Follow the finding; see [hosts](../reference/hosts.md#when-a-host-cannot-join).',
   ],
   names: [
     "Containers cannot resolve the names of other containers, or overlayd cannot read the DNS servers in Docker's `daemon.json`.",
@@ -242,7 +242,7 @@ export const CHECKS = {
   rights: ['overlayd lacks a capability that it needs.', 'Run overlayd as root, or grant the capability.'],
   roles: [
     'The cluster has only one administrator, a member does not enforce roles, or a worker has a change that no administrator has, for example after a restore.',
-    'Follow the finding; see [roles](../reference/roles.md).',
+    'Follow the finding; see [roles](../reference/hosts.md#roles).',
   ],
   route: [
     'The subnet of a network overlaps the LAN or another route of this host, so containers cannot reach both.',
