@@ -8,6 +8,7 @@
  *   OWNER_PEER    unchanged to that peer       to the host link, only as a reply
  *   OWNER_ANY     an ICMP error                to the host link, only as a reply
  */
+import { mix64 } from '../memory/bytes';
 import { OWNER_LOCAL, OWNER_NONE, setIsEmpty, setOwnerOf } from './address-set';
 import { bindingAddress } from './binding';
 import {
@@ -24,6 +25,7 @@ import {
 } from './connection';
 import { CONNECTION_BALANCED, connectionHas, connectionIsTcp } from './connection-state';
 import { networkVni } from './network';
+import { PEER_IP, peerAt } from './peer';
 
 /** The set of the network with index 0. Those of the other networks follow it. */
 export const SET_EGRESS: u32 = 1;
@@ -42,14 +44,20 @@ export function leavesElsewhere(owner: u32): bool {
 /** The connection has entered through this host's link, so its replies bypass the egress host. */
 export const WAY_HOST_LINK: u32 = 2;
 /** The container has begun this exchange of datagrams, so it follows the current egress host. */
-export const WAY_OUTBOUND: u32 = 3;
+const WAY_OUTBOUND: u32 = 3;
+
+/** WAY_OUTBOUND, with a hash of the exchange's first egress host in the upper half. */
+export function outboundWay(peer: u32): u64 {
+  const host = peerAt(peer) + PEER_IP;
+  return (mix64(mix64(load<u64>(host)) ^ load<u64>(host, 8)) << 32) | WAY_OUTBOUND;
+}
 
 export function isHostLinkRow(row: usize): bool {
   return connectionHostLow(row) == WAY_HOST_LINK && connectionHostHigh(row) == 0;
 }
 
 export function isOutboundRow(row: usize): bool {
-  return connectionHostLow(row) == WAY_OUTBOUND && connectionHostHigh(row) == 0;
+  return (connectionHostLow(row) as u32) == WAY_OUTBOUND && connectionHostHigh(row) == 0;
 }
 
 /**

@@ -202,6 +202,17 @@ for (const { version, container, gateway, server, other, group } of FAMILIES) {
     t.equal(core.send('container', datagram), 'host');
   });
 
+  void tap.test(`IPv${version}: outbound UDP follows a switch before its first reply`, async (t) => {
+    for (const sendsAgain of [false, true]) {
+      const core = new Core(1);
+      core.send('container', datagram);
+      core.set(everything(2));
+      if (sendsAgain) core.send('container', datagram);
+      t.equal(core.send(1, udp(viaPeer).frame), 'container');
+      t.equal(core.send('container', datagram), 'peer 2');
+    }
+  });
+
   void tap.test(
     `IPv${version}: a UDP client gets its replies although the server has sent first`,
     async (t) => {

@@ -39,11 +39,11 @@ import {
 } from '../../tables/connection-state';
 import {
   WAY_HOST_LINK,
-  WAY_OUTBOUND,
   egressOwner,
   isHostLinkRow,
   isOutboundRow,
   leavesElsewhere,
+  outboundWay,
 } from '../../tables/egress';
 import { fragmentNext, fragmentPut } from '../../tables/fragment';
 import { egressNetworkOf, gatewayIs, gatewayOf, routedNetworkOf } from '../../tables/gateway';
@@ -83,7 +83,7 @@ export function recordReturnPath(packet: Packet, action: Action): u32 {
   const row = connectionFind();
   if (row) {
     if (isHairpinRow(row)) return REASON_NONE;
-    if (isOutboundRow(row) && takeAsReply(action, row, isFromEgressHost(packet))) return REASON_NONE;
+    if (isOutboundRow(row) && takeAsReply(action, row, isFromEgressHostOf(row, packet))) return REASON_NONE;
     if (isOpening && connectionIsBusy(row) && !connectionHostIs(row, host)) return REASON_PORTS_IN_USE;
     connectionSetHost(row, host);
     return touchForClient(packet, action, row, isOpening);
@@ -121,6 +121,11 @@ function isDatagram(packet: Packet): bool {
 
 function isFromEgressHost(packet: Packet): bool {
   return ownerOfSource(packet, packet.network) == OWNER_PEER + packet.peer;
+}
+
+/** The egress host may have changed while the first reply of the outbound row was in flight. */
+function isFromEgressHostOf(row: usize, packet: Packet): bool {
+  return connectionHostLow(row) == outboundWay(packet.peer) || isFromEgressHost(packet);
 }
 
 /**
@@ -213,7 +218,7 @@ export function recordOutbound(packet: Packet, action: Action): u32 {
   if (action.connections || !parseForTracking(packet) || !packet.transport || !isDatagram(packet))
     return REASON_NONE;
   keyBySource(packet.network, packet.tuple);
-  return addRow(action, 0, WAY_OUTBOUND);
+  return addRow(action, 0, outboundWay(action.target));
 }
 
 /**
