@@ -62,16 +62,10 @@ try {
   await forAll('ready', (subject) => subject.setUp());
   await sleep(settleMs);
   await measureIdle();
-  for (const kind of kinds) {
-    // A removal takes minutes in a large cluster.
-    const windows = kind === 'removal' ? 1 : count;
-    await forAll(
-      kind,
-      (subject) => subject.measure(kind, windows, burst),
-      (subject) => subject.costs(kind),
-    );
-  }
+  for (const kind of kinds) if (kind !== 'removal') await measure(kind, count);
   await measureIdle();
+  // A removal takes minutes in a large cluster, and its late effects must not count as idle cost.
+  if (kinds.includes('removal')) await measure('removal', 1);
   process.stdout.write(`${table()}\n`);
 } finally {
   subjects.forEach(reportProblems);
@@ -88,6 +82,14 @@ function selectedEvents(): EventKind[] {
   const unknown = names.find((name) => !EVENTS.some((kind) => kind === name));
   if (unknown === undefined) return EVENTS.filter((kind) => names.includes(kind));
   throw new BenchError(`"${unknown}" is not an event. The events are ${EVENTS.join(', ')}`);
+}
+
+function measure(kind: EventKind, windows: number): Promise<void> {
+  return forAll(
+    kind,
+    (subject) => subject.measure(kind, windows, burst),
+    (subject) => subject.costs(kind),
+  );
 }
 
 function measureIdle(): Promise<void> {

@@ -140,6 +140,8 @@ export class Hub {
     return (now, bytes) => {
       Object.assign(this.#staticKeys, keys);
       reader.handleData(now, bytes);
+      // No member dials back for an address query. The daemon would wait up to 90 s for the report.
+      if (this.#swim.pollStream() !== undefined) stream.end();
     };
   }
 
