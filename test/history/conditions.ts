@@ -28,12 +28,23 @@ const memberOn = ({ daemon }: Host, { nodeName }: Host) => daemon?.cluster.node.
 const areAdmissionsKnown = ({ hosts, admissions, knowledge }: World): boolean =>
   [...admissions.keys()].every((fact) => hosts.every(({ name }) => knowledge.knows(name, fact)));
 
+/** Whether a newcomer has met only this host. Without it, the newcomer has no address to dial. */
+function isOnlyContact(world: World, contact: Host): boolean {
+  const knows = ({ daemon }: Host, { nodeName }: Host): boolean =>
+    daemon?.cluster.node.addressOf(nodeName) !== undefined;
+  const rest = world.hosts.filter((each) => each !== contact);
+  const isStranger = (host: Host): boolean =>
+    rest.every((each) => each === host || !(knows(host, each) || knows(each, host)));
+  return rest.length > 1 && rest.some((each) => runs(world, each) && isStranger(each));
+}
+
 /**
  * Excluding a permanent host cancels the group's token. It also excludes the hosts that it has admitted
  * unknown to the others, which then need a new token.
  */
 function mayExclude(world: World, host: Host, other: Host): boolean {
-  if (!invites(world, host) || memberOn(host, other) === undefined) return false;
+  if (!invites(world, host) || memberOn(host, other) === undefined || isOnlyContact(world, other))
+    return false;
   return (
     other.isEphemeral || (areAdmissionsKnown(world) && !world.hosts.some(({ isEphemeral }) => isEphemeral))
   );
