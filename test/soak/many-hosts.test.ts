@@ -23,6 +23,10 @@ netnsTest(
     const fleet = await Fleet.open(testbedFor(t).testbed);
     const { daemons } = fleet;
     const deaths = (): string[] => fleet.logged(/"peer dead"/);
+    const deadNames = (): string[] =>
+      deaths()
+        .map((line) => /"peer":"([^"]+)"/.exec(line)![1]!)
+        .sort();
     const step = async (what: string, work: () => Promise<unknown>): Promise<void> => {
       const beganMs = performance.now();
       await work();
@@ -69,7 +73,8 @@ netnsTest(
       await fleet.restart(victims);
     });
 
-    t.equal(deaths().length, CRASHED * (HOSTS - CRASHED), 'each survivor has declared each victim dead once');
+    const expected = victims.flatMap(({ host }) => Array<string>(HOSTS - CRASHED).fill(host.name));
+    t.strictSame(deadNames(), expected.toSorted(), 'each survivor has declared each victim dead once');
 
     const [removed, [formerKey]] = [daemons.at(-1)!, await keysOf(daemons[0]!)];
     await step('one host is removed', async () => {
@@ -80,7 +85,8 @@ netnsTest(
       await until(`${daemon.host.name} has dropped the former gossip key`, WAIT_MS, async () => {
         return (await keysOf(daemon).catch(() => undefined))?.includes(formerKey!) === false;
       });
-    t.equal(deaths().length, CRASHED * (HOSTS - CRASHED) + HOSTS - 1, 'only the removed host has died since');
+    expected.push(...Array<string>(HOSTS - 1).fill(removed.host.name));
+    t.strictSame(deadNames(), expected.toSorted(), 'only the removed host has died since');
     const blames = fleet.logged(/though gossip works|but not to UDP/);
     t.strictSame(blames.slice(0, 5), [], 'no host has blamed a firewall');
   },
