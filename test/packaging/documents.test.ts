@@ -1,6 +1,6 @@
 /**
  * Links in the documents lead somewhere, also in the package that npm makes, and the tests that they name
- * exist.
+ * exist. So do the pages that messages and packaged files name.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
@@ -24,14 +24,16 @@ const PACKED = PACKAGE.files.map(({ path }) => path);
 
 const withoutCode = (text: string): string => text.replaceAll(/^```.*?^```/gms, '');
 
-/** The anchors that GitHub gives to the headings of a document. */
+/** The anchor that GitHub gives to a heading. */
+const anchorOf = (heading: string): string =>
+  heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
+    .replaceAll(' ', '-');
+
 function anchors(path: string): string[] {
-  return [...withoutCode(read(path)).matchAll(/^#+ (.+)$/gm)].map(([, heading = '']) =>
-    heading
-      .toLowerCase()
-      .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
-      .replaceAll(' ', '-'),
-  );
+  if (!existsSync(join(ROOT, path))) return [];
+  return [...withoutCode(read(path)).matchAll(/^#+ (.+)$/gm)].map(([, heading = '']) => anchorOf(heading));
 }
 
 function isPacked(path: string): boolean {
@@ -80,5 +82,64 @@ void tap.test('the tests that docs/internals/threats.md names', async (t) => {
     const text = existsSync(join(ROOT, file)) ? read(file) : '';
     t.not(text, '', file);
     for (const [, name = ''] of names.matchAll(/"([^"]+)"/g)) t.ok(text.includes(name), `${file}: ${name}`);
+  }
+});
+
+/** The pages and headings that messages and packaged files have named in any version. Never remove one. */
+const PRINTED_LINKS = [
+  'README.md',
+  'docs/hosts.md',
+  'docs/swarm.md',
+  'docs/troubleshooting.md',
+  'docs/guides/cluster.md#move-a-host',
+  'docs/guides/cluster.md#replace-the-only-server',
+  'docs/guides/kubernetes.md',
+  'docs/guides/outbound.md',
+  'docs/guides/proxy.md',
+  'docs/reference/configuration.md',
+  'docs/reference/drop-reasons.md',
+  'docs/reference/kubernetes.md#changing-the-subnet-or-the-encryption',
+  'docs/reference/open-clusters.md',
+  'docs/reference/swarm.md',
+];
+
+/** Finds `PAGE`, `PAGE#anchor`, `"Heading" and "Heading" in PAGE` and `PAGE, "Heading"`. */
+function linksIn(line: string): string[] {
+  const mentions = line.matchAll(
+    /(?:"[^"]+" (?:and|in) )*(?<![\w/])(docs\/[\w/-]+\.md(?:#[\w-]+)?)(?:, "[^"]+")?/g,
+  );
+  return [...mentions].flatMap(([mention, page = '']) => {
+    const headings = mention.match(/"[^"]+"/g);
+    return headings?.map((heading) => `${page}#${anchorOf(heading)}`) ?? [page];
+  });
+}
+
+function leadsSomewhere(link: string): boolean {
+  const [page = '', anchor] = link.split('#');
+  return isPacked(page) && (anchor === undefined || anchors(page).includes(anchor));
+}
+
+void tap.test('links that any version prints lead somewhere', async (t) => {
+  for (const link of PRINTED_LINKS) t.ok(leadsSomewhere(link), link);
+});
+
+void tap.test('links in the source lead somewhere, and the printed ones are recorded', async (t) => {
+  const search = ['-rIF', 'docs/', 'agent', 'proto', 'core-wasm', 'packaging', 'examples'];
+  const isNeverPrinted = /^agent\/reference\/|^[^:]+\.[jt]s:\s*(\/\/|\/?\*)/;
+  for (const line of execFileSync('grep', search, { cwd: ROOT, encoding: 'utf8' }).split('\n'))
+    for (const link of linksIn(line)) {
+      const [file] = line.split(':');
+      if (isNeverPrinted.test(line)) t.ok(leadsSomewhere(link), `${file}: ${link}`);
+      else t.ok(PRINTED_LINKS.includes(link), `${file}: ${link} is in PRINTED_LINKS`);
+    }
+});
+
+void tap.test('each version in the changelog has at most 400 words', async (t) => {
+  const versions = read('CHANGELOG.md').split(/^## /m).slice(1);
+  t.not(versions.length, 0);
+  for (const version of versions) {
+    const [heading, ...lines] = version.split('\n');
+    const words = lines.join(' ').trim().split(/\s+/).length;
+    t.ok(words <= 400, `${heading}: ${words} words`);
   }
 });
