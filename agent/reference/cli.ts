@@ -1,4 +1,4 @@
-/** docs/reference/cli.md: the help of all commands. */
+/** docs/reference/cli.md: the syntax and options of all commands, selected from their help. */
 import type { Command, Option } from 'commander';
 import { EXIT } from '../platform/cli/context.ts';
 import { buildProgram } from '../program.ts';
@@ -16,8 +16,30 @@ export const EXIT_CODES: Readonly<Record<keyof typeof EXIT, string>> = {
 /** An option that at least this many commands have with the same text is described only once. */
 const COMMON_FROM_COMMANDS = 20;
 
+const fenced = (text: string): string => `\`\`\`\n${text}\n\`\`\``;
+const nameOf = (command: Command): string =>
+  command.parent === null ? command.name() : `${nameOf(command.parent)} ${command.name()}`;
+const hasOptions = (command: Command): boolean => command.options.some(({ hidden }) => !hidden);
 const descendants = (command: Command): Command[] =>
   command.commands.flatMap((child) => [child, ...descendants(child)]);
+
+/** The first paragraph of `help` contains the examples. */
+function section(command: Command, help: string): string[] {
+  const name = nameOf(command);
+  if (name === 'overlayd run')
+    return [
+      `## ${name}`,
+      'This command runs the daemon in the foreground. [Configuration](configuration.md) lists its options, and `overlayd run --help` explains how it handles signals.',
+    ];
+  const [examples = '', ...paragraphs] = help.split('\n\n');
+  const example = examples
+    .split('\n')
+    .slice(1)
+    .find((line) => line.trim() !== name);
+  if (example !== undefined && (hasOptions(command) || command.commands.length === 0))
+    paragraphs.push(`Example:\n${example}`);
+  return [`## ${name}`, fenced(paragraphs.join('\n\n'))];
+}
 
 export async function cliPage(): Promise<string> {
   let help = '';
@@ -39,36 +61,18 @@ export async function cliPage(): Promise<string> {
     options.filter((other) => other.flags === option.flags && textOf(other) === textOf(option)).length >=
     COMMON_FROM_COMMANDS;
   const common = new Map(options.filter(isCommon).map((option) => [option.flags, textOf(option)]));
-  const section = (command: Command, parents: string): string[] => {
-    const shared = command.options.filter((option) => !option.hidden && isCommon(option));
-    for (const option of shared) option.hideHelp();
-    command.helpOption(false);
-    const name = `${parents} ${command.name()}`;
-    return [
-      `## ${name}`,
-      `\`\`\`\n${helpOf(command)}\n\`\`\``,
-      ...(shared.length === 0
-        ? []
-        : [`[Common options](#common-options): ${shared.map(({ long = '' }) => code(long)).join(', ')}.`]),
-      ...command.commands.flatMap((child) => section(child, name)),
-    ];
-  };
+  for (const option of options.filter(isCommon)) option.hideHelp();
+  for (const command of descendants(program)) command.helpOption(false);
+  // A subcommand without options is described by its line in the parent's section.
+  const described = descendants(program).filter(
+    (command) => command.parent === program || hasOptions(command),
+  );
   return [
     '# Command line',
-    '`overlayd run` is the daemon; the other commands talk to it through its socket, or work without it. Data goes to standard output, messages to standard error.',
-    'On a terminal, help and messages are wrapped, but never inside a command. ' +
-      'Tables are fitted to its width: less important columns are omitted, lists are wrapped, and long words are cut off with an ellipsis. ' +
-      '`-o wide` shows everything. Output to a pipe is never cut, but lacks the columns that only `-o wide` has.',
-    '`overlayd help networks create` and `overlayd networks create --help` are the same. `overlayd help --all` also describes the commands that few users need.',
-    table(
-      ['Command', 'What it does'],
-      program.commands.map((command) => [
-        `[${command.name()}](#overlayd-${command.name()})`,
-        command.description(),
-      ]),
-    ),
+    'This page lists all commands and their options. `overlayd COMMAND --help` and `man overlayd` have more examples.',
+    program.commands.map((command) => `[${command.name()}](#overlayd-${command.name()})`).join(', '),
     '## Common options',
-    'Every command takes `--help`. Each section below says which of these options its command takes too.',
+    'Most commands take these options. Tables omit some columns, and are cut to the width of a terminal; `-o wide` shows everything. Data goes to standard output, and messages go to standard error.',
     table(
       ['Option', 'Meaning'],
       [...common].map(([flags, text]) => [code(flags), text]),
@@ -78,6 +82,6 @@ export async function cliPage(): Promise<string> {
       ['Code', 'Meaning'],
       Object.entries(EXIT).map(([name, value]) => [String(value), EXIT_CODES[name as keyof typeof EXIT]]),
     ),
-    ...program.commands.flatMap((command) => section(command, 'overlayd')),
+    ...described.flatMap((command) => section(command, helpOf(command))),
   ].join('\n\n');
 }

@@ -43,19 +43,26 @@ export const METRICS: readonly Metric[] = [
   ...kubernetesMetrics(NOTHING),
 ];
 
+/** Metrics of internal mechanisms, which the page lists only by name. */
+const DIAGNOSTIC =
+  /^(gossip_|state_(?!divergences)|enrolment_|table_|fast_path_entries|addresses_(record|unowned)|(path|relay)_probes|cluster_checkpoint|kubernetes_keeper)/;
+
+const seriesOf = ({ name, labels }: Pick<Metric, 'name' | 'labels'>): string =>
+  code(PREFIX + name + (labels.length === 0 ? '' : `{${labels.join(',')}}`));
+
 export function metricsPage(): string {
-  const rows = [BUILD_INFO, ...METRICS].map(({ name, type, labels, help }) => [
-    code(PREFIX + name),
-    type,
-    labels.map(code).join(', '),
-    help,
-  ]);
+  const described = [BUILD_INFO, ...METRICS].filter(({ name }) => !DIAGNOSTIC.test(name));
+  const diagnostic = METRICS.filter(({ name }) => DIAGNOSTIC.test(name));
   return [
     '# Metrics',
-    'The daemon serves them for Prometheus on `http://127.0.0.1:9472/metrics` (`metrics-addr`), together with the `process_` and `nodejs_` metrics of prom-client. `nodejs_active_handles_total`, `…_requests_total` and `…_resources_total` are gauges in spite of their names.',
-    table(['Metric', 'Type', 'Labels', 'Meaning'], rows),
+    'The daemon serves these metrics on `http://127.0.0.1:9472/metrics`, together with the `process_` and `nodejs_` metrics of prom-client. In the table, names that end in `_total` are counters, and the others are gauges.',
+    table(
+      ['Metric and labels', 'Meaning'],
+      described.map((metric) => [seriesOf(metric), metric.help]),
+    ),
     'Every received frame is counted in either `overlayd_verdicts_total` or `overlayd_drops_total`. ' +
       '[Dropped frames](drop-reasons.md) explains the reasons.',
+    `These further metrics help with bug reports, and have their descriptions in ${code('/metrics')}: ${diagnostic.map(seriesOf).join(', ')}.`,
     '## Prometheus and Grafana',
     [
       '```yaml',
@@ -65,7 +72,7 @@ export function metricsPage(): string {
       "      - targets: ['192.0.2.10:9472', '192.0.2.11:9472']",
       '```',
     ].join('\n'),
-    'Each host must serve its metrics at an address that Prometheus reaches, for example `metrics-addr: 192.0.2.10:9472`; [what others see there](status-page.md#who-sees-what).',
+    'Each host must serve its metrics at an address that Prometheus reaches, for example `metrics-addr: 192.0.2.10:9472`. Check [what others see there](status-page.md#who-sees-what).',
     '- Alerts: [overlayd.rules.yml](../../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They report hosts that are down, clusters that are split, ' +
       'dropped frames, lossy or relayed paths, [services without backends](services.md#a-service-without-backends), and networks short of addresses.\n- Dashboard: import [overlayd.json](../../packaging/grafana/overlayd.json) in Grafana.',
   ].join('\n\n');

@@ -80,7 +80,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     ],
   },
   {
-    title: 'Port closed',
+    title: 'A published port does not work',
     seen: 'Connections to a port published with `-p` are refused or time out. `docker ps` never shows the ports of these networks, so that is no sign of a fault.',
     commands: [
       ['overlayd services', 'is the port listed, and on which host?'],
@@ -131,7 +131,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'A firewall or security group blocks the data port (finding `data-port`).',
-        'Open UDP 4789 between the hosts, in both directions.',
+        '[Open the data port](install.md#open-the-ports) between the hosts, in both directions.',
       ],
       [
         'The containers are on different networks.',
@@ -243,14 +243,14 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       [
         'The Node is waiting for admission (finding `kubernetes`).',
-        'Open TCP and UDP 7956 between the Nodes.',
+        '[Open the gossip port](install.md#open-the-ports) between the Nodes.',
       ],
       [
         'The container runtime uses other CNI directories.',
         'Set [`cni.binDir` and `cni.confDir`](kubernetes.md#settings).',
       ],
       [
-        'The pod is [closed](../reference/kubernetes-policy.md#when-a-pod-is-closed) until its policies are known (finding `kubernetes-policy`).',
+        'The traffic of the pod is denied until its [policies](../reference/kubernetes-policy.md) are known (finding `kubernetes-policy`).',
         'Restore the API server.',
       ],
       [
@@ -264,15 +264,15 @@ export const SYMPTOMS: readonly Symptom[] = [
     seen: '`overlayd status` says "not ready", or `overlayd peers` lacks a host or shows it as dead.',
     commands: [
       ['overlayd doctor', 'run it on both hosts'],
-      ['overlayd invite ls', 'on a member: is the token still open, and who has used it?'],
+      ['overlayd invite ls', 'on a member: is the token still valid, and who has used it?'],
     ],
     causes: [
       [
         'A firewall blocks the gossip port (findings `firewall`, `seed` and `gossip-port`).',
-        'Open TCP and UDP 7946 (7956 on Kubernetes Nodes) between the hosts, in both directions.',
+        '[Open the gossip port](install.md#open-the-ports) between the hosts, in both directions.',
       ],
       [
-        'The token is cut, used or expired, or its inviter is down.',
+        'The token is incomplete, used or expired, or the host that created it is down.',
         'Repeat the command that created the token, and join with the new one; see [the errors of `join`](../reference/hosts.md#when-a-host-cannot-join).',
       ],
       [
@@ -285,7 +285,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The host is [at home](home.md), and cannot reach a member with a public address.',
-        "Open that member's TCP 7946 and UDP 4789 to all sources.",
+        "Open that member's [TCP gossip port and its data port](install.md#open-the-ports) to all sources.",
       ],
       [
         'The only server of hosts at home has moved, or is lost.',

@@ -20,12 +20,14 @@ export function troubleshootingPage(): string {
 export function findingsPage(): string {
   return [
     '# Findings of the doctor',
-    'An `error` means that traffic does not pass, and a `warn` that something fails in part or may fail. With either, `overlayd doctor` exits with 1. An `info` is only a note.',
-    'The doctor prints a cause once, and lists its effects under it. `-o wide` shows all effects. `-o json` has one entry for each finding: an effect has the `id` of its cause in `causedBy`, and the fix of that cause in `cure`.',
-    'A finding disappears when its cause is gone. Some causes show only as events, such as a refused frame or a restarted packet thread. When the events stop, the finding becomes a note that says when it was last seen, and it expires after ten minutes.',
+    '`overlayd doctor` prints each finding with its exact cause and its fix. An `error` means that traffic does not pass, and a `warn` that something fails in part or may fail. With either, the doctor exits with 1. An `info` is only a note.',
+    'With `-o json`, each finding has its fix in `cure`, and an effect has the `id` of its cause in `causedBy`. A finding about past events, such as dropped frames, becomes a note and expires after ten minutes.',
     table(
-      ['Check', 'What is wrong', 'What to do'],
-      Object.entries(CHECKS).map(([check, texts]) => [code(check), ...texts]),
+      ['Check', 'Usual meaning'],
+      Object.entries(CHECKS).map(([check, [meaning, link]]) => [
+        link === undefined ? code(check) : `[${code(check)}](${link})`,
+        meaning,
+      ]),
     ),
   ].join('\n\n');
 }

@@ -121,7 +121,7 @@ export const REASON_GUARD_RA: u32 = 36;
 export const REASON_GUARD_DHCP: u32 = 37;
 
 /**
- * The frame was being processed when the packet core crashed, and the packet thread was restarted. Please
+ * The frame was being processed when a packet thread crashed, and the thread was restarted. Please
  * report this, with the log.
  */
 export const REASON_TRAPPED: u32 = 38;

@@ -44,12 +44,12 @@ export function clusterMetrics(node: EnrolmentNode, isClosed: () => boolean): Me
     ),
     gauge(
       'cluster_checkpoints',
-      'Checkpoints at which the cluster has dropped the history of removed hosts',
+      'Number of times that the cluster has dropped the history of removed hosts',
       () => node.checkpoints,
     ),
     gauge(
       'cluster_checkpoint_awaited_hosts',
-      'Members that delay the next checkpoint',
+      'Members that keep the cluster from dropping the history of removed hosts',
       () => node.awaitedMembers().length,
     ),
     counter(

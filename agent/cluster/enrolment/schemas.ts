@@ -30,7 +30,7 @@ export const roleRequestSchema = z.strictObject({
   force: z
     .boolean()
     .optional()
-    .describe('Demote the host even if that disconnects containers or closes ports'),
+    .describe('Demote the host even if that disconnects containers or unpublishes ports'),
 });
 export type RoleRequest = z.infer<typeof roleRequestSchema>;
 

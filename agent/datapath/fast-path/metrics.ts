@@ -18,7 +18,7 @@ export function fastPathMetrics(read: () => FlowCacheCounters): Metric[] {
     gauge('fast_path_entries', 'Valid entries in the flow cache', () => read().entries),
     counter(
       'fast_path_entries_written_total',
-      'Entries that the packet core wrote to the flow cache',
+      'Entries that the daemon wrote to the flow cache',
       () => read().written,
     ),
     counter(

@@ -52,7 +52,7 @@ export function publishCommand(context: CliContext): Command {
 }
 
 export function unpublishCommand(context: CliContext): Command {
-  return clientVerb('unpublish', 'close the mesh ports of a service', [
+  return clientVerb('unpublish', 'stop publishing mesh ports of a service', [
     'overlayd services unpublish web 8080:80',
   ])
     .argument('<NAME>', 'name for which the ports were published')

@@ -9,10 +9,12 @@ export interface MetricSources {
 
 export function ephemeralMetrics(sources: MetricSources): Metric[] {
   return [
-    gauge('ephemeral_removals_paused', '1 if this host sees no keeper that may remove ephemeral hosts', () =>
-      Number(sources.isPaused()),
+    gauge(
+      'ephemeral_removals_paused',
+      '1 if this host knows no host that may currently remove ephemeral hosts',
+      () => Number(sources.isPaused()),
     ),
-    counter('ephemeral_removed_hosts_total', 'Ephemeral hosts that this host has removed as the keeper', () =>
+    counter('ephemeral_removed_hosts_total', 'Ephemeral hosts that this host has removed', () =>
       sources.removed(),
     ),
   ];

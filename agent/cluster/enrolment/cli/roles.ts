@@ -56,7 +56,7 @@ export function demoteCommand(context: CliContext): Command {
     'the worker may use all networks (default: a worker keeps its list, and an administrator gets all)';
   return withNetworksOptions(demote)
     .addOption(new Option('--all-networks', all).conflicts('networks'))
-    .option('--force', 'demote the host even if that disconnects containers or closes ports')
+    .option('--force', 'demote the host even if that disconnects containers or unpublishes ports')
     .action((name: string, _: unknown, command: Command) => {
       const options: ClientOptions & NetworksOptions & { readonly force?: true } = command.optsWithGlobals();
       const allowedNetworks = allowedNetworksOf(options);

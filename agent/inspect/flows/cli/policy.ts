@@ -107,7 +107,7 @@ function suggestCommand(context: CliContext): Command {
       'use only flows that were last seen within this time (default: the whole log)',
       parseDuration,
     )
-    .option('--out', 'also suggest overlayd.allow-out, which closes all other egress')
+    .option('--out', 'also suggest overlayd.allow-out, which denies all other egress')
     .option('--all', 'also suggest the rules that an earlier "policy apply" has removed or left out')
     .action(async (network: string, { since, out, all, ...options }: SuggestFlags) => {
       const query = queryOf({

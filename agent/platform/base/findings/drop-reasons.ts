@@ -37,7 +37,7 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "guard-ip": "A container of the Docker driver used or claimed an IP address that is not its own.",
   "guard-ra": "A container of the Docker driver sent an IPv6 router advertisement, a redirect, or a packet that could hide one.",
   "guard-dhcp": "A container of the Docker driver acted as a DHCP server.",
-  "trapped": "The frame was being processed when the packet core crashed, and the packet thread was restarted. Please report this, with the log.",
+  "trapped": "The frame was being processed when a packet thread crashed, and the thread was restarted. Please report this, with the log.",
   "arp-no-address": "The ARP packet contains no IP address. Docker 28 and 29 send such packets when a container with an IPAM plugin starts.",
   "relay-unknown": "The source or destination of a relayed packet is not a member, does not support relaying, or has the same relay id as another member.",
   "relay-refused": "This host does not relay (`relay: off`), or the two hosts have no network in common.",
