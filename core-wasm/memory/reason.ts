@@ -23,7 +23,7 @@ export const REASON_BAD_SOURCE: u32 = 4;
  */
 export const REASON_LINK_LOCAL: u32 = 5;
 
-/** The frame came from a TAP that is being opened or closed. */
+/** The frame came from a TAP that is being added or removed. */
 export const REASON_NO_PORT: u32 = 6;
 /** The sender MAC in an ARP packet differs from the source MAC in its Ethernet header. */
 export const REASON_ARP_MISMATCH: u32 = 7;

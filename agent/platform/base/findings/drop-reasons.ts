@@ -5,7 +5,7 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "bad-offload": "The offload request from the sender's kernel (the virtio-net header) does not match the frame.",
   "bad-source": "The source MAC is a multicast address or all zeros.",
   "link-local": "The destination is 01:80:c2:00:00:0x (such as spanning tree or LLDP), which a bridge must not forward (IEEE 802.1Q 8.6.3).",
-  "no-port": "The frame came from a TAP that is being opened or closed.",
+  "no-port": "The frame came from a TAP that is being added or removed.",
   "arp-mismatch": "The sender MAC in an ARP packet differs from the source MAC in its Ethernet header.",
   "source-pinned": "The source MAC is configured for a static peer. Remove it there, or give the container another MAC.",
   "mac-quota": "The TAP has reached its limit of MACs: 8,192, or 16 for a container of the Docker driver.",
