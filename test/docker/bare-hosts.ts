@@ -95,7 +95,13 @@ export function outputOf(host: SystemdHost, line: string): Promise<string> {
   return shell(host, `{ ${line}; } 2>&1 || true`);
 }
 
-export function promptedCommands(document: string): (readonly [host: HostName, line: string])[] {
+/** Each command comes with the output that the document shows below it. */
+export function promptedCommands(
+  document: string,
+): (readonly [host: HostName, line: string, shown: string])[] {
   const text = readFileSync(new URL(document, PROGRAM_ROOT), 'utf8');
-  return Array.from(text.matchAll(/^([ab])# (.*)/gm), ([, name, line = '']) => [name as HostName, line]);
+  return Array.from(
+    text.matchAll(/^([ab])# (.*)\n([^]*?)^(?=[ab]# |```)/gm),
+    ([, name, line = '', shown = '']) => [name as HostName, line, shown],
+  );
 }

@@ -1,6 +1,6 @@
 /**
- * Runs the commands and the Compose file of the page "Getting started", in their order, and checks what the
- * page promises.
+ * Runs the commands and the Compose file of the page "Getting started", in their order, and compares their
+ * output with the page.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,22 +15,29 @@ tap.setTimeout(1_200_000);
 
 const PAGE = 'docs/getting-started/README.md';
 const SETTLE_MS = 180_000;
-/**
- * The commands whose result depends on the other host, with the output that the page promises. They are
- * repeated until they print it.
- */
-const PROMISED = new Map([
-  ['overlayd peers', /^a .*alive/m],
-  ['docker network ls', / shop +overlayd/],
-  ['overlayd containers', /^(?=[^]*db.1 +a )(?=[^]*web.1 +a )(?=[^]*web.1 +b )/],
-  ['overlayd services inspect', /\bhealthy[^]*\bhealthy/],
-  ['overlayd services', /web.1 +vip /],
-  ['http://web/', /^(\w{12}): in stock\n(?!\1)\w{12}: in stock$/m],
-  ['http://localhost:8080/', /^\w{12}: in stock$/m],
-  // For these two, the exit code 0 is the promise.
-  ['overlayd doctor', /^/],
-  ['overlayd networks rm', /^/],
-]);
+/** The page omits the output of these commands. */
+const PROGRESS = /^(apt|docker compose (up|down|start|stop)) /;
+/** The result of these commands depends on the other host, so they are repeated until it matches the page. */
+const SETTLING = /^overlayd (peers|containers|services|doctor|networks rm)|network ls|http:/;
+const TWO_BACKENDS = /^(\w{12}): in stock\n(?!\1)\w{12}: in stock$/m;
+/** The parts of an output that differ between runs, machines or releases. */
+const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])[] = [
+  [/ovd1\.\S+/g, 'TOKEN'],
+  [/VNI \d+/g, 'VNI'],
+  [/\b([\da-f]{12}|[\da-f]{8})\b/g, 'ID'],
+  [/\d+(\.\d+){3}/g, 'ADDRESS'],
+  [/\d+(\.\d+){2}/g, 'VERSION'],
+  [/[\d.]+ ms/g, 'TIME'],
+  // Compose 1 names containers with underscores.
+  [/shop_(\w+)_1/g, 'shop-$1-1'],
+  // The doctor's notes describe the machine.
+  [/^\[info\].*\n( .*\n)*/gm, ''],
+  [/ +/g, ' '],
+];
+
+function withoutVariableParts(output: string): string {
+  return VARIABLE_PARTS.reduce((text, [pattern, replacement]) => text.replace(pattern, replacement), output);
+}
 
 rootTest(
   'a Compose application on two hosts, with a service, a mesh port and an upgrade',
@@ -38,28 +45,27 @@ rootTest(
   async (t) => {
     const hosts = await startBareHosts(t);
     const file = new DocumentedCommands(PAGE, 'Start the application').code('yaml');
-    for (const { directory } of Object.values(hosts)) writeFileSync(join(directory, 'compose.yaml'), file);
+    for (const { directory } of Object.values(hosts)) {
+      writeFileSync(join(directory, 'compose.yaml'), file);
+      writeFileSync(join(directory, '.env'), 'COMPOSE_PROJECT_NAME=shop\n');
+    }
 
-    const unused = new Set(PROMISED.keys());
     let upgrades = 0;
     let token = '';
     let output = '';
-    for (const [name, line] of promptedCommands(PAGE)) {
-      const onHost = (command: string): Promise<string> => shell(hosts[name], command);
-      const [part, promised] = [...PROMISED].find(([each]) => line.includes(each)) ?? [];
-      if (part !== undefined && promised !== undefined) {
-        unused.delete(part);
+    for (const [name, line, shown] of promptedCommands(PAGE)) {
+      const onHost = (command: string): Promise<string> => shell(hosts[name], `{ ${command}; } 2>&1`);
+      const expected = withoutVariableParts(shown);
+      if (SETTLING.test(line)) {
         await until(line, SETTLE_MS, async () => {
-          try {
-            return promised.test((output = await onHost(line)));
-          } catch (error) {
-            output = String(error);
-            return false;
-          }
+          output = await onHost(line).catch(String);
+          return (
+            withoutVariableParts(output) === expected &&
+            TWO_BACKENDS.test(output) === TWO_BACKENDS.test(shown)
+          );
         }).catch(() => {
-          throw new Error(`${name}# ${line}: expected ${promised}, but got: ${output}`);
+          throw new Error(`${name}# ${line}: the page shows\n${shown}but the output is\n${output}`);
         });
-        t.comment(output);
       } else if (line.includes('--reinstall')) {
         const daemon = 'systemctl show -p MainPID overlayd';
         const containers = `docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -q)`;
@@ -70,9 +76,10 @@ rootTest(
         upgrades++;
       } else output = await onHost(line.replace('ovd1.…', token));
       if (line === 'overlayd init') token = tokenIn(output);
-      t.pass(`${name}# ${line}`.replace('#', ':'));
+      if (PROGRESS.test(line)) continue;
+      t.comment(output);
+      t.equal(withoutVariableParts(output), expected, `${name}: ${line}`);
     }
-    t.strictSame([...unused], [], 'the page has a command for each promise');
     t.equal(upgrades, 2, 'the page upgrades both hosts');
   },
 );
