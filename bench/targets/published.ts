@@ -18,18 +18,26 @@ export interface TargetsFile {
 /** The README's rows, in which a higher ratio is always better. The last one is the weakest path. */
 const HEADLINES = [
   'hosts/tcp1',
-  'hosts/connects',
-  'apps/redis50',
   'apps/nginx',
   'encrypted-gro/tcp1',
-  'apps-encrypted/redis1',
   'apps-encrypted/nginx',
-  'apps-wireguard/nginx',
-  'outbound/tcp1',
   'pods/after-direct',
 ];
-/** These groups serve only the development of overlayd. */
-const UNPUBLISHED = /^(.*-1450|user-space)\//;
+/** The rows of the page of benchmarks. The other comparisons serve the development of overlayd. */
+export const PUBLISHED: readonly string[] = [
+  ...HEADLINES,
+  'hosts/connects',
+  'gro/tcp1',
+  'encrypted-gro/rtt',
+  'encrypted-wireguard/tcp1',
+  'apps-encrypted/bulk-p50',
+  'same-host/tcp1',
+  'outbound/tcp1',
+  'egress/tcp1',
+  'egress-encrypted/tcp1',
+  'policy/connects',
+  'pods/service-connects',
+];
 const UNENCRYPTED_REFERENCE = /^(encrypted-gro|apps-encrypted|egress-encrypted)\//;
 const TABLE = /^\| Path .*\n(\|.*\n)+/m;
 const CONDITIONS = /^The figures are medians of .*?\.(?= [A-Z]|$)/m;
@@ -52,7 +60,7 @@ export function withFigures(page: string, runs: readonly TargetsResult[]): strin
   if (!TABLE.test(page) || !CONDITIONS.test(page))
     throw new BenchError('the page lacks the table "Path" or the sentence "The figures are medians of"');
   const head = ['Path', 'Load', 'overlayd', 'Compared with', 'Its figure', 'Ratio (least–most)'];
-  const rows = measured(runs, (id) => !UNPUBLISHED.test(id)).map(([comparison, figure]) => [
+  const rows = measured(runs, PUBLISHED).map(([comparison, figure]) => [
     comparison.title,
     comparison.load.title,
     valueText(figure, 'subject'),
@@ -60,14 +68,14 @@ export function withFigures(page: string, runs: readonly TargetsResult[]): strin
     valueText(figure, 'reference'),
     ratioText(figure),
   ]);
-  const shown = runs.filter(({ figures }) => figures.some(({ id }) => !UNPUBLISHED.test(id)));
+  const shown = runs.filter(({ figures }) => figures.some(({ id }) => PUBLISHED.includes(id)));
   return page.replace(TABLE, tableOf([head, ...rows])).replace(CONDITIONS, conditionsOf(shown));
 }
 
 /** Replaces the README's table of speed. */
 export function withHeadlines(readme: string, runs: readonly TargetsResult[]): string {
   if (!TABLE.test(readme)) throw new BenchError('the README lacks the table "Path"');
-  const rows = measured(runs, (id) => HEADLINES.includes(id)).map(([comparison, figure]) => [
+  const rows = measured(runs, HEADLINES).map(([comparison, figure]) => [
     comparison.title,
     comparison.load.title,
     `${figure.ratio!.median.toFixed(2)} ×`,
@@ -76,12 +84,9 @@ export function withHeadlines(readme: string, runs: readonly TargetsResult[]): s
   return readme.replace(TABLE, tableOf([['Path', 'Load', 'Speed', 'Compared with'], ...rows]));
 }
 
-function measured(
-  runs: readonly TargetsResult[],
-  isShown: (id: string) => boolean,
-): [Comparison, TargetFigure][] {
+function measured(runs: readonly TargetsResult[], ids: readonly string[]): [Comparison, TargetFigure][] {
   const figures = new Map(runs.flatMap((run) => run.figures).map((figure) => [figure.id, figure]));
-  return COMPARISONS.filter(({ id }) => isShown(id) && figures.has(id)).map((each) => [
+  return COMPARISONS.filter(({ id }) => ids.includes(id) && figures.has(id)).map((each) => [
     each,
     figures.get(each.id)!,
   ]);

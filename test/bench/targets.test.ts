@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
-import { merged, readRuns, withFigures, withHeadlines } from '../../bench/targets/published.ts';
+import { PUBLISHED, merged, readRuns, withFigures, withHeadlines } from '../../bench/targets/published.ts';
 import { figureOf } from '../../bench/targets/report.ts';
 
 const RUNS = readRuns(new URL('bench/results/targets.json', PROGRAM_ROOT));
@@ -41,6 +41,14 @@ void tap.test('the page of benchmarks has the recorded figures', async (t) => {
   t.throws(() => withFigures('# Benchmarks\n', RUNS), /lacks the table/);
 });
 
+void tap.test('the documented commands measure exactly the published rows', async (t) => {
+  const method = readFileSync(new URL('docs/internals/benchmarking.md', PROGRAM_ROOT), 'utf8');
+  const selected = [...method.matchAll(/--targets --filter '(.*)'/g)].flatMap(([, filter = '']) =>
+    COMPARISONS.map(({ id }) => id).filter((id) => new RegExp(filter).test(id)),
+  );
+  t.strictSame(selected.toSorted(), PUBLISHED.toSorted());
+});
+
 void tap.test('the README has the recorded figures, among them the weakest path', async (t) => {
   const readme = readFileSync(new URL('README.md', PROGRAM_ROOT), 'utf8');
   t.equal(withHeadlines(readme, RUNS), readme, 'otherwise, run "npm run bench:publish"');
@@ -63,8 +71,13 @@ void tap.test('a run replaces only the rows that it has measured', async (t) => 
       ),
     ),
   });
-  const earlier = [runOf(1, { 'hosts/tcp1': 1 }), runOf(4, { 'hosts/tcp4': 2, 'hosts/rtt': 3 })];
-  const latest = runOf(9, { 'pods/dns': 4, 'hosts/tcp1': 5, 'hosts/rtt': undefined, 'user-space/udp': 6 });
+  const earlier = [runOf(1, { 'hosts/tcp1': 1 }), runOf(4, { 'hosts/connects': 2, 'apps/nginx': 3 })];
+  const latest = runOf(9, {
+    'outbound/tcp1': 4,
+    'hosts/tcp1': 5,
+    'apps/nginx': undefined,
+    'user-space/udp': 6,
+  });
   const { runs } = merged(earlier, latest);
   t.equal(runs.length, 2, 'a run without a remaining figure is dropped');
   const page = withFigures(PAGE, runs);

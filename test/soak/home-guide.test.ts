@@ -1,6 +1,6 @@
 /**
- * Runs the commands of the guide "A server and machines at home" with Docker behind a router. The server's
- * firewall opens only the ports that the guide names.
+ * Runs the commands of the guides "A server and machines at home" and "Phones and laptops" with Docker behind
+ * a router. The server's firewall opens only the ports that the guides name.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -19,12 +19,12 @@ import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 
 const PAGE = 'docs/guides/home.md';
-const TEXT = readFileSync(new URL(PAGE, PROGRAM_ROOT), 'utf8');
+const PHONES = 'docs/guides/phones.md';
+const TEXT = [PAGE, PHONES].map((page) => readFileSync(new URL(page, PROGRAM_ROOT), 'utf8')).join('');
 const SERVER_IP = '203.0.113.1';
 const [SERVER_IPV6, CLIENT_IPV6] = ['2001:db8::1', '2001:db8::2'];
 const commandsOf = (heading: string) => new DocumentedCommands(PAGE, heading).prompted();
 const COMMANDS = ['Connect the hosts', 'Create a network', 'Start the application'].flatMap(commandsOf);
-const PHONES = 'Connect phones and laptops';
 const MAIL = "Send from the server's address";
 /** The test asks its own server instead of this site. */
 const ADDRESS_SITE = /http:\/\/\S+\/ip$/;
@@ -268,8 +268,9 @@ async function reachNas(t: Test, hosts: Record<string, SystemdHost>, house: Home
 
 /** The phone is a host of the internet that runs wireguard-go with the guide's file. */
 async function connectPhone(t: Test, home: SystemdHost, phone: Host, serverIp: string): Promise<void> {
-  const section = new DocumentedCommands(PAGE, PHONES);
-  let [ofContainer = '', ofPhone = ''] = section.blocks('ini');
+  const section = new DocumentedCommands(PHONES, 'Start WireGuard at home');
+  let ofContainer = section.code('ini');
+  let ofPhone = new DocumentedCommands(PHONES, 'Connect a device').code('ini');
   await shell(home, `mkdir vpn && ${IMPORT_DEBIAN}`);
   writeFileSync(join(home.directory, 'vpn/Dockerfile'), section.code('dockerfile'));
   for (const [, line] of section.prompted()) {
