@@ -16,7 +16,7 @@ tap.setTimeout(1_200_000);
 const PAGE = 'docs/getting-started/README.md';
 const SETTLE_MS = 180_000;
 /** The page omits the output of these commands. */
-const PROGRESS = /^(apt|docker compose (up|down|start|stop)) /;
+const PROGRESS = /^(apt|docker compose (up|down|start|stop))\b/;
 /** The result of these commands depends on the other host, so they are repeated until it matches the page. */
 const SETTLING = /^overlayd (peers|containers|services|doctor|networks rm)|network ls|http:/;
 const TWO_BACKENDS = /^(\w{12}): in stock\n(?!\1)\w{12}: in stock$/m;
