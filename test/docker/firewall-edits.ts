@@ -9,7 +9,7 @@ export type Direction = 'inbound' | 'outbound';
 export type Verdict = 'answered' | 'refused' | 'silent';
 
 /**
- * The only lasting differences from a bridge that the test tolerates. docs/reference/routing.md lists them,
+ * The only lasting differences from a bridge that the test tolerates. docs/internals/host.md lists them,
  * and a fourth: a refilled default chain denies connections until overlayd has adapted. The test tolerates
  * that by letting overlayd repair its rules after each step.
  */
