@@ -1,6 +1,7 @@
 /** However a test file goes wrong, the run counts a failure. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import tap from 'tap';
 import { runFile } from './run-file.ts';
 
@@ -28,6 +29,20 @@ for (const [name, source, failed] of [
     t.equal(readFileSync(`${log}.stderr`, 'utf8').includes('the log'), name === 'fails');
   });
 }
+
+void tap.test('an interruption ends a file that is too busy to handle SIGTERM', async (t) => {
+  const source = `process.on('SIGTERM', () => process.exit());
+    console.log('# busy');
+    while (process.uptime() < 20);`;
+  const directory = t.testdir({ 'a.mjs': source });
+  const [script, log] = [join(directory, 'a.mjs'), join(directory, 'a')];
+  const stopping = new AbortController();
+  const limits = { limitSeconds: 300, signal: stopping.signal, stopSeconds: 0 };
+  const result = runFile({ node: process.execPath, script, env: {}, log, ...limits });
+  while (readFileSync(`${log}.tap`).length === 0) await sleep(10);
+  stopping.abort();
+  t.match((await result).failures, [/signal SIGKILL/]);
+});
 
 void tap.test(
   'the CPU time of a file includes a child that nobody waits for',

@@ -26,6 +26,8 @@ export interface FileRun {
   /** The limit only ends a file that hangs. */
   readonly limitSeconds: number;
   readonly signal?: AbortSignal;
+  /** The time that the file gets to clean up after `signal`. */
+  readonly stopSeconds?: number;
 }
 
 export interface FileResult {
@@ -50,6 +52,7 @@ export async function runFile({
   log,
   limitSeconds,
   signal,
+  stopSeconds = 10,
 }: FileRun): Promise<FileResult> {
   mkdirSync(dirname(log), { recursive: true });
   const outputs = [openSync(`${log}.tap`, 'w'), openSync(`${log}.stderr`, 'w')];
@@ -67,7 +70,11 @@ export async function runFile({
   for (const fd of outputs) closeSync(fd);
   const readCpuSeconds = countCpuTime(child.pid!);
   child.stdin?.end();
-  const stop = (): boolean => child.kill('SIGTERM');
+  const stop = (): void => {
+    child.kill('SIGTERM');
+    // tap handles SIGTERM in the event loop, to which a file that only computes does not return.
+    setTimeout(() => child.kill('SIGKILL'), stopSeconds * 1000).unref();
+  };
   signal?.addEventListener('abort', stop);
   const [status, endedBy] = (await once(child, 'exit')) as [number | null, string | null];
   signal?.removeEventListener('abort', stop);
