@@ -124,4 +124,8 @@ netnsTest('an added element is one transaction, and is kept like the others', ['
   t.notOk(table.add('routed_peers', ['192.0.2.4']), "so does another program's change");
   t.notOk(sync('192.0.2.2'), 'the added element is no damage');
   t.notMatch(await nft('list set inet hosts routed_peers'), '192.0.2.3');
+  table.sync(PATHS);
+  t.ok(table.add('routed_peers', ['192.0.2.99']));
+  table.sync(PATHS);
+  t.notMatch(await nft('list set inet hosts routed_peers'), '192.0.2.99', "the caller's set has not changed");
 });

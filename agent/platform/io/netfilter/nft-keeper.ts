@@ -41,7 +41,7 @@ export interface TableContent {
 interface Written {
   /** The facts of the chains and the types of the sets. */
   readonly layout: string;
-  readonly sets: readonly KeptSet[];
+  readonly sets: readonly (KeptSet & { readonly elements: Set<string> })[];
   /** Identifies the chains and rules as they were written. */
   readonly structure: string;
   /** The `foreignGeneration` at which the table was known to be intact. */
@@ -96,7 +96,8 @@ export class TableKeeper {
       ...sets.flatMap((set) => this.#setChanges(set, isKept ? intact : [])),
     ]);
     const structure = this.isOwned ? '' : isKept ? before!.structure : nftStructure(this.table);
-    this.#written = { layout, sets, structure, generation };
+    const copies = sets.map((set) => ({ ...set, elements: new Set(set.elements) }));
+    this.#written = { layout, sets: copies, structure, generation };
     return intact?.length !== before?.sets.length;
   }
 
@@ -110,8 +111,7 @@ export class TableKeeper {
     const encoded = added.map(set.encode);
     this.commit(elementChanges('newElements', this.table, name, encoded));
     for (const element of encoded) this.#encoded.get(name)!.add(textOf(element));
-    // The keeper owns the sets that `sync` was given.
-    for (const element of added) (set.elements as Set<string>).add(element);
+    for (const element of added) set.elements.add(element);
     this.#written = written;
     return true;
   }
