@@ -25,6 +25,7 @@ import type { KeptSet } from '../../platform/io/netfilter/nft-keeper.ts';
 import {
   ADDRESS_KEYS,
   DESTINATION_PORT,
+  IP_HEADERS,
   META,
   NETWORK_HEADER,
   REGISTER,
@@ -37,6 +38,7 @@ import {
   meta,
   payload,
   portBytes,
+  registerAfterAddress,
   verdict,
 } from '../../platform/io/netfilter/nft-rules.ts';
 import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
@@ -48,16 +50,8 @@ import type { DnsClient } from './dns-clients.ts';
 import { DNS_PROTOCOLS } from './dns-rules.ts';
 import { nftTableOf } from './iptables.ts';
 
-/** The offset of the source address in the IP header, its key in a set, and the family's NFPROTO_ number. */
-const LAYOUTS = {
-  4: { offset: 12, ...ADDRESS_KEYS[4], protocol: 2 },
-  6: { offset: 8, ...ADDRESS_KEYS[6], protocol: 10 },
-} as const;
-type Layout = (typeof LAYOUTS)[4 | 6];
 /** iptables' NAT rules have priority -100. */
 const BEFORE_IPTABLES = -101;
-/** The first of the 32-bit registers overlaps REGISTER. A concatenated key fills consecutive ones. */
-const FIRST_WORD_REGISTER = 8;
 const PORT_REGISTER = 2;
 // Netlink attributes: NFTA_NAT_* in nf_tables.h.
 const NAT = { type: 1, family: 2, addressRegister: 3, portRegister: 5 } as const;
@@ -68,7 +62,7 @@ type Store = Pick<DescriptorStore, 'take' | 'keep' | 'drop'>;
 /** All methods throw OverlaydError. Remove the table after an error. */
 export class DnsTable {
   readonly #keeper: TableKeeper;
-  readonly #layout: Layout;
+  readonly #family: 4 | 6;
   readonly #store: Store;
   /** The name of the socket in the store. */
   readonly #name: string;
@@ -78,8 +72,7 @@ export class DnsTable {
    * `address`.
    */
   constructor(address: string, ports: Ports, clients: readonly DnsClient[], store: Store) {
-    const family = ipFamily(address);
-    const layout = (this.#layout = LAYOUTS[family]);
+    const family = (this.#family = ipFamily(address));
     this.#store = store;
     this.#name = `dns/table${family}`;
     const [kept] = store.take(this.#name);
@@ -87,11 +80,11 @@ export class DnsTable {
     if (kept !== undefined) discardMessages(kept);
     this.#keeper = new TableKeeper(nftTableOf(family, 'overlayd-dns'), 'owned', kept);
     const chains = (): NewChain[] => [
-      redirectChain(layout, address, ports),
-      inputChain(layout, address, ports),
+      redirectChain(family, address, ports),
+      inputChain(family, address, ports),
     ];
     try {
-      this.#keeper.sync({ sets: setsOf(layout, clients), chains });
+      this.#keeper.sync({ sets: setsOf(family, clients), chains });
     } catch (error) {
       this.remove();
       throw error;
@@ -101,7 +94,7 @@ export class DnsTable {
 
   change(added: readonly DnsClient[], removed: readonly DnsClient[]): void {
     const changes = (kind: 'newElements' | 'deleteElements', clients: readonly DnsClient[]): Uint8Array[] =>
-      setsOf(this.#layout, clients).flatMap(({ name, elements }) =>
+      setsOf(this.#family, clients).flatMap(({ name, elements }) =>
         elementChanges(kind, this.#keeper.table, name, Array.from(elements, encode)),
       );
     this.#keeper.commit([...changes('deleteElements', removed), ...changes('newElements', added)]);
@@ -128,7 +121,8 @@ export class DnsTable {
  * `clients` has pairs of a client's address and its gateway. In `rates`, each client's address has its own
  * rate limit.
  */
-function setsOf({ type, length }: Layout, clients: readonly DnsClient[]): KeptSet[] {
+function setsOf(family: 4 | 6, clients: readonly DnsClient[]): KeptSet[] {
+  const { type, length } = ADDRESS_KEYS[family];
   const pairs = new Set(clients.map(({ ip, gateway }) => `${ip} ${gateway}`));
   const ips = new Set(clients.map(({ ip }) => ip));
   return [
@@ -141,21 +135,22 @@ function encode(addresses: string): NftElement {
   return [Buffer.concat(addresses.split(' ').map((ip) => ipToBytes(ip)!))];
 }
 
-function redirectChain({ offset, length, protocol }: Layout, address: string, ports: Ports): NewChain {
+function redirectChain(family: 4 | 6, address: string, ports: Ports): NewChain {
+  const { source, destination, addressBytes, protocolFamily } = IP_HEADERS[family];
   return {
     name: 'queries',
     base: { type: 'nat', hook: NFT_HOOK.prerouting, priority: BEFORE_IPTABLES },
     rules: DNS_PROTOCOLS.map((transport) => [
       ...fromHostLink(),
       ...hasPort(PROTOCOL_NUMBERS[transport], DESTINATION_PORT, DNS_PORT),
-      payload(NETWORK_HEADER, offset, length),
-      payload(NETWORK_HEADER, offset + length, length, FIRST_WORD_REGISTER + length / 4),
+      payload(NETWORK_HEADER, source, addressBytes),
+      payload(NETWORK_HEADER, destination, addressBytes, registerAfterAddress(family)),
       lookup('clients'),
       constant(ipToBytes(address)!),
       constant(portBytes(ports[transport]), PORT_REGISTER),
       expression('nat', [
         nftU32(NAT.type, NFT_NAT_DNAT),
-        nftU32(NAT.family, protocol),
+        nftU32(NAT.family, protocolFamily),
         nftU32(NAT.addressRegister, REGISTER),
         nftU32(NAT.portRegister, PORT_REGISTER),
       ]),
@@ -164,17 +159,18 @@ function redirectChain({ offset, length, protocol }: Layout, address: string, po
 }
 
 /** The kernel would accept packets for the host link's address on any interface. */
-function inputChain({ offset, length }: Layout, address: string, ports: Ports): NewChain {
+function inputChain(family: 4 | 6, address: string, ports: Ports): NewChain {
+  const { source, destination, addressBytes } = IP_HEADERS[family];
   return {
     name: 'resolver',
     base: { type: 'filter', hook: NFT_HOOK.input, priority: 0 },
     rules: DNS_PROTOCOLS.flatMap((transport) => {
       const toResolver = [
-        payload(NETWORK_HEADER, offset + length, length),
+        payload(NETWORK_HEADER, destination, addressBytes),
         equals(ipToBytes(address)!),
         ...hasPort(PROTOCOL_NUMBERS[transport], DESTINATION_PORT, ports[transport]),
       ];
-      const isAllowed = [...fromHostLink(), payload(NETWORK_HEADER, offset, length), lookup('rates')];
+      const isAllowed = [...fromHostLink(), payload(NETWORK_HEADER, source, addressBytes), lookup('rates')];
       return [
         [...toResolver, ...isAllowed, verdict(NFT_VERDICT.accept)],
         [...toResolver, verdict(NFT_VERDICT.drop)],

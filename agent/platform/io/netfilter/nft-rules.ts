@@ -23,7 +23,7 @@ export const [SOURCE_PORT, DESTINATION_PORT] = [0, 2];
 const [EQUAL, NOT_EQUAL, AT_LEAST] = [0, 1, 5];
 /** The number of the first four bytes of REGISTER among the 32-bit registers. */
 const REGISTER32 = 8;
-const IP_HEADERS = {
+export const IP_HEADERS = {
   4: { protocolFamily: 2, source: 12, destination: 16, addressBytes: 4 },
   6: { protocolFamily: 10, source: 8, destination: 24, addressBytes: 16 },
 } as const;
