@@ -97,8 +97,8 @@ dockerTest('Compose on a worker', async (t) => {
     worker,
     /container lost has lost its interface on network granted, because this host is a worker/,
   );
-  await t.rejects(engine.run('refused', 'granted'), /peers demote h2 --networks front,granted/);
-  await onAdmin('peers demote h2 --networks front,granted');
+  await t.rejects(engine.run('refused', 'granted'), /peers demote h2 --add-networks granted/);
+  await onAdmin('peers demote h2 --add-networks granted');
   const next = await engine.run('next', 'granted', { args: ['--ip', lost.ipv4] });
   await worker.stop('SIGKILL');
   await startWorker();

@@ -116,7 +116,7 @@ await t.test('a worker refuses changes, and its advice gives no more than was as
   for (const run of commands)
     test.match(await user.refusal(b, run), /^OVL_NOT_ADMIN.*\. Run this command on an administrator: a\.$/);
   for (const network of ['blue', 'overlay']) {
-    const grant = `peers demote b --networks red,${network}`;
+    const grant = `peers demote b --add-networks ${network}`;
     await refuses(grant, (daemon) => daemon.api(networksApi.attach, {}, network));
     await refuses(grant, (daemon) => daemon.api(ipamApi.dockerRange, {}, network));
     await test.rejects(user.start(b, network), { code: 'OVL_NOT_ADMIN' });
@@ -187,7 +187,7 @@ for (const absence of ['none', 'down', 'restored'] as const) {
       test.ok(kept.isAttached());
       test.match(
         await user.doctor(b),
-        /blue2 has lost its interface.*may not use.*demote b --networks red,blue/,
+        /blue2 has lost its interface.*may not use.*demote b --add-networks blue/,
       );
     }
 
@@ -348,8 +348,8 @@ await t.test('a demotion names what it disconnects, and one grant restores all o
     /mesh network "web" now opens only on that host/,
   ]);
   await user.wait(15);
-  const grant = '"overlayd peers demote b --networks web,blue,red"';
-  test.same((await user.doctor(b)).match(/"overlayd peers demote[^"]*"/g), [grant, grant]);
+  const grants = ['blue', 'red'].map((name) => `"overlayd peers demote b --add-networks ${name}"`);
+  test.same((await user.doctor(b)).match(/"overlayd peers demote[^"]*"/g), grants);
   test.match(await user.demotion(a, 'b', 'web', 'blue', 'red'), /^no error/);
 });
 

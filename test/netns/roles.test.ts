@@ -56,9 +56,9 @@ netnsTest('a worker that ignores its role reaches only its own networks', ['ping
   for (const daemon of [admin, worker])
     t.match(await daemon.client('explain', client.ipv4, db.ipv4), {
       status: 1,
-      stdout: /h2 is a worker that may not use network "db".*overlayd peers demote h2 --networks web,db/s,
+      stdout: /h2 is a worker that may not use network "db".*overlayd peers demote h2 --add-networks db/s,
     });
-  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web,db'), { status: 0 });
+  t.match(await admin.client('peers', 'demote', 'h2', '--add-networks', 'db'), { status: 0 });
   await until('the worker reaches db again', WAIT_MS, pingDb);
   t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'web', '--force'), { status: 0 });
   t.same(await lostPings(pings), [0, 0], 'the granted network loses no ping');

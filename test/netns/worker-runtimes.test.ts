@@ -21,7 +21,7 @@ netnsTest('a worker serves Podman and CNI only on its networks', ['chromium', 'c
       { args: ['create'], input: { ...RECORDED.podman5Create.input, name, subnets: null } },
       { socket },
     );
-  const GRANT = /peers demote h2 --networks blue,secret.* on an administrator: h1/;
+  const GRANT = /peers demote h2 --add-networks secret.* on an administrator: h1/;
 
   const { status, output: network } = await create('blue');
   t.equal(status, 0);

@@ -68,7 +68,7 @@ netnsTest('named hosts that are unusable', EGRESS_PROGRAMS, async (t) => {
       what: /reaches internet via h3, but cannot use its egress host h2, which may not use the network/,
       ...onH1,
       mishap: () => h1.type('overlayd peers demote h2 --networks red --force'),
-      follow: (fix) => fix.type(/--networks red,blue$/),
+      follow: (fix) => fix.type(/--add-networks blue$/),
       lifts: ['h2 may not use blue'],
     }),
   );

@@ -57,13 +57,20 @@ export class Roles {
   }
 
   /** The change is stored before this waits for its confirmation. Throws OverlaydError. */
-  async change({ name, role, allowedNetworks, force = false }: RoleRequest): Promise<RoleChange> {
+  async change({
+    name,
+    role,
+    allowedNetworks,
+    add = false,
+    force = false,
+  }: RoleRequest): Promise<RoleChange> {
     const { self, node, confirmations, isUp, hasRecordsOf, log } = this.#parts;
     const verb = role === 'admin' ? 'promote' : 'demote';
     checkAdministrator(this.#parts, 'change roles');
     if (role === 'admin' && allowedNetworks !== undefined)
       throw new OverlaydError('OVL_USAGE', 'an administrator may use all networks', { exitCode: 2 });
-    const networks = allowedNetworks && grantedNetworksOf(allowedNetworks);
+    const named = allowedNetworks && grantedNetworksOf(allowedNetworks);
+    const networks = add ? this.#extendedList(name, named) : named;
     const others = (): string[] => [...node.members().keys()].filter((each) => each !== self);
     const isRepeated = (): boolean => {
       const known = node.members().get(name)?.grant?.networks;
@@ -134,6 +141,17 @@ export class Roles {
         cure: 'Upgrade them to overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
       });
     return findings;
+  }
+
+  /** Throws OverlaydError for an administrator, because a demotion cannot be undone. */
+  #extendedList(host: string, added: GrantedNetworks = []): GrantedNetworks {
+    const before = this.#parts.node.members().get(host)?.grant?.networks;
+    if (before === undefined)
+      throw new OverlaydError('OVL_USAGE', `"${host}" is not a worker, so it has no list of networks`, {
+        hint: 'Check its name and role with "overlayd peers". An administrator may use all networks.',
+        exitCode: 2,
+      });
+    return before === 'all' || added === 'all' ? 'all' : grantedNetworksOf([...before, ...added]);
   }
 
   #unknownOf(networks: GrantedNetworks = 'all'): string[] {

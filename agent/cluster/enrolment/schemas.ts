@@ -27,6 +27,7 @@ export const roleOf = (networks: GrantedNetworks | undefined): Role =>
 export const roleRequestSchema = z.strictObject({
   name: nodeSchema,
   ...roleSchema.shape,
+  add: z.boolean().optional().describe("Add allowedNetworks to a worker's list instead of replacing it"),
   force: z
     .boolean()
     .optional()

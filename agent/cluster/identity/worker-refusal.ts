@@ -2,7 +2,6 @@
  * A worker's own refusals. They only explain: the other hosts enforce the limits, whatever a worker sends.
  */
 import { includesNetwork } from '../../../proto/state/grant.ts';
-import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
@@ -28,17 +27,12 @@ export function checkGranted(parts: RoleParts, network: string): void {
   const networks = parts.state.rights.networksOf(parts.self);
   if (includesNetwork(networks, network)) return;
   const message = `this host is a worker that may not use network "${network}"`;
-  throw notAdministrator(message, onAdministrator(parts, grantCommand(parts.self, networks, network)));
+  throw notAdministrator(message, onAdministrator(parts, grantCommand(parts.self, network)));
 }
 
-/** The command that adds networks to the list of a worker. */
-export function grantCommand(
-  host: string,
-  networks: GrantedNetworks | undefined,
-  ...added: string[]
-): string {
-  const all = new Set([...(Array.isArray(networks) ? networks : []), ...added]);
-  return `overlayd peers demote ${host} --networks ${[...all].join()}`;
+/** The command names no other network, so it undoes no change that was made after it was printed. */
+export function grantCommand(host: string, network: string): string {
+  return `overlayd peers demote ${host} --add-networks ${network}`;
 }
 
 /** A sentence that names the administrators on which to run a command, by default the refused one. */

@@ -76,7 +76,7 @@ export function notGranted(
   return {
     cause: 'not-granted',
     detail: `${host} is a worker that may not use network "${network}"${effect}.`,
-    fix: `To allow that, run "${grantCommand(host, networks, network)}" on an administrator.`,
+    fix: `To allow that, run "${grantCommand(host, network)}" on an administrator.`,
   };
 }
 

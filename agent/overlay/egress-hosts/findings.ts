@@ -11,7 +11,6 @@ import {
   hostRoute,
   parsePrefixOrIp,
 } from '../../../proto/prefix.ts';
-import type { State } from '../../../proto/state/replica/state.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import { FindingLog, limited } from '../../platform/base/findings/finding.ts';
@@ -38,7 +37,6 @@ import type { ChosenRoute, EgressHostsFeature, EgressHostsOptions } from './feat
 interface Parts extends Pick<EgressHostsOptions, 'running' | 'networks' | 'gossip' | 'log'> {
   readonly egressHosts: EgressHostsFeature;
   readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
-  readonly state: Pick<State, 'rights'>;
 }
 
 /** A runtime has usually set up the other networks of a container within this time. */
@@ -110,7 +108,7 @@ export class EgressReport implements Feature {
   }
 
   #obstacle({ id, name, labels }: Network, host: string): [why: string, fix: string] | undefined {
-    const { egressHosts, networks, running, state } = this.#parts;
+    const { egressHosts, networks, running } = this.#parts;
     const members = networks.hosts.names();
     if (!members.includes(host)) {
       // A destination that left the list would be reached from each container's own host.
@@ -124,8 +122,7 @@ export class EgressReport implements Feature {
     if (obstacle === 'down') return ['is down', `Start ${host} and its overlayd service.`];
     if (obstacle === 'too-old')
       return ['runs a release without egress hosts', `Upgrade overlayd on ${host}.`];
-    if (obstacle === 'not-granted')
-      return ['may not use the network', this.#run(grantCommand(host, state.rights.networksOf(host), name))];
+    if (obstacle === 'not-granted') return ['may not use the network', this.#run(grantCommand(host, name))];
     if (host !== running.now.nodeName) return undefined;
     if (!running.now.hasHostLink) return ['has no host link', NO_HOST_LINK.fix];
     if (!networks.joined.untracked.some((each) => each.id === id)) return undefined;

@@ -72,19 +72,12 @@ export class Disconnections implements Feature {
   async findings(): Promise<Finding[]> {
     const { endpoints, definitions } = this.#options;
     const findings: Finding[] = [];
-    const losses: Loss[] = [];
-    for (const loss of endpoints.losses.list())
-      if (!endpoints.isOpen(loss.id) && (await this.#isRunning(loss))) losses.push(loss);
-    const denied = losses.filter(
-      ({ cause, network }) => cause === NETWORK_DENIED && !definitions.role.mayUse(network),
-    );
-    // A grant replaces the list, so a fix that named only its own network would undo the other fixes.
-    const names = denied.map(({ network }) => network).sort();
-    for (const loss of losses) {
+    for (const loss of endpoints.losses.list()) {
+      if (endpoints.isOpen(loss.id) || !(await this.#isRunning(loss))) continue;
       const { what, fix } = describeLoss(loss);
-      const first =
-        'Remove the container from the network, or grant this host the networks that its containers have lost. ';
-      const cure = denied.includes(loss) ? `${first}${definitions.role.grantAdvice(names)} ${fix}` : fix;
+      const isDenied = loss.cause === NETWORK_DENIED && !definitions.role.mayUse(loss.network);
+      const first = 'Remove the container from the network, or grant this host the network.';
+      const cure = isDenied ? `${first} ${definitions.role.grantAdvice(loss.network)} ${fix}` : fix;
       findings.push({ check: 'interface', severity: 'error', what, cure });
     }
     return limited(findings);

@@ -47,16 +47,16 @@ export class OwnRole {
 
   /** Throws OverlaydError on a worker. A runtime may have asked, so the hint has a command of overlayd. */
   checkCreate(spec: NetworkSpec): void {
-    const grant = grantCommand(this.#parts.self, this.networks, spec.name);
+    const grant = grantCommand(this.#parts.self, spec.name);
     const use = this.mayUse(spec.name)
       ? ''
       : ` If this host is to use the network, also run "${grant}" there.`;
     checkAdministrator(this.#parts, `create network "${spec.name}"`, this.advice(createCommand(spec)) + use);
   }
 
-  /** The sentence that tells how this worker gets these networks. */
-  grantAdvice(names: readonly string[]): string {
-    return this.advice(grantCommand(this.#parts.self, this.networks, ...names));
+  /** The sentence that tells how this worker gets the network of this name. */
+  grantAdvice(name: string): string {
+    return this.advice(grantCommand(this.#parts.self, name));
   }
 
   /** The sentence that names the administrators on which to run a command. */

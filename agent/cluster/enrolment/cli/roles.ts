@@ -14,16 +14,21 @@ import type { OptionalRole } from '../summary.ts';
 
 export interface NetworksOptions {
   readonly networks?: string[] | false;
+  readonly addNetworks?: string[];
   readonly allNetworks?: true;
 }
 
+function addNames(text: string, before: string[] | false = []): string[] {
+  return [...(before || []), ...text.split(',').map((name) => name.trim())];
+}
+
 export function withNetworksOptions(command: Command): Command {
-  const add = (text: string, before: string[] | false = []): string[] => [
-    ...(before || []),
-    ...text.split(',').map((name) => name.trim()),
-  ];
   return command
-    .option('--networks <NAMES>', 'the only networks that the worker may use, with commas between them', add)
+    .option(
+      '--networks <NAMES>',
+      'the only networks that the worker may use, with commas between them',
+      addNames,
+    )
     .option('--no-networks', 'the worker may use no network, and only relays');
 }
 
@@ -54,13 +59,22 @@ export function demoteCommand(context: CliContext): Command {
   ]).argument('<HOST>', 'name of the host; it may be running or down');
   const all =
     'the worker may use all networks (default: a worker keeps its list, and an administrator gets all)';
+  const add = new Option('--add-networks <NAMES>', 'more networks for a worker, which keeps its others');
   return withNetworksOptions(demote)
+    .addOption(add.argParser(addNames).conflicts(['networks', 'allNetworks']))
     .addOption(new Option('--all-networks', all).conflicts('networks'))
     .option('--force', 'demote the host even if that disconnects containers or unpublishes ports')
     .action((name: string, _: unknown, command: Command) => {
       const options: ClientOptions & NetworksOptions & { readonly force?: true } = command.optsWithGlobals();
-      const allowedNetworks = allowedNetworksOf(options);
-      return change(context, options, { name, role: 'worker', allowedNetworks, force: options.force });
+      const { addNetworks, force } = options;
+      const allowedNetworks = addNetworks ?? allowedNetworksOf(options);
+      return change(context, options, {
+        name,
+        role: 'worker',
+        allowedNetworks,
+        add: addNetworks && true,
+        force,
+      });
     });
 }
 

@@ -194,14 +194,14 @@ void t.test('a network that a worker was not given', async (test) => {
   for (const outcome of [NOT_ROUTED, routed])
     test.match(
       await explain('client', '10.2.0.5', outcome, undefined, { a: ['blue'] }),
-      refused(/^a is a worker that may not use network "red"/, 'a --networks blue,red'),
+      refused(/^a is a worker that may not use network "red"/, 'a --add-networks red'),
     );
   test.match(
     await explain('client', '10.2.0.5', routed, undefined, { d: ['red'] }),
-    refused(/^d is .* "blue", so no reply returns/, 'd --networks red,blue'),
+    refused(/^d is .* "blue", so no reply returns/, 'd --add-networks blue'),
   );
   test.match(
     await explain('client', 'web', routed, undefined, { a: [] }),
-    refused(/^a is .* "blue"/, 'a --networks blue'),
+    refused(/^a is .* "blue"/, 'a --add-networks blue'),
   );
 });
