@@ -48,10 +48,8 @@ async function pings(from: DockerContainer, address: string): Promise<boolean> {
  * follows at once.
  */
 async function replace(t: Test, old: DockerContainer, network: string, from: DockerContainer): Promise<void> {
-  const { engine, name } = old;
+  const { engine, name, ipv6 } = old;
   await keepNeighbours(from);
-  const format = `{{.NetworkSettings.Networks.${network}.GlobalIPv6Address}}`;
-  const ipv6 = await engine.docker('inspect', '-f', format, name);
   const addresses = [old.ipv4, ipv6].filter((address) => address !== '');
   for (const address of addresses) t.ok(await isAnswered(from, address), `${network}: ${address}`);
   await engine.docker('rm', '-f', name);
@@ -162,12 +160,7 @@ async function whatUsersAskFor(t: Test, hosts: DriverHosts): Promise<void> {
       `${engine.host.name}: kept off, in the same words`,
     );
   }
-  const six = await one.docker(
-    'inspect',
-    '-f',
-    '{{.NetworkSettings.Networks.six.GlobalIPv6Address}}',
-    'fixed',
-  );
+  const six = fixed.ipv6;
   t.match(six, /^fd56::/);
   const other = await two.run('other', 'six');
   t.ok(await isAnswered(other, '10.56.0.77'));
@@ -203,8 +196,7 @@ async function connectAndDisconnect(
       t.match(error.message, /user configured subnets/);
       return other.engine.docker('network', 'connect', 'green', other.name);
     });
-  const format = '{{(index .NetworkSettings.Networks "green").IPAddress}}';
-  const address = await other.engine.docker('inspect', '-f', format, other.name);
+  const { ipv4: address } = await other.engine.container(other.name, 'green');
   t.match(await link(web, 'eth1'), /mtu 1300 /);
   const green = (await hosts.daemon(2).status()).networks.find(({ name }) => name === 'green');
   t.match(green, { vni: 5700, mtu: 1300 }, '--opt vni, --opt mtu');
