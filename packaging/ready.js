@@ -64,7 +64,7 @@ function arePackagesThere() {
 /**
  * To build a git dependency, npm runs a second "npm install" in a temporary clone, and marks it with this
  * variable. With -g and without --install-links, that install replaces the package's directory by a link to
- * the clone, and the first one fails minutes later.
+ * the clone, and the first one fails minutes later. Since npm 12, the second install is never global.
  */
 function isGlobalGitInstall() {
   const { _PACOTE_NO_PREPARE_, npm_config_global, npm_config_location, npm_config_install_links } =

@@ -17,10 +17,11 @@ const documentsIn = (directory: string, recursive: boolean): string[] =>
 
 const DOCUMENTS = [...documentsIn('.', false), ...documentsIn('docs', true)];
 const PACK = ['pack', '--dry-run', '--json', '--ignore-scripts'];
-const [PACKAGE] = JSON.parse(
+/** npm 11 prints an array of packages, and npm 12 an object with their names as keys. */
+const PACKAGES = JSON.parse(
   execFileSync('npm', PACK, { cwd: ROOT, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }),
-) as [{ files: { path: string }[] }];
-const PACKED = PACKAGE.files.map(({ path }) => path);
+) as Record<string, { files: { path: string }[] }>;
+const PACKED = Object.values(PACKAGES).flatMap(({ files }) => files.map(({ path }) => path));
 
 const withoutCode = (text: string): string => text.replaceAll(/^```.*?^```/gms, '');
 

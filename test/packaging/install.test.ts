@@ -174,10 +174,22 @@ void tap.test('npm install -g of a git URL names --install-links', async (t) => 
   execFileSync('sh', ['-c', commit], { cwd: clone });
   const install = (...flags: string[]): string => {
     const places = ['--prefix', join(directory, 'prefix'), '--cache', join(directory, 'cache')];
-    const args = ['install', '-g', '--offline', ...places, ...flags, `git+file://${clone}`];
+    const args = [
+      'install',
+      '-g',
+      '--offline',
+      '--allow-git=all',
+      ...places,
+      ...flags,
+      `git+file://${clone}`,
+    ];
     return spawnSync('npm', args, { encoding: 'utf8' }).stderr;
   };
   const plain = install();
+  if (Number.parseInt(execFileSync('npm', ['--version'], { encoding: 'utf8' }), 10) >= 12) {
+    t.match(plain, 'overlayd: installing packages', 'npm 12 needs no --install-links');
+    return;
+  }
   t.match(plain, 'Run the same command with --install-links');
   t.notMatch(plain, 'installing packages');
   t.match(install('--install-links'), 'overlayd: installing packages', 'the same prefix accepts the fix');
