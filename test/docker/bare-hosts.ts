@@ -12,14 +12,14 @@ import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing } from '../netns/guard.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
-import { findProgram } from '../programs.ts';
+import type { Disk } from '../netns/systemd-host.ts';
 import { DOCKER, dockerUnit } from './docker-unit.ts';
 import { engineProblem } from './engine.ts';
 
 export type HostName = 'a' | 'b';
 
 const BUILD_PACKAGE = fileURLToPath(new URL('packaging/deb.sh', PROGRAM_ROOT));
-const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp ${findProgram('busybox')} bin &&
+const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp "$(command -v busybox)" bin &&
   for name in httpd mkdir ping sh sleep wget; do ln -s busybox bin/$name; done && tar -c bin | docker import - busybox`;
 /** Like the official image, this one runs nginx in the foreground with the files of conf.d. */
 export const IMPORT_NGINX = `cd "$(mktemp -d)" && mkdir -p etc/nginx/conf.d run var/lib/nginx var/log/nginx &&
@@ -51,12 +51,13 @@ export async function buildPackage(directory: string, script = BUILD_PACKAGE): P
   if (built.status !== 0) throw new Error(`${script}: ${built.stderr}`);
 }
 
-/** `provide` writes the files of which each host gets a copy. */
+/** `provide` writes the files of which each host gets a copy. Another system must have its own Docker. */
 export async function startBareHosts(
   t: Test,
   provide = buildPackage,
+  disk: Disk = true,
 ): Promise<Record<HostName, SystemdHost>> {
-  const start = await bareHostStarter(t, provide);
+  const start = await bareHostStarter(t, provide, disk);
   return { a: await start('a'), b: await start('b') };
 }
 
@@ -64,16 +65,18 @@ export async function startBareHosts(
 export async function bareHostStarter(
   t: Test,
   provide = buildPackage,
+  disk: Disk = true,
 ): Promise<(name: string) => Promise<SystemdHost>> {
   const { testbed } = testbedFor(t);
   const packages = t.testdir();
   await provide(packages);
+  const isThisMachine = disk === true;
   return async (name) => {
     const units = { 'network-online.target': '', 'docker.service': dockerUnit() };
-    const host = await SystemdHost.start(testbed.addHost(), () => units, true);
+    const host = await SystemdHost.start(testbed.addHost(), () => (isThisMachine ? units : {}), disk);
     t.teardown(() => host.close());
     await run(['cp', '-r', `${packages}/.`, host.directory], 120_000);
-    await shell(host, PREPARE_DISK);
+    if (isThisMachine) await shell(host, PREPARE_DISK);
     await shell(host, `nsenter -t 1 -u hostname ${name} && systemctl start docker && ${IMPORT_BUSYBOX}`);
     return host;
   };

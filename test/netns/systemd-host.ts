@@ -2,7 +2,7 @@
  * A real systemd on a host of the test bed, in namespaces of its own: PIDs, mounts, control groups, names. It
  * has no units but those that it is given, and what it writes (/run, /var/lib) goes with it; all else it may
  * only read. Or it has a disk of its own, which begins as a copy of this machine's, so that packages can be
- * installed there.
+ * installed there. Or it boots another system from such a disk, with all units of that system.
  */
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,15 +12,22 @@ import type { Background } from '../../agent/demo/process.ts';
 
 const SYSTEMD = '/lib/systemd/systemd';
 const UP_MS = 60_000;
+const ROOT_LOGIN = ['HOME=/root', 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin'];
 /** What units that are not told otherwise stand on. */
 const TARGETS = ['sysinit', 'basic', 'shutdown'];
 
-function boot(unitPath: string): string {
+/** Runs a program without the capabilities for this machine's modules, clock, hardware and kernel logs. */
+const CONFINED = [
+  'setpriv',
+  '--bounding-set=-sys_module,-sys_time,-sys_rawio,-sys_boot,-syslog,-audit_control,-audit_read,-mac_admin',
+];
+
+function boot(unitPath: string, wrapper: readonly string[] = []): string {
   // systemd shares mounts only outside containers. Without that, services do not see the namespaces that
   // Docker mounts later.
   return `mount --make-shared /run
-exec env -i PATH="$PATH" container=overlayd-test SYSTEMD_UNIT_PATH="${unitPath}" ${SYSTEMD} --system \\
-  --unit=test.target --log-target=console --show-status=no`;
+exec ${wrapper.join(' ')} env -i PATH="$PATH" container=overlayd-test SYSTEMD_UNIT_PATH="${unitPath}" \\
+  ${SYSTEMD} --system --unit=test.target --log-target=console --show-status=no`;
 }
 
 // Mounts of others must go from here as well when they unmount them: a network namespace lives as long as one
@@ -51,23 +58,25 @@ ${boot('$1/units')}
 `;
 /** What is written to the disk is in this folder, too. */
 export const WRITTEN = '/run/written';
-const INNER_WITH_DISK = `
+const mountDisk = (original: string): string => `
 set -e
 cd "$1"
 mkdir -p disk
 mount -t tmpfs tmpfs disk
 mkdir disk/upper disk/work disk/root
-mount -t overlay overlay -o "lowerdir=/,upperdir=$1/disk/upper,workdir=$1/disk/work" disk/root
+mount -t overlay overlay -o "lowerdir=${original},upperdir=$1/disk/upper,workdir=$1/disk/work" disk/root
 root=$1/disk/root
-mount --rbind /dev "$root/dev"
-mount --rbind /sys "$root/sys"
 mount -t proc proc "$root/proc"
 mount -t tmpfs tmpfs "$root/run"
-mkdir "$root/run/netns" "$root${WRITTEN}"
-mount --rbind /run/netns "$root/run/netns"
+mkdir -p "$root${WRITTEN}" "$root$1"
 mount --bind disk/upper "$root${WRITTEN}"
 mount --bind "$1" "$root$1"
-cd "$root"
+cd "$root"`;
+const INNER_WITH_DISK = `${mountDisk('/')}
+mount --rbind /dev dev
+mount --rbind /sys sys
+mkdir run/netns
+mount --rbind /run/netns run/netns
 # What this machine starts is not for here.
 find etc/systemd/system usr/lib/systemd/system -name '*.wants' -prune -exec rm -r {} +
 rm -rf etc/overlayd var/lib/overlayd
@@ -79,6 +88,48 @@ umount -R /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 ${boot('$1/units:')}
 `;
+/**
+ * A whole system applies its settings to the kernel and to the devices when it boots. So it gets a /dev of
+ * its own, and can write only the kernel's settings for its network namespace.
+ */
+const innerWithSystem = (system: string): string => `${mountDisk(system)}
+mount -t tmpfs -o mode=755 tmpfs dev
+cp -a --parents /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/net/tun .
+mkdir -p dev/pts var/lib/docker
+mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
+ln -s pts/ptmx dev/ptmx
+mount -t sysfs sysfs sys
+mount -o remount,bind,ro sys
+mount -t cgroup2 cgroup2 sys/fs/cgroup
+mount --bind proc/sys proc/sys
+mount --bind proc/sys/net proc/sys/net
+mount -o remount,bind,ro proc/sys
+# Docker's storage driver does not work on an overlay file system.
+mount -t tmpfs tmpfs var/lib/docker
+pivot_root . mnt
+umount -l /mnt
+${boot('$1/units:', CONFINED)}
+`;
+
+/** True for a copy of this machine's disk. `system` is the root directory of another system to copy. */
+export type Disk = boolean | { readonly system: string };
+
+function innerScript(disk: Disk): string {
+  if (typeof disk === 'object') return innerWithSystem(disk.system);
+  return disk ? INNER_WITH_DISK : INNER;
+}
+
+function bootUnits(disk: Disk): Record<string, string> {
+  if (typeof disk === 'object')
+    return {
+      // The host's directory may be in /tmp, which this unit would hide. An empty file masks a unit.
+      'tmp.mount': '',
+      'test.target': '[Unit]\nRequires=multi-user.target\nAfter=multi-user.target\n',
+    };
+  return Object.fromEntries(
+    [...TARGETS, 'test'].map((name) => [`${name}.target`, '[Unit]\nDefaultDependencies=no\n']),
+  );
+}
 
 /** Why it cannot run here, if it cannot. */
 export function systemdProblem(): string | undefined {
@@ -92,11 +143,11 @@ export class SystemdHost {
   /** Its folder on this machine, which units may read and write under the same path. */
   readonly directory: string;
   readonly #process: Background;
-  readonly #hasDisk: boolean;
+  readonly #disk: Disk;
   #pid = 0;
 
-  private constructor(host: Host, directory: string, process: Background, hasDisk: boolean) {
-    this.#hasDisk = hasDisk;
+  private constructor(host: Host, directory: string, process: Background, disk: Disk) {
+    this.#disk = disk;
     this.host = host;
     this.directory = directory;
     this.#process = process;
@@ -106,15 +157,11 @@ export class SystemdHost {
   static async start(
     host: Host,
     units: (directory: string) => Readonly<Record<string, string>>,
-    hasDisk = false,
+    disk: Disk = false,
   ): Promise<SystemdHost> {
     const directory = join(host.scratch, 'systemd');
     const unitDirectory = join(directory, 'units');
-    const all = {
-      ...Object.fromEntries(TARGETS.map((name) => [`${name}.target`, '[Unit]\nDefaultDependencies=no\n'])),
-      'test.target': '[Unit]\nDefaultDependencies=no\n',
-      ...units(directory),
-    };
+    const all = { ...bootUnits(disk), ...units(directory) };
     for (const [name, text] of Object.entries(all)) {
       const file = join(unitDirectory, name);
       mkdirSync(join(file, '..'), { recursive: true });
@@ -134,10 +181,10 @@ export class SystemdHost {
       'sh',
       directory,
       group,
-      hasDisk ? INNER_WITH_DISK : INNER,
+      innerScript(disk),
     ]);
     host.testbed.record.addProcess(process.pid);
-    const systemd = new SystemdHost(host, directory, process, hasDisk);
+    const systemd = new SystemdHost(host, directory, process, disk);
     await until('systemd is up', UP_MS, async () => {
       if (!process.running) throw new Error(`systemd ended: ${process.log()}`);
       systemd.#pid = systemdOf(process.pid) ?? 0;
@@ -155,8 +202,21 @@ export class SystemdHost {
   }
 
   inside(argv: readonly string[]): string[] {
+    if (typeof this.#disk === 'object')
+      return [
+        'nsenter',
+        '-t',
+        `${this.#pid}`,
+        '--all',
+        '--',
+        ...CONFINED,
+        'env',
+        '-i',
+        ...ROOT_LOGIN,
+        ...argv,
+      ];
     // With a disk of its own, the host also has its own configuration file, which commands are to read.
-    const environment = this.#hasDisk ? ['env', '-u', 'OVERLAYD_CONFIG'] : [];
+    const environment = this.#disk ? ['env', '-u', 'OVERLAYD_CONFIG'] : [];
     return [...environment, 'nsenter', '-t', `${this.#pid}`, '-m', '-n', '-p', '--', ...argv];
   }
 

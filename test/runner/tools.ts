@@ -95,6 +95,14 @@ const RUNTIMES = [
     script: 'firewalld2.sh',
     args: [],
   },
+  { name: 'debian13', what: 'Debian 13', files: /^test\/soak\/readme\./, script: 'debian13.sh', args: [] },
+  {
+    name: 'npm-versions',
+    what: 'npm 11 and 12',
+    files: /^test\/soak\/npm-install\./,
+    script: 'npm.sh',
+    args: ['11', '12'],
+  },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
   {
     name: 'keepalived',

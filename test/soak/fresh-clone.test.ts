@@ -1,18 +1,14 @@
 /** The README's two commands install, build and run a fresh copy of the source with this job's Node.js. */
-import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-import { run, runNow } from '../../agent/demo/process.ts';
-import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { run } from '../../agent/demo/process.ts';
 import { netnsTest } from '../netns/guard.ts';
+import { copySource } from './source-copy.ts';
 
 tap.setTimeout(0);
 
-const COPY =
-  'cd "$0" && git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$1"';
-
 netnsTest('npm runs the demo and the tests in a fresh clone', ['git', 'iptables'], async (t) => {
   const clone = t.testdir();
-  runNow(['sh', '-c', COPY, fileURLToPath(PROGRAM_ROOT), clone]);
+  copySource(clone);
   const npm = async (...args: string[]): Promise<string> => {
     const { status, stdout, stderr } = await run(['env', '-C', clone, 'npm', ...args], 900_000);
     t.equal(status, 0, `npm ${args.join(' ')}`, { stdout, stderr });

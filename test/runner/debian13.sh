@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Builds the root file system of a Debian 13 server in DIRECTORY/root: debian13.sh DIRECTORY
+#
+# Nothing is installed on this machine. The system has systemd and Docker. The packages of the firewalls and
+# of NetworkManager are only in its apt cache, so that each host can install its own choice without a network.
+set -euo pipefail
+directory=$1
+"$(dirname "$0")/unpack-packages.sh" mmdebstrap "$directory/tools"
+
+# The namespaces remove the mounts and processes of an interrupted build.
+unshare --mount --uts --ipc --pid --fork --kill-child --mount-proc \
+  "$directory/tools/bin/mmdebstrap" --quiet --mode=root --variant=minbase --skip=cleanup/apt \
+  --include=systemd-sysv,dbus,procps,iproute2,busybox-static,docker.io,docker-cli \
+  --customize-hook='rm -f "$1"/var/cache/apt/archives/*.deb' \
+  --customize-hook='APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq install --download-only ufw firewalld network-manager' \
+  --customize-hook='rm "$1/etc/hostname" && : >"$1/etc/resolv.conf"' \
+  trixie "$directory/root" \
+  'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main'
+rm -r "$directory/tools"
