@@ -2,6 +2,7 @@ import type { Counters } from '../counters.ts';
 import type { Address, Rng } from '../env.ts';
 import { setNewest } from '../maps.ts';
 import type { Keyring } from '../memberlist/keyring.ts';
+import { below } from '../rng.ts';
 import type { SecretKey } from '../secret-key.ts';
 import { ENCRYPTION_OVERHEAD_BYTES, openBlock } from '../memberlist/encrypted-block.ts';
 import type { Aead, Opener, Encryptor } from '../memberlist/encrypted-block.ts';
@@ -108,6 +109,15 @@ export class Encryption {
   baseEncryptor(): Encryptor | undefined {
     const { keyring } = this.#deps;
     return keyring.isEmpty ? this.#asPlaintext() : this.encryptorWith(keyring.base);
+  }
+
+  /** A random one of the operator's other keys, for a host that has never received the base key. */
+  fallbackKey(): SecretKey | undefined {
+    const { keyring } = this.#deps;
+    const keys = keyring.keys.filter(
+      (key) => key !== keyring.base && keyring.originOf(key.fingerprint) !== 'rotated',
+    );
+    return keys.length === 0 ? undefined : keys[below(this.#parts.rng, keys.length)];
   }
 
   encryptorWith(key: SecretKey): Encryptor {

@@ -55,13 +55,19 @@ export class Exchange {
     const { encryption, bans } = this.#context;
     if (bans.at(to) !== undefined) return onDone(now, 'this host is revoked');
     if (!join) return this.#pushPull(now, to, join, 'known', true, onDone);
-    if (encryption === undefined || encryption.isRequired)
-      return this.#pushPull(now, to, join, 'base', true, onDone);
-    // While encryption is being enabled, the peer may not have a key yet.
-    this.#pushPull(now, to, join, 'base', true, (later, error) => {
-      if (error === undefined) onDone(later, undefined);
-      else this.#pushPull(later, to, join, 'clear', true, onDone);
-    });
+    if (encryption === undefined) return this.#pushPull(now, to, join, 'base', true, onDone);
+    const { isRequired } = encryption;
+    let isConnected = false;
+    const tryAgain: Done = (later, error) => {
+      if (error === undefined) return onDone(later, undefined);
+      // While encryption is being enabled, the peer may not have a key yet.
+      if (!isRequired) return this.#pushPull(later, to, join, 'clear', true, onDone);
+      // An operator may have changed the base key while the two hosts were apart.
+      const key = isConnected ? encryption.fallbackKey() : undefined;
+      if (key === undefined) return onDone(later, error);
+      this.#pushPull(later, to, join, key, true, (at, next) => onDone(at, next && error));
+    };
+    this.#pushPull(now, to, join, 'base', true, tryAgain, () => (isConnected = true));
   }
 
   /** Pings over TCP, which works even if UDP is blocked. `onState` is not called after `endMs`. */
@@ -92,6 +98,7 @@ export class Exchange {
     encryptAs: EncryptAs,
     mayRetry: boolean,
     onDone: Done,
+    onConnect = (): void => {},
   ): void {
     const onAnswer = (later: number, message: StreamMessage): void => {
       if (message.type !== 'pushPull') {
@@ -107,7 +114,7 @@ export class Exchange {
         this.#pushPull(later, to, join, encryptAs, false, onDone);
       else onDone(later, error);
     };
-    const handlers = { onAnswer, onFailure: onDone };
+    const handlers = { onConnect, onAnswer, onFailure: onDone };
     this.streams.dial(now, to, this.#localState(now, join), this.#timeoutMs(now), handlers, encryptAs);
   }
 

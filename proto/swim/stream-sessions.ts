@@ -47,7 +47,7 @@ interface Session {
  * Selects the key for a request. `known` is a key that the member at this address is known to hold, `base` is
  * the keyring's base key, and `clear` sends the request unencrypted.
  */
-export type EncryptAs = 'known' | 'base' | 'clear';
+export type EncryptAs = 'known' | 'base' | 'clear' | SecretKey;
 
 export type DialHandlers = Pick<Session, 'onConnect' | 'onAnswer' | 'onFailure'>;
 
@@ -270,6 +270,7 @@ export class StreamSessions {
 
   #requestEncryptor({ encryptAs, addr }: Session): Encryptor | undefined {
     const { encryption } = this.#context;
+    if (typeof encryptAs === 'object') return encryption?.encryptorWith(encryptAs);
     if (encryptAs === 'clear' && encryption?.isRequired !== true) return undefined;
     return encryptAs === 'known' ? encryption?.encryptorFor(addr) : encryption?.baseEncryptor();
   }

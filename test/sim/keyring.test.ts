@@ -1,5 +1,6 @@
 import type { Test } from 'tap';
 import { toHex } from '../../proto/bytes.ts';
+import { keyOfByte } from '../proto/keyring/keys.ts';
 import { fakeSigner } from '../proto/state/fake-identity.ts';
 import { FILE, HAND, MINUTE, agreed, cluster, disk, ringOf } from './keyring-cluster.ts';
 import { addKeyHost, keyLayerOf, primaryOf, undecryptable } from './keyring-layer.ts';
@@ -112,6 +113,33 @@ scenario(
     );
   },
 );
+
+scenario('a host that got a new key by hand while it was cut off joins again', [1], (test, sim) => {
+  const { nodes } = cluster(sim, 3, Infinity);
+  const lonely = nodes[2]!;
+  const ips = nodes.map(({ addr }) => addr.ip);
+  sim.run(10_000);
+  sim.network.partition([ips.slice(0, 2), ips.slice(2)]);
+  sim.run(2 * MINUTE);
+  // Each side gets its own base key, and they share only the key of the file.
+  for (const [node, key] of [
+    [lonely, HAND],
+    [nodes[0]!, keyOfByte(3)],
+  ] as const)
+    node.do(() =>
+      keyLayerOf(node).command((rotation) => {
+        rotation.add(key);
+        rotation.use(key.fingerprint);
+      }),
+    );
+  sim.run(10_000);
+  test.equal(primaryOf(lonely), HAND.fingerprint);
+  // After a restart, no host knows which keys the others have.
+  for (const node of nodes) node.crash();
+  for (const node of nodes) node.start();
+  sim.network.heal();
+  test.ok(sim.runUntil(() => allSee(nodes) && agreed(nodes), 5 * MINUTE));
+});
 
 scenario('restarts in the middle of rotations', [1, 2], (test, sim) => {
   const { nodes } = cluster(sim, 6, MINUTE);
