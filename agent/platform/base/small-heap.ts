@@ -1,4 +1,9 @@
-/** Sets the V8 flags that keep the young generation of each thread small, and the compiler idle. */
+/**
+ * Sets the V8 flags that keep the young generation of each thread small.
+ *
+ * Flags apply to all threads. Those that delay optimisation would save the control plane some CPU time, but
+ * they slow the packet loop down.
+ */
 import { createRequire } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 
@@ -12,16 +17,6 @@ const NO_GROWTH = '--semi-space-growth-factor=1';
  * event loop that would run these tasks, so under load they would pile up without limit.
  */
 const NO_TASKS = '--no-minor-gc-task';
-
-/**
- * A function must run 32 times as long as by default before V8 optimises it. Compiling the control plane took
- * a quarter of its CPU time, and gained little, because it runs in short bursts with cold caches. The flag
- * also applies to the packet loop.
- */
-const LATE_OPTIMISATION =
-  Number.parseInt(process.versions.v8, 10) < 12
-    ? '--interrupt-budget=2162688'
-    : '--invocation-count-for-maglev=12800 --invocation-count-for-turbofan=96000';
 
 /**
  * Node.js has a code cache of its own modules, which V8 refuses while any flag differs from its default.
@@ -46,6 +41,6 @@ export function keepHeapSmall(): void {
   // V8 resets NO_GROWTH when it creates the heap of a thread, so the first thread starts with the default
   // flags and with Node's code cache.
   process.on('worker', (thread) =>
-    thread.once('online', () => setFlagsFromString(`${NO_GROWTH} ${NO_TASKS} ${LATE_OPTIMISATION}`)),
+    thread.once('online', () => setFlagsFromString(`${NO_GROWTH} ${NO_TASKS}`)),
   );
 }
