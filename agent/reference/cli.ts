@@ -72,7 +72,7 @@ export async function cliPage(): Promise<string> {
     'This page lists all commands and their options. `overlayd COMMAND --help` and `man overlayd` have more examples.',
     program.commands.map((command) => `[${command.name()}](#overlayd-${command.name()})`).join(', '),
     '## Common options',
-    'Most commands take these options. Tables omit some columns, and are cut to the width of a terminal; `-o wide` shows everything. Data goes to standard output, and messages go to standard error.',
+    'Most commands take these options, and the help of a command shows whether it does. Tables omit some columns, and are cut to the width of a terminal; `-o wide` shows everything. Data goes to standard output, and messages go to standard error.',
     table(
       ['Option', 'Meaning'],
       [...common].map(([flags, text]) => [code(flags), text]),
