@@ -64,10 +64,11 @@ const GATING_REPEATS = [
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
 /**
  * The daemons of the fleets and the benchmark's busy cgroups would make other files miss their bounds on
- * time. The other files bound the duration of a restart, which depends on the machine's load.
+ * time. The other files bound the duration of a restart, or the time until a new container's labels arrive.
+ * Both depend on the machine's load.
  */
 const RUNS_ALONE =
-  /^test\/soak\/(encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
+  /^test\/soak\/(docker-first-packets|encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
 const RELEASE_MODULE = 'test/released/build.ts';
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
