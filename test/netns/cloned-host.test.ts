@@ -3,7 +3,7 @@
  * host of its own.
  */
 import { randomBytes } from 'node:crypto';
-import { cpSync, existsSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
@@ -14,6 +14,7 @@ import type { NetworkRanges } from '../../agent/overlay/ipam/schemas.ts';
 import { allKnown, allLearnt, startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { lostPings } from './answers.ts';
+import { cloneState, stateOf } from './tokens.ts';
 
 tap.setTimeout(600_000);
 
@@ -26,13 +27,6 @@ function argsOf(host: Host): string[] {
   const overlay = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted';
   const plain = 'name=plain,vni=4097,subnet=10.43.0.0/16,tap=tap1';
   return ['--keyring', keyring, '--network', overlay, '--network', plain];
-}
-
-const stateOf = (host: Host): string => join(host.scratch, 'state');
-
-/** As `cp -a` does it. */
-function copyState(from: Host, to: Host): void {
-  cpSync(stateOf(from), stateOf(to), { recursive: true, preserveTimestamps: true });
 }
 
 const fingerprint = async (daemon: Daemon): Promise<string | undefined> =>
@@ -66,7 +60,7 @@ netnsTest('a cloned host: the original keeps identity, addresses and traffic', [
   await allLearnt(daemons, [from, to, ...asPlaintext]);
   const before = { ranges: await rangesOf(first, original), fingerprint: await fingerprint(original) };
   const [h3, h4, h5] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
-  for (const host of [h3, h4, h5]) copyState(h2, host);
+  for (const host of [h3, h4, h5]) await cloneState(original, host);
 
   const pings = [[from, to] as const, asPlaintext].map(([a, b]) => lostPings(a, b.ipv4, 400, 0.05));
   const refused = h3.startDaemon({ args: [...argsOf(h3), '--node-name', 'h2'] });

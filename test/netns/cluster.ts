@@ -163,11 +163,13 @@ export function signalDaemon({ process: { pid } }: Daemon, signal: NodeJS.Signal
   return target;
 }
 
-/** Runs `work` while the daemon's process is stopped, so that only the kernel can forward. */
-export async function whileFrozen<T>(daemon: Daemon, work: () => Promise<T>): Promise<T> {
-  const status = `/proc/${signalDaemon(daemon, 'SIGSTOP')}/status`;
+/** Runs `work` while the daemon's process is stopped, so that it forwards no packet and replaces no file. */
+export async function whileFrozen<T>(daemon: Daemon, work: () => T | Promise<T>): Promise<T> {
+  const pid = `${signalDaemon(daemon, 'SIGSTOP')}`;
   try {
-    await until('the daemon is stopped', 30_000, () => /^State:\s+T/m.test(readFileSync(status, 'utf8')));
+    await until('all threads of the daemon are stopped', 30_000, () =>
+      /^[T\s]+$/.test(runNow(['ps', '-L', '-p', pid, '-o', 'state='])),
+    );
     return await work();
   } finally {
     signalDaemon(daemon, 'SIGCONT');

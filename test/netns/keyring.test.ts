@@ -11,7 +11,7 @@ import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { KeyringEntry } from '../../agent/cluster/keyring/schemas.ts';
 import type { Status } from '../../agent/inspect/status/schemas.ts';
-import { allKnown, metricsOf, startCluster } from './cluster.ts';
+import { allKnown, metricsOf, startCluster, whileFrozen } from './cluster.ts';
 import type { Cluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 
@@ -213,9 +213,13 @@ netnsTest('rotation by hand; no key is ever told', [], async (t) => {
   }
   // Nothing but the ring has it on the disk.
   const state = join(first.host.scratch, 'state');
-  const files = readdirSync(state, { recursive: true, withFileTypes: true }).filter((each) => each.isFile());
-  for (const { name, parentPath } of files.filter((each) => each.name !== 'keyring.json'))
-    expectNoKey(t, name, readFileSync(join(parentPath, name), 'latin1'));
+  await whileFrozen(first, () => {
+    const files = readdirSync(state, { recursive: true, withFileTypes: true }).filter((each) =>
+      each.isFile(),
+    );
+    for (const { name, parentPath } of files.filter((each) => each.name !== 'keyring.json'))
+      expectNoKey(t, name, readFileSync(join(parentPath, name), 'latin1'));
+  });
 });
 
 netnsTest('keys change by themselves', [], async (t) => {

@@ -1,5 +1,5 @@
 /** Tokens that must not work, and the ways in which joining can fail. A refused token changes nothing. */
-import { cpSync, existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { readToken } from '../../agent/platform/config/token.ts';
@@ -17,6 +17,7 @@ import { netnsTest } from './guard.ts';
 import {
   WAIT_MS,
   apiOf,
+  cloneState,
   clusterFileOf,
   clusterOf,
   command,
@@ -143,7 +144,7 @@ netnsTest('a lost answer, a taken name, a clone, and leave --forget', ['iptables
   [a, b] = await Promise.all([startAlone(daemons, ha), startAlone(daemons, hb)]);
   await allKnown(b, 2);
 
-  cpSync(stateOf(hb), stateOf(hc), { recursive: true, preserveTimestamps: true });
+  await cloneState(b, hc);
   let c = await startAlone(daemons, hc);
   t.match(await c.status(), { notReady: 'not-admitted', cluster: { access: 'closed', id: undefined } });
   t.match(readFileSync(join(stateOf(hc), 'copied-from-h2', 'cluster.json'), 'utf8'), 'admissions');

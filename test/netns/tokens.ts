@@ -1,5 +1,5 @@
 /** Steps that the tests of join tokens share. */
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ApiClient } from '../../agent/platform/api/client.ts';
@@ -11,11 +11,18 @@ import type { Finished } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { ClusterInfo, InviteRequest, NewInvitation } from '../../agent/cluster/enrolment/schemas.ts';
+import { whileFrozen } from './cluster.ts';
 
 export const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 export const WAIT_MS = 60_000;
 
 export const stateOf = (host: Host): string => join(host.scratch, 'state');
+
+/** Copies the state directory of a running daemon, as a snapshot of its disk would. */
+export const cloneState = (from: Daemon, to: Host): Promise<void> =>
+  whileFrozen(from, () =>
+    cpSync(stateOf(from.host), stateOf(to), { recursive: true, preserveTimestamps: true }),
+  );
 
 export const clusterFileOf = (host: Host): string => join(stateOf(host), 'cluster.json');
 
