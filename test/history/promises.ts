@@ -455,9 +455,12 @@ export class Promises {
 
   /** A host opens a published port whatever the network's options are, also without a container there. */
   #checkMeshPort({ daemon, name: host }: Host, { id, name }: Network, isPublished: boolean): void {
-    const { definitions } = daemon!.networks.open;
+    const { definitions, joined } = daemon!.networks.open;
     // Earlier releases need the option mesh. A network that has lost its name opens no port.
     if (!('publishedIds' in definitions) || definitions.find(name)?.id !== id) return;
+    // A host carries only one network with each VNI.
+    const holder = joined.list().find(({ vni }) => vni === definitions.find(id)!.vni);
+    if (holder !== undefined && definitions.find(holder.id)?.id !== id) return;
     const isOpen = daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf(name) }) === name;
     if (isOpen === (isPublished && definitions.role.mayUse(name))) return;
     const fault = `the mesh port of ${name} is ${isOpen ? 'open' : 'closed'} on ${host}`;

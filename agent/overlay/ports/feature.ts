@@ -29,6 +29,7 @@ import type { ClosedRange, OpenPort } from './api.ts';
 import { ClientFilter, clientRulesOf } from './proxy/client-rules.ts';
 import { causeOf, groupClosed } from './closed-ports.ts';
 import { portsFindings } from './checks/findings.ts';
+import type { PortsFacts } from './checks/findings.ts';
 import { hostPortFindings } from './host-port-rules.ts';
 import { PROXY_LIMIT, rangeLimits } from './limits.ts';
 import { portsMetrics } from './metrics.ts';
@@ -61,7 +62,7 @@ export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOpt
    * Returns the mesh networks whose endpoint records this host cannot read, so that their ports are closed
    * here.
    */
-  readonly unread: () => readonly { readonly name: string; readonly encrypted: boolean }[];
+  readonly unread: () => PortsFacts['unread'];
   /** Returns the names of the networks that this host is attached to, and that have containers of a name. */
   readonly attachedWith: (name: string) => readonly string[];
   /** Returns the address that this host advertises. */

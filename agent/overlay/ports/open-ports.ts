@@ -115,7 +115,13 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     unread: () => {
       const read = new Set(mesh.networks.map(({ name }) => name));
       const all = isIngress ? definitions.mesh.map(({ value }) => value) : [];
-      return all.filter(({ name }) => !read.has(name));
+      return all
+        .filter(({ name }) => !read.has(name))
+        .map(({ name, vni, encrypted }) => ({
+          name,
+          encrypted,
+          rival: joined.list().find((each) => each.vni === vni)?.id,
+        }));
     },
     source: () => running.now.advertiseAddr,
     hasHostLink,

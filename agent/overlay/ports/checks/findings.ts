@@ -30,7 +30,12 @@ export interface PortsFacts {
   readonly closed: ReturnType<typeof groupClosed>;
   readonly mesh: readonly MeshPort[];
   /** Mesh networks whose endpoint records this host cannot read. */
-  readonly unread: readonly { readonly name: string; readonly encrypted: boolean }[];
+  readonly unread: readonly {
+    readonly name: string;
+    readonly encrypted: boolean;
+    /** The ID of another network that has the same VNI on this host. */
+    readonly rival?: string | undefined;
+  }[];
   /** The user's firewall rules that block a published port. */
   readonly blockingRules: readonly (BlockingRule & { readonly port: ForwardedPort })[];
 }
@@ -136,11 +141,19 @@ function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort):
   ];
 }
 
-function unreadFinding({ name, encrypted }: PortsFacts['unread'][number]): Finding {
+function unreadFinding({ name, encrypted, rival }: PortsFacts['unread'][number]): Finding {
+  const closed = `mesh ports of network "${name}" are not open on this host`;
+  if (rival !== undefined)
+    return {
+      check,
+      severity: 'warn',
+      what: `${closed}: it still uses the conflicting network ${rival}`,
+      cure: 'Stop the containers of that network on this host, and detach its TAP if it has one.',
+    };
   return {
     check,
     severity: 'warn',
-    what: `mesh ports of network "${name}" are not open on this host: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
+    what: `${closed}: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
     cure: encrypted
       ? `Set ${setting('keyring')} and use one packet thread, or set ${setting('ingress', 'off')}. Then restart overlayd.`
       : `Remove unused networks, or set ${setting('ingress', 'off')} and restart overlayd.`,
