@@ -5,7 +5,7 @@
  */
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
-import type { PoolView } from '../../../proto/ipam/state/view.ts';
+import type { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
 import {
   NO_SURVEY,
   decodeSurvey,
@@ -32,7 +32,7 @@ import { describeUse } from './definitions/uses.ts';
 interface Pool {
   readonly network: { readonly id: string; readonly name: string; readonly vni: number };
   readonly family: 4 | 6;
-  readonly pool: { readonly view: PoolView; readonly space: { readonly used: ReadonlySet<bigint> } };
+  readonly pool: Pick<RangePool, 'view' | 'space' | 'expect' | 'isExpected'>;
 }
 
 export interface AdmissionParts {
@@ -57,6 +57,8 @@ export class NetworkAdmission implements NetworkPort {
   readonly #parts: AdmissionParts;
   /** The survey to which this host has just yielded. */
   #survey: Survey | undefined;
+  /** The pools of the latest survey. This host reports them in turn until it has their records. */
+  #expected: readonly SurveyedPool[] = [];
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -89,7 +91,9 @@ export class NetworkAdmission implements NetworkPort {
     return encodeSurvey({
       networks: [...made, ...configured.values()],
       removed: gone.map(({ id }) => id),
-      pools: addresses.pools().flatMap(surveyOf),
+      pools: addresses
+        .pools()
+        .flatMap((each) => surveyOf(each) ?? entryOf(each, each.pool.isExpected ? this.#expected : []) ?? []),
     });
   }
 
@@ -130,6 +134,7 @@ export class NetworkAdmission implements NetworkPort {
     const pools = entries === undefined ? this.#unsharedPools() : this.#rivalPools(survey);
     for (const pool of pools) addresses.reset(pool);
     for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);
+    this.#expectPools(survey);
     state.dropUnsent();
     this.#survey = survey;
   }
@@ -177,7 +182,15 @@ export class NetworkAdmission implements NetworkPort {
     definitions.noteAdmission(survey);
     for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
       addresses.giveUp(pool);
+    this.#expectPools(survey);
     state.dropUnsent();
+  }
+
+  /** A newcomer that is cut off before its first gossip must not create the cluster's pools again. */
+  #expectPools({ pools }: Survey): void {
+    this.#expected = pools;
+    for (const each of this.#parts.addresses.pools())
+      if (entryOf(each, pools) !== undefined) each.pool.expect();
   }
 
   #clashes(survey: Survey): Clash[] {
@@ -223,8 +236,8 @@ export class NetworkAdmission implements NetworkPort {
 
   /** The pools in which this host has ranges from an earlier membership that the cluster no longer lists. */
   #freedPools({ pools }: Survey): Pool[] {
-    return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
-      const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
+    return this.#parts.addresses.pools().filter((each) => {
+      const [{ view }, theirs] = [each.pool, entryOf(each, pools)];
       if (theirs === undefined || view.closed.members === undefined || !view.hasAllocation) return false;
       return !theirs.incarnations.includes(view.incarnation);
     });
@@ -250,11 +263,15 @@ export class NetworkAdmission implements NetworkPort {
   }
 }
 
-function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | [] {
+function entryOf({ network, family }: Pool, pools: readonly SurveyedPool[]): SurveyedPool | undefined {
+  return pools.find((pool) => pool.network === network.id && pool.family === family);
+}
+
+function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | undefined {
   const records = [view.record(), ...Array.from(view.peers.values(), ({ allocation }) => allocation)];
   const held = records.flatMap((record) => (record === undefined || record.incarnation === 0 ? [] : record));
   const lineage = held[0]?.lineage;
-  if (lineage === undefined) return [];
+  if (lineage === undefined) return undefined;
   const takenOver = new Set(held.flatMap(({ allocation }) => allocation.takenOver));
   const incarnations = held.map(({ incarnation }) => incarnation).filter((each) => !takenOver.has(each));
   return { network: network.id, family, lineage, incarnations };

@@ -4,8 +4,9 @@
  *
  * In a closed cluster, that wait is no evidence. Only a member's own record shows that it has no pool. The
  * creator of a network needs the records of all members. For a configured network those of the live members
- * suffice, because an absent host must not block a change of the configuration. If the creator is no
- * member of the pool any more, one other host takes its place.
+ * suffice, because an absent host must not block a change of the configuration, unless this host was told of
+ * the pool at its admission. If the creator is no member of the pool any more, one other host takes its
+ * place.
  */
 import { isSameLineage } from '../allocation.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -29,6 +30,8 @@ export interface CreationOptions {
 }
 
 export class Creation {
+  /** The cluster had the pool when it admitted this host, which has not yet joined the pool. */
+  isExpected = false;
   readonly #options: CreationOptions;
   #atMs = Infinity;
   #isNew = false;
@@ -57,7 +60,7 @@ export class Creation {
     if (state.hasAllocation) return [];
     const { mayCreate, isSoleCreator } = this.#rightsOf(state);
     if (!mayCreate) return [];
-    const needsAll = isSoleCreator || this.#atMs === Infinity;
+    const needsAll = isSoleCreator || this.isExpected || this.#atMs === Infinity;
     return state.silentMembers().filter((name) => needsAll || alive.has(name));
   }
 
@@ -66,6 +69,7 @@ export class Creation {
   }
 
   createIfNone(now: number, state: PoolState, alive: ReadonlySet<string>): void {
+    if (state.hasAllocation) this.isExpected = false;
     if (state.hasAllocation || now < this.#atMs) return;
     const { mayHostCreate = () => true, wall } = this.#options;
     const { mayCreate, isSoleCreator } = this.#rightsOf(state);

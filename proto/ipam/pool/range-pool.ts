@@ -383,6 +383,15 @@ export class RangePool {
     this.#state.reset(now, 'taken-over', 'the cluster');
   }
 
+  /** Call if the host that admits this one reports the pool. */
+  expect(): void {
+    this.#creation.isExpected = true;
+  }
+
+  get isExpected(): boolean {
+    return this.#creation.isExpected;
+  }
+
   stopAsking(): void {
     this.#demand.stop();
     this.#state.changes.note();
