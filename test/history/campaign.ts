@@ -12,7 +12,11 @@ export function campaign(first: number, count: number, given?: Program): void {
     async (test) => {
       const program = given ?? (await loadProgram());
       const failures: string[] = [];
-      const onFailure = (text: string): void => void failures.push(text);
+      const onFailure = (text: string): void => {
+        failures.push(text);
+        // tap prints a subtest only at its end, which a run that exceeds its time limit never reaches.
+        process.stderr.write(`${text}\n`);
+      };
       test.comment(await runSeeds(first, count, { programOf: () => program, shrinks: true, onFailure }));
       test.equal(failures.join('\n'), '', `npm run history -- 'TEXT' traces a failed history`);
     },

@@ -133,12 +133,17 @@ const CONDITIONS = {
       runs(world, host) &&
       world.besides(host).includes(other),
   ),
-  // A host cannot join while it uses a network that conflicts with one of the issuer's.
+  // A host cannot join while it uses a network that conflicts with one of the issuer's, or a pool in which
+  // it has taken over the ranges of a host that the issuer still lists.
   reset(world, host) {
     const issuer = runs(world, host) && !host.isEphemeral ? issuerFor(world, host) : undefined;
     const isShared = ({ id }: { id: string }): boolean =>
       issuer!.daemon!.networks.open.definitions.find(id) !== undefined;
-    return issuer !== undefined && host.daemon!.networks.open.definitions.all().every(isShared);
+    if (issuer === undefined) return false;
+    const isUnheard = (retired: Host): boolean =>
+      world.knowledge.knows(host.name, retired) && memberOn(issuer, retired) !== undefined;
+    if (world.retired.some(isUnheard) && world.containers.some((each) => each.host === host)) return false;
+    return host.daemon!.networks.open.definitions.all().every(isShared);
   },
   cut: always,
   kill: (_, host) => host.process !== undefined,

@@ -4,6 +4,7 @@ import { campaign } from './campaign.ts';
 import { CASES } from './cases.ts';
 import { runHistory, runSeed, shrink } from './history.ts';
 import { loadProgram } from './program.ts';
+import { meshPortOf } from './promises.ts';
 import { runSeeds } from './seeds.ts';
 
 const program = await loadProgram();
@@ -13,6 +14,12 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
+  'a newcomer that is cut off and admits another host does not create the pool again':
+    'cluster 1 a b; join a d; cut d; join d f; wait 12',
+  'the host that such a newcomer admits does not create the pool either':
+    'cluster 1 a b; join a f; cut f; join f d; wait 12',
+  'the doctor names a container that started while its removed host was leaving':
+    'cluster 1084074486 a b w; create b red host-gateway=false; run w red box1 10; restart w; expel a w; run w red box3',
   'a network gets addresses again although its creator lost it before any member knew its ranges':
     'cluster 89 a p; create a red; promote a p; wait 12; reinstall p; demote p a blue',
   'a network gets addresses again although its creator was removed before any member knew its ranges':
@@ -34,6 +41,29 @@ await t.test(
       'cluster 1 a b c e; create a red; wait 12; cut b; cut c; cut e; wait 110; run b red box1; run c red box2; run e red box3';
     test.error(await runHistory(history, { programOf, trace: (line) => lines.push(line) }));
     test.equal(lines.filter((line) => line.includes('no address for network')).length, 1);
+  },
+);
+
+await t.test(
+  'the doctor names the conflict that closes a mesh port, and its fix opens the port',
+  async (test) => {
+    const history =
+      'cluster 1 a b; cut a; create a blue; run a blue box1; create b blue policy=labels; run b blue box2; heal; wait 12; publish a blue 80';
+    const failure = await runHistory(history, {
+      programOf,
+      async inspect(world, step) {
+        const b = world.host('b')!;
+        const findings = await world.read(b, ({ features }) => features.findings());
+        test.match(
+          findings!.find(({ what }) => what.startsWith('mesh ports')),
+          { what: /still uses the conflicting network/, cure: /^Stop the containers/ },
+        );
+        await step('down b blue');
+        await step('wait 12');
+        test.equal(b.daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf('blue') }), 'blue');
+      },
+    });
+    test.error(failure);
   },
 );
 
