@@ -14,8 +14,8 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
-  'a newcomer that is cut off and admits another host does not create the pool again':
-    'cluster 1 a b; join a d; cut d; join d f; wait 12',
+  'a newcomer that is cut off, restarts and admits another host does not create the pool again':
+    'cluster 1 a b; join a d; cut d; restart d; join d f; wait 12',
   'the host that such a newcomer admits does not create the pool either':
     'cluster 1 a b; join a f; cut f; join f d; wait 12',
   'the doctor names a container that started while its removed host was leaving':

@@ -12,6 +12,7 @@ import { decodeRangeMessage, encodeRefuse } from '../../../proto/ipam/ask.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { total, without } from '../../../proto/ipam/block.ts';
 import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
+import type { SurveyedPool } from '../../../proto/networks/admission.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { burstMs } from '../../platform/base/burst.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
@@ -335,6 +336,14 @@ export class AddressPools implements Addresses {
     const pool = this.#pools.find(network.id, family);
     pool?.pool.giveUp(now);
     pool?.save(now);
+  }
+
+  /** Stores that the cluster has this pool, so that this host does not create it again. */
+  expect({ network, family, lineage }: SurveyedPool): void {
+    const pool = this.#pools.find(network, family === 6 ? 6 : 4);
+    if (pool?.network.mayCreate !== true) return;
+    pool.pool.expect(lineage);
+    pool.save(this.#now());
   }
 
   // Status

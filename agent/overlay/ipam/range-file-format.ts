@@ -64,12 +64,15 @@ const ward = z
     isReclaimRequested: isWanted,
   }));
 
+const poolLineage = z.object({ atMs: count, origin: z.string() });
+
 export const savedPoolSchema = z
   .object({
     session: count,
     ledger: u32,
     life: u32,
-    lineage: z.object({ atMs: count, origin: z.string() }).optional(),
+    lineage: poolLineage.optional(),
+    expected: poolLineage.exactOptional(),
     estate,
     isSettled: z.boolean(),
     retained: z.array(z.string()),

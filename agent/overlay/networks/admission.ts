@@ -5,7 +5,7 @@
  */
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
-import type { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
+import type { PoolView } from '../../../proto/ipam/state/view.ts';
 import {
   NO_SURVEY,
   decodeSurvey,
@@ -32,7 +32,7 @@ import { describeUse } from './definitions/uses.ts';
 interface Pool {
   readonly network: { readonly id: string; readonly name: string; readonly vni: number };
   readonly family: 4 | 6;
-  readonly pool: Pick<RangePool, 'view' | 'space' | 'expect' | 'isExpected'>;
+  readonly pool: { readonly view: PoolView; readonly space: { readonly used: ReadonlySet<bigint> } };
 }
 
 export interface AdmissionParts {
@@ -40,7 +40,12 @@ export interface AdmissionParts {
   readonly state: Pick<State, 'dropUnsent'>;
   readonly definitions: NetworkDefinitions;
   readonly joined: Pick<JoinedNetworks, 'announce' | 'endpointCount'>;
-  readonly addresses: { pools(): readonly Pool[]; reset(pool: Pool): void; giveUp(pool: Pool): void };
+  readonly addresses: {
+    pools(): readonly Pool[];
+    reset(pool: Pool): void;
+    giveUp(pool: Pool): void;
+    expect(pool: SurveyedPool): void;
+  };
   readonly portLossesOn: (network: string) => GrantableNetwork['portLosses'];
   /** Forgets the changes of service ports on the networks that the cluster has. Throws OverlaydError. */
   readonly yieldPorts: (isShared: (network: string) => boolean) => void;
@@ -57,8 +62,6 @@ export class NetworkAdmission implements NetworkPort {
   readonly #parts: AdmissionParts;
   /** The survey to which this host has just yielded. */
   #survey: Survey | undefined;
-  /** The pools of the latest survey. This host reports them in turn until it has their records. */
-  #expected: readonly SurveyedPool[] = [];
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -91,9 +94,7 @@ export class NetworkAdmission implements NetworkPort {
     return encodeSurvey({
       networks: [...made, ...configured.values()],
       removed: gone.map(({ id }) => id),
-      pools: addresses
-        .pools()
-        .flatMap((each) => surveyOf(each) ?? entryOf(each, each.pool.isExpected ? this.#expected : []) ?? []),
+      pools: addresses.pools().flatMap(surveyOf),
     });
   }
 
@@ -134,7 +135,7 @@ export class NetworkAdmission implements NetworkPort {
     const pools = entries === undefined ? this.#unsharedPools() : this.#rivalPools(survey);
     for (const pool of pools) addresses.reset(pool);
     for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);
-    this.#expectPools(survey);
+    for (const pool of survey.pools) addresses.expect(pool);
     state.dropUnsent();
     this.#survey = survey;
   }
@@ -182,15 +183,8 @@ export class NetworkAdmission implements NetworkPort {
     definitions.noteAdmission(survey);
     for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
       addresses.giveUp(pool);
-    this.#expectPools(survey);
+    for (const pool of survey.pools) addresses.expect(pool);
     state.dropUnsent();
-  }
-
-  /** A newcomer that is cut off before its first gossip must not create the cluster's pools again. */
-  #expectPools({ pools }: Survey): void {
-    this.#expected = pools;
-    for (const each of this.#parts.addresses.pools())
-      if (entryOf(each, pools) !== undefined) each.pool.expect();
   }
 
   #clashes(survey: Survey): Clash[] {
@@ -236,8 +230,8 @@ export class NetworkAdmission implements NetworkPort {
 
   /** The pools in which this host has ranges from an earlier membership that the cluster no longer lists. */
   #freedPools({ pools }: Survey): Pool[] {
-    return this.#parts.addresses.pools().filter((each) => {
-      const [{ view }, theirs] = [each.pool, entryOf(each, pools)];
+    return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
+      const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
       if (theirs === undefined || view.closed.members === undefined || !view.hasAllocation) return false;
       return !theirs.incarnations.includes(view.incarnation);
     });
@@ -263,15 +257,11 @@ export class NetworkAdmission implements NetworkPort {
   }
 }
 
-function entryOf({ network, family }: Pool, pools: readonly SurveyedPool[]): SurveyedPool | undefined {
-  return pools.find((pool) => pool.network === network.id && pool.family === family);
-}
-
-function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | undefined {
+function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | [] {
   const records = [view.record(), ...Array.from(view.peers.values(), ({ allocation }) => allocation)];
   const held = records.flatMap((record) => (record === undefined || record.incarnation === 0 ? [] : record));
-  const lineage = held[0]?.lineage;
-  if (lineage === undefined) return undefined;
+  const lineage = held[0]?.lineage ?? view.closed.expected;
+  if (lineage === undefined) return [];
   const takenOver = new Set(held.flatMap(({ allocation }) => allocation.takenOver));
   const incarnations = held.map(({ incarnation }) => incarnation).filter((each) => !takenOver.has(each));
   return { network: network.id, family, lineage, incarnations };

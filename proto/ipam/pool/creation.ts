@@ -30,8 +30,6 @@ export interface CreationOptions {
 }
 
 export class Creation {
-  /** The cluster had the pool when it admitted this host, which has not yet joined the pool. */
-  isExpected = false;
   readonly #options: CreationOptions;
   #atMs = Infinity;
   #isNew = false;
@@ -60,7 +58,7 @@ export class Creation {
     if (state.hasAllocation) return [];
     const { mayCreate, isSoleCreator } = this.#rightsOf(state);
     if (!mayCreate) return [];
-    const needsAll = isSoleCreator || this.isExpected || this.#atMs === Infinity;
+    const needsAll = isSoleCreator || state.closed.expected !== undefined || this.#atMs === Infinity;
     return state.silentMembers().filter((name) => needsAll || alive.has(name));
   }
 
@@ -69,7 +67,6 @@ export class Creation {
   }
 
   createIfNone(now: number, state: PoolState, alive: ReadonlySet<string>): void {
-    if (state.hasAllocation) this.isExpected = false;
     if (state.hasAllocation || now < this.#atMs) return;
     const { mayHostCreate = () => true, wall } = this.#options;
     const { mayCreate, isSoleCreator } = this.#rightsOf(state);

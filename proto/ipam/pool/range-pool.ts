@@ -384,12 +384,10 @@ export class RangePool {
   }
 
   /** Call if the host that admits this one reports the pool. */
-  expect(): void {
-    this.#creation.isExpected = true;
-  }
-
-  get isExpected(): boolean {
-    return this.#creation.isExpected;
+  expect(lineage: Lineage): void {
+    if (this.#state.hasAllocation) return;
+    this.#state.closed.expected = lineage;
+    this.#state.touch();
   }
 
   stopAsking(): void {

@@ -1,5 +1,5 @@
 /** The state of the protocol of closed clusters, whose rules are in ../closed/. */
-import type { AllocationRecord, CensusMark } from '../allocation.ts';
+import type { AllocationRecord, CensusMark, Lineage } from '../allocation.ts';
 import type { Block } from '../block.ts';
 import type { Members } from '../members.ts';
 import type { Changes } from './changes.ts';
@@ -15,6 +15,8 @@ export class ClosedState {
   formerDocker: Block | undefined;
   /** This host's share of a network that it has created, until all members know the network (twins.ts). */
   share: Block | undefined;
+  /** The pool that the cluster had at this host's admission, until this host has an allocation. */
+  expected: Lineage | undefined;
 
   // The fields from here on are not saved.
   /** Undefined in an open cluster, and if `--range-lease` is set. */
@@ -36,17 +38,19 @@ export class ClosedState {
     this.prunable = [...(saved?.prunable ?? [])];
     this.formerDocker = saved?.formerDocker;
     this.share = saved?.share;
+    this.expected = saved?.expected;
     for (const [name, release] of saved?.released ?? []) this.released.set(name, release);
   }
 
-  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable' | 'formerDocker' | 'share'> {
-    const { isLeaseless, released, prunable, formerDocker, share } = this;
+  toSave(): Pick<SavedPool, 'isLeaseless' | 'released' | 'prunable' | 'formerDocker' | 'share' | 'expected'> {
+    const { isLeaseless, released, prunable, formerDocker, share, expected } = this;
     return {
       ...(isLeaseless && { isLeaseless }),
       ...(released.size > 0 && { released: new Map(released) }),
       ...(prunable.length > 0 && { prunable: [...prunable] }),
       ...(formerDocker && { formerDocker }),
       ...(share && { share }),
+      ...(expected && { expected }),
     };
   }
 

@@ -478,6 +478,7 @@ export class PoolState {
   #begin(incarnation: number, lineage: Lineage): void {
     this.incarnation = incarnation;
     this.lineage = lineage;
+    this.closed.expected = undefined;
     this.lease.wasUnbound = false;
     this.lease.setSaved(undefined);
     this.lease.expire();

@@ -57,5 +57,6 @@ export interface SavedPool {
   readonly released?: ReadonlyMap<string, Release>;
   readonly prunable?: readonly number[];
   readonly share?: Block;
+  readonly expected?: Lineage;
   readonly formerDocker?: Block;
 }

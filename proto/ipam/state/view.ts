@@ -36,7 +36,7 @@ type Query =
 
 export interface PoolView extends Readonly<Pick<PoolState, Field | Query>> {
   readonly lease: Readonly<Pick<LeaseState, 'isConfirmed' | 'resumedUntilMs'>>;
-  readonly closed: Readonly<Pick<ClosedState, 'members' | 'isLeaseless' | 'census'>>;
+  readonly closed: Readonly<Pick<ClosedState, 'members' | 'isLeaseless' | 'census' | 'expected'>>;
   readonly peers: ReadonlyMap<string, Readonly<Pick<Peer, 'allocation'>>>;
   readonly replicas: ReadonlyMap<string, Readonly<Replica>>;
   readonly formerRecords: ReadonlyMap<number, Owned>;
