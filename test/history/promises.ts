@@ -460,9 +460,9 @@ export class Promises {
     if (!('publishedIds' in definitions) || definitions.find(name)?.id !== id) return;
     // A host carries only one network with each VNI.
     const holder = joined.list().find(({ vni }) => vni === definitions.find(id)!.vni);
-    if (holder !== undefined && definitions.find(holder.id)?.id !== id) return;
+    const isDisplaced = holder !== undefined && definitions.find(holder.id)?.id !== id;
     const isOpen = daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf(name) }) === name;
-    if (isOpen === (isPublished && definitions.role.mayUse(name))) return;
+    if (isOpen === (isPublished && !isDisplaced && definitions.role.mayUse(name))) return;
     const fault = `the mesh port of ${name} is ${isOpen ? 'open' : 'closed'} on ${host}`;
     if (this.#hasLasted(fault, OPEN_MAX_MS)) throw new Broken(isOpen ? 'closed' : 'durable', fault);
   }
