@@ -179,7 +179,10 @@ export function reportViolation(packet: Packet, reason: u32): void {
   } else {
     if (packet.etherType == TYPE_IPV4) address = ipHeader(packet) + IPV4_SOURCE;
     if (packet.etherType == TYPE_IPV6) address = ipHeader(packet) + IPV6_SOURCE;
-    const isProbe = packet.etherType == TYPE_ARP || (packet.etherType == TYPE_IPV6 && isUnspecified(address));
+    // A foreign MAC gets no reply to its ARP request, and so may never send anything else.
+    const isProbe =
+      (packet.etherType == TYPE_ARP && reason != REASON_GUARD_MAC) ||
+      (packet.etherType == TYPE_IPV6 && isUnspecified(address));
     if (isProbe || !portMayReport(port, reason - REASON_GUARD_MAC)) return;
   }
   store<u64>(STATE_REFUSED_IP, address ? addressHigh(packet, address) : 0);

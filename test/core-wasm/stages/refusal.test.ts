@@ -98,6 +98,15 @@ for (const build of ['release', 'debug'] as const) {
     sub.same(reasons(), ['guard-ip', 'guard-mac']);
   });
 
+  void t.test(`${build}: a foreign MAC is reported although it gets no further than ARP`, async (sub) => {
+    const h = bench(build);
+    h.tap(PORT, vnet(), say({ from: MAC_B, targetIp: OWN }));
+    sub.same(
+      h.events().map(({ c }) => h.core.reasons[c]),
+      ['guard-mac'],
+    );
+  });
+
   void t.test(`${build}: statements are told at the rate of learning`, async (sub) => {
     const h = bench(build);
     for (let i = 0; i < 5_000; i++) {
