@@ -24,12 +24,14 @@ import {
   connectionKeyToPort,
   connectionLink,
   connectionLinked,
+  connectionRowTag,
   connectionSetOfKey,
   connectionTouch,
   isSameContainer,
   pairOfSet,
 } from './connection';
 import { ANY_PORT, MARK_DIRECT, MARK_HAIRPIN, setMark } from './flow-cache/marks';
+import { invalidate } from './flow-cache/tags';
 import { connectionAdd, connectionClaim } from './connection-eviction';
 import {
   CONNECTION_ANSWERED,
@@ -128,6 +130,8 @@ function isAliasOfKey(row: usize): bool {
 export function hairpinAddAlias(original: u32, way: u32): usize {
   const alias = hairpinRowPort(STATE_CONNECTION_KEY);
   hairpinKeySetPort(original);
+  // An earlier connection may have left an entry that forwards the client's own port.
+  invalidate(connectionRowTag(STATE_CONNECTION_KEY));
   const pair = pairOfSet(connectionSetOfKey());
   const link = connectionClaim(pair, pair + PAIR_SIZE, false);
   hairpinKeySetPort(alias);

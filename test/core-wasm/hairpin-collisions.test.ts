@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import type { PortPolicy } from '../../proto/policy/rows.ts';
-import { endsOf, fragments } from '../model/balanced.ts';
+import { SYN, endsOf, fragments } from '../model/balanced.ts';
 import { CollisionBed } from '../model/collisions.ts';
 import type { Connection, Layout, Protocol, Way } from '../model/collisions.ts';
 import { Dice } from '../model/dice.ts';
@@ -217,6 +217,19 @@ for (const { version, unreachable } of FAMILIES) {
       use(bed, bed.open);
     },
   );
+
+  void t.test(`IPv${version}: a new alias removes the cache entry for the client's own port`, async (sub) => {
+    const bed = new CollisionBed({ version, isLocal: true, hasPolicy: false, usesCache: true });
+    bed.connect('tcp', 'service', 40_000);
+    const [origin, ends] = bed.requestOf('hairpin', 40_000);
+    const lateSegment = tcpFrame({ ...ends, flags: ACK });
+    for (let i = 0; i < 3; i++) bed.core.outcome(origin, lateSegment);
+    sub.ok(bed.core.has(origin, lateSegment));
+    // With the same MAC, the SYN's own entry would replace the old one.
+    bed.core.outcome(origin, tcpFrame({ ...ends, from: '02:00:00:00:00:99', flags: SYN }));
+    sub.not(endsOf(bed.forwarded()).sourcePort, 40_000);
+    sub.notOk(bed.core.has(origin, lateSegment));
+  });
 
   void t.test(`IPv${version}: two UDP servers use each other's Services with the same ports`, async (sub) => {
     for (const isLocal of BOTH) {
