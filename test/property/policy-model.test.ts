@@ -259,7 +259,7 @@ for (const family of FAMILIES) {
     let [core, model] = [coreFor(family), new Model()];
     const paths = Object.entries(pathsOf(family));
     const seen = new Set<string>();
-    const requested = new Set<string>();
+    const [requested, answered] = [new Set<string>(), new Set<string>()];
     for (let step = 0; step < STEPS; step++) {
       const round = Math.floor(step / ROUND_STEPS);
       if (step % ROUND_STEPS === 0 && step > 0) {
@@ -295,7 +295,9 @@ for (const family of FAMILIES) {
         entry === 'tunnel' || parts.length > 1 ? undefined : core.scopeOf(entry, frame)?.match(/^re.*/)?.[0];
       const used = portEntry();
       const isAdmitted = used ? model.passesByPort(packet, used === 'reply') : model.passes(packet);
-      if (isAdmitted && !isReply) requested.add(flow);
+      if (isAdmitted) (isReply ? answered : requested).add(flow);
+      // A denial ends a connection that has had no answer.
+      else if (!answered.has(flow)) requested.delete(flow);
       if (used) seen.add(`${name}: ${used}`).add(`${packet.protocol}: ${used}`);
       for (const part of parts) {
         // The programs refuse fragments.
