@@ -1,9 +1,11 @@
 /** Checks "Promises and their exceptions" of docs/internals/protocol.md, with the same deadlines. */
+import { existsSync, readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
+import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import { egressSetKey } from '../../proto/policy/rows.ts';
 import { cidrContains, cidrsOverlap } from '../../proto/prefix.ts';
 import { includesNetwork } from '../../proto/state/grant.ts';
@@ -59,14 +61,22 @@ export const rulesOn = (daemon: Daemon, name: string): string => entryOn(daemon,
 export const outboundOn = (daemon: Daemon, name: string): string =>
   entryOn(daemon, name, '*')?.allowOut ?? '';
 /** The container ports behind the mesh port of a network and its merged twins. Release 0.4.0 shows none. */
-export const portsOn = ({ networks, servicePorts }: Daemon, id: string): string[] =>
-  ((servicePorts as typeof servicePorts | undefined)?.list() ?? []).flatMap(({ network, port }) =>
-    networks.open.definitions.find(network)?.id === id ? `${port}` : [],
+export const portsOn = (daemon: Daemon, id: string): string[] =>
+  servicePortsOn(daemon).flatMap(({ network, port }) =>
+    daemon.networks.open.definitions.find(network)?.id === id ? `${port}` : [],
   );
 export const meshPortOf = (network: string): number => 8_000 + NETWORKS.indexOf(network);
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
   [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
+
+/** The layers of release 0.4.0 do not expose the ports, so its file supplies them. */
+function servicePortsOn({ servicePorts, config }: Daemon): readonly ServicePortRecord[] {
+  if (servicePorts !== undefined) return servicePorts.list();
+  const file = `${config.stateDir}/service-ports.json`;
+  const ports: ServicePortRecord[] = existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')).ports : [];
+  return ports.filter(({ isClosed }) => !isClosed);
+}
 
 export class Promises {
   readonly #world: World;
