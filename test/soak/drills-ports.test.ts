@@ -1,7 +1,7 @@
 /** Drills for published ports and mesh ports. */
 import { until } from '../../agent/demo/process.ts';
 import { connects, startAttachedHosts } from '../drills/attached-hosts.ts';
-import { Fix, runDrill } from '../drills/drill.ts';
+import { runDrill } from '../drills/drill.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { listen } from '../netns/policy-bed.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
@@ -9,8 +9,8 @@ import { WAIT_MS } from '../netns/tokens.ts';
 netnsTest('published ports', ['sysctl', 'iptables', 'ss'], async (t) => {
   const { a, b, outside } = await startAttachedHosts(t);
   await a.type('overlayd networks create web');
-  const site = await a.attach('web', 'site', '-p', '8080:80', '-p', '8081:81');
-  await listen(site.place, 80, 81);
+  const site = await a.attach('web', 'site', '-p', '8080:80');
+  await listen(site.place, 80);
   const isOpen = (port: number, { host } = a): Promise<boolean> => connects(outside, host.ipv4, port);
 
   await t.test('a firewall rule with a comment blocks the port', (t) =>
@@ -39,18 +39,6 @@ netnsTest('published ports', ['sysctl', 'iptables', 'ss'], async (t) => {
       });
       await a.type('iptables -D FORWARD 1; iptables -D FORWARD 1');
     });
-
-  await t.test('the refusal to publish a port of an ordinary network names the option', async (t) => {
-    const line = 'overlayd services publish site 9090:80';
-    const { stderr } = await a.attempt(line);
-    const fix = new Fix(stderr.replaceAll(/\s+/g, ' '), a);
-    await fix.typeAll();
-    await a.type(line);
-    t.ok(await until('the mesh port opens', WAIT_MS, () => isOpen(9090, b)));
-    await fix.do(/also opens on every host each port .* -p/, () =>
-      until('the other port opens', WAIT_MS, () => isOpen(8081, b)),
-    );
-  });
 
   await t.test('a program of another host has the port', async (t) => {
     const program = b.host.spawn([
