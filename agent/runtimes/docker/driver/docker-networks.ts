@@ -85,8 +85,8 @@ export class DockerNetworks {
 
   async free({ NetworkID: id }: { readonly NetworkID: string }): Promise<object> {
     const overlay = this.#deps.store.networks.get(id)?.overlay;
+    if (overlay !== undefined) void this.#removeSoon(overlay.id, id);
     this.#deps.store.deleteNetwork(id);
-    if (overlay !== undefined) void this.#removeSoon(overlay.id);
     return Promise.resolve({});
   }
 
@@ -101,16 +101,22 @@ export class DockerNetworks {
     // In swarm mode only the manager deletes networks. This call only means that the node's last container
     // left.
     if (store.poolsOf(id).length > 0) return {};
+    const removal = overlay !== undefined && scope === 'local' && this.#remove(overlay.id, id);
     store.deleteNetwork(id);
-    if (overlay !== undefined && scope === 'local') await this.#remove(overlay.id);
+    await removal;
     return {};
   }
 
-  /** True if nothing is left to do. */
-  async #remove(overlay: string): Promise<boolean> {
+  /**
+   * True if nothing is left to do. The removal is stored before the promise is returned. Delete the record of
+   * the Docker network only then, because after a crash nothing else leads to the overlay network.
+   */
+  async #remove(overlay: string, dockerId: string): Promise<boolean> {
     const { store, networks, log } = this.#deps;
     const definition = networks.find(overlay);
-    const isElsewhere = [...store.networks.values()].some((other) => other.overlay?.id === overlay);
+    const isElsewhere = [...store.networks.values()].some(
+      (other) => other.id !== dockerId && other.overlay?.id === overlay,
+    );
     if (definition?.labels[DOCKER_LABEL] !== 'true' || isElsewhere || networks.role.isWorker) return true;
     try {
       // Not removed while other hosts have endpoints on it. Hosts whose Docker has the network without
@@ -123,10 +129,10 @@ export class DockerNetworks {
     }
   }
 
-  async #removeSoon(overlay: string): Promise<void> {
+  async #removeSoon(overlay: string, dockerId: string): Promise<void> {
     const { signal } = this.#abort;
     for (let tries = 0; tries < REMOVALS_MAX && !signal.aborted; tries++) {
-      if (await this.#remove(overlay)) return;
+      if (await this.#remove(overlay, dockerId)) return;
       await pause(REMOVAL_RETRY_MS, undefined, { signal, ref: false }).catch(() => undefined);
     }
   }

@@ -123,6 +123,15 @@ void tap.test('pools whose release was lost go with their network', async (t) =>
   t.equal(scene.networks.find('blue'), undefined);
 });
 
+for (const call of ['NetworkDriver.DeleteNetwork', 'NetworkDriver.FreeNetwork'])
+  void tap.test(`a crash during ${call} leaves no network without its record`, async (t) => {
+    const { scene, blue } = await withBlue(t);
+    const remaining: boolean[] = [];
+    scene.store.networksChanged.watch(() => remaining.push(scene.networks.find('blue') !== undefined));
+    await scene.call(call, { NetworkID: blue });
+    t.strictSame(remaining, [false], 'the network is gone when its record is deleted');
+  });
+
 void tap.test('a network whose pools were given back and whose deletion was lost goes at once', async (t) => {
   const { scene, blue, pool } = await withBlue(t);
   await scene.call('IpamDriver.ReleasePool', { PoolID: pool });
