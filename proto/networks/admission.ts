@@ -6,19 +6,22 @@
  * survey of the cluster's networks before it spends the token. Each entry of the survey is a kind byte and a
  * body:
  *
- *   1 a definition (proto/state/values/network.ts) · 2 the id of a removed network, 16 bytes ·
+ *   1 a definition (proto/state/values/network.ts) ·
+ *   2 a removed network: id 16 bytes · its removal (proto/state/values/network-gone.ts), absent up to 0.5.0 ·
  *   3 an address pool: network id 16 bytes · u8 family · lineage (ms varint, origin text) · varint n · n ×
  *   incarnation u32
  *
  * Entries of other kinds belong to later versions.
  */
 import { ByteReader, ByteWriter, fromHex, toHex } from '../bytes.ts';
+import { decodeGone, encodeGone } from '../state/values/network-gone.ts';
+import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { NETWORK_ID_BYTES, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
 import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
 import { OWNER_MAX_BYTES } from '../state/wire/messages.ts';
 import { rulesMarkOf, withRulesMark, withoutTimes } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { NETWORKS_MAX } from './registry.ts';
+import { GONE_MAX, NETWORKS_MAX } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
 import { subnetsOf } from './resolve.ts';
 
@@ -31,9 +34,14 @@ export interface SurveyedPool {
   readonly incarnations: readonly number[];
 }
 
+interface SurveyedRemoval {
+  readonly id: string;
+  readonly record?: GoneNetwork;
+}
+
 export interface Survey {
   readonly networks: readonly NetworkValue[];
-  readonly removed: readonly string[];
+  readonly removed: readonly SurveyedRemoval[];
   readonly pools: readonly SurveyedPool[];
 }
 
@@ -61,20 +69,24 @@ export function encodeSurvey({ networks, removed, pools }: Survey): Uint8Array[]
   };
   return [
     ...networks.map((network) => entry(KIND.network, encodeNetwork(network))),
-    ...removed.map((id) => entry(KIND.removed, fromHex(id))),
+    ...removed.map(({ id, record }) =>
+      entry(KIND.removed, fromHex(id)).raw(record ? encodeGone(record) : new Uint8Array()),
+    ),
     ...pools.map(poolEntry),
   ].map((writer) => writer.finish());
 }
 
 /** Throws WireError. */
 export function decodeSurvey(entries: readonly Uint8Array[]): Survey {
-  const [networks, removed, pools]: [NetworkValue[], string[], SurveyedPool[]] = [[], [], []];
+  const [networks, removed, pools]: [NetworkValue[], SurveyedRemoval[], SurveyedPool[]] = [[], [], []];
   for (const entry of entries) {
     const r = new ByteReader(entry);
     const kind = r.u8();
     if (kind === KIND.network) networks.push(decodeNetwork(r.take(r.left)));
-    else if (kind === KIND.removed) removed.push(toHex(r.take(NETWORK_ID_BYTES)));
-    else if (kind === KIND.pool) {
+    else if (kind === KIND.removed) {
+      const id = toHex(r.take(NETWORK_ID_BYTES));
+      removed.push(r.left === 0 ? { id } : { id, record: decodeGone(r.take(r.left)) });
+    } else if (kind === KIND.pool) {
       pools.push({
         network: toHex(r.take(NETWORK_ID_BYTES)),
         family: r.u8(),
@@ -97,7 +109,7 @@ export function madeOf({ networks }: Survey): ReadonlyMap<string, MadeNetwork> {
  */
 export function findClashes(networks: readonly NetworkValue[], survey: Survey): Clash[] {
   const shared = madeOf(survey);
-  const removed = new Set(survey.removed);
+  const removed = new Set(survey.removed.map(({ id }) => id));
   return networks.flatMap((own): Clash | [] => {
     if (isMade(own) && shared.has(own.made.id)) return [];
     const named = survey.networks.filter(({ name }) => name === own.name);
@@ -121,8 +133,8 @@ function isConfiguredAs(own: NetworkValue, other: NetworkValue): boolean {
 
 /**
  * The newcomer's registry after its admission. It has the cluster's version of each network that both know,
- * and none of the newcomer's removals. Its other networks count as created now, so they lose every conflict
- * that age decides.
+ * and the cluster's removals in place of the newcomer's, because its first peer may have missed one. Its
+ * other networks count as created now, so they lose every conflict that age decides.
  */
 export function admittedNetworks(saved: SavedNetworks, survey: Survey, nowHlc: bigint): SavedNetworks {
   const shared = madeOf(survey);
@@ -146,7 +158,7 @@ export function admittedNetworks(saved: SavedNetworks, survey: Survey, nowHlc: b
     }));
   return {
     made: [...shared.values(), ...own],
-    gone: [],
+    gone: survey.removed.flatMap(({ id, record }) => (record ? { id, ...record } : [])).slice(-GONE_MAX),
     setAside: [...(saved.setAside ?? []), ...saved.made.filter((network) => clashing.has(network))].slice(
       -NETWORKS_MAX,
     ),

@@ -4,7 +4,7 @@ import { campaign } from './campaign.ts';
 import { CASES } from './cases.ts';
 import { runHistory, runSeed, shrink } from './history.ts';
 import { loadProgram } from './program.ts';
-import { meshPortOf } from './promises.ts';
+import { meshPortOf, optionsIn } from './promises.ts';
 import { runSeeds } from './seeds.ts';
 
 const program = await loadProgram();
@@ -14,6 +14,8 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
+  'a block may contain the former address of a container that has lost its network':
+    'cluster 773528393 a p; create a red policy=labels; backup a; run p red box2; wait 12; restore a; demote a p -; wait 72; block a red',
   'a newcomer that is cut off, restarts and admits another host does not create the pool again':
     'cluster 1 a b; join a d; cut d; restart d; join d f; wait 12',
   'the host that such a newcomer admits does not create the pool either':
@@ -66,6 +68,20 @@ await t.test(
     test.error(failure);
   },
 );
+
+await t.test('a newcomer has the removals of networks before its first gossip', async (test) => {
+  const failure = await runHistory('cluster 1 a; create a red policy=deny; rm a red', {
+    programOf,
+    async inspect(world, step) {
+      const [removed = ''] = world.networks.keys();
+      for (const each of ['join a d', 'cut d', 'restart d', 'create d red']) await step(each);
+      const { definitions } = world.host('d')!.daemon!.networks.open;
+      test.ok(definitions.isGone(removed), 'an outdated host cannot give it the removed network');
+      test.equal(optionsIn(definitions.find('red')!)['policy'], 'deny', 'a new network inherits the policy');
+    },
+  });
+  test.error(failure);
+});
 
 await t.test('the text of a generated history repeats its trace', async (test) => {
   const [generated, repeated]: [string[], string[]] = [[], []];

@@ -191,6 +191,7 @@ export class Promises {
       const intruder = containers.find(
         (each) =>
           each.network === network &&
+          interfaceOf(each) !== undefined &&
           cidrContains(name, each.attachment?.ip ?? '') &&
           !mayShareAddresses(each.exceptions, host, each.host),
       );

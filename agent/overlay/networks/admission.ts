@@ -93,7 +93,7 @@ export class NetworkAdmission implements NetworkPort {
     const configured = new Map(others.map(({ value }) => [JSON.stringify({ ...value, mtu: 0 }), value]));
     return encodeSurvey({
       networks: [...made, ...configured.values()],
-      removed: gone.map(({ id }) => id),
+      removed: gone.map(({ id, ...record }) => ({ id, record })),
       pools: addresses.pools().flatMap(surveyOf),
     });
   }

@@ -33,9 +33,10 @@ function made(digit: string, name: string, vni: number, origin: Partial<NetworkO
 }
 
 const BLUE = made('a', 'blue', 1);
+const REMOVAL = { atMs: 2, name: 'grey', by: 'a' };
 const SURVEY: Survey = {
   networks: [BLUE, OVERLAY],
-  removed: ['f'.repeat(32)],
+  removed: [{ id: 'f'.repeat(32) }, { id: 'e'.repeat(32), record: REMOVAL }],
   pools: [
     {
       network: BLUE.made.id,
@@ -76,9 +77,17 @@ void t.test("a newcomer's networks count as the newest, even if its clock is beh
   const gone = [{ id: 'd'.repeat(32), atMs: 1, name: 'green', by: 'b' }];
   const changed = made('a', 'blue', 1, { revision: 9, labels: { 'overlayd.guard': 'off' } });
   const saved = admittedNetworks({ made: [old, kept, changed], gone }, SURVEY, 3n);
-  test.strictSame(saved, { made: [BLUE, made('c', 'red', 2, { hlc: 501n })], gone: [], setAside: [old] });
+  test.strictSame(saved, {
+    made: [BLUE, made('c', 'red', 2, { hlc: 501n })],
+    gone: [{ id: 'e'.repeat(32), ...REMOVAL }],
+    setAside: [old],
+  });
   const registry = new NetworkRegistry(new NetworkRegistry(saved).saved());
-  test.same([registry.isGone(old.made.id), registry.gone.size], [true, 0], 'no removal is announced');
+  test.same(
+    [registry.isGone(old.made.id), registry.gone.has(old.made.id)],
+    [true, false],
+    'no removal is announced',
+  );
 });
 
 void t.test(
