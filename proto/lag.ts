@@ -19,6 +19,8 @@ export const MANY_MEMBERS = 32;
 const CAUTION = { delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
 /** See `lastPingMs`. */
 const LAST_PING_MS = { short: 20_000, long: 180_000 };
+/** With a longer lag, a probe takes so long that the outage which it has met may be over. */
+const SLOW_PROBE_LAG_MS = 500;
 
 export class Lag {
   #endMs = -Infinity;
@@ -50,7 +52,8 @@ export class Lag {
   lastPingMs(now: number, members: number, isPeerRunning: boolean): number {
     if (this.isCautious(now, members))
       return isPeerRunning || this.ms(now) > MAX_MS / 2 ? LAST_PING_MS.long : LAST_PING_MS.short;
-    return isPeerRunning && members >= MANY_MEMBERS ? LAST_PING_MS.short : 0;
+    if (isPeerRunning && members >= MANY_MEMBERS) return LAST_PING_MS.short;
+    return this.ms(now) > SLOW_PROBE_LAG_MS ? 2 * this.ms(now) : 0;
   }
 
   ms(now: number): number {

@@ -381,6 +381,10 @@ void t.test('the cluster recovers from random faults of routers, links and hosts
     t.same(playCampaign(seed), [], `OVERLAYD_SEED=${seed}`);
 });
 
+void t.test('a host that wakes during an outage accuses no peer long after its end', async (t) => {
+  t.same(playCampaign(1_004_392_286), []);
+});
+
 for (const isRestarted of [false, true])
   void t.test(
     `a host at home ${isRestarted ? 'that has restarted ' : ''}dials a silent server rarely, and finds it within a minute`,
