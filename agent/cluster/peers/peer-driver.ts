@@ -69,6 +69,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected abstract readonly protocol: Protocol<Transmit>;
   /** Whether traffic waits for the protocol, so that a cautious host does not slow it down. */
   protected readonly isUrgent: boolean = false;
+  protected readonly holdMaxMs: number = HOLD_MAX_MS;
   readonly #moved = new Signal();
   readonly #timer = new DeadlineTimer(() => this.#handleDeadline(monotonicMs()));
   /** The hosts that have changed since the last comparison. This host's name stands for all. */
@@ -243,7 +244,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const { lag } = this.parts.gossip.swim;
     const mayHold = this.#dueMs > this.#heldUntilMs;
     if (mayHold) lag.note(now, now - this.#dueMs);
-    if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), HOLD_MAX_MS);
+    if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), this.holdMaxMs);
     else this.protocol.handleDeadline(now);
     this.settle();
   }
