@@ -60,7 +60,7 @@ const entryOn = ({ rules }: Daemon, network: string, entry: string) =>
 export const rulesOn = (daemon: Daemon, name: string): string => entryOn(daemon, name, 'db')?.allow ?? '';
 export const outboundOn = (daemon: Daemon, name: string): string =>
   entryOn(daemon, name, '*')?.allowOut ?? '';
-/** The container ports behind the mesh port of a network and its merged twins. Release 0.4.0 shows none. */
+/** The container ports behind the mesh port of a network and its merged twins. */
 export const portsOn = (daemon: Daemon, id: string): string[] =>
   servicePortsOn(daemon).flatMap(({ network, port }) =>
     daemon.networks.open.definitions.find(network)?.id === id ? `${port}` : [],
