@@ -235,17 +235,23 @@ rootTest('a suspicion is refuted, on both sides', reason, async (test) => {
 
 rootTest('probes by way of others, and by TCP', reason, async (test) => {
   const net = new Network(test, 5);
-  const [first, second] = [await net.goPeer('go1', 1), await net.goPeer('go2', 3)];
+  // Single probes fail on a busy machine. Go sends its refutation only twice, perhaps over the broken link,
+  // so a suspicion must last for several push/pulls.
+  const first = await net.goPeer('go1', 1, '-suspicion', '30');
+  const second = await net.goPeer('go2', 3, '-suspicion', '30');
   await second.do(`join ${first.ip}`);
-  const ours = await net.ours('ours', 2);
+  const ours = await net.ours('ours', 2, { suspicionMult: 30 });
   test.ok(await met(ours, first, second));
+  const grows = (read: () => number): Promise<boolean> => {
+    const before = read();
+    return eventually(() => read() >= before + 3, SOON_MS);
+  };
 
   // We and the first do not hear each other: the second asks for us, and tells the first of us.
   await first.do(`deaf udp ${net.ip(2)}`);
   await first.do(`deaf tcp ${net.ip(2)}`);
-  const asked = count(ours, 'indirectPing:out');
-  test.ok(await eventually(() => count(ours, 'indirectPing:out') >= asked + 3, SOON_MS), 'we ask the second');
-  await sleep(3_000);
+  const askedWithSuccess = (): number => count(ours, 'indirectPing:out') - count(ours, 'probe-failed');
+  test.ok(await grows(askedWithSuccess), 'our probes succeed through the second');
   test.ok(await eventually(() => ours.stateOf('go1') === 'alive', SOON_MS));
   test.equal(await first.members(), 'go1 go2 ours');
 
@@ -254,9 +260,9 @@ rootTest('probes by way of others, and by TCP', reason, async (test) => {
   await first.do('deaf tcp');
   await first.do(`deaf udp ${second.ip}`);
   await first.do(`deaf tcp ${second.ip}`);
-  const served = count(ours, 'indirectPing:in');
-  test.ok(await eventually(() => count(ours, 'indirectPing:in') >= served + 3, SOON_MS), 'we are asked');
-  await sleep(2_000);
+  const logged = (line: RegExp): number => first.log.match(line)?.length ?? 0;
+  const servedWithSuccess = (): number => logged(/Failed (UDP )?ping: go2/g) - logged(/Suspect go2 has/g);
+  test.ok(await grows(servedWithSuccess), 'the probes of the first succeed through us');
   for (const peer of [first, second]) {
     test.equal(await peer.members(), 'go1 go2 ours');
     for (const name of ['go1', 'go2', 'ours']) test.notOk(peer.has('leave', { name }), `${name} stayed`);
