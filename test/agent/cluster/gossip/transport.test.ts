@@ -28,7 +28,7 @@ void t.test(
   'two members meet over IPv4 and IPv6, talk both ways, and one sees the other go',
   async (test) => {
     for (const [first, second, port] of [
-      ['127.74.1.1', '127.74.1.2', 7946],
+      ['127.75.1.1', '127.75.1.2', 7946],
       ['::1', '::1', 17_946],
     ] as const) {
       const otherPort = first === second ? port + 1 : port;
@@ -61,47 +61,47 @@ void t.test(
 
 void t.test('a taken port is named with its holder, and nothing stays bound', async (test) => {
   const udp = createSocket('udp4');
-  udp.bind(7946, '127.74.2.1');
+  udp.bind(7946, '127.75.2.1');
   await once(udp, 'listening');
-  const busyUdp = await opening('127.74.2.1', 7946);
+  const busyUdp = await opening('127.75.2.1', 7946);
   test.equal(busyUdp.code, 'OVL_PORT_TAKEN');
-  test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.74.2.1 is in use by .*pid ${process.pid}`));
+  test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.75.2.1 is in use by .*pid ${process.pid}`));
   test.match(busyUdp.hint, /set gossip-port in /);
   udp.close();
 
-  const tcp = createServer().listen(7946, '127.74.2.1');
+  const tcp = createServer().listen(7946, '127.75.2.1');
   await once(tcp, 'listening');
-  test.match(await opening('127.74.2.1', 7946), { code: 'OVL_PORT_TAKEN', message: /TCP port 7946/ });
+  test.match(await opening('127.75.2.1', 7946), { code: 'OVL_PORT_TAKEN', message: /TCP port 7946/ });
   tcp.close();
   await once(tcp, 'close');
 
-  const member = await RealMember.open('me', '127.74.2.1');
+  const member = await RealMember.open('me', '127.75.2.1');
   await member.close();
   await member.close();
-  const again = await RealMember.open('me', '127.74.2.1');
+  const again = await RealMember.open('me', '127.75.2.1');
   await again.close();
   test.match(await opening('192.0.2.1', 7946), { code: 'OVL_ADDRESS_UNAVAILABLE', message: /192\.0\.2\.1/ });
 });
 
 void t.test('rubbish, half-open and too many streams do not stop the others', async (test) => {
-  const member = await RealMember.open('me', '127.74.3.1', { tcpTimeoutMs: STREAM_TIMEOUT_MS });
+  const member = await RealMember.open('me', '127.75.3.1', { tcpTimeoutMs: STREAM_TIMEOUT_MS });
   const rubbish = createSocket('udp4');
-  for (let i = 0; i < 200; i++) rubbish.send(Uint8Array.of(i, 0xff, 0xff), 7946, '127.74.3.1');
-  rubbish.send(new Uint8Array(0), 7946, '127.74.3.1');
+  for (let i = 0; i < 200; i++) rubbish.send(Uint8Array.of(i, 0xff, 0xff), 7946, '127.75.3.1');
+  rubbish.send(new Uint8Array(0), 7946, '127.75.3.1');
 
   const idle: Socket[] = [];
   for (let i = 0; i < 140; i++) {
-    const socket = connect({ host: '127.74.3.1', port: 7946, localAddress: '127.74.3.9' });
+    const socket = connect({ host: '127.75.3.1', port: 7946, localAddress: '127.75.3.9' });
     socket.on('error', () => undefined);
     idle.push(socket);
   }
-  const loud = connect({ host: '127.74.3.1', port: 7946 });
+  const loud = connect({ host: '127.75.3.1', port: 7946 });
   loud.on('error', () => undefined);
   loud.end(new Uint8Array(100_000).fill(0x63));
   const open = (): number =>
     idle.filter((socket) => !socket.destroyed && socket.readyState !== 'closed').length;
   test.ok(await eventually(() => open() === 8, 30_000), 'one address has few');
-  const other = await RealMember.open('other', '127.74.3.2', { seeds: [{ ip: '127.74.3.1', port: 7946 }] });
+  const other = await RealMember.open('other', '127.75.3.2', { seeds: [{ ip: '127.75.3.1', port: 7946 }] });
   test.ok(
     await eventually(() => member.stateOf('other') === 'alive', 30_000),
     'and does not keep others out',
