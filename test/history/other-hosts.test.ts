@@ -1,7 +1,10 @@
 /** Which hosts a command asks, or names as unknown, when it concerns the whole cluster. */
 import t from 'tap';
 import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
+import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
+import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { Operator } from './operator.ts';
 import { start } from './steps.ts';
 
@@ -40,3 +43,25 @@ for (const [access, expected] of [
       test.strictSame(await operator.on(a, ({ otherHosts }) => otherHosts()), expected);
     },
   );
+
+await t.test(
+  'hosts may return while a removal or a token for ephemeral administrators exists',
+  async (test) => {
+    const operator = new Operator(test);
+    const a = await operator.add('a');
+    (await operator.add('b', a)).kill();
+    const mayReturn = () => operator.on(a, ({ mayHostsReturn }) => mayHostsReturn());
+    await operator.ask(a, removalApi.remove, { name: 'b' });
+    test.equal(await mayReturn(), true, 'a removal can be undone');
+    await operator.ask(a, identityApi.revoke, { node: 'b', undo: true });
+    await operator.ask(a, clusterApi.invite, {
+      reusable: true,
+      ephemeral: true,
+      worker: true,
+      allowedNetworks: ['red'],
+    });
+    test.equal(await mayReturn(), false, 'a worker brings no changes');
+    await operator.ask(a, clusterApi.invite, { reusable: true, ephemeral: true });
+    test.equal(await mayReturn(), true, 'an administrator may bring some');
+  },
+);

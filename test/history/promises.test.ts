@@ -14,6 +14,8 @@ for (const [title, , history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {
+  'a repeated option wins against the earlier change of a removed host that returns':
+    'cluster 1 a w; create a red policy=deny; wait 12; cut w; update w red policy=off; wait 110; update a red policy=deny',
   'a block may contain the former address of a container that has lost its network':
     'cluster 773528393 a p; create a red policy=labels; backup a; run p red box2; wait 12; restore a; demote a p -; wait 72; block a red',
   'a newcomer that is cut off, restarts and admits another host does not create the pool again':

@@ -66,6 +66,7 @@ export interface PolicyOptions {
   readonly gossip: Gossip;
   readonly known: KnownPeers;
   readonly otherHosts: () => readonly string[];
+  readonly mayHostsReturn: () => boolean;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
   readonly dataplane: Pick<Dataplane, 'policy' | 'taps' | 'events'>;
   /** The addresses from which a host sends through its host link. */
@@ -157,6 +158,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       sharedTap: (id) =>
         joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
       otherHosts: options.otherHosts,
+      mayHostsReturn: options.mayHostsReturn,
       isUp: (host) => isUp(gossip.swim.member(host)),
       canEncrypt: (name) => joined.encryptionError(name) === undefined,
       view: options.reconciler.view,

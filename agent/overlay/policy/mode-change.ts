@@ -46,6 +46,8 @@ export interface ModeChangeOptions {
   /** The name of this host's TAP for the whole network with this ID. */
   readonly sharedTap: (network: string) => string | undefined;
   readonly otherHosts: () => readonly string[];
+  /** Whether a removed host may return with changes that no member has. */
+  readonly mayHostsReturn: () => boolean;
   readonly isUp: (host: string) => boolean;
   readonly canEncrypt: (name: string) => boolean;
   readonly view: Pick<ForwardingView, 'participants'>;
@@ -229,6 +231,7 @@ export class ModeChange implements ModeChanges {
   }
 
   async isAgreed(network: ResolvedNetwork): Promise<boolean> {
+    if (this.#options.mayHostsReturn()) return false;
     const version = versionOf(network);
     const hosts = [this.#options.self, ...this.#othersOn(network.value.name)];
     const { answers } = await this.#ask(hosts, network.id, 1);

@@ -31,7 +31,7 @@ import { announceHost } from '../../overlay/networks/local/announce.ts';
 import { openDownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import { PeerLinks } from '../../cluster/peers/links.ts';
-import { otherHosts } from '../../cluster/peers/other-hosts.ts';
+import { mayHostsReturn, otherHosts } from '../../cluster/peers/other-hosts.ts';
 import { AddressFile } from '../../platform/store/address-file.ts';
 import { nextEpoch } from '../../platform/store/epoch.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
@@ -70,6 +70,7 @@ export interface ClusterLayer extends DatapathLayer {
   readonly hostAddress: HostAddress;
   readonly downHosts: DownHosts;
   readonly otherHosts: () => string[];
+  readonly mayHostsReturn: () => boolean;
   /** Announces and stores the port after `gossip.setPort`. Throws OverlaydError. */
   readonly announceGossipPort: (port: number) => void;
   /** Why this host is not a working member of the cluster; undefined if it is one. */
@@ -213,6 +214,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     hostAddress,
     downHosts,
     otherHosts: () => otherHosts({ swim, roster: downHosts, enrolment: cluster.node, state }),
+    mayHostsReturn: () => mayHostsReturn(cluster.node, state.revocations),
     announceGossipPort: (gossipPort) => {
       announce(addressParts, { gossipPort });
       if (original === undefined) saveGossipPort(config.stateDir, gossipPort);

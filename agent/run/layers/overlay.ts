@@ -225,6 +225,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       gossip,
       known: below.known,
       otherHosts: below.otherHosts,
+      mayHostsReturn: below.mayHostsReturn,
       reconciler,
       dataplane,
       linkAddresses: [LINK_ADDRESSES[4].host, LINK_ADDRESSES[6].host],

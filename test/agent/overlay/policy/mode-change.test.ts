@@ -41,6 +41,7 @@ async function start(test: Test, hosts: readonly string[]) {
     canEncrypt: () => true,
     view: { participants: () => [] },
     awaitsUpdate: () => false,
+    mayHostsReturn: () => false,
     applied: async () => undefined,
     log: recordingLog().log,
   } as unknown as ModeChangeOptions);

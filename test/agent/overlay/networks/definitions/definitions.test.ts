@@ -220,6 +220,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
     canEncrypt: () => true,
     view: { *participants() {} },
     awaitsUpdate: () => false,
+    mayHostsReturn: () => false,
     applied: async () => {},
     log: recordingLog().log,
   });
