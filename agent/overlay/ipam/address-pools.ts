@@ -86,6 +86,8 @@ export class AddressPools implements Addresses {
   #aheadMs = wallMs() - monotonicMs();
   #epoch: bigint | undefined;
   #alive: ReadonlySet<string> = new Set();
+  /** How many pools had been opened at the last update of `#alive`. */
+  #openedBefore = 0;
   #endpointsRead = { version: '', atMs: -Infinity };
   /** Endpoints, ranges or members have changed since the last search for collisions. */
   #mayCollide = false;
@@ -201,10 +203,13 @@ export class AddressPools implements Addresses {
     const alive = [...this.#options.alive()];
     const isNews = alive.length !== this.#alive.size || !alive.every((host) => this.#alive.has(host));
     if (isNews) this.#alive = new Set(alive.sort());
+    // A pool may have opened while a host was briefly dead.
+    const hasNewPools = this.#openedBefore !== this.#pools.opened;
+    this.#openedBefore = this.#pools.opened;
     const now = this.#now();
     const isSettled = this.#options.isSettled();
     for (const pool of this.#pools) {
-      if (isNews) pool.pool.setAlive(this.#alive);
+      if (isNews || hasNewPools) pool.pool.setAlive(this.#alive);
       pool.pool.setSettled(now, isSettled);
     }
     this.#afterBurst();

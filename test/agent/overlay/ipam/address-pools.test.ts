@@ -20,6 +20,7 @@ interface Opened {
   readonly pools: AddressPools;
   readonly cluster: PoolHosts;
   readonly members: Signal;
+  readonly alive: Set<string>;
   readonly lines: readonly { readonly message: string }[];
   readonly sent: { readonly to: string; readonly bytes: Uint8Array }[];
 }
@@ -37,6 +38,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
   await Promise.all(asked);
   const sent: Opened['sent'] = [];
   const [members, { log, lines }] = [new Signal(), recordingLog()];
+  const alive = new Set(['a']);
   const pools = new AddressPools({
     self: 'a',
     leaseMs: 86_400_000,
@@ -44,7 +46,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     state: { ...cluster.state('a'), epoch: 100n },
     networks: cluster.known,
     isConfigured: () => false,
-    alive: () => ['a'],
+    alive: () => alive,
     isSettled: () => true,
     endpointsVersion: () => cluster.endpoints.length,
     members,
@@ -53,7 +55,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
     log,
   });
   try {
-    await use({ pools, cluster, members, lines, sent });
+    await use({ pools, cluster, members, alive, lines, sent });
   } finally {
     pools.close();
   }
@@ -137,6 +139,23 @@ void t.test('a change of the members starts a search for collisions', (test) =>
     // The version of the endpoints stays the same.
     cluster.endpoints = [{ owner: 'b', mac: 1, ips: ['10.42.0.8'] }];
     test.match(await logged('10.42.0.8'), { message: /outside of its host's range/ });
+  }),
+);
+
+void t.test('a pool that opens while a host is briefly dead learns of its return', (test) =>
+  nextRun(test, async ({ pools, cluster, members, alive }) => {
+    const seeB = (): boolean[] => pools.pools().map(({ pool }) => pool.isAlive('b'));
+    const revive = (): Promise<unknown> => {
+      alive.add('b');
+      members.emit();
+      return until('all pools see b alive', 5_000, () => !seeB().includes(false));
+    };
+    await revive();
+    alive.delete('b');
+    cluster.networks = [BLUE, red, { ...red, id: 'd'.repeat(32), name: 'green', vni: 9 }];
+    cluster.known.changed.emit();
+    await revive();
+    test.strictSame(seeB(), [true, true, true]);
   }),
 );
 
