@@ -20,7 +20,7 @@ import { netnsTest } from '../netns/guard.ts';
 import { WAIT_MS, apiOf, clusterOf, invite, startAlone } from '../netns/tokens.ts';
 import { withSoak } from '../soak.ts';
 import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
-import { sample, samplePath } from './samples.ts';
+import { isSince, sample, samplePath } from './samples.ts';
 import type { Release } from './samples.ts';
 
 tap.setTimeout(600_000);
@@ -29,6 +29,7 @@ const AFTER_THE_CRASH = withSoak(
   [
     ['23de7d0', '2026-12-26T16:20:10Z'],
     ['71c9094', '2026-12-31T12:27:15Z'],
+    ['ee1ccfb', '2027-01-02T15:34:30Z'],
   ],
   [
     ['762d6c3', '2026-12-27T11:58:05Z'],
@@ -37,7 +38,7 @@ const AFTER_THE_CRASH = withSoak(
 );
 /** The settings of both namespaces in the releases that have network policy. */
 const RULES = ['--service', 'app', '--allow', 'app:80,outside:80'];
-const AFTER_THE_EXPIRY = '2027-04-01T00:00:00Z';
+const AFTER_THE_EXPIRY = '2027-05-01T00:00:00Z';
 
 function printed(release: Release, command: string, { host }: Daemon): unknown {
   return JSON.parse(sample(release, `closed/${command}-${host.name}.json`));
@@ -56,7 +57,7 @@ async function restoreCluster(t: Test, release: Release, date: string) {
   // The name and the address of the third host belong to the removed member.
   testbed.addHost();
   const workers = await Promise.all(
-    release === '71c9094' ? [testbed.addHost(), testbed.addHost()].map(restore) : [],
+    isSince(release, '71c9094') ? [testbed.addHost(), testbed.addHost()].map(restore) : [],
   );
   await Promise.all(daemons.map((daemon) => allKnown(daemon, daemons.length)));
   return { testbed, members, workers, start };
@@ -93,6 +94,21 @@ async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<v
   await prints('ranges-teal', 'networks', 'ranges', 'teal');
 }
 
+/** Since 0.6.0, the sample has a confined network with an egress host and discovery, and a service's port. */
+async function checkOptions(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  const prints = (name: string, ...command: string[]): Promise<void> =>
+    showsPrinted(t, release, daemon, name, () => daemon.json<object>(...command));
+  await prints('network-jobs', 'networks', 'inspect', 'jobs');
+  await prints('rules-jobs', 'policy', 'show', 'jobs');
+
+  // The namespaces were attached again without their own ports.
+  const withoutBackends = (services: readonly object[]): object[] =>
+    services.map((service) => ({ ...service, members: [] }));
+  const services = async (): Promise<object> => withoutBackends(await daemon.json<object[]>('services'));
+  const expected = withoutBackends(printed(release, 'services', daemon) as object[]);
+  await shows(t, `${daemon.host.name}: services and their ports`, services, expected);
+}
+
 /** The sample has a worker with the network teal, and a demoted host without networks. */
 async function checkWorkers(
   t: Test,
@@ -112,7 +128,11 @@ async function checkWorkers(
       `${worker.host.name} is a worker`,
     );
     await t.rejects(invite(worker), { code: 'OVL_NOT_ADMIN' });
-    t.match(await apiOf(worker).ask(networksApi.list), [{ name: 'late', encrypted: true }]);
+    const networks = await apiOf(worker).ask(networksApi.list);
+    t.match(
+      networks.find(({ name }) => name === 'late'),
+      { encrypted: true },
+    );
     t.match(
       await worker.json('policy', 'show', 'teal'),
       { entries: [{}, { allowOut: ['dns:git.example.com:443'] }] },
@@ -157,6 +177,7 @@ async function afterTheCrash(t: Test, release: Release, date: string): Promise<v
     const withoutMacs = async (): Promise<object> =>
       (await api.ask(networksApi.list)).map((network) => ({ ...network, macs: 0 }));
     await shows(t, `${daemon.host.name}: networks`, withoutMacs, networks);
+    if (isSince(release, 'ee1ccfb')) await checkOptions(t, release, daemon);
   }
 
   if (workers.length > 0) await checkWorkers(t, release, first, workers);
@@ -185,7 +206,7 @@ for (const [release, date] of AFTER_THE_CRASH)
   netnsTest(`the closed cluster of ${release}`, ['iptables', 'ping', 'sysctl'], (t) =>
     afterTheCrash(t, release, date),
   );
-for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094']))
+for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094', 'ee1ccfb']))
   netnsTest(`the closed cluster of ${release} after its invitation has expired`, ['sysctl'], (t) =>
     afterTheExpiry(t, release),
   );

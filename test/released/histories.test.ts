@@ -1,4 +1,4 @@
-/** Runs the source of releases 0.4.0 and 0.5.0 on the simulator of test/history. */
+/** Runs the source of releases 0.4.0 to 0.6.0 on the simulator of test/history. */
 import { join } from 'node:path';
 import t from 'tap';
 import { CASES } from '../history/cases.ts';
@@ -10,7 +10,7 @@ import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 import type { Release } from './samples.ts';
 
-const skip = buildProblem('a1cfed7') ?? buildProblem('71c9094') ?? false;
+const skip = buildProblem('a1cfed7') ?? buildProblem('71c9094') ?? buildProblem('ee1ccfb') ?? false;
 const loadRelease = (release: Release = 'a1cfed7') => loadProgram(join(buildRelease(release), '../../..'));
 
 await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
@@ -53,7 +53,7 @@ const WITH_WORKERS = {
     'cluster 1 a b c p; create a red; create b blue; wait 12; demote a c red; demote b p blue,red',
 };
 
-for (const release of withSoak(['71c9094'], ['a1cfed7']))
+for (const release of withSoak(['71c9094', 'ee1ccfb'], ['a1cfed7']))
   await t.test(`the promises hold beside a host of ${release}`, { skip }, async (test) => {
     const [released, current] = [await loadRelease(release), await loadProgram()];
     const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);

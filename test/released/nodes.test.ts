@@ -9,7 +9,10 @@ import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
 
 const AFTER_THE_CRASH = withSoak(
-  [['71c9094', '2026-12-31T12:28:10Z']],
+  [
+    ['71c9094', '2026-12-31T12:28:10Z'],
+    ['ee1ccfb', '2027-01-02T15:35:50Z'],
+  ],
   [['a1cfed7', '2026-12-29T19:58:05Z']],
 );
 

@@ -3,8 +3,20 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
-export const RELEASES = ['b89a200', '44cb0b2', '23de7d0', '762d6c3', 'a1cfed7', '71c9094'] as const;
+export const RELEASES = [
+  'b89a200',
+  '44cb0b2',
+  '23de7d0',
+  '762d6c3',
+  'a1cfed7',
+  '71c9094',
+  'ee1ccfb',
+] as const;
 export type Release = (typeof RELEASES)[number];
+
+export function isSince(release: Release, first: Release): boolean {
+  return RELEASES.indexOf(release) >= RELEASES.indexOf(first);
+}
 
 export function samplePath(release: Release, name: string): string {
   return fileURLToPath(new URL(`test/released/fixtures/${release}/${name}`, PROGRAM_ROOT));

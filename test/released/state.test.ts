@@ -30,6 +30,7 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   '762d6c3': Date.parse('2026-12-27T11:57:05Z'),
   a1cfed7: Date.parse('2026-12-29T19:54:30Z'),
   '71c9094': Date.parse('2026-12-31T12:24:45Z'),
+  ee1ccfb: Date.parse('2027-01-02T15:31:30Z'),
 };
 
 function start(release: Release, host: Host, offsetMs: number): Daemon {
