@@ -121,8 +121,15 @@ const SYNONYMS: Readonly<Record<string, string>> = {
 };
 const HELP = 'help';
 
-/** Builds the program with only the command `called`, or with all commands if that name is unknown. */
-export async function buildProgram(context: CliContext, called?: string): Promise<Command> {
+/**
+ * Builds the program with only the command `called`. If that name is unknown, the program has all commands
+ * except the `omitted` ones.
+ */
+export async function buildProgram(
+  context: CliContext,
+  called?: string,
+  omitted: readonly string[] = [],
+): Promise<Command> {
   const program = verb('overlayd', 'One Ethernet for the containers of many hosts.', [
     'overlayd init                   create a cluster, and print a token',
     'overlayd join TOKEN             join it from another host',
@@ -134,7 +141,8 @@ export async function buildProgram(context: CliContext, called?: string): Promis
   const name = [called, `${called?.replace(/y$/, 'ie')}s`].find(
     (each) => each !== undefined && VERBS.has(each),
   );
-  const verbs = name === undefined ? [...VERBS.values()] : [VERBS.get(name)!];
+  const names = name === undefined ? [...VERBS.keys()].filter((each) => !omitted.includes(each)) : [name];
+  const verbs = names.map((each) => VERBS.get(each)!);
   const commands = await Promise.all(
     verbs.map(async ({ group, load }) => (await load(context)).helpGroup(group)),
   );
@@ -214,6 +222,13 @@ function askedAbout(program: Command, argv: readonly string[]): Command | undefi
   return isFirst ? command : undefined;
 }
 
+/** The commands that the short help or the version can do without. Loading their modules takes time. */
+function unusedBy(argv: readonly string[]): readonly string[] {
+  const line = argv.join(' ');
+  if (['--version', '-V'].includes(line)) return [...VERBS.keys()];
+  return [HELP, '--help', '-h'].includes(line) ? RARE : [];
+}
+
 function shortenHelp(program: Command): void {
   const more = `\nOther commands: ${RARE.join(', ')}.\n"overlayd help --all" describes all commands.`;
   program.configureHelp(helpLayout(RARE)).addHelpText('after', more);
@@ -260,7 +275,7 @@ export async function runCli(argv: readonly string[], context: CliContext): Prom
       await complete(argv.slice(1), context);
       return EXIT.good;
     }
-    const program = await buildProgram(context, argv[argv[0] === HELP ? 1 : 0]);
+    const program = await buildProgram(context, argv[argv[0] === HELP ? 1 : 0], unusedBy(argv));
     const wantsAll = /^(help|--help|-h) --all$/.test(argv.join(' '));
     if (!wantsAll) shortenHelp(program);
     const asked = wantsAll ? program : askedAbout(program, argv);
