@@ -7,36 +7,49 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { returnToOwner } from './sudo-owner.js';
 
-/** Each part lists its sources, and a file that every compilation of it writes. */
+const ASC = ['node_modules/.bin/asc', '--config', 'asconfig.json', '--target'];
+const TSC = ['node_modules/.bin/tsc', '-p'];
+
+/** Each part lists its sources, the files that show whether another program has built it, and its commands. */
 const CORE = {
   name: 'the packet core',
-  from: ['core-wasm', 'asconfig.json'],
-  into: 'build/core-wasm/core.wasm',
-  command: ['asc', '--config', 'asconfig.json', '--target', 'release'],
+  from: ['core-wasm', 'asconfig.json', 'node_modules/assemblyscript/package.json'],
+  into: ['build/core-wasm/core.wasm'],
+  commands: [[...ASC, 'release']],
 };
 const DEBUG_CORE = {
   ...CORE,
-  name: 'its debug build',
-  into: 'build/core-wasm/core.debug.wasm',
-  command: ['asc', '--config', 'asconfig.json', '--target', 'debug'],
+  name: "the packet core's debug build",
+  into: ['build/core-wasm/core.debug.wasm'],
+  commands: [[...ASC, 'debug']],
 };
-const BUILD_FILES = ['bundle.js', 'caches.js', 'licences.js', 'tsconfig.json'].map(
-  (name) => `packaging/${name}`,
-);
+const PROGRAM = ['agent', 'proto', 'package.json', 'package-lock.json', 'tsconfig.json'];
 const DAEMON = {
   name: 'the daemon',
-  from: ['agent', 'proto', 'package.json', 'package-lock.json', 'tsconfig.json', ...BUILD_FILES],
-  into: 'build/agent/main.js',
-  command: ['tsc', '-p', 'packaging/tsconfig.json'],
+  from: [...PROGRAM, 'packaging/tsconfig.json'],
+  into: ['build/tsconfig.tsbuildinfo'],
+  commands: [[...TSC, 'packaging/tsconfig.json']],
 };
 const DAEMON_AND_TESTS = {
   ...DAEMON,
   name: 'the daemon with its tests',
-  from: [...DAEMON.from, 'bench', 'test'],
-  command: ['tsc', '-p', 'tsconfig.json'],
+  from: [...PROGRAM, 'bench', 'test', 'packaging/demo-check.js', 'packaging/sudo-owner.js'],
+  commands: [[...TSC, 'tsconfig.json']],
 };
-const PARTS = process.argv.includes('--tests') ? [CORE, DEBUG_CORE, DAEMON_AND_TESTS] : [CORE, DAEMON];
+const BUNDLE = {
+  name: 'the bundle',
+  from: [...PROGRAM, 'packaging/bundle.js', 'packaging/caches.js', 'packaging/licences.js'],
+  // tsc also writes the entry points, which must then be bundled again.
+  get into() {
+    return read('package.json').files.filter((path) => /^build\/(?!core-wasm)/.test(path));
+  },
+  commands: [
+    [process.execPath, 'packaging/bundle.js'],
+    [process.execPath, 'build/agent/reference/man.js', 'build/overlayd.1'],
+  ],
+};
 const STAMPS = 'build/ready.json';
 
 const say = (text) => process.stderr.write(`overlayd: ${text}\n`);
@@ -92,28 +105,61 @@ function filesIn(path) {
     .flatMap((name) => filesIn(`${path}/${name}`));
 }
 
-/**
- * A stamp of the inputs and of the output's modification time, because another build may have replaced the
- * output since.
- */
-function stampOf({ from, into }) {
+function hashOf(paths) {
   const hash = createHash('sha1');
-  for (const file of from.flatMap(filesIn)) hash.update(`${file}\0`).update(fs.readFileSync(file));
-  return `${hash.digest('hex')} ${fs.statSync(into, { throwIfNoEntry: false })?.mtimeMs}`;
+  for (const file of paths.flatMap(filesIn)) hash.update(`${file}\0`).update(fs.readFileSync(file));
+  return hash.digest('hex');
+}
+
+function timesOf(files) {
+  return files.map((file) => fs.statSync(file, { throwIfNoEntry: false })?.mtimeMs).join();
+}
+
+/** Like Promise.all, but it also waits after a failure, so that no compiler outlives this program. */
+async function allEnded(promises) {
+  await Promise.allSettled(promises);
+  return Promise.all(promises);
+}
+
+/** Builds the part unless its stamp is current, and returns whether it did. */
+async function update({ name, from, into, commands }, stamps) {
+  // The hash is taken first, so that the next build sees an edit that was made during this one.
+  const sources = hashOf(from);
+  if (stamps[name] === `${sources} ${timesOf(into)}`) return false;
+
+  say(`compiling ${name} ...`);
+  await allEnded(commands.map(([command, ...args]) => run(command, args)));
+  stamps[name] = `${sources} ${timesOf(into)}`;
+  fs.writeFileSync(STAMPS, JSON.stringify(stamps));
+  return true;
+}
+
+function removeOrphans() {
+  for (const file of ['build/agent', 'build/proto'].flatMap(filesIn)) {
+    const source = file.replace(/^build\/(.*)\.js(\.map)?$/, '$1');
+    if (!fs.existsSync(`${source}.ts`) && !fs.existsSync(`${source}.js`)) fs.rmSync(file);
+  }
+}
+
+async function updateProgram(wantsTests, stamps) {
+  // Both projects share their output and tsc's record of it. The smaller one would make tsc forget the tests.
+  const hasTests = wantsTests || fs.existsSync('build/test');
+  const isCompiled = await update(hasTests ? DAEMON_AND_TESTS : DAEMON, stamps);
+  if (isCompiled) removeOrphans();
+
+  const isBundled = await update(BUNDLE, stamps);
+  return isCompiled || isBundled;
 }
 
 async function compile() {
-  const before = fs.existsSync(STAMPS) ? read(STAMPS) : {};
-  const stale = PARTS.filter((part) => before[part.name] !== stampOf(part));
-  if (stale.length === 0) return say('nothing has changed since the last build');
-  say(`compiling ${stale.map(({ name }) => name).join(' and ')} ...`);
-  await Promise.all(stale.map(({ command: [name, ...args] }) => run(`node_modules/.bin/${name}`, args)));
-  for (const file of ['agent', 'proto'].flatMap((directory) => filesIn(`build/${directory}`)))
-    if (!fs.existsSync(file.replace(/^build\/(.*)\.js(\.map)?$/, '$1.ts'))) fs.rmSync(file);
-  await run(process.execPath, ['packaging/bundle.js']);
-  await run(process.execPath, ['build/agent/reference/man.js', 'build/overlayd.1']);
-  const stamps = [...PARTS, DAEMON].map((part) => [part.name, stampOf(part)]);
-  fs.writeFileSync(STAMPS, JSON.stringify({ ...before, ...Object.fromEntries(stamps) }));
+  const wantsTests = process.argv.includes('--tests');
+  const stamps = fs.existsSync(STAMPS) ? read(STAMPS) : {};
+  const cores = wantsTests ? [CORE, DEBUG_CORE] : [CORE];
+  const built = await allEnded([
+    ...cores.map((core) => update(core, stamps)),
+    updateProgram(wantsTests, stamps),
+  ]);
+  if (!built.includes(true)) say('nothing has changed since the last build');
 }
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
@@ -132,4 +178,6 @@ try {
 } catch (error) {
   say(error.message);
   process.exitCode = 1;
+} finally {
+  returnToOwner();
 }

@@ -7,11 +7,11 @@ import type { CliContext } from '../platform/cli/context.ts';
 export function demoCommand(context: CliContext): Command {
   return verb(
     'demo',
-    'run a cluster in network namespaces of this machine, with names, a service and a crash',
-    ['sudo overlayd demo', 'sudo overlayd demo --hosts 5', 'sudo overlayd demo --services'],
+    'run a cluster in network namespaces of this machine, with names, a service, encryption and a crash',
+    ['overlayd demo', 'overlayd demo --hosts 5', 'overlayd demo --services'],
   )
     .option('--hosts <N>', 'number of hosts', parseCount, 3)
-    .option('--encrypted', 'use an encrypted network', false)
+    .option('--encrypted', 'show the names, the service and the crash on the encrypted network', false)
     .option('--services', 'demonstrate a mesh port, while containers and hosts fail', false)
     .action(async (options: { hosts: number; encrypted: boolean; services: boolean }) => {
       const { runDemo } = await import('./demo.ts');

@@ -3,9 +3,14 @@
  *
  * Every step is checked, and the exit code is 0 only if all succeeded. Nothing stays behind.
  */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
 import { OverlaydError } from '../platform/base/errors.ts';
+import { MAIN } from './daemon-command.ts';
 import type { Daemon } from './hosts.ts';
 import { runNow } from './process.ts';
+import { describeObstacle, findRights } from './rights.js';
 import { demoServices } from './services.ts';
 import { Testbed } from './testbed.ts';
 import { demoTour } from './tour.ts';
@@ -27,6 +32,38 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       exitCode: 2,
     });
   }
+
+  const { wrapper, obstacle } = findRights();
+  if (obstacle !== undefined) {
+    const problem = describeObstacle(obstacle, 'overlayd demo');
+    throw new OverlaydError('OVL_DEMO_IMPOSSIBLE', problem.message, problem);
+  }
+  return wrapper.length === 0 ? runHere(options) : runInUserNamespace(wrapper, options);
+}
+
+/** The demo needs a new process, because one with threads cannot enter a user namespace. */
+async function runInUserNamespace(wrapper: readonly string[], options: DemoOptions): Promise<number> {
+  const demo = [process.execPath, MAIN, 'demo', '--hosts', `${options.hosts}`];
+  if (options.encrypted) demo.push('--encrypted');
+  if (options.services) demo.push('--services');
+
+  // The namespace has a private /run, so files there disappear even after kill -9.
+  const [program = '', ...args] = [
+    ...wrapper,
+    'setpriv',
+    '--pdeathsig',
+    'TERM',
+    'env',
+    'TMPDIR=/run',
+    ...demo,
+  ];
+  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+  createInterface(child.stdout).on('line', options.out);
+  const [status] = (await once(child, 'close')) as [number | null];
+  return status ?? 1;
+}
+
+async function runHere(options: DemoOptions): Promise<number> {
   const begin = performance.now();
   if (options.services) checkPing();
   const testbed = new Testbed();

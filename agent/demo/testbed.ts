@@ -10,13 +10,15 @@
  * beds stand side by side. Everything goes when the process ends, also by Ctrl-C; after kill -9, when the
  * next test bed is made.
  */
-import { existsSync, mkdirSync, mkdtempSync, realpathSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, realpathSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { Host } from './hosts.ts';
-import { inNamespace, ip, ipBatch, run, runNow } from './process.ts';
+import { inNamespace, ip, ipBatch, run } from './process.ts';
 import type { Finished } from './process.ts';
+import { describeObstacle, tryTestbed } from './rights.js';
+import type { Obstacle } from './rights.js';
 import { RunRecord, sweepLeftovers } from './run-record.ts';
 
 export interface TestbedOptions {
@@ -137,31 +139,13 @@ export class Testbed {
   }
 }
 
-/** Why no test bed can be made on this machine, and the fix; undefined when it can. */
-export function testbedProblem(): { message: string; hint: string; exitCode?: number } | undefined {
-  if (process.platform !== 'linux')
-    return { message: 'network namespaces need Linux', hint: 'Run it on Linux.' };
-  if (process.getuid?.() !== 0) {
-    return {
-      message: 'creating network namespaces needs root',
-      hint: 'Run it as root, for example with sudo.',
-      exitCode: 4,
-    };
-  }
-  for (const [command, ...args] of [
-    ['ip', '-V'],
-    ['nsenter', '-V'],
-    ['setpriv', '--version'],
-  ] as const) {
-    try {
-      runNow([command, ...args]);
-    } catch {
-      const owner = command === 'ip' ? 'iproute2' : 'util-linux';
-      return { message: `the command ${command} is missing`, hint: `Install it: apt-get install ${owner}.` };
-    }
-  }
-  if (!existsSync('/dev/net/tun')) {
-    return { message: '/dev/net/tun is missing', hint: 'Load the tun module: modprobe tun.' };
-  }
-  return undefined;
+/** The outcome of this process's only trial. */
+let trial: { readonly obstacle: Obstacle | undefined } | undefined;
+
+/** Why this process cannot make a test bed, and the fix; undefined when it can. */
+export function testbedProblem(): { message: string; hint: string; exitCode: number } | undefined {
+  trial ??= { obstacle: tryTestbed() };
+  const script = process.env['npm_lifecycle_event'];
+  const command = script === undefined ? process.argv.join(' ') : `npm run ${script}`;
+  return trial.obstacle && describeObstacle(trial.obstacle, command);
 }

@@ -1,6 +1,6 @@
 /**
- * The default demo: hosts join with tokens, containers use a name and a service, and a connection survives
- * `kill -9` of a daemon.
+ * The default demo: hosts join with tokens, containers use a name and a service, encryption hides a text
+ * from the underlay, and a connection survives `kill -9` of a daemon.
  *
  * It prints the commands that it runs. Servers and clients are scripts for Node.js, so that it works on a
  * machine with nothing else. Only DNS needs a further program: without iptables a host is not the gateway of
@@ -10,16 +10,17 @@ import { addressOf } from '../../proto/prefix.ts';
 import { withoutTokens } from '../platform/base/token-text.ts';
 import type { Service } from '../overlay/services/schemas.ts';
 import type { Attachment } from '../runtimes/attachments/schemas.ts';
+import { TEXT, TRANSFER_BYTES, showSpeed, showUnderlay } from './comparison.ts';
+import type { Container, Network } from './comparison.ts';
 import type { Daemon } from './hosts.ts';
 import { Namespace } from './hosts.ts';
 import { sleep, until } from './process.ts';
 import type { Testbed } from './testbed.ts';
-import { transfer } from './transfer.ts';
 
-const NETWORK = 'blue';
+const UNENCRYPTED: Network = { name: 'grey', isEncrypted: false };
+const ENCRYPTED: Network = { name: 'blue', isEncrypted: true };
 const SERVICE = 'web';
 const CONNECTIONS_PER_BACKEND = 20;
-const TRANSFER_BYTES = 256 << 20;
 const LIMIT_MS = 60_000;
 const DOWN_MS = 2_000;
 
@@ -50,13 +51,6 @@ export interface TourOptions {
   readonly out: (line: string) => void;
 }
 
-interface Container {
-  readonly namespace: Namespace;
-  readonly daemon: Daemon;
-  readonly address: string;
-  readonly dnsServer: string | undefined;
-}
-
 export async function demoTour(testbed: Testbed, daemons: Daemon[], options: TourOptions): Promise<boolean> {
   return new Tour(testbed, daemons, options).run();
 }
@@ -74,37 +68,54 @@ class Tour {
 
   async run(): Promise<boolean> {
     const { hosts, encrypted, out } = this.#options;
+    const network = encrypted ? ENCRYPTED : UNENCRYPTED;
+    const second = encrypted ? UNENCRYPTED : ENCRYPTED;
+    const results: boolean[] = [];
+
     out(`1. ${hosts} hosts, each a network namespace that runs overlayd, form a cluster`);
     const first = await this.#formCluster();
 
     out('2. One command creates a network for all hosts');
-    await this.#command(first, 'networks', 'create', NETWORK, ...(encrypted ? ['--encrypted'] : []));
+    await this.#createNetwork(first, network);
 
     out('3. Containers, here plain network namespaces, attach to it');
     const backends: Container[] = [];
-    for (const daemon of this.#daemons) backends.push(await this.#addBackend(daemon));
-    const client = await this.#attach(first, 'client');
+    for (const daemon of this.#daemons) {
+      const backendName = `${SERVICE}-${daemon.host.number}`;
+      backends.push(await this.#addServer(daemon, network, backendName, '--service', SERVICE));
+    }
+    const client = await this.#attach(first, network, 'client');
     const remote = backends.at(-1)!;
     const { name } = remote.namespace;
 
     out(`4. The client on ${first.host.name} reaches ${name} on ${remote.daemon.host.name} by its name`);
-    const isNamed = await this.#showName(client, remote);
+    results.push(await this.#showName(client, remote));
 
     out(`5. The service "${SERVICE}" spreads connections over the containers of all hosts`);
-    const isSpread = await this.#showService(client, backends);
+    results.push(await this.#showService(client, backends));
 
-    out(`6. The client sends ${TRANSFER_BYTES >> 20} MiB to ${name} over TCP`);
-    const { received } = await transfer(client.namespace, remote.namespace, remote.address, {
-      bytes: TRANSFER_BYTES,
-    });
-    const gigabits = (received.bytes * 8) / received.seconds / 1e9;
     out(
-      `   ${received.bytes >> 20} MiB arrived in ${received.seconds.toFixed(2)} s: ${gigabits.toFixed(2)} Gb/s`,
+      `6. The same two hosts get containers on a second network, which is ${encrypted ? 'unencrypted' : 'encrypted'}`,
     );
+    await this.#createNetwork(first, second);
+    const db = await this.#addServer(remote.daemon, second, 'db');
+    const app = await this.#attach(first, second, 'app');
+    const pairs = [
+      { client, server: remote },
+      { client: app, server: db },
+    ];
 
-    out(`7. A connection to ${name} survives a crash of overlayd on ${remote.daemon.host.name}`);
-    const hasSurvived = await this.#showCrash(client, remote);
-    return isNamed && isSpread && received.bytes === TRANSFER_BYTES && hasSurvived;
+    out(`7. Each network carries the text "${TEXT}", while the demo captures the underlay`);
+    for (const pair of pairs) results.push(await showUnderlay(pair, out));
+
+    out(`8. Each network carries ${TRANSFER_BYTES >> 20} MiB over TCP`);
+    for (const pair of pairs) results.push(await showSpeed(pair, out));
+
+    out(
+      `9. A connection to ${name} on ${network.name} survives a crash of overlayd on ${remote.daemon.host.name}`,
+    );
+    results.push(await this.#showCrash(client, remote));
+    return !results.includes(false);
   }
 
   /** Returns the daemon of the first host. */
@@ -123,23 +134,26 @@ class Tour {
     return first;
   }
 
-  async #addBackend(daemon: Daemon): Promise<Container> {
-    const name = `${SERVICE}-${daemon.host.number}`;
-    const container = await this.#attach(daemon, name, '--service', SERVICE);
+  async #createNetwork(daemon: Daemon, { name, isEncrypted }: Network): Promise<void> {
+    await this.#command(daemon, 'networks', 'create', name, ...(isEncrypted ? ['--encrypted'] : []));
+  }
+
+  async #addServer(daemon: Daemon, network: Network, name: string, ...flags: string[]): Promise<Container> {
+    const container = await this.#attach(daemon, network, name, ...flags);
     const server = container.namespace.spawn([process.execPath, '-e', SERVER, name]);
     await until(`${name} accepts connections`, LIMIT_MS, () => server.log().includes('ready'));
     return container;
   }
 
-  async #attach(daemon: Daemon, name: string, ...flags: string[]): Promise<Container> {
+  async #attach(daemon: Daemon, network: Network, name: string, ...flags: string[]): Promise<Container> {
     const { host } = daemon;
     await until(`${host.name} knows the network`, LIMIT_MS, async () => {
-      return (await daemon.status()).networks.some((network) => network.name === NETWORK);
+      return (await daemon.status()).networks.some((known) => known.name === network.name);
     });
     const namespace = new Namespace(name, this.#testbed.addNamespace(name), host.scratch);
     const args = [
       'attach',
-      NETWORK,
+      network.name,
       '--netns',
       `/run/netns/${namespace.namespace}`,
       '--name',
@@ -148,7 +162,7 @@ class Tour {
     ];
     this.#echo(daemon, args);
     const { addresses, dns } = await daemon.json<Attachment>(...args);
-    return { namespace, daemon, address: addressOf(addresses[0]!.cidr), dnsServer: dns.servers[0] };
+    return { network, namespace, daemon, address: addressOf(addresses[0]!.cidr), dnsServer: dns.servers[0] };
   }
 
   async #showName(client: Container, remote: Container): Promise<boolean> {

@@ -1,5 +1,5 @@
 /**
- * Tests that need root and the kernel's help. Where they cannot run they are skipped with the reason; with
+ * Tests that need rights or programs that a machine may lack. Where they cannot run they are skipped with the reason; with
  * OVERLAYD_TEST=required (CI) the same reason is a failure.
  */
 import tap from 'tap';

@@ -92,6 +92,7 @@ const PRINTED_LINKS = [
   'docs/hosts.md',
   'docs/swarm.md',
   'docs/troubleshooting.md',
+  'docs/getting-started/demo.md',
   'docs/guides/cluster.md#move-a-host',
   'docs/guides/cluster.md#replace-the-only-server',
   'docs/guides/kubernetes.md',

@@ -168,7 +168,8 @@ void tap.test('npm install -g of a git URL names --install-links', async (t) => 
   };
   const directory = t.testdir({ clone: { 'package.json': JSON.stringify(manifest) } });
   const clone = join(directory, 'clone');
-  cpSync(join(INSTALL, '../ready.js'), join(clone, 'packaging/ready.js'));
+  for (const name of ['ready.js', 'sudo-owner.js'])
+    cpSync(join(INSTALL, '..', name), join(clone, 'packaging', name));
   const commit =
     'git init -q && git add . && git -c user.name=test -c user.email=test@example.com commit -qm test';
   execFileSync('sh', ['-c', commit], { cwd: clone });

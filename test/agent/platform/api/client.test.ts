@@ -1,7 +1,8 @@
-import { chmodSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import tap from 'tap';
+import { NOBODY, mayBecomeNobody } from '../../../other-user.ts';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import { scratchDirectory, startFakeDaemon } from './fake-view.ts';
 import { statusApi } from '../../../../agent/inspect/status/api.ts';
@@ -66,13 +67,23 @@ void tap.test('nobody there: exit code 3 and the fix', async (t) => {
   }
 });
 
-void tap.test('no right to ask: exit code 4', async (t) => {
+/** The root of a user namespace with one user may open everything, and cannot become another user. */
+function lockOutProblem(): string | false {
+  if (mayBecomeNobody()) return false;
+  const directory = scratchDirectory();
+  chmodSync(directory, 0);
+  const isStillOpen = existsSync(`${directory}/.`);
+  rmdirSync(directory);
+  return isStillOpen && 'this process cannot give up its right to open every file';
+}
+
+void tap.test('no right to ask: exit code 4', { skip: lockOutProblem() }, async (t) => {
   const daemon = await startFakeDaemon();
   chmodSync(daemon.socket, 0o600);
-  const isRoot = process.geteuid?.() === 0;
+  const isRoot = mayBecomeNobody();
   const client = new ApiClient(daemon.socket);
   // Root may open everything, so it becomes nobody for the attempt; others cannot open a socket of mode 0.
-  if (isRoot) process.seteuid?.(65_534);
+  if (isRoot) process.seteuid?.(NOBODY);
   else chmodSync(daemon.socket, 0);
   try {
     await t.rejects(client.ask(statusApi.status), {

@@ -10,11 +10,11 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
+import { NOBODY, mayBecomeNobody } from '../../../other-user.ts';
 
 const MODULE = new URL('build/agent/platform/base/code-cache.js', PROGRAM_ROOT).href;
 const MAJOR = Number.parseInt(process.versions.node, 10);
-const NOBODY = 65534;
-const needsRoot = { skip: process.getuid?.() === 0 ? false : 'only root can act as another user' };
+const needsRoot = { skip: !mayBecomeNobody() && 'this process cannot act as another user' };
 
 /** Each start is a new process, because V8 also keeps compiled scripts in memory. */
 const START = `

@@ -45,8 +45,8 @@ void tap.test('what cannot be kept is refused before anything is touched', async
   }
 });
 
-/** A new network namespace has no default route. Other users than root need a user namespace around it. */
-const UNSHARE_FLAG = process.geteuid?.() === 0 ? '-n' : '-rn';
+/** A new network namespace has no default route. Without the right to it, a user namespace may help. */
+const UNSHARE_FLAG = spawnSync('unshare', ['-n', 'true']).status === 0 ? '-n' : '-rn';
 
 function unshareProblem(): string | undefined {
   const { status, stderr } = spawnSync('unshare', [UNSHARE_FLAG, 'true'], { encoding: 'utf8' });

@@ -27,13 +27,16 @@ void tap.test('which group', async (t) => {
   });
 });
 
+/** A user namespace shows the groups that it cannot use under this ID. */
+const UNMAPPED = 65_534;
+
 void tap.test('the file gets the group, and its owner and mode stay', async (t) => {
   const file = join(t.testdir({}), 'socket');
   writeFileSync(file, '');
   chmodSync(file, 0o660);
   const { log, lines } = recordingLog();
   // Whoever runs the tests may give a file to a group of their own.
-  const own = process.getgroups!().at(-1)!;
+  const own = process.getgroups!().findLast((id) => id !== UNMAPPED) ?? UNMAPPED;
   await openToGroup(file, { name: 'own', id: own, isDefault: true }, log);
   const { uid, gid, mode } = statSync(file);
   t.strictSame([uid, gid, mode & 0o777], [process.getuid!(), own, 0o660]);
