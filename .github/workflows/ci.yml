@@ -1,4 +1,4 @@
-# Runs .ci/run for every change. The other workflows call this one, the nightly one with other commands.
+# Runs .ci/run for every change. The other workflows call this one, also with other commands.
 name: CI
 on:
   push: { branches: [main] }

@@ -7,8 +7,10 @@ permissions: { contents: read }
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
+  full:
+    uses: ./.github/workflows/full.yml
   publish:
-    needs: test
+    needs: [test, full]
     runs-on: ubuntu-24.04
     permissions: { contents: write, packages: write }
     steps:

@@ -4,6 +4,8 @@ on:
   workflow_dispatch:
 permissions: { contents: read }
 jobs:
+  full:
+    uses: ./.github/workflows/full.yml
   soak:
     uses: ./.github/workflows/ci.yml
     with:

@@ -64,5 +64,5 @@ const problem = existsSync(ACTIONLINT) ? undefined : 'the test runner has not un
 rootTest('the workflows pass actionlint', problem, async (t) => {
   const { status, stdout, stderr } = spawnSync(ACTIONLINT, ['-verbose'], { cwd: ROOT, encoding: 'utf8' });
   t.equal(status, 0, stdout);
-  t.match(stderr, /Found 0 errors in 4 files/);
+  t.match(stderr, /Found 0 errors in 5 files/);
 });

@@ -6,54 +6,41 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism, getPriority, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Argument, Command } from 'commander';
+import { findRights } from '../../agent/demo/rights.js';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { returnToOwner } from '../../packaging/sudo-owner.js';
 import { bundleLibraries } from './bundle-libraries.ts';
 import { readDurations, writeDurations } from './durations.ts';
+import { npmCommandOf, parseOptions } from './options.ts';
 import { longestFirst, runQueue } from './queue.ts';
 import { reportFile, reportRun, say } from './report.ts';
 import type { JobResult } from './report.ts';
 import { runFile } from './run-file.ts';
 import { openScratch } from './scratch.ts';
-import { fastPathOf, hasSoakCases, jobName, jobsOf, matches, usesRegistry } from './suites.ts';
-import type { Job, Suite } from './suites.ts';
+import {
+  fastPathOf,
+  hasSoakCases,
+  jobName,
+  jobsOf,
+  mayUseUserNamespace,
+  shortName,
+  usesRegistry,
+} from './suites.ts';
+import type { Job } from './suites.ts';
 import { provideTools } from './tools.ts';
-import { warmCaches } from './warm-caches.ts';
+import { removeCaches, warmCaches } from './warm-caches.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const CACHE = join(ROOT, '.cache');
 /** The longest files of the soak suite compute for twenty minutes, and may get only a third of a core. */
-const LIMIT_SECONDS = { quick: 1200, full: 1200, soak: 3600 };
+const LIMIT_SECONDS = { quick: 1200, gate: 1200, full: 1200, soak: 3600 };
 /** Warm caches pay off from this number of files with real daemons. */
 const WARM_FROM_JOBS = 5;
 
-const command = new Command('npm test --')
-  .addArgument(new Argument('<suite>', 'the npm script gives this').choices(['quick', 'full', 'soak']))
-  .argument('[patterns...]', 'run only files whose path contains one of these; * stands for any text')
-  .option('--install', 'install missing system packages (full and soak suites, as root)')
-  .option('--full', 'run the full suite, as "npm run test:full" does')
-  .option('--list', 'print the files in the order of the queue, and run nothing')
-  .option('--record', 'save the durations and CPU times, which order and pace later runs (as root)')
-  .parse();
-const options = command.opts<Partial<Record<'install' | 'full' | 'list' | 'record', true>>>();
-const [named, patterns] = command.processedArgs as [Suite, string[]];
-const suite = options.full ? 'full' : named;
-
-function chooseJobs(): Job[] {
-  if (patterns.length === 0) return jobsOf(suite, ROOT);
-  // With a pattern, `npm test` runs any gating file, and each only once.
-  const candidates =
-    suite === 'quick'
-      ? jobsOf('full', ROOT).filter(({ variant }) => variant === undefined || variant === 'docker-newest')
-      : jobsOf(suite, ROOT);
-  const unmatched = patterns.find((pattern) => !candidates.some((job) => matches(job, pattern)));
-  if (unmatched !== undefined) {
-    const hint = '"npm run test:full -- --list" and "npm run test:soak -- --list" print the files';
-    command.error(`No file of this suite matches "${unmatched}". ${hint}.`, { exitCode: 2 });
-  }
-  return candidates.filter((job) => patterns.some((pattern) => matches(job, pattern)));
-}
+const argv = process.argv.slice(2);
+const options = parseOptions(argv, ROOT);
+const { suite, notes } = options;
 
 function environmentOf(job: Job): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { OVERLAYD_FAST_PATH: fastPathOf(job), ...process.env };
@@ -65,31 +52,30 @@ function environmentOf(job: Job): NodeJS.ProcessEnv {
 
 async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
   const { signal } = stopping;
-  const mayInstall = suite !== 'quick' && (options.install === true || process.env['CI'] === 'true');
+  const mayInstall = options.install === true || (suite !== 'quick' && process.env['CI'] === 'true');
   const toolchains = await provideTools(jobs, { cache: CACHE, mayInstall, signal });
   await bundleLibraries(ROOT);
   // A daemon keeps any nice value but 0. Dozens of daemons with a raised priority would starve the tests.
   if (getPriority() === 0) setPriority(1);
   // The soak suite has bounds on the duration of starts.
-  if (suite !== 'soak' && jobs.filter(fastPathOf).length >= WARM_FROM_JOBS && testbedProblem() === undefined)
+  const isWarmed =
+    suite !== 'soak' && jobs.filter(fastPathOf).length >= WARM_FROM_JOBS && testbedProblem() === undefined;
+  if (isWarmed)
     // The tests report a program that does not work.
     await warmCaches().catch((error: Error) => say(`The code caches were not warmed: ${error.message}`));
+
+  const wrapper = jobs.some(mayUseUserNamespace) ? findRights().wrapper : [];
   const cores = availableParallelism();
   const results: JobResult[] = [];
   say(`Running ${jobs.length} ${jobs.length === 1 ? 'file' : `files on ${cores} cores`}.`);
   await runQueue(jobs, { durations, cores, signal }, async (job) => {
     const toolchain = toolchains.get(job.variant);
-    const log = join(
-      CACHE,
-      'logs',
-      jobName(job)
-        .replaceAll(/^test\/|\.test\.ts|\)/g, '')
-        .replace(' (', '.'),
-    );
+    const log = join(CACHE, 'logs', [shortName(job), job.variant, job.round].filter(Boolean).join('.'));
     const result =
       toolchain === undefined
         ? { passed: 0, failures: [], skips: [`${job.variant} could not be fetched`], seconds: 0 }
         : await runFile({
+            wrapper: mayUseUserNamespace(job) ? wrapper : [],
             node: toolchain.node,
             script: join('build', job.file.replace(/\.ts$/, '.js')),
             variant: job.variant,
@@ -103,6 +89,7 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
     results.push({ job, ...result });
     reportFile({ job, ...result }, `[${results.length}/${jobs.length}]`, toolchain && log);
   });
+  if (isWarmed) removeCaches();
   return results;
 }
 
@@ -123,13 +110,14 @@ function record(results: readonly JobResult[]): void {
 process.chdir(ROOT);
 const stopping = new AbortController();
 const durations = readDurations(ROOT);
-const queue = longestFirst(chooseJobs(), durations);
+const queue = longestFirst(options.jobs, durations);
 if (options.list) {
   // A reader such as `head` may close the pipe before the list ends.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error;
   });
   for (const job of queue) say(jobName(job));
+  for (const note of notes) process.stderr.write(`${note}\n`);
 } else {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => stopping.abort());
   const scratch = openScratch();
@@ -142,13 +130,21 @@ if (options.list) {
     OVERLAYD_PATIENCE: process.env['OVERLAYD_PATIENCE'] ?? '4',
     OVERLAYD_SOAK: '',
   });
-  const results = await runJobs(queue).finally(() => scratch.close());
+  const results = await runJobs(queue).finally(() => {
+    scratch.close();
+    returnToOwner();
+  });
   if (stopping.signal.aborted) {
     say(`Interrupted after ${results.length} of ${queue.length} files.`);
     process.exitCode = 130;
   } else {
     if (options.record) record(results);
-    const hasPassed = reportRun(results, process.uptime(), process.env['OVERLAYD_TEST'] === 'required');
+    const hasPassed = reportRun(results, {
+      seconds: process.uptime(),
+      areSkipsFailures: process.env['OVERLAYD_TEST'] === 'required',
+      command: npmCommandOf(argv),
+      notes,
+    });
     process.exitCode = hasPassed ? 0 : 1;
   }
 }

@@ -1,18 +1,28 @@
 /** Prints the progress and the summary of a test run. The last line is `N passed, N failed, N skipped`. */
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
+import { describeObstacle, tryTestbed } from '../../agent/demo/rights.js';
 import type { FileResult } from './run-file.ts';
-import { jobName } from './suites.ts';
+import { jobName, shortName } from './suites.ts';
 import type { Job } from './suites.ts';
 
 export interface JobResult extends FileResult {
   readonly job: Job;
 }
 
+interface RunFacts {
+  readonly seconds: number;
+  readonly areSkipsFailures: boolean;
+  /** The command that repeats the run. */
+  readonly command: string;
+  readonly notes: readonly string[];
+}
+
 const FAILURES_SHOWN = 3;
 const FAILURE_LINES = 40;
 const STDERR_LINES = 100;
 const SLOWEST_SHOWN = 20;
+const SKIPPED_FILES_SHOWN = 6;
 
 export function say(line: string): void {
   process.stdout.write(`${line}\n`);
@@ -38,11 +48,25 @@ export function reportFile(result: JobResult, progress: string, log?: string): v
   for (const line of lines) say(`    ${line}`);
 }
 
+/** One line with the files that have skipped tests, and the way to run them. */
+function skipAdvice(results: readonly JobResult[], command: string): string {
+  const skipping = results.filter(({ skips }) => skips.length > 0);
+  const files = [...new Set(skipping.map(({ job }) => shortName(job)))].sort();
+  const more = files.length > SKIPPED_FILES_SHOWN ? ' and other files' : '';
+
+  const obstacle = tryTestbed();
+  const installing = `${command}${command.includes(' -- ') ? '' : ' --'} --install`;
+  const hint =
+    obstacle === undefined
+      ? `Provide what the list above names. On Debian, "${installing}" adds the packages.`
+      : describeObstacle(obstacle, command).hint;
+  return `Tests of ${files.slice(0, SKIPPED_FILES_SHOWN).join(', ')}${more} were skipped. ${hint}`;
+}
+
 /** Returns whether the run has passed. */
 export function reportRun(
   results: readonly JobResult[],
-  seconds: number,
-  areSkipsFailures: boolean,
+  { seconds, areSkipsFailures, command, notes }: RunFacts,
 ): boolean {
   if (results.length > SLOWEST_SHOWN) {
     // A run is bound by CPU time, and a file's running time depends on the files beside it.
@@ -61,6 +85,8 @@ export function reportRun(
   if (failures.length > 0) say(['\nFailed:', ...failures].join('\n  '));
   const cpuSeconds = results.reduce((sum, result) => sum + (result.cpuSeconds ?? 0), 0);
   say(`\nThe run took ${timesOf({ seconds, cpuSeconds: cpuSeconds > 0 ? cpuSeconds : undefined })}.`);
+  for (const note of notes) say(note);
+  if (skips.length > 0) say(skipAdvice(results, command));
   say(`${passed} passed, ${failures.length} failed, ${skips.length} skipped`);
   return failures.length === 0;
 }

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import tap from 'tap';
+import { countCpuTime } from './cpu-time.ts';
 import { runFile } from './run-file.ts';
 
 const TAP = `import t from '${import.meta.resolve('tap')}';`;
@@ -46,7 +47,7 @@ void tap.test('an interruption ends a file that is too busy to handle SIGTERM', 
 
 void tap.test(
   'the CPU time of a file includes a child that nobody waits for',
-  { skip: process.getuid?.() === 0 ? false : 'the counter needs root' },
+  { skip: countCpuTime(process.pid)() === undefined && 'the kernel refuses perf_event_open to this process' },
   async (t) => {
     const child = 'while (process.cpuUsage().user < 500_000); console.log(); setTimeout(() => {}, 60_000)';
     const source = `import { spawn } from 'node:child_process';

@@ -10,6 +10,8 @@ import { countCpuTime } from './cpu-time.ts';
 import { countTap } from './tap-count.ts';
 
 export interface FileRun {
+  /** The start of the command line, such as the words that enter a user namespace. */
+  readonly wrapper?: readonly string[];
   /** The Node.js program. */
   readonly node: string;
   readonly script: string;
@@ -45,6 +47,7 @@ const GRACE_SECONDS = 30;
 const HELD = 'read -r line; exec "$0" "$@" </dev/null';
 
 export async function runFile({
+  wrapper = [],
   node,
   script,
   variant,
@@ -59,7 +62,7 @@ export async function runFile({
   const beganMs = performance.now();
   const child = spawn(
     '/bin/sh',
-    ['-c', HELD, node, '--enable-source-maps', script, ...(variant ? [variant] : [])],
+    ['-c', HELD, ...wrapper, node, '--enable-source-maps', script, ...(variant ? [variant] : [])],
     {
       env: { ...env, TAP_TIMEOUT: `${limitSeconds}` },
       stdio: ['pipe', ...outputs],

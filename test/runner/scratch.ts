@@ -35,7 +35,7 @@ export function openScratch(): Scratch {
 
 /** Removes what killed test files and killed runs have left. */
 function sweep(): void {
-  if (process.getuid?.() === 0) sweepLeftovers();
+  quietly(sweepLeftovers);
   for (const name of readdirSync(tmpdir())) {
     const pid = NAME.exec(name)?.[1];
     if (pid !== undefined && !existsSync(`/proc/${pid}`)) quietly(() => remove(join(tmpdir(), name)));

@@ -5,7 +5,8 @@ import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { Duration } from './durations.ts';
 import { longestFirst, runQueue } from './queue.ts';
 import { jobName, jobsOf, matches, testFiles } from './suites.ts';
-import type { Suite } from './suites.ts';
+
+type Suite = 'full' | 'soak';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const names = (suite: Suite): string[] => jobsOf(suite, ROOT).map(jobName);
@@ -14,7 +15,6 @@ void tap.test('the full suite runs every file outside test/soak, and no job twic
   const filesOf = (suite: Suite): string[] => [...new Set(jobsOf(suite, ROOT).map(({ file }) => file))];
   const full = new Set(names('full'));
   t.equal(full.size, names('full').length);
-  t.ok(names('quick').every((name) => full.has(name)));
   t.strictSame(
     filesOf('full'),
     testFiles(ROOT).filter((file) => !file.startsWith('test/soak/')),

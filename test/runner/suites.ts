@@ -2,13 +2,14 @@
  * Decides which test files each suite runs, and with which Docker engine, version of Node.js and fast path
  * mode.
  *
- * The full suite contains the quick one, and runs every file outside test/soak/ at least once. It repeats
- * only a few files with another variant, and the soak suite has all other repeats.
+ * The full suite runs every file outside test/soak/ at least once. It repeats only a few files with another
+ * variant, and the soak suite has all other repeats. quick.ts and gate.ts choose from the full suite.
  */
+import { createHash } from 'node:crypto';
 import { readFileSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-export type Suite = 'quick' | 'full' | 'soak';
+export type Suite = 'quick' | 'gate' | 'full' | 'soak';
 
 /** Programs that replace this machine's own for one job, or the data path without the kernel's fast path. */
 export type Variant = 'docker-newest' | 'docker-debian' | 'node22' | 'node24' | 'node26' | 'fast-path-off';
@@ -17,32 +18,17 @@ export interface Job {
   /** The source file, relative to the checkout. */
   readonly file: string;
   readonly variant?: Variant;
+  /** Numbers the runs of --repeat, from 1. */
+  readonly round?: number;
 }
 
-/** Besides the unit tests, the quick suite has a few storms and the main paths through real daemons. */
-const QUICK = [
-  /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//,
-  /^test\/sim\/storm-1\./,
-  /^test\/released\/interface\./,
-  /^test\/netns\/(endpoints|host-link|node)\./,
-];
-/**
- * The unit tests that only the full suite runs. The test of completion needs zsh and fish. The others take
- * the most CPU time.
- */
-const NOT_QUICK = [
-  /^test\/agent\/cluster\/peers\/session-limits\./,
-  /^test\/agent\/inspect\/doctor\/other-hosts\./,
-  /^test\/agent\/overlay\/policy\/lookups\./,
-  /^test\/agent\/platform\/cli\/(completion|verbs)\./,
-  /^test\/agent\/runtimes\/(kubernetes\/(cni-plugin|controller|staleness)|plugins\/script)\./,
-  /^test\/core-wasm\/(fair-queue|hairpin-collisions|hairpin-running|limited-sessions|return-path|services-members|services-udp|short-connections)\./,
-  /^test\/property\/(handshakes|network-policy|policy-model|route-fuzz|services)\./,
-  /^test\/proto\/(enrolment\/stream|ipam\/closed-pool|tunnel\/(flood|mappings))\./,
-  /^test\/proto\/state\/(bounds|log\/tree|revocation-costs|transfer)\./,
-];
+const UNIT = /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//;
+/** These tests of real daemons also pass in a user namespace, where the fast path is off. */
+const WITHOUT_ROOT = /^test\/netns\/(endpoints|host-link|node)\./;
+const PORTABLE = [UNIT, WITHOUT_ROOT, /^test\/(sim\/storm-1|released\/interface)\./];
+const NEEDS_SHELLS = 'test/agent/platform/cli/completion.test.ts';
 const DOCKER = /^test\/(docker\/|soak\/docker-)/;
-/** These files, and those of the quick suite, run on every supported line of Node.js. */
+/** These files, and the portable ones, run on every supported line of Node.js. */
 const ALSO_ON_OTHER_NODE = /^test\/soak\/(fresh-clone|small-heap)\./;
 /** These files depend most on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const DEPENDS_ON_NODE = [
@@ -77,17 +63,41 @@ export function jobName({ file, variant }: Job): string {
   return variant === undefined ? file : `${file} (${variant})`;
 }
 
-export function isQuick({ file, variant }: Job): boolean {
-  return variant === undefined && isIn(QUICK, file) && !isIn(NOT_QUICK, file);
+/** For example, "netns/mesh". */
+export function shortName({ file }: Job): string {
+  return file.replaceAll(/^test\/|\.test\.ts$/g, '');
+}
+
+export function isUnit({ file }: Job): boolean {
+  return UNIT.test(file);
+}
+
+/** Whether the job needs neither root nor installed packages. */
+export function isPortable({ file, variant }: Job): boolean {
+  return variant === undefined && isIn(PORTABLE, file) && file !== NEEDS_SHELLS;
+}
+
+export function mayUseUserNamespace({ file }: Job): boolean {
+  return WITHOUT_ROOT.test(file);
+}
+
+/** Whether the job runs its file a further time, with other programs or without the fast path. */
+export function isRepeat({ variant }: Job): boolean {
+  return variant !== undefined && variant !== 'docker-newest';
+}
+
+/** A number from 1 to `count`. It depends only on the job's name, so new files and records move no job. */
+export function shardOf(job: Job, count: number): number {
+  return (createHash('sha256').update(jobName(job)).digest().readUInt32BE() % count) + 1;
 }
 
 export function runsAlone({ file }: Job): boolean {
   return RUNS_ALONE.test(file);
 }
 
-/** Whether the soak suite adds its longer cases to the job. On another Node.js, a quick file stays quick. */
+/** Whether the soak suite adds its longer cases to the job. On another Node.js, a portable file has none. */
 export function hasSoakCases({ file, variant }: Job): boolean {
-  return !(variant?.startsWith('node') === true && isQuick({ file }));
+  return !(variant?.startsWith('node') === true && isPortable({ file }));
 }
 
 /** The value of OVERLAYD_FAST_PATH for the job's daemons, or undefined for their default. */
@@ -104,9 +114,9 @@ export function testFiles(root: string): string[] {
     .sort();
 }
 
-export function jobsOf(suite: Suite, root: string): Job[] {
+export function jobsOf(suite: 'full' | 'soak', root: string): Job[] {
   const all = testFiles(root).flatMap(variantsOf);
-  if (suite !== 'soak') return all.filter((job) => isGating(job) && (suite === 'full' || isQuick(job)));
+  if (suite === 'full') return all.filter(isGating);
   return all.filter(
     (job) =>
       !isGating(job) ||
@@ -136,15 +146,14 @@ function isGating(job: Job): boolean {
   if (SOAK_ONLY.test(job.file)) return false;
   // The packages contain Node.js 24.
   if (job.variant === 'node24') return isIn(DEPENDS_ON_NODE, job.file);
-  const isRepeat = job.variant !== undefined && job.variant !== 'docker-newest';
-  return !isRepeat || isIn(GATING_REPEATS, jobName(job));
+  return !isRepeat(job) || isIn(GATING_REPEATS, jobName(job));
 }
 
 function variantsOf(file: string): Job[] {
   const variants: (Variant | undefined)[] = DOCKER.test(file)
     ? ['docker-newest', 'docker-debian']
     : [undefined];
-  if (isQuick({ file }) || ALSO_ON_OTHER_NODE.test(file)) variants.push('node22', 'node24', 'node26');
+  if (isPortable({ file }) || ALSO_ON_OTHER_NODE.test(file)) variants.push('node22', 'node24', 'node26');
   if (ALSO_WITHOUT_FAST_PATH.test(file)) variants.push('fast-path-off');
   return variants.map((variant) => (variant === undefined ? { file } : { file, variant }));
 }

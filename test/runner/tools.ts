@@ -7,9 +7,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
+import { findRights, tryTestbed } from '../../agent/demo/rights.js';
 import { findProgram } from '../programs.ts';
 import { say } from './report.ts';
-import { isQuick } from './suites.ts';
+import { isPortable, isUnit } from './suites.ts';
 import type { Job, Variant } from './suites.ts';
 
 /** The Debian package of each program, or of a file that it installs. */
@@ -102,6 +103,13 @@ const RUNTIMES = [
     files: /^test\/soak\/npm-install\./,
     script: 'npm.sh',
     args: ['11', '12'],
+  },
+  {
+    name: 'sudo',
+    what: 'sudo',
+    files: /^test\/soak\/first-commands-user\./,
+    script: 'unpack-packages.sh',
+    args: ['sudo'],
   },
   { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
   {
@@ -226,8 +234,8 @@ export async function provideTools(
   jobs: readonly Job[],
   { cache, mayInstall, signal }: { cache: string; mayInstall: boolean; signal?: AbortSignal },
 ): Promise<Map<Variant | undefined, Toolchain | undefined>> {
-  if (!jobs.every(isQuick)) await provideSystemPackages(mayInstall);
-  if (!signal?.aborted) await provideQuickTools(cache);
+  if (mayInstall || !jobs.every(isPortable)) await provideSystemPackages(mayInstall);
+  if (!signal?.aborted && !jobs.every(isUnit)) await provideQuickTools(cache);
   if (!signal?.aborted) await provideRuntimes(jobs, cache);
   const toolchains = new Map<Variant | undefined, Toolchain | undefined>();
   for (const variant of new Set(jobs.map((job) => job.variant)))
@@ -255,7 +263,10 @@ async function provideSystemPackages(mayInstall: boolean): Promise<void> {
  */
 async function provideQuickTools(cache: string): Promise<void> {
   const packages = missingOf(QUICK_PACKAGES);
-  if (packages.length === 0 || process.getuid?.() !== 0) return;
+  if (packages.length === 0 || findProgram('apt-get') === undefined) return;
+  const { obstacle } = findRights();
+  if (obstacle !== undefined && obstacle.cause !== 'program') return;
+
   const directory = join(cache, 'tools', packages.join('+'));
   if (await fetched(directory, packages.join(', '), 'test/runner/unpack-packages.sh', packages))
     process.env['PATH'] = `${process.env['PATH']}${delimiter}${directory}/bin`;
@@ -263,8 +274,9 @@ async function provideQuickTools(cache: string): Promise<void> {
 
 /** A test whose runtime could not be fetched finds no directory for it, and is skipped with that reason. */
 async function provideRuntimes(jobs: readonly Job[], cache: string): Promise<void> {
+  if (tryTestbed() !== undefined) return;
   for (const { name, what, files, script, args, newestFile = '' } of RUNTIMES) {
-    if (process.getuid?.() !== 0 || !jobs.some(({ file }) => files.test(file))) continue;
+    if (!jobs.some(({ file }) => files.test(file))) continue;
     // An earlier version of the script has unpacked fewer programs.
     if (!existsSync(join(cache, name, newestFile)))
       rmSync(join(cache, name), { recursive: true, force: true });

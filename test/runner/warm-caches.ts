@@ -1,10 +1,12 @@
 /**
  * Extends the program's code caches by the functions that a short session of two hosts calls. The build's
  * caches have only the code that loads the modules, so each of a run's daemons would spend a fifth of its
- * start on compiling. The next build replaces the caches, and packages have their own.
+ * start on compiling. Packages have their own caches.
  */
+import { readdirSync, rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { Testbed } from '../../agent/demo/testbed.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
 const program = fileURLToPath(new URL('warm-caches-child.js', import.meta.url));
 const COMMANDS = ['networks create blue --encrypted', 'networks ranges blue', 'peers', 'status', 'doctor'];
@@ -22,4 +24,11 @@ export async function warmCaches(): Promise<void> {
   } finally {
     testbed.close();
   }
+}
+
+/** Warm caches would falsify a later benchmark. The program's next start writes ordinary ones. */
+export function removeCaches(): void {
+  const directory = new URL('build/bundle/', PROGRAM_ROOT);
+  for (const name of readdirSync(directory))
+    if (name.endsWith('.cache')) rmSync(new URL(name, directory), { force: true });
 }

@@ -1,0 +1,49 @@
+/** Asks git which files have changed, and decides which jobs those files select. */
+import { spawnSync } from 'node:child_process';
+import { isRepeat } from './suites.ts';
+import type { Job } from './suites.ts';
+
+/** Parts of the product that the gate's core hardly runs, and the main test of each with real programs. */
+const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
+  [/^(agent\/runtimes\/kubernetes|packaging\/(helm|kubernetes))\//, 'kubernetes/pod-network'],
+  [/^packaging\/(helm|kubernetes)\//, 'packaging/kubernetes'],
+  [/^(packaging\/(?!helm|kubernetes)|agent\/uninstall\/)/, 'packaging/deb'],
+  [/^agent\/runtimes\/(netavark|podman)\//, 'docker/podman'],
+  [/^agent\/runtimes\/docker\//, 'docker/driver'],
+  [/^agent\/inspect\/discovery\//, 'docker/discovery'],
+  [/^agent\/inspect\/page\//, 'netns/page'],
+  [/^agent\/overlay\/egress-hosts\//, 'netns/egress-hosts'],
+  [/^agent\/demo\/|^docs\/getting-started\/demo/, 'netns/demo'],
+  [/^\.github\//, 'packaging/release'],
+];
+
+export const MAIN_TEST_FILES = MAIN_TESTS.map(([, test]) => `test/${test}.test.ts`);
+
+/** Returns the output of git, or undefined if it fails or is not installed. */
+export function git(root: string, ...args: string[]): string | undefined {
+  // Under sudo, the checkout belongs to another user.
+  const argv = ['-c', 'safe.directory=*', '-C', root, ...args];
+  const { status, stdout } = spawnSync('git', argv, { encoding: 'utf8', maxBuffer: Infinity });
+  return status === 0 ? stdout : undefined;
+}
+
+/** The list is empty outside a clone. */
+export function uncommittedFiles(root: string): string[] {
+  const changed = git(root, 'diff', '-z', '--name-only', '--no-renames', 'HEAD') ?? '';
+  const untracked = git(root, 'ls-files', '-z', '--others', '--exclude-standard') ?? '';
+  return (changed + untracked).split('\0').filter(Boolean);
+}
+
+/** A file selects the test of its own name, and the main test of its part of the product. */
+export function selectedBy(changed: readonly string[], jobs: readonly Job[]): Job[] {
+  const files = new Set(changed.map(testOfSameName));
+  for (const [pattern, test] of MAIN_TESTS)
+    if (changed.some((file) => pattern.test(file))) files.add(`test/${test}.test.ts`);
+  return jobs.filter((job) => files.has(job.file) && !isRepeat(job));
+}
+
+/** Maps proto/a.ts to test/proto/a.test.ts, and test/a.ts or test/a-child.ts to test/a.test.ts. */
+function testOfSameName(file: string): string {
+  const name = file.replace(/^test\//, '').replace(/(\.test|-child)?\.\w+$/, '');
+  return `test/${name}.test.ts`;
+}

@@ -1,0 +1,100 @@
+/** The gate's choice of jobs, along the history of a real repository. */
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import tap from 'tap';
+import type { Test } from 'tap';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { findProgram } from '../programs.ts';
+import { MAIN_TEST_FILES } from './changes.ts';
+import { DURATIONS_FILE } from './durations.ts';
+import { CORE_FILES, overdueLanding, planGate } from './gate.ts';
+import { jobName, jobsOf } from './suites.ts';
+
+const FULL = jobsOf('full', fileURLToPath(PROGRAM_ROOT));
+const ALL = FULL.map(jobName);
+const needsGit = { skip: findProgram('git') === undefined && 'the program git is not installed' };
+
+const without = (names: readonly string[], others: readonly string[]) =>
+  names.filter((name) => !others.includes(name));
+
+function repository(t: Test) {
+  const root = t.testdir();
+  const env = { PATH: process.env['PATH'], GIT_CONFIG_NOSYSTEM: '1' };
+  const shell = (script: string) => execFileSync('sh', ['-ec', script], { cwd: root, env });
+  const commit = (files: Record<string, string> = {}) => {
+    for (const [file, text] of Object.entries(files)) {
+      mkdirSync(dirname(join(root, file)), { recursive: true });
+      writeFileSync(join(root, file), text);
+    }
+    shell('git add --all; git commit -qm test');
+  };
+  const land = () => {
+    shell('mkdir -p .ci; git rev-parse HEAD >.ci/landed');
+    commit();
+  };
+
+  shell('git init -q; git config user.name test; git config user.email test@example.com');
+  commit({ [DURATIONS_FILE]: '{}' });
+  land();
+  return { root, shell, commit, land, gate: () => planGate(FULL, root).jobs.map(jobName) };
+}
+
+void tap.test('the files that the gate names are in the full suite', async (t) => {
+  const files = FULL.map(({ file }) => file);
+  t.strictSame(without([...CORE_FILES, ...MAIN_TEST_FILES], files), []);
+});
+
+void tap.test('five landings run the core five times, and every other job once', needsGit, async (t) => {
+  const { commit, land, gate } = repository(t);
+  const ran: string[] = [];
+  for (let landing = 0; landing < 5; landing++) {
+    for (let made = 0; made < landing; made++) commit({ notes: `${landing} ${made}` });
+    ran.push(...gate());
+    land();
+  }
+
+  const runsOf = (name: string) => ran.filter((each) => each === name).length;
+  t.strictSame(new Set(ALL.map(runsOf)), new Set([1, 5]));
+  t.equal(runsOf('test/proto/backoff.test.ts'), 5);
+  t.equal(runsOf('test/docker/names.test.ts (docker-newest)'), 5);
+  t.equal(runsOf('test/docker/names.test.ts (docker-debian)'), 1);
+});
+
+void tap.test('a second try runs every job of the first', needsGit, async (t) => {
+  const { root, shell, commit, gate } = repository(t);
+  const outside = without(ALL, gate()).find((name) => name.endsWith('.ts'))!;
+  commit({ [outside]: '' });
+  const first = gate();
+  t.ok(first.includes(outside), 'a changed test file is selected');
+
+  shell('git revert --no-edit HEAD');
+  t.strictSame(without(first, gate()), [], 'the fix may be a revert');
+
+  commit({ [DURATIONS_FILE]: JSON.stringify(Object.fromEntries(ALL.map((name) => [name, [99, 99]]))) });
+  t.strictSame(without(first, gate()), [], 'it may renew the records');
+  t.equal(overdueLanding(root), undefined);
+
+  shell('for each in $(seq 60); do git commit -q --allow-empty -m test; done');
+  t.strictSame(without(first, gate()), [], 'it may take many commits');
+  t.not(without(gate(), first).length, 0, 'another share joins then');
+
+  const [, fix = ''] = /run "(.*)"/.exec(overdueLanding(root)!)!;
+  shell(fix.replace('COMMIT', 'HEAD'));
+  commit();
+  t.equal(overdueLanding(root), undefined, 'the printed command ends the growth');
+});
+
+void tap.test('the gate runs everything if it cannot find the landed commit', needsGit, async (t) => {
+  const { root, shell, commit, gate } = repository(t);
+  shell('git rev-parse HEAD | tr a-f A-F | sed "s/$/\\r/" >.ci/landed');
+  t.not(gate().length, ALL.length, 'capitals and CRLF do no harm');
+
+  shell('git clone -q --depth 1 --no-local . .git/shallow');
+  t.strictSame(planGate(FULL, join(root, '.git/shallow')).jobs.map(jobName), ALL);
+  for (const text of ['', 'HEAD', '--all', '0'.repeat(40)]) {
+    commit({ '.ci/landed': text });
+    t.strictSame(gate(), ALL, `the file contains "${text}"`);
+  }
+});

@@ -1,0 +1,107 @@
+/**
+ * Chooses the jobs of `.ci/run`: a fixed core, those that the changes select, and a share of the rest.
+ *
+ * Further commits can only add jobs, so a second try runs the job that failed. The history cannot tell a fix
+ * from new work, so no date, hash or count of commits may end a share. Only an update of `.ci/landed` does,
+ * which names a commit that has passed the gate.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { git, selectedBy, uncommittedFiles } from './changes.ts';
+import { DURATIONS_FILE, cpuSecondsOf } from './durations.ts';
+import type { Durations } from './durations.ts';
+import { isRepeat, isUnit, shardOf } from './suites.ts';
+import type { Job } from './suites.ts';
+
+const LANDED_FILE = '.ci/landed';
+const SHARES = 5;
+/** If nobody updates the file, the other shares join one by one, so that no job is left out for good. */
+const COMMITS_PER_SHARE = 60;
+const UNIT_CPU_SECONDS = 10;
+
+export const CORE_FILES = Object.entries({
+  docker: ['getting-started', 'names', 'services'],
+  history: ['later-change', 'promises'],
+  interop: ['memberlist'],
+  netns: [
+    'encrypt-in-place',
+    'endpoints',
+    'fast-path-differential',
+    'host-link',
+    'init-join',
+    'mesh',
+    'node',
+    'plugins',
+    'policy',
+  ],
+  packaging: ['documents', 'install'],
+  released: ['closed-cluster', 'interface', 'state'],
+  sim: ['cluster-keys', 'lifeguard', 'storm-1'],
+}).flatMap(([directory, names]) => names.map((name) => `test/${directory}/${name}.test.ts`));
+
+/** The work since the commit that has landed. */
+interface Work {
+  readonly landed: string;
+  readonly commits: number;
+  readonly changed: readonly string[];
+  /** The numbers of the shares that are due, from 1. */
+  readonly shares: readonly number[];
+  /** The records of the landed commit, because newer ones could move a failed job out of the core. */
+  readonly durations: Durations;
+}
+
+export function planGate(full: readonly Job[], root: string): { jobs: Job[]; summary: string } {
+  const work = readWork(root);
+  if (work === undefined) {
+    const summary = `The gate runs the full suite, because this history lacks the commit in ${LANDED_FILE}.`;
+    return { jobs: [...full], summary };
+  }
+
+  const core = full.filter((job) => isCore(job, work.durations));
+  const rest = full.filter((job) => !core.includes(job));
+  const selected = selectedBy(work.changed, rest);
+  const due = rest.filter((job) => !selected.includes(job) && work.shares.includes(shardOf(job, SHARES)));
+
+  const summary =
+    `The gate runs ${core.length} jobs of the core, ${selected.length} for the changes since ` +
+    `${work.landed.slice(0, 8)}, and ${due.length} of share ${work.shares.join('+')} of ${SHARES}.`;
+  return { jobs: [...core, ...selected, ...due], summary };
+}
+
+/** Returns a reminder if the gate has begun to grow. */
+export function overdueLanding(root: string): string | undefined {
+  const work = readWork(root);
+  if (work === undefined || work.shares.length === 1) return undefined;
+  return (
+    `The gate runs ${work.shares.length} shares, because ${LANDED_FILE} is ${work.commits} commits old. ` +
+    `If a later COMMIT has passed the gate, run "git rev-parse COMMIT >${LANDED_FILE}", and commit that file.`
+  );
+}
+
+function isCore(job: Job, durations: Durations): boolean {
+  if (isUnit(job)) return cpuSecondsOf(job, durations) < UNIT_CPU_SECONDS;
+  return CORE_FILES.includes(job.file) && !isRepeat(job);
+}
+
+/** Returns undefined if git cannot tell, as in an archive or a shallow clone. */
+function readWork(root: string): Work | undefined {
+  const landed = readFileSync(join(root, LANDED_FILE), 'utf8').trim();
+  if (!/^[\da-f]{7,}$/i.test(landed)) return undefined;
+  if (git(root, 'merge-base', '--is-ancestor', landed, 'HEAD') === undefined) return undefined;
+
+  // Unlike a diff, the log keeps a file whose change was reverted.
+  const files = git(root, 'log', '-z', '--name-only', '--no-renames', '--format=', `${landed}..HEAD`);
+  const records = git(root, 'show', `${landed}:${DURATIONS_FILE}`);
+  const commits = Number(git(root, 'rev-list', '--count', `${landed}..HEAD`));
+  const landings = Number(git(root, 'rev-list', '--count', 'HEAD', '--', LANDED_FILE));
+  if (files === undefined || records === undefined || Number.isNaN(commits + landings)) return undefined;
+
+  const length = Math.min(SHARES, 1 + Math.floor(commits / COMMITS_PER_SHARE));
+  return {
+    landed,
+    commits,
+    changed: [...files.split('\0'), ...uncommittedFiles(root)],
+    shares: Array.from({ length }, (_, index) => ((landings + index) % SHARES) + 1),
+    durations: JSON.parse(records) as Durations,
+  };
+}
