@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
+import { bytesToIp } from '../../../proto/address.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { socketOption, verb, withClient } from '../../platform/cli/client-command.ts';
@@ -13,7 +14,6 @@ import type { CliContext } from '../../platform/cli/context.ts';
 import { printable } from '../../platform/cli/output.ts';
 import { repeat } from '../../platform/cli/repeat.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
-import { ipText } from '../../platform/io/sockaddr.ts';
 import { captureApi } from './api.ts';
 import { PcapngWriter } from './pcapng.ts';
 import type { CapturedFrame } from './schemas.ts';
@@ -128,7 +128,9 @@ export function summaryOf(frame: Uint8Array): string {
   }
   if (type === 0x86dd && frame.length >= 54) return packet(view, frame, 22, 16, frame[20] as number, 54);
   if (type === 0x0806 && frame.length >= 42) {
-    const [sender, target] = [frame.subarray(28, 32), frame.subarray(38, 42)].map(ipText);
+    const [sender, target] = [frame.subarray(28, 32), frame.subarray(38, 42)].map((bytes) =>
+      bytesToIp(bytes),
+    );
     return view.getUint16(20) === 1
       ? `ARP request for ${target} from ${sender}`
       : `ARP reply from ${sender} to ${target}`;
@@ -146,7 +148,7 @@ function packet(
 ): string {
   const hasPorts = WITH_PORTS.has(protocol) && frame.length >= body + 4;
   const endpoint = (index: number): string => {
-    const ip = ipText(frame.subarray(at + index * size, at + (index + 1) * size));
+    const ip = bytesToIp(frame.subarray(at + index * size, at + (index + 1) * size))!;
     return hasPorts ? formatHostPort(ip, view.getUint16(body + index * 2)) : ip;
   };
   return `${PROTOCOLS[protocol] ?? `protocol ${protocol}`} ${endpoint(0)} > ${endpoint(1)}`;

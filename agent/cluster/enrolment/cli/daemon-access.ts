@@ -18,7 +18,6 @@ import { printJson, printable } from '../../../platform/cli/output.ts';
 import { resolveGivenAdvertise } from '../../../platform/config/advertise.ts';
 import { chooseConfigFile } from '../../../platform/config/files/default-file.ts';
 import { DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../../platform/config/defaults.ts';
-import { readConfigFile } from '../../../platform/config/files/file.ts';
 import { thisMachine } from '../../../platform/config/underlay.ts';
 import { AddressFile } from '../../../platform/store/address-file.ts';
 import { ClusterFile } from '../../../platform/store/cluster-file.ts';
@@ -94,7 +93,7 @@ export async function withDaemon<T>(
     file.write(next);
   };
   const isStopped = absence !== undefined && (await withStoppedState(context, place, absence, store));
-  const service = isServicePlace(context, place) ? await serviceState() : undefined;
+  const service = (await isServicePlace(context, place)) ? await serviceState() : undefined;
   if (!isStopped) {
     if (absence !== undefined) await untilAnswers(client);
     const result = await work(client);
@@ -151,7 +150,7 @@ export async function withStoppedState(
 ): Promise<boolean> {
   let { stateDir } = place;
   if (stateDir === undefined) {
-    const configured = configuredPlace(context);
+    const configured = await configuredPlace(context);
     if (place.socket !== configured.socket) throw absence;
     ({ stateDir } = configured);
   }
@@ -214,15 +213,17 @@ async function lock(stateDir: string): Promise<(() => void) | undefined> {
 /**
  * The socket and the state directory of the service. Throws OverlaydError if its configuration is invalid.
  */
-function configuredPlace({ environment }: CliContext): Required<DaemonPlace> {
+async function configuredPlace({ environment }: CliContext): Promise<Required<DaemonPlace>> {
+  // The YAML parser is loaded on demand, because the help does not need it.
+  const { readConfigFile } = await import('../../../platform/config/files/file.ts');
   const { path } = chooseConfigFile(undefined, environment);
   const values = path === undefined ? {} : readConfigFile(path).values;
   return { socket: values.socket ?? DEFAULT_SOCKET, stateDir: values['state-dir'] ?? DEFAULT_STATE_DIR };
 }
 
-function isServicePlace(context: CliContext, { socket, stateDir }: DaemonPlace): boolean {
+async function isServicePlace(context: CliContext, { socket, stateDir }: DaemonPlace): Promise<boolean> {
   try {
-    const configured = configuredPlace(context);
+    const configured = await configuredPlace(context);
     return socket === configured.socket && (stateDir ?? configured.stateDir) === configured.stateDir;
   } catch {
     // A user of the admin socket may not be allowed to read the configuration, and cannot enable the service
