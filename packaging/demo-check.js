@@ -10,6 +10,7 @@ import { describeObstacle, findRights } from '../agent/demo/rights.js';
 import { returnToOwner } from './sudo-owner.js';
 
 const TOOLS = resolve('.cache/tools/demo');
+const UNPACK = resolve('test/runner/unpack-packages.sh');
 const PACKAGES = ['iproute2', 'iptables', 'iputils-ping', 'procps'];
 
 /** @returns {void} */
@@ -17,7 +18,7 @@ function unpackTools() {
   console.error(`overlayd: unpacking ${PACKAGES.join(', ')} into ${TOOLS} ...`);
   const partial = `${TOOLS}.partial`;
   for (const directory of [TOOLS, partial]) rmSync(directory, { recursive: true, force: true });
-  const { status } = spawnSync('test/runner/unpack-packages.sh', [...PACKAGES, partial], {
+  const { status } = spawnSync(UNPACK, [...PACKAGES, partial], {
     stdio: 'inherit',
   });
   if (status === 0) renameSync(partial, TOOLS);

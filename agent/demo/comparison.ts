@@ -40,7 +40,7 @@ function labelOf({ name, isEncrypted }: Network): string {
   return `${name} (${isEncrypted ? 'encrypted' : 'unencrypted'})`;
 }
 
-/** Returns true if the underlay shows the text of an unencrypted network, or hides that of an encrypted one. */
+/** Returns true if the text is readable on the underlay exactly when the network is unencrypted. */
 export async function showUnderlay({ client, server }: Pair, out: Out): Promise<boolean> {
   const isDelivered = async (): Promise<boolean> => {
     const { stdout } = await client.namespace.exec([process.execPath, '-e', SENDER, server.address, TEXT]);

@@ -117,7 +117,7 @@ function hasCapabilities(set) {
  */
 export function describeObstacle({ cause, detail }, command) {
   const isRoot = process.getuid?.() === 0;
-  const privileged = `"docker run --privileged${isRoot ? '' : ' --user root'}"`;
+  const privileged = `"docker run --privileged${isRoot ? '' : ' --user 0'}"`;
   const texts = {
     program: {
       message: `the command ${detail} is missing`,

@@ -1,6 +1,6 @@
 /**
- * Tests that need rights or programs that a machine may lack. Where they cannot run they are skipped with the reason; with
- * OVERLAYD_TEST=required (CI) the same reason is a failure.
+ * Tests that need rights or programs that a machine may lack. Where they cannot run they are skipped with the
+ * reason; with OVERLAYD_TEST=required (CI) the same reason is a failure.
  */
 import tap from 'tap';
 import type { Test } from 'tap';

@@ -1,6 +1,6 @@
 /**
  * The demo runs without root, and otherwise names the fix before it installs or compiles. The soak suite's
- * files first-commands-* type the fixes.
+ * files with "first-commands" in their names type the fixes.
  */
 import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';

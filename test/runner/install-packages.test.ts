@@ -10,7 +10,9 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { findProgram } from '../programs.ts';
 
+const needsBash = { skip: findProgram('bash') === undefined && 'the program bash is not installed' };
 const SCRIPT = fileURLToPath(new URL('test/runner/install-packages.sh', PROGRAM_ROOT));
 /** Enables a service as a package would, and then waits for the end of its input. */
 const APT_GET = `#!/bin/sh
@@ -51,7 +53,7 @@ function machine(t: Test): {
 }
 
 for (const end of ['done', 'SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  void tap.test(`an installation that ends with ${end}`, async (t) => {
+  void tap.test(`an installation that ends with ${end}`, needsBash, async (t) => {
     const host = machine(t);
     t.equal(await host.install(end), 101, 'no service may start meanwhile');
     t.notOk(existsSync(host.policy), 'the policy is gone');
@@ -59,14 +61,14 @@ for (const end of ['done', 'SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   });
 }
 
-void tap.test('after kill -9 the policy allows services, and removes itself', async (t) => {
+void tap.test('after kill -9 the policy allows services, and removes itself', needsBash, async (t) => {
   const host = machine(t);
   await host.install('SIGKILL');
   t.equal(spawnSync('sh', [host.policy]).status, 0);
   t.notOk(existsSync(host.policy));
 });
 
-void tap.test("the machine's own policy stays", async (t) => {
+void tap.test("the machine's own policy stays", needsBash, async (t) => {
   const host = machine(t);
   writeFileSync(host.policy, 'exit 104\n');
   t.equal(await host.install('SIGINT'), 104);

@@ -28,6 +28,8 @@ const WITHOUT_ROOT = /^test\/netns\/(endpoints|host-link|node)\./;
 const PORTABLE = [UNIT, WITHOUT_ROOT, /^test\/(sim\/storm-1|released\/interface)\./];
 const NEEDS_SHELLS = 'test/agent/platform/cli/completion.test.ts';
 const DOCKER = /^test\/(docker\/|soak\/docker-)/;
+/** Debian 12's Docker starts no privileged container on a machine that lacks one of the capabilities. */
+const NEEDS_NEWEST_DOCKER = 'test/soak/docker-first-commands.test.ts';
 /** These files, and the portable ones, run on every supported line of Node.js. */
 const ALSO_ON_OTHER_NODE = /^test\/soak\/(fresh-clone|small-heap)\./;
 /** These files depend most on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
@@ -150,6 +152,7 @@ function isGating(job: Job): boolean {
 }
 
 function variantsOf(file: string): Job[] {
+  if (file === NEEDS_NEWEST_DOCKER) return [{ file, variant: 'docker-newest' }];
   const variants: (Variant | undefined)[] = DOCKER.test(file)
     ? ['docker-newest', 'docker-debian']
     : [undefined];

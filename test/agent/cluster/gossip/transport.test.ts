@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import t from 'tap';
 import { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import { RealMember, eventually } from '../../../interop/member.ts';
+import { NEEDS_IPV6 } from '../../../loopback.ts';
 
 /** Real sockets on loopback: what the simulation cannot show of the membership object's edge to the world. */
 // The machine may be busy: tap's own limit of 30 s is for a quiet one.
@@ -12,6 +13,8 @@ t.setTimeout(600_000);
 
 /** Longer than the test runs: streams time out only when the test sets the clock forward. */
 const STREAM_TIMEOUT_MS = 600_000;
+/** Swarm or overlayd may use the default port on all addresses of this machine. */
+const PORT = 17_948;
 
 async function opening(ip: string, port: number): Promise<OverlaydError> {
   try {
@@ -24,13 +27,14 @@ async function opening(ip: string, port: number): Promise<OverlaydError> {
   throw new Error('could be opened');
 }
 
-void t.test(
-  'two members meet over IPv4 and IPv6, talk both ways, and one sees the other go',
-  async (test) => {
-    for (const [first, second, port] of [
-      ['127.75.1.1', '127.75.1.2', 7946],
-      ['::1', '::1', 17_946],
-    ] as const) {
+for (const [family, first, second, port, options] of [
+  ['IPv4', '127.75.1.1', '127.75.1.2', PORT, {}],
+  ['IPv6', '::1', '::1', 17_946, NEEDS_IPV6],
+] as const) {
+  void t.test(
+    `two members meet over ${family}, talk both ways, and one sees the other go`,
+    options,
+    async (test) => {
       const otherPort = first === second ? port + 1 : port;
       const a = await RealMember.open('a', first, {}, port);
       const b = await RealMember.open('b', second, { seeds: [{ ip: first, port }] }, otherPort);
@@ -55,53 +59,58 @@ void t.test(
       test.ok(await eventually(() => a.stateOf('b') === 'dead', 30_000), 'gone without a word');
       await a.close();
       test.same([...a.errors, ...b.errors], []);
-    }
-  },
-);
+    },
+  );
+}
 
 void t.test('a taken port is named with its holder, and nothing stays bound', async (test) => {
   const udp = createSocket('udp4');
-  udp.bind(7946, '127.75.2.1');
+  udp.bind(PORT, '127.75.2.1');
   await once(udp, 'listening');
-  const busyUdp = await opening('127.75.2.1', 7946);
+  const busyUdp = await opening('127.75.2.1', PORT);
   test.equal(busyUdp.code, 'OVL_PORT_TAKEN');
-  test.match(busyUdp.message, new RegExp(`UDP port 7946 on 127.75.2.1 is in use by .*pid ${process.pid}`));
+  test.match(busyUdp.message, new RegExp(`UDP port ${PORT} on 127.75.2.1 is in use by .*pid ${process.pid}`));
   test.match(busyUdp.hint, /set gossip-port in /);
   udp.close();
 
-  const tcp = createServer().listen(7946, '127.75.2.1');
+  const tcp = createServer().listen(PORT, '127.75.2.1');
   await once(tcp, 'listening');
-  test.match(await opening('127.75.2.1', 7946), { code: 'OVL_PORT_TAKEN', message: /TCP port 7946/ });
+  test.match(await opening('127.75.2.1', PORT), { code: 'OVL_PORT_TAKEN', message: `TCP port ${PORT}` });
   tcp.close();
   await once(tcp, 'close');
 
-  const member = await RealMember.open('me', '127.75.2.1');
+  const member = await RealMember.open('me', '127.75.2.1', {}, PORT);
   await member.close();
   await member.close();
-  const again = await RealMember.open('me', '127.75.2.1');
+  const again = await RealMember.open('me', '127.75.2.1', {}, PORT);
   await again.close();
-  test.match(await opening('192.0.2.1', 7946), { code: 'OVL_ADDRESS_UNAVAILABLE', message: /192\.0\.2\.1/ });
+  test.match(await opening('192.0.2.1', PORT), { code: 'OVL_ADDRESS_UNAVAILABLE', message: /192\.0\.2\.1/ });
 });
 
 void t.test('rubbish, half-open and too many streams do not stop the others', async (test) => {
-  const member = await RealMember.open('me', '127.75.3.1', { tcpTimeoutMs: STREAM_TIMEOUT_MS });
+  const member = await RealMember.open('me', '127.75.3.1', { tcpTimeoutMs: STREAM_TIMEOUT_MS }, PORT);
   const rubbish = createSocket('udp4');
-  for (let i = 0; i < 200; i++) rubbish.send(Uint8Array.of(i, 0xff, 0xff), 7946, '127.75.3.1');
-  rubbish.send(new Uint8Array(0), 7946, '127.75.3.1');
+  for (let i = 0; i < 200; i++) rubbish.send(Uint8Array.of(i, 0xff, 0xff), PORT, '127.75.3.1');
+  rubbish.send(new Uint8Array(0), PORT, '127.75.3.1');
 
   const idle: Socket[] = [];
   for (let i = 0; i < 140; i++) {
-    const socket = connect({ host: '127.75.3.1', port: 7946, localAddress: '127.75.3.9' });
+    const socket = connect({ host: '127.75.3.1', port: PORT, localAddress: '127.75.3.9' });
     socket.on('error', () => undefined);
     idle.push(socket);
   }
-  const loud = connect({ host: '127.75.3.1', port: 7946 });
+  const loud = connect({ host: '127.75.3.1', port: PORT });
   loud.on('error', () => undefined);
   loud.end(new Uint8Array(100_000).fill(0x63));
   const open = (): number =>
     idle.filter((socket) => !socket.destroyed && socket.readyState !== 'closed').length;
   test.ok(await eventually(() => open() === 8, 30_000), 'one address has few');
-  const other = await RealMember.open('other', '127.75.3.2', { seeds: [{ ip: '127.75.3.1', port: 7946 }] });
+  const other = await RealMember.open(
+    'other',
+    '127.75.3.2',
+    { seeds: [{ ip: '127.75.3.1', port: PORT }] },
+    PORT,
+  );
   test.ok(
     await eventually(() => member.stateOf('other') === 'alive', 30_000),
     'and does not keep others out',
@@ -114,7 +123,7 @@ void t.test('rubbish, half-open and too many streams do not stop the others', as
   );
 
   // An address of the other family, as a hostile alive message may announce it.
-  const unreachable = { ip: 'fd00::1', port: 7946 };
+  const unreachable = { ip: 'fd00::1', port: PORT };
   member.do((swim, now) => swim.sendUser(now, unreachable, Uint8Array.of(1)));
   member.do((swim, now) => swim.sendUserReliable(now, unreachable, Uint8Array.of(1)));
   test.ok(await eventually(() => member.swim.counters().counts.get('drop:user-undelivered') === 1, 30_000));

@@ -27,6 +27,7 @@ import {
 } from '../../../../agent/platform/io/system-error.ts';
 import { gsoMaxSegments, openTap } from '../../../../agent/platform/io/tap/tap.ts';
 import { closeUdp, openUdp } from '../../../../agent/platform/io/sockets/udp.ts';
+import { NEEDS_IPV6 } from '../../../loopback.ts';
 
 const PORT = 20_000 + (process.pid % 20_000);
 
@@ -112,7 +113,9 @@ void tap.test('UDP sockets on loopback', async (t) => {
     'even by ourselves',
   );
   closeUdp(sockets);
-  closeUdp(openUdp({ ...request, addr: '::1' }));
+  await t.test('IPv6', NEEDS_IPV6, async (sub) => {
+    sub.doesNotThrow(() => closeUdp(openUdp({ ...request, addr: '::1' })));
+  });
   closeUdp(openUdp(request));
   t.equal(
     code(() => openUdp({ ...request, addr: '192.0.2.1' })),

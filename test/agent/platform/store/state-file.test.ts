@@ -99,9 +99,9 @@ void t.test('what does not fit the disk is an error, and the old file stays', (t
     try { file.write({ text: 'x'.repeat(100_000) }); console.log('kept'); }
     catch (error) { console.log(error.code); }`;
   writeFileSync(join(directory, 'script.mjs'), script);
-  // A file may have 8 KiB: the write that goes beyond is cut short, as on a disk that is full.
+  // A file may have 8 blocks: the write that goes beyond is cut short, as on a disk that is full.
   const limited = ['-c', 'ulimit -f 8; exec "$0" "$1"', process.execPath, join(directory, 'script.mjs')];
-  test.equal(execFileSync('bash', limited, { encoding: 'utf8' }), 'OVL_STATE_DIR\n');
+  test.equal(execFileSync('sh', limited, { encoding: 'utf8' }), 'OVL_STATE_DIR\n');
   test.equal(readFileSync(path, 'utf8'), 'old');
   test.end();
 });

@@ -9,6 +9,7 @@ import type { KubernetesClient } from '../../../../agent/runtimes/kubernetes/api
 import type { Resource } from '../../../../agent/runtimes/kubernetes/api/interface.ts';
 import type { Limits } from '../../../../agent/runtimes/kubernetes/api/transport.ts';
 import { NODES } from '../../../../agent/runtimes/kubernetes/nodes.ts';
+import { NEEDS_IPV6 } from '../../../loopback.ts';
 import { TRUST_CASES, serverWith } from './trust-cases.ts';
 import { certificateFor } from './certificate.ts';
 import { FakeApiServer, fail, startsFullList } from './fake-api-server.ts';
@@ -36,17 +37,21 @@ async function setUp(
 const count = (server: FakeApiServer, verb: string): number =>
   server.requests.filter((request) => request.verb === verb && !request.query.has('fieldSelector')).length;
 
-void tap.test('get and patch work at an IPv6 address, and a stale version is refused', async (t) => {
-  const { server, api } = await setUp(t, {}, '::1');
-  const { resourceVersion } = server.put('things', thing('a')).metadata;
-  t.same(await api.get(THINGS, 'a'), { size: 1 });
-  t.same(await api.patch(THINGS, 'a', { metadata: { resourceVersion }, size: 2 }), { size: 2 });
-  await t.rejects(api.patch(THINGS, 'a', { metadata: { resourceVersion }, size: 3 }), {
-    message: 'status 409',
-  });
-  await server.stop();
-  await t.rejects(api.get(THINGS, 'a'), { message: `at [::1]:${server.port}: nothing listens there` });
-});
+void tap.test(
+  'get and patch work at an IPv6 address, and a stale version is refused',
+  NEEDS_IPV6,
+  async (t) => {
+    const { server, api } = await setUp(t, {}, '::1');
+    const { resourceVersion } = server.put('things', thing('a')).metadata;
+    t.same(await api.get(THINGS, 'a'), { size: 1 });
+    t.same(await api.patch(THINGS, 'a', { metadata: { resourceVersion }, size: 2 }), { size: 2 });
+    await t.rejects(api.patch(THINGS, 'a', { metadata: { resourceVersion }, size: 3 }), {
+      message: 'status 409',
+    });
+    await server.stop();
+    await t.rejects(api.get(THINGS, 'a'), { message: `at [::1]:${server.port}: nothing listens there` });
+  },
+);
 
 void tap.test('an object is absent only if the API server names it as not found', async (t) => {
   const { server, api } = await setUp(t);

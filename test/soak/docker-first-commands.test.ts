@@ -59,14 +59,17 @@ rootTest('the two commands in a container', testbedProblem()?.message ?? engineP
   t.match(advice, /^Tests of .*netns\/node.* were skipped/);
   t.notMatch(checkTests(t, await npm(flagsIn(advice), 'test'), 'ok'), 'skipped');
 
-  const dependOnRights = [
+  const dependOnMachine = [
     'netns/node',
     'netns/endpoints',
     'runner/run-file',
     'cli/run',
     'base/code-cache',
     'api/client',
+    'gossip/transport',
+    'io/io',
+    'kubernetes/client',
   ];
-  for (const flags of [WITH_TUN, ['--cap-drop=ALL']])
-    checkTests(t, await npm(flags, 'test', '--', ...dependOnRights), 'skipped');
+  for (const flags of [WITH_TUN, ['--cap-drop=ALL', '--sysctl=net.ipv6.conf.lo.disable_ipv6=1']])
+    checkTests(t, await npm(flags, 'test', '--', ...dependOnMachine), 'skipped');
 });
