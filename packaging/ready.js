@@ -11,6 +11,7 @@ import { returnToOwner } from './sudo-owner.js';
 
 const ASC = ['node_modules/.bin/asc', '--config', 'asconfig.json', '--target'];
 const TSC = ['node_modules/.bin/tsc', '-p'];
+const TSC_RECORD = 'build/tsconfig.tsbuildinfo';
 
 /** Each part lists its sources, the files that show whether another program has built it, and its commands. */
 const CORE = {
@@ -29,7 +30,7 @@ const PROGRAM = ['agent', 'proto', 'package.json', 'package-lock.json', 'tsconfi
 const DAEMON = {
   name: 'the daemon',
   from: [...PROGRAM, 'packaging/tsconfig.json'],
-  into: ['build/tsconfig.tsbuildinfo'],
+  into: [TSC_RECORD],
   commands: [[...TSC, 'packaging/tsconfig.json']],
 };
 const DAEMON_AND_TESTS = {
@@ -142,8 +143,12 @@ function removeOrphans() {
 }
 
 async function updateProgram(wantsTests, stamps) {
+  // tsc trusts its record, and would not write a deleted directory again.
+  const written = DAEMON_AND_TESTS.name in stamps ? ['agent', 'proto', 'bench', 'test'] : ['agent', 'proto'];
+  if (!written.every((name) => fs.existsSync(`build/${name}`))) fs.rmSync(TSC_RECORD, { force: true });
+
   // Both projects share their output and tsc's record of it. The smaller one would make tsc forget the tests.
-  const hasTests = wantsTests || fs.existsSync('build/test');
+  const hasTests = wantsTests || DAEMON_AND_TESTS.name in stamps;
   const isCompiled = await update(hasTests ? DAEMON_AND_TESTS : DAEMON, stamps);
   if (isCompiled) removeOrphans();
 

@@ -65,6 +65,12 @@ await tap.test('the watch mode compiles an edit, and the next build notices its 
   t.notMatch(read('build/agent/main.js'), 'watched');
 });
 
+await tap.test('a deleted directory of the build is written again', async (t) => {
+  rmSync(join(clone, 'build/test'), { recursive: true });
+  await partsBuiltBy();
+  t.match(await type('node build/test/proto/backoff.test.js'), { status: 0 });
+});
+
 await tap.test('the coverage report counts the lines of the TypeScript source', async (t) => {
   t.match(await type('npm run coverage -- proto/backoff'), { status: 0, stdout: /^Lines +: /m });
   const records = read('build/coverage/lcov.info').split('end_of_record');
