@@ -20,14 +20,15 @@ const CAP_SYS_ADMIN = 1 << 21;
 
 /**
  * Runs its arguments with a private /run, where `ip netns` keeps its files. The listed directories stay
- * visible, because they may contain programs, the checkout or resolv.conf.
+ * visible, because they may contain programs, the checkout or resolv.conf. The working directory still leads
+ * to the hidden /run, and -c keeps mount from making such a path absolute.
  */
 const WITH_PRIVATE_RUN = `
 directory=$PWD
 cd /run
 mount -n -t tmpfs -o mode=755 tmpfs /run
 for kept in current-system media systemd/resolve user; do
-  [ ! -d $kept ] || mount -n --no-canonicalize --rbind -o X-mount.mkdir ./$kept /run/$kept || true
+  [ ! -d $kept ] || mount -ncR -o X-mount.mkdir ./$kept /run/$kept || true
 done
 cd "$directory" 2>/dev/null || cd /
 exec "$@"`;

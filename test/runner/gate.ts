@@ -5,7 +5,7 @@
  * from new work, so no date, hash or count of commits may end a share. Only an update of `.ci/landed` does,
  * which names a commit that has passed the gate.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { git, selectedBy, uncommittedFiles } from './changes.ts';
 import { DURATIONS_FILE, cpuSecondsOf } from './durations.ts';
@@ -85,7 +85,8 @@ function isCore(job: Job, durations: Durations): boolean {
 
 /** Returns undefined if git cannot tell, as in an archive or a shallow clone. */
 function readWork(root: string): Work | undefined {
-  const landed = readFileSync(join(root, LANDED_FILE), 'utf8').trim();
+  const path = join(root, LANDED_FILE);
+  const landed = existsSync(path) ? readFileSync(path, 'utf8').trim() : '';
   if (!/^[\da-f]{7,}$/i.test(landed)) return undefined;
   if (git(root, 'merge-base', '--is-ancestor', landed, 'HEAD') === undefined) return undefined;
 

@@ -40,6 +40,7 @@ rootTest('the two commands in a container', testbedProblem()?.message ?? engineP
     `--volume=${clone}:/overlayd`,
     '--workdir=/overlayd',
     '--tmpfs=/tmp:exec,mode=1777',
+    '--tmpfs=/run:mode=755',
     '--env=PATH=/node:/usr/sbin:/usr/bin',
     '--env=OVERLAYD_PATIENCE=4',
     '--env=npm_config_update_notifier=false',

@@ -1,5 +1,6 @@
 /** Which groups the daemon raises, on directories that imitate procfs and the cgroup file systems. */
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { mock } from 'node:test';
 import tap from 'tap';
@@ -8,7 +9,10 @@ import { raiseCgroup } from '../../../agent/run/priority.ts';
 
 type Files = Readonly<Record<string, string>>;
 
-const SCRATCH = tap.testdir({});
+/** The checkout's path may contain a space, which separates the fields of mountinfo. */
+const SCRATCH = mkdtempSync(join(tmpdir(), 'cgroups-'));
+tap.teardown(() => rmSync(SCRATCH, { recursive: true }));
+
 const OTHER_PID_NAMESPACE = 4026532999;
 const POD = 'burstable/kubepods-burstable-pod0a1b2c3d_0000_4000_8000_0123456789ab.slice';
 let machines = 0;

@@ -2,12 +2,12 @@ import { chmodSync, existsSync, rmdirSync, rmSync, writeFileSync } from 'node:fs
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import tap from 'tap';
-import { NOBODY, mayBecomeNobody } from '../../../other-user.ts';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import { scratchDirectory, startFakeDaemon } from './fake-view.ts';
 import { statusApi } from '../../../../agent/inspect/status/api.ts';
 import { networksApi } from '../../../../agent/overlay/networks/commands/api.ts';
 import { gossipApi } from '../../../../agent/cluster/gossip/api.ts';
+import { NOBODY, mayBecomeNobody } from '../../../other-user.ts';
 
 void tap.test('asks and orders', async (t) => {
   const daemon = await startFakeDaemon();

@@ -91,12 +91,13 @@ void tap.test('a copy of Node.js uses the cache, and another build replaces it',
 
 void tap.test("another build of Node.js's shared library replaces the cache", async (t) => {
   const { directory, start } = program(t);
-  const env = { LD_PRELOAD: join(directory, 'libnode.so.1') };
+  const library = join(directory, 'libnode.so.1');
+  const env = { LD_LIBRARY_PATH: directory, LD_PRELOAD: 'libnode.so.1' };
   // Any library can play this part.
-  fs.copyFileSync(/\/\S+\/libgcc_s\b.*/.exec(fs.readFileSync('/proc/self/maps', 'utf8'))![0], env.LD_PRELOAD);
+  fs.copyFileSync(/\/\S+\/libgcc_s\b.*/.exec(fs.readFileSync('/proc/self/maps', 'utf8'))![0], library);
   start({ env });
   t.strictSame(start({ env }), { result: 'first', isCached: true });
-  changeBuildId(env.LD_PRELOAD);
+  changeBuildId(library);
   t.strictSame(start({ env }), { result: 'first', isCached: false });
 });
 

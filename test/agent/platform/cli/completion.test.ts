@@ -2,10 +2,10 @@
  * Completion in the shells themselves, on terminals: what a tab makes of a line, and that the line then runs.
  */
 import { spawn } from 'node:child_process';
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { startFakeDaemon } from '../api/fake-view.ts';
+import { scratchDirectory, startFakeDaemon } from '../api/fake-view.ts';
 import type { FakeDaemon } from '../api/fake-view.ts';
 import { MAIN, PROCESS_TEST_TIMEOUT_MS, finished, inProcess, overlayd } from './overlayd.ts';
 import { missing, rootTest } from '../../../netns/guard.ts';
@@ -95,10 +95,11 @@ const SHELLS = {
 
 for (const [shell, command] of Object.entries(SHELLS)) {
   rootTest(`a tab in ${shell}`, missing([shell]), async (t) => {
-    const directory = t.testdir({});
+    const directory = scratchDirectory();
+    t.teardown(() => rmSync(directory, { recursive: true }));
     const bin = join(directory, 'bin');
     mkdirSync(bin);
-    writeFileSync(join(bin, 'overlayd'), `#!/bin/sh\nexec ${process.execPath} ${MAIN} "$@"\n`);
+    writeFileSync(join(bin, 'overlayd'), `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@"\n`);
     chmodSync(join(bin, 'overlayd'), 0o755);
     writeFileSync(join(directory, '_overlayd'), (await inProcess(['completion', shell])).stdout);
     const [file = '', ...args] = command(directory);

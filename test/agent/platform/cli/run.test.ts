@@ -29,7 +29,11 @@ void tap.test('an unknown key in the file: file, line and the nearest known key'
 void tap.test('what cannot be kept is refused before anything is touched', async (t) => {
   const cases: [string[], number, RegExp][] = [
     [['--network', 'name=a,vni=1,encrypted', '--advertise-addr', '127.0.0.1'], 2, /OVL_KEYRING_MISSING/],
-    [['--gossip-encryption', 'required'], 2, /there is no keyring\n {2}Set --keyring of "overlayd run"/],
+    [
+      ['--gossip-encryption', 'required', '--advertise-addr', '127.0.0.1'],
+      2,
+      /there is no keyring\n {2}Set --keyring of "overlayd run"/,
+    ],
     [['--gossip-port', '99999'], 2, /--gossip-port: expected an integer from 1 to 65535, got 99999/],
     [['--network', 'name=a,vmi=1'], 2, /unknown key "vmi".*did you mean "vni"/],
     [
@@ -105,7 +109,7 @@ void tap.test('a machine where koffi does not load', async (t) => {
   t.teardown(() => rmSync(scratch, { recursive: true }));
   const flags = ['--socket', join(scratch, 's'), '--state-dir', scratch, '--advertise-addr', '127.0.0.1'];
   const done = await overlayd(['run', ...flags], {
-    NODE_OPTIONS: `--require=${join(directory, 'without.cjs')}`,
+    NODE_OPTIONS: `--require="${join(directory, 'without.cjs')}"`,
   });
   t.match(done, {
     status: 1,

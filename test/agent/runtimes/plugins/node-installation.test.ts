@@ -43,7 +43,7 @@ void tap.test('a node gets the script, a Node.js that runs, and the configuratio
   t.match(script, /^diagnosis='kubectl -n network /m);
   const node = join(root, dirname(SCRIPT), /^node='(.*)'$/m.exec(script)![1]!);
   const maps = execFileSync(node, ['-p', 'fs.readFileSync("/proc/self/maps", "utf8")'], { encoding: 'utf8' });
-  const libraries = maps.match(/\/\S+\.so\S*$/gm) ?? [];
+  const libraries = maps.match(/\/.+\.so\S*$/gm) ?? [];
   t.not(libraries.length, 0);
   t.strictSame(
     libraries.filter((library) => !library.startsWith(root)),
