@@ -13,7 +13,7 @@ const ASC = ['node_modules/.bin/asc', '--config', 'asconfig.json', '--target'];
 const TSC = ['node_modules/.bin/tsc', '-p'];
 const TSC_RECORD = 'build/tsconfig.tsbuildinfo';
 
-/** Each part lists its sources, the files that show whether another program has built it, and its commands. */
+/** Each part lists its sources, the outputs that another build would replace, and its commands. */
 const CORE = {
   name: 'the packet core',
   from: ['core-wasm', 'asconfig.json', 'node_modules/assemblyscript/package.json'],
