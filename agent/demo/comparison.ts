@@ -1,6 +1,7 @@
 /** The steps of the demo that compare an encrypted network with an unencrypted one. */
 import { isInUserNamespace } from '../platform/io/user-namespace.ts';
-import type { Daemon, Namespace } from './hosts.ts';
+import { clientCommand } from './container.ts';
+import type { Container, Network } from './container.ts';
 import { until } from './process.ts';
 import { transfer } from './transfer.ts';
 import { captureUnderlay } from './underlay-capture.ts';
@@ -9,24 +10,6 @@ export const TEXT = 'my password is swordfish';
 export const TRANSFER_BYTES = 256 << 20;
 const LIMIT_MS = 60_000;
 const PROBE_MS = 5_000;
-
-/** Sends a text, and prints the response. */
-const SENDER = `const [, address, text] = process.argv;
-  const s = require('node:net').connect(80, address, () => s.write(text));
-  s.once('data', (name) => (console.log(String(name)), s.destroy()))`;
-
-export interface Network {
-  readonly name: string;
-  readonly isEncrypted: boolean;
-}
-
-export interface Container {
-  readonly network: Network;
-  readonly namespace: Namespace;
-  readonly daemon: Daemon;
-  readonly address: string;
-  readonly dnsServer: string | undefined;
-}
 
 /** Two containers of one network, on different hosts. The server responds with its name. */
 export interface Pair {
@@ -43,7 +26,7 @@ function labelOf({ name, isEncrypted }: Network): string {
 /** Returns true if the text is readable on the underlay exactly when the network is unencrypted. */
 export async function showUnderlay({ client, server }: Pair, out: Out): Promise<boolean> {
   const isDelivered = async (): Promise<boolean> => {
-    const { stdout } = await client.namespace.exec([process.execPath, '-e', SENDER, server.address, TEXT]);
+    const { stdout } = await client.namespace.exec(clientCommand(server.address, 1, TEXT));
     return stdout.trim() === server.namespace.name;
   };
   const frames = await captureUnderlay(server.daemon.host, async () => {

@@ -11,7 +11,8 @@ import { withoutTokens } from '../platform/base/token-text.ts';
 import type { Service } from '../overlay/services/schemas.ts';
 import type { Attachment } from '../runtimes/attachments/schemas.ts';
 import { TEXT, TRANSFER_BYTES, showSpeed, showUnderlay } from './comparison.ts';
-import type { Container, Network } from './comparison.ts';
+import { clientCommand } from './container.ts';
+import type { Container, Network } from './container.ts';
 import type { Daemon } from './hosts.ts';
 import { Namespace } from './hosts.ts';
 import { sleep, until } from './process.ts';
@@ -27,13 +28,6 @@ const DOWN_MS = 2_000;
 /** Responds to every message with its own name. */
 const SERVER = `require('node:net').createServer((s) => s.on('error', () => {}).on('data', () => s.write(process.argv[1])))
   .listen(80, () => console.log('ready'))`;
-/** Opens one connection after the other, and prints the response of each. */
-const CLIENT = `const [, address, count] = process.argv;
-  const ask = (left) => {
-    const s = require('node:net').connect(80, address, () => s.write('?'));
-    s.once('data', (name) => (console.log(String(name)), s.destroy(), left > 1 && ask(left - 1)));
-  };
-  ask(Number(count))`;
 /** Sends ten messages a second over one connection, and prints the milliseconds that each response took. */
 const HOLDER = `let sent;
   const s = require('node:net').connect(80, process.argv[1]);
@@ -239,7 +233,7 @@ class Tour {
 
   /** Returns the names of the containers that responded. */
   async #connect({ namespace }: Container, address: string, count: number): Promise<string[]> {
-    const { stdout } = await namespace.exec([process.execPath, '-e', CLIENT, address, `${count}`], LIMIT_MS);
+    const { stdout } = await namespace.exec(clientCommand(address, count, '?'), LIMIT_MS);
     return stdout.split('\n').filter((line) => line !== '');
   }
 
