@@ -69,13 +69,28 @@ const IN_USER_NAMESPACE = [...shell('PATH=$PATH:/usr/sbin:/sbin; exec "$@"'), ..
  * @param {readonly string[]} wrapper The start of the command line that runs the trial.
  * @returns {Obstacle | undefined}
  */
-export function tryTestbed(wrapper = []) {
+function runTrial(wrapper) {
   const [program = '', ...args] = [...wrapper, ...shell(BEFORE_TRIAL), ...unshared(), ...shell(TRIAL)];
   const { status, stderr, error } = spawnSync(program, args, { encoding: 'utf8' });
   if (status === 0) return undefined;
 
   const [detail = ''] = (error?.message ?? stderr).trim().split('\n');
   return { cause: status === NOT_FOUND ? 'program' : causeOfRefusal(), detail };
+}
+
+/** Only a success is remembered, because a caller may provide a missing program and try again. */
+let hasOwnRights = false;
+
+/**
+ * Returns what keeps this process from making a test bed with its own rights.
+ * @returns {Obstacle | undefined}
+ */
+export function tryTestbed() {
+  if (hasOwnRights) return undefined;
+
+  const obstacle = runTrial([]);
+  hasOwnRights = obstacle === undefined;
+  return obstacle;
 }
 
 /**
@@ -87,7 +102,7 @@ export function findRights() {
   const own = tryTestbed();
   if (own === undefined || own.cause === 'program') return { wrapper: [], obstacle: own };
 
-  const obstacle = tryTestbed(IN_USER_NAMESPACE);
+  const obstacle = runTrial(IN_USER_NAMESPACE);
   return { wrapper: obstacle === undefined ? IN_USER_NAMESPACE : [], obstacle };
 }
 

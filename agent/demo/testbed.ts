@@ -18,7 +18,6 @@ import { Host } from './hosts.ts';
 import { inNamespace, ip, ipBatch, run } from './process.ts';
 import type { Finished } from './process.ts';
 import { describeObstacle, tryTestbed } from './rights.js';
-import type { Obstacle } from './rights.js';
 import { RunRecord, sweepLeftovers } from './run-record.ts';
 
 export interface TestbedOptions {
@@ -139,13 +138,10 @@ export class Testbed {
   }
 }
 
-/** The outcome of this process's only trial. */
-let trial: { readonly obstacle: Obstacle | undefined } | undefined;
-
 /** Why this process cannot make a test bed, and the fix; undefined when it can. */
 export function testbedProblem(): { message: string; hint: string; exitCode: number } | undefined {
-  trial ??= { obstacle: tryTestbed() };
+  const obstacle = tryTestbed();
   const script = process.env['npm_lifecycle_event'];
   const command = script === undefined ? process.argv.join(' ') : `npm run ${script}`;
-  return trial.obstacle && describeObstacle(trial.obstacle, command);
+  return obstacle && describeObstacle(obstacle, command);
 }
