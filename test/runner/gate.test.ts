@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { findProgram } from '../programs.ts';
+import { missing } from '../netns/guard.ts';
 import { MAIN_TEST_FILES } from './changes.ts';
 import { DURATIONS_FILE } from './durations.ts';
 import { CORE_FILES, overdueLanding, planGate } from './gate.ts';
@@ -14,7 +14,7 @@ import { jobName, jobsOf } from './suites.ts';
 
 const FULL = jobsOf('full', fileURLToPath(PROGRAM_ROOT));
 const ALL = FULL.map(jobName);
-const needsGit = { skip: findProgram('git') === undefined && 'the program git is not installed' };
+const needsGit = { skip: missing(['git']) ?? false };
 
 const without = (names: readonly string[], others: readonly string[]) =>
   names.filter((name) => !others.includes(name));

@@ -39,10 +39,16 @@ export const CORE_FILES = Object.entries({
   sim: ['cluster-keys', 'lifeguard', 'storm-1'],
 }).flatMap(([directory, names]) => names.map((name) => `test/${directory}/${name}.test.ts`));
 
+interface Landing {
+  readonly landed: string;
+  /** The number of commits since then. */
+  readonly commits: number;
+  readonly shareCount: number;
+}
+
 /** The work since the commit that has landed. */
 interface Work {
   readonly landed: string;
-  readonly commits: number;
   readonly changed: readonly string[];
   /** The numbers of the shares that are due, from 1. */
   readonly shares: readonly number[];
@@ -70,10 +76,10 @@ export function planGate(full: readonly Job[], root: string): { jobs: Job[]; sum
 
 /** Returns a reminder if the gate has begun to grow. */
 export function overdueLanding(root: string): string | undefined {
-  const work = readWork(root);
-  if (work === undefined || work.shares.length === 1) return undefined;
+  const landing = readLanding(root);
+  if (landing === undefined || landing.shareCount === 1) return undefined;
   return (
-    `The gate runs ${work.shares.length} shares, because ${LANDED_FILE} is ${work.commits} commits old. ` +
+    `The gate runs ${landing.shareCount} shares, because ${LANDED_FILE} is ${landing.commits} commits old. ` +
     `If a later COMMIT has passed the gate, run "git rev-parse COMMIT >${LANDED_FILE}", and commit that file.`
   );
 }
@@ -84,25 +90,32 @@ function isCore(job: Job, durations: Durations): boolean {
 }
 
 /** Returns undefined if git cannot tell, as in an archive or a shallow clone. */
-function readWork(root: string): Work | undefined {
+function readLanding(root: string): Landing | undefined {
   const path = join(root, LANDED_FILE);
   const landed = existsSync(path) ? readFileSync(path, 'utf8').trim() : '';
   if (!/^[\da-f]{7,}$/i.test(landed)) return undefined;
   if (git(root, 'merge-base', '--is-ancestor', landed, 'HEAD') === undefined) return undefined;
 
+  const commits = Number(git(root, 'rev-list', '--count', `${landed}..HEAD`));
+  if (Number.isNaN(commits)) return undefined;
+  return { landed, commits, shareCount: Math.min(SHARES, 1 + Math.floor(commits / COMMITS_PER_SHARE)) };
+}
+
+function readWork(root: string): Work | undefined {
+  const landing = readLanding(root);
+  if (landing === undefined) return undefined;
+  const { landed, shareCount } = landing;
+
   // Unlike a diff, the log keeps a file whose change was reverted.
   const files = git(root, 'log', '-z', '--name-only', '--no-renames', '--format=', `${landed}..HEAD`);
   const records = git(root, 'show', `${landed}:${DURATIONS_FILE}`);
-  const commits = Number(git(root, 'rev-list', '--count', `${landed}..HEAD`));
   const landings = Number(git(root, 'rev-list', '--count', 'HEAD', '--', LANDED_FILE));
-  if (files === undefined || records === undefined || Number.isNaN(commits + landings)) return undefined;
+  if (files === undefined || records === undefined || Number.isNaN(landings)) return undefined;
 
-  const length = Math.min(SHARES, 1 + Math.floor(commits / COMMITS_PER_SHARE));
   return {
     landed,
-    commits,
     changed: [...files.split('\0'), ...uncommittedFiles(root)],
-    shares: Array.from({ length }, (_, index) => ((landings + index) % SHARES) + 1),
+    shares: Array.from({ length: shareCount }, (_, index) => ((landings + index) % SHARES) + 1),
     durations: JSON.parse(records) as Durations,
   };
 }

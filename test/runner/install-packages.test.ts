@@ -10,9 +10,9 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { findProgram } from '../programs.ts';
+import { missing } from '../netns/guard.ts';
 
-const needsBash = { skip: findProgram('bash') === undefined && 'the program bash is not installed' };
+const needsBash = { skip: missing(['bash']) ?? false };
 const SCRIPT = fileURLToPath(new URL('test/runner/install-packages.sh', PROGRAM_ROOT));
 /** Enables a service as a package would, and then waits for the end of its input. */
 const APT_GET = `#!/bin/sh
