@@ -1,5 +1,7 @@
 /**
- * Estimates how long a message currently waits until this host handles it. The lag is 0 on a healthy host.
+ * Estimates how long a message currently waits until this host handles it, decides whether the host is
+ * cautious, and has all waits that follow from both. The lag is 0 on a healthy host. All protocols of a host
+ * share one `Lag`.
  *
  * A host that is short of CPU runs its timers late, and before it reads the responses that wait in its
  * sockets. Its peers often share the shortage. So time-outs grow by the lag for each hop of a message.
@@ -14,17 +16,72 @@ export const PAUSE_MS = 20_000;
 /** A delay fades within this multiple of its length. */
 const FADE = 10;
 /** From this many members on, a change of the cluster can keep a slow host busy for minutes. */
-export const MANY_MEMBERS = 32;
+const MANY_MEMBERS = 32;
 /** See `isCautious`. */
-const CAUTION = { delayMs: 200, forMs: 60_000, patienceMs: 3_000 };
-/** See `lastPingMs`. */
-const LAST_PING_MS = { short: 20_000, long: 180_000 };
+const CAUTION = { delayMs: 200, forMs: 60_000 };
+/** With a longer lag, a connection from another host can time out. */
+const SLOW_ACCEPT_LAG_MS = 300;
 /** With a longer lag, a probe takes so long that the outage which it has met may be over. */
 const SLOW_PROBE_LAG_MS = 500;
 
+interface Wait {
+  /** Every host adds this multiple of its lag, up to `maxMs`. */
+  readonly lags?: number;
+  readonly maxMs?: number;
+  /** A cautious host multiplies the usual wait by the factor, and adds the time and the lags. */
+  readonly cautious?: { readonly factor?: number; readonly ms?: number; readonly lags?: number };
+  /** A cautious host handles these time-outs together, at this interval. */
+  readonly stepMs?: number;
+}
+
+export const WAITS = {
+  /** Probes are the largest part of an idle host's work, so a cautious host sends fewer. */
+  probeInterval: { cautious: { factor: 3 } },
+  ack: { lags: 2 },
+  indirectAck: { lags: 4 },
+  suspectAck: { lags: 8 },
+  /** See `lastPingMs`. */
+  lastAck: { cautious: { ms: 20_000 } },
+  lastAckOfSlowPeer: { cautious: { ms: 180_000 } },
+
+  /** The response to a push/pull, or to a request of the replicated state. */
+  response: { cautious: { ms: 3_000, lags: 2 } },
+  /** A host that is short of CPU needs minutes for the records of a large cluster. */
+  firstSync: { cautious: { ms: 300_000 } },
+  /** A conversation takes eight turns of two event loops. */
+  enrolmentStream: { cautious: { ms: 80_000 } },
+  /**
+   * If the hosts cannot fetch the first new gossip key after a revocation in time, each creates its own and
+   * deletes the common one, which splits the cluster.
+   */
+  newKey: { cautious: { factor: 15 } },
+  replacedKey: { cautious: { factor: 3 } },
+
+  /** Each message waits for the packet thread and for the main thread of its receiver. */
+  handshake: { lags: 4 },
+  uplink: { lags: 8 },
+  /** A late peer may not know this host yet. */
+  echo: { lags: 16 },
+
+  /** Without the common step, two slow hosts keep starting each other's search for a relay. */
+  probeTimers: { lags: 2, maxMs: 500, stepMs: 1_000 },
+  /** A late response still counts, and a path must fail before TCP's retransmission after 3 s. */
+  fastPathTimers: { lags: 2, maxMs: 20, stepMs: 1_000 },
+  /** Traffic waits for a session, so these timers have no step. */
+  sessionTimers: { lags: 2, maxMs: 500 },
+} as const satisfies Record<string, Wait>;
+
+export type WaitName = keyof typeof WAITS;
+
 export class Lag {
+  /** The size of the member table, which includes this host. Membership keeps it up to date. */
+  members = 1;
   #endMs = -Infinity;
   #lateMs = -Infinity;
+
+  get isLargeCluster(): boolean {
+    return this.members >= MANY_MEMBERS;
+  }
 
   note(now: number, delayMs: number): void {
     if (delayMs < MIN_MS || delayMs > PAUSE_MS) return;
@@ -32,31 +89,52 @@ export class Lag {
     this.#endMs = Math.max(this.#endMs, now + FADE * Math.min(delayMs, MAX_MS));
   }
 
+  ms(now: number): number {
+    return Math.max(0, this.#endMs - now) / FADE;
+  }
+
+  mayMissConnections(now: number): boolean {
+    return this.ms(now) > SLOW_ACCEPT_LAG_MS;
+  }
+
   /**
    * Whether this host should leave accusations to the punctual members. If none is punctual, the busiest
    * host of a large cluster is far later than this one.
    */
-  isCautious(now: number, members: number): boolean {
-    return members >= MANY_MEMBERS && now - this.#lateMs < CAUTION.forMs;
+  isCautious(now: number): boolean {
+    return this.isLargeCluster && now - this.#lateMs < CAUTION.forMs;
   }
 
-  /** How long a cautious host waits at least before it repeats a request. It is 0 for any other host. */
-  patienceMs(now: number, members: number): number {
-    return this.isCautious(now, members) ? CAUTION.patienceMs + 2 * this.ms(now) : 0;
+  /** How long this host waits where a punctual one waits `usualMs`. */
+  waitMs(now: number, name: WaitName, usualMs = 0): number {
+    const { lags = 0, maxMs = Infinity, cautious }: Wait = WAITS[name];
+    const lagMs = this.ms(now);
+    const waitMs = usualMs + Math.min(lags * lagMs, maxMs);
+    if (cautious === undefined || !this.isCautious(now)) return waitMs;
+
+    const { factor = 1, ms = 0, lags: moreLags = 0 } = cautious;
+    return factor * waitMs + ms + moreLags * lagMs;
+  }
+
+  /** When this host handles a time-out. A cautious host postpones it by at least half a step. */
+  deadline(now: number, name: WaitName, dueMs: number): number {
+    const { stepMs }: Wait = WAITS[name];
+    if (stepMs === undefined || !this.isCautious(now)) return dueMs;
+
+    return Math.ceil(dueMs / stepMs + 0.5) * stepMs;
   }
 
   /**
    * How long the ack of one more ping may take after a failed probe, before this host accuses the peer.
    * `isPeerRunning`: its daemon is slow or frozen, but has not crashed.
    */
-  lastPingMs(now: number, members: number, isPeerRunning: boolean): number {
-    if (this.isCautious(now, members))
-      return isPeerRunning || this.ms(now) > MAX_MS / 2 ? LAST_PING_MS.long : LAST_PING_MS.short;
-    if (isPeerRunning && members >= MANY_MEMBERS) return LAST_PING_MS.short;
-    return this.ms(now) > SLOW_PROBE_LAG_MS ? 2 * this.ms(now) : 0;
-  }
+  lastPingMs(now: number, isPeerRunning: boolean): number {
+    if (this.isCautious(now)) {
+      const mayBeSlow = isPeerRunning || this.ms(now) > MAX_MS / 2;
+      return this.waitMs(now, mayBeSlow ? 'lastAckOfSlowPeer' : 'lastAck');
+    }
 
-  ms(now: number): number {
-    return Math.max(0, this.#endMs - now) / FADE;
+    if (isPeerRunning && this.isLargeCluster) return WAITS.lastAck.cautious.ms;
+    return this.ms(now) > SLOW_PROBE_LAG_MS ? this.waitMs(now, 'ack') : 0;
   }
 }

@@ -7,6 +7,7 @@
  * no host takes the silence for a firewall.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { WAITS } from '../../proto/lag.ts';
 import { CAPABILITY } from '../../proto/swim/meta.ts';
 import type { Dataplane } from '../datapath/dataplane/dataplane.ts';
 import { hasMeshRoute } from '../overlay/ports/mesh-targets.ts';
@@ -19,8 +20,6 @@ import type { OverlayLayer } from './layers/overlay.ts';
  * return.
  */
 const WAIT_MAX_MS = 30_000;
-/** A host that is short of CPU needs minutes for the records of a large cluster. */
-const LATE_WAIT_MAX_MS = 300_000;
 /** On a busy host, the data path can need some seconds more than the main thread. */
 const ECHO_WAIT_MAX_MS = 15_000;
 /** The time for the features to turn the records into rows. */
@@ -56,7 +55,8 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
   } else allowErrors();
   await waitFor(() => hasFirstSync(gossip, state));
   const { swim } = gossip;
-  if (swim.isCautious) await waitFor(() => hasFirstSync(gossip, state) || !swim.isCautious, LATE_WAIT_MAX_MS);
+  if (swim.isCautious)
+    await waitFor(() => hasFirstSync(gossip, state) || !swim.isCautious, WAITS.firstSync.cautious.ms);
   // A host that is being set up does not wait, because its operator should learn of a firewall at once.
   if (isInUse) await waitFor(isEchoed, ECHO_WAIT_MAX_MS);
   if (!stopping.aborted) gossip.setCapability(CAPABILITY.starting, false);

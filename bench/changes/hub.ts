@@ -20,6 +20,7 @@ import type { NewToken } from '../../proto/enrolment/interface.ts';
 import type { Address } from '../../proto/env.ts';
 import { CLUSTER_KEY_BYTES, encodeClusterKeys } from '../../proto/keyring/cluster-key.ts';
 import type { ClusterKey } from '../../proto/keyring/cluster-key.ts';
+import { Lag } from '../../proto/lag.ts';
 import { SecretKey } from '../../proto/secret-key.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
@@ -60,13 +61,19 @@ export class Hub {
 
   constructor(founder: Member, daemon: string) {
     const { name, epoch, addr, signer, seed } = founder;
-    const deps = { rng: systemRng(), wall: wallMs, signer, verifier: { ...verifier, verify: () => true } };
+    const deps = {
+      rng: systemRng(),
+      lag: new Lag(),
+      wall: wallMs,
+      signer,
+      verifier: { ...verifier, verify: () => true },
+    };
     const rates = { rateBytes: UNLIMITED_BYTES, burstBytes: UNLIMITED_BYTES };
     this.#founder = founder;
     this.#daemon = daemon;
     this.#staticKeys = tunnelKeysOfIdentity(seed);
     this.state = new State({ node: name, epoch, settleMs: 0, ...rates }, deps);
-    this.#swim = new Swim({ name, addr }, { rng: deps.rng, delegate: this.state.delegate });
+    this.#swim = new Swim({ name, addr }, { rng: deps.rng, lag: deps.lag, delegate: this.state.delegate });
     this.enrolment = new Enrolment({
       ...deps,
       crypto: tunnelCrypto,

@@ -5,6 +5,7 @@
  *
  * Such a start costs one answer a host and holder, where 1,000 joins would cost a million greetings.
  */
+import { Lag } from '../../proto/lag.ts';
 import { SeededRng } from '../../proto/rng.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { encodePull } from '../../proto/state/wire/messages.ts';
@@ -63,8 +64,9 @@ export class Cluster {
       addr: { ip: `10.0.${(i + 1) >> 8}.${(i + 1) & 255}`, port: 7946 },
       meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: BigInt(WALL_MS) }),
     }));
+    const lags = members.map(() => new Lag());
     const states = members.map(({ name, addr }, i) => {
-      const state = this.#state(name, new SeededRng(seed * 100_000 + i));
+      const state = this.#state(name, new SeededRng(seed * 100_000 + i), lags[i]!);
       state.put(-EARLIER_MS, 0, TABLE.vtep, vtepKey(name), encodeVtep({ ip: addr.ip, port: 4789 }));
       if (i < interested) state.put(-EARLIER_MS, 0, TABLE.interest, interestKey(VNI), encodeInterest());
       for (let n = 0; n < endpoints; n++) {
@@ -80,15 +82,15 @@ export class Cluster {
     const image = new MemberImage(members);
     this.hosts = members.map(({ name, addr, meta }, i) => {
       const layer = new StateHost(states[i]!);
-      const node = this.sim.addNode({ name, ip: addr.ip, image, meta, layer: () => layer });
+      const node = this.sim.addNode({ name, ip: addr.ip, image, meta, lag: lags[i]!, layer: () => layer });
       return { name, node, layer };
     });
   }
 
-  #state(name: string, rng: SeededRng): State {
+  #state(name: string, rng: SeededRng, lag: Lag): State {
     return new State(
       { node: name, epoch: BigInt(WALL_MS) },
-      { rng, wall: () => WALL_MS + this.sim.now, signer: fakeSigner(name), verifier: fakeVerifier },
+      { rng, lag, wall: () => WALL_MS + this.sim.now, signer: fakeSigner(name), verifier: fakeVerifier },
     );
   }
 

@@ -3,6 +3,7 @@
  *
  * 200 owners with 500 endpoints each; three hosts take part in the network and hold it all.
  */
+import { Lag } from '../../proto/lag.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { encodeInterest, interestKey } from '../../proto/state/values/interest.ts';
@@ -106,10 +107,12 @@ function back(cluster: Cluster): Figure[] {
 /** A host that was never there. */
 function full(cluster: Cluster, seed: number): Figure[] {
   const { sim, hosts } = cluster;
+  const lag = new Lag();
   const state = new State(
     { node: 'new', epoch: BigInt(WALL_MS) },
     {
       rng: new SeededRng(seed),
+      lag,
       wall: () => WALL_MS + sim.now,
       signer: fakeSigner('new'),
       verifier: fakeVerifier,
@@ -123,6 +126,7 @@ function full(cluster: Cluster, seed: number): Figure[] {
     ip: '10.9.9.9',
     seeds: [hosts[1]!.node.addr],
     meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: BigInt(WALL_MS) }),
+    lag,
     layer: () => layer,
   });
   const all = [...holders(cluster), { name: 'new', node, layer }];

@@ -4,6 +4,7 @@ import { systemRng } from '../../agent/platform/base/entropy.ts';
 import { tunnelCrypto } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { numericSocket, sendDatagram } from '../../agent/platform/io/sockets/numeric-socket.ts';
 import type { Address } from '../../proto/env.ts';
+import { Lag } from '../../proto/lag.ts';
 import { isProbe } from '../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../proto/pmtu/options.ts';
 import { Paths } from '../../proto/pmtu/paths.ts';
@@ -20,8 +21,8 @@ const rng = systemRng();
 export class DataPort {
   readonly #socket = numericSocket(4);
   /** These are separate, because an object with so few peers would send a request after each response. */
-  readonly #asking = new DataPathEcho({ crypto: tunnelCrypto, rng, wall: wallMs });
-  readonly #answering = new DataPathEcho({ crypto: tunnelCrypto, rng, wall: wallMs });
+  readonly #asking = new DataPathEcho({ crypto: tunnelCrypto, lag: new Lag(), rng, wall: wallMs });
+  readonly #answering = new DataPathEcho({ crypto: tunnelCrypto, lag: new Lag(), rng, wall: wallMs });
   readonly #paths: Paths;
   readonly #echoEveryMs: number;
   #askedMs: number;

@@ -10,6 +10,7 @@ import { monotonicMs, wallMs } from '../../agent/platform/base/clock.ts';
 import { systemRng } from '../../agent/platform/base/entropy.ts';
 import { newSeed, ready, signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
 import { GossipNode } from '../../agent/cluster/gossip/gossip-node.ts';
+import { Lag } from '../../proto/lag.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
@@ -45,9 +46,10 @@ async function openHost(ip: string, number: number): Promise<void> {
   const epoch = BigInt(wallMs());
   const name = `crowd-${number}`;
   const rng = systemRng();
+  const lag = new Lag();
   const state = new State(
     { node: name, epoch },
-    { rng, wall: wallMs, signer: signerOf(newSeed()), verifier: trusting },
+    { rng, lag, wall: wallMs, signer: signerOf(newSeed()), verifier: trusting },
   );
   const now = monotonicMs();
   state.put(now, 0, TABLE.vtep, vtepKey(name), encodeVtep({ ip, port: DATA_PORT }));
@@ -62,7 +64,7 @@ async function openHost(ip: string, number: number): Promise<void> {
   const seeds = daemons.map((daemon) => ({ ip: daemon, port: GOSSIP_PORT }));
   const swim = new Swim(
     { name, addr: { ip, port: GOSSIP_PORT }, meta, seeds, ...PATIENT },
-    { rng, delegate: state.delegate },
+    { rng, lag, delegate: state.delegate },
   );
   const onFailure = (error: Error): void => {
     throw error;

@@ -13,6 +13,7 @@
  * key. A host that missed a key asks for it (key-requests.ts), so old keys need not be kept for absent hosts.
  */
 import type { Rng } from '../env.ts';
+import { WAITS } from '../lag.ts';
 import { RING_MAX } from '../memberlist/keyring.ts';
 import type { Keyring } from '../memberlist/keyring.ts';
 import { SecretKey } from '../secret-key.ts';
@@ -55,16 +56,14 @@ export interface ClusterView {
   readonly isCautious?: boolean;
 }
 
-/**
- * The factor for the waits after a revocation. If the hosts cannot fetch the first new key in time, each
- * creates its own and deletes the common one, which splits the cluster.
- */
-export const slowdownOf = ({ isCautious }: ClusterView): number => (isCautious === true ? 15 : 1);
+/** The factor for the waits after a revocation. */
+export const slowdownOf = ({ isCautious }: ClusterView): number =>
+  isCautious === true ? WAITS.newKey.cautious.factor : 1;
 
 /** How long a new key waits for members that do not announce it. */
 const WAIT_MS = { adoption: 60_000, revocation: 20_000, partition: 20_000, rotation: 600_000 } as const;
 /** How long a replaced key still decrypts. */
-const DRAIN_MS = { rotated: 60_000, cautious: 30_000, other: 10_000 } as const;
+const DRAIN_MS = { rotated: 60_000, other: 10_000 } as const;
 /** Before it creates a key, a host waits this long for each live member whose name sorts before its own. */
 const TURN_MS = { unfit: 1_000, rotation: 60_000 } as const;
 /** The further wait while a member announces an unknown key. Every host would have to fetch a second key. */
@@ -251,7 +250,7 @@ export class ClusterRing {
     const drainEndMs = (isRotated: boolean): number => {
       if (live.length === 0) return now;
       if (isRotated) return now + Math.min(DRAIN_MS.rotated, this.intervalMs / 2);
-      return now + (view.isCautious === true ? DRAIN_MS.cautious : DRAIN_MS.other);
+      return now + DRAIN_MS.other * (view.isCautious === true ? WAITS.replacedKey.cautious.factor : 1);
     };
     for (const { key, basis, generation } of others) {
       // A key of the same generation was not rotated out. It lost against one that was created at the same

@@ -19,7 +19,6 @@ export interface SwimContext {
   readonly delegate: SwimDelegate;
   readonly timers: TimerHeap;
   readonly lag: Lag;
-  readonly isCautious: () => boolean;
   readonly transmits: Fifo<Transmit>;
   readonly streamActions: Fifo<StreamAction>;
   readonly events: Fifo<SwimEvent>;

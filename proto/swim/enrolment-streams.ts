@@ -53,8 +53,6 @@ interface Stream {
 type Connect = (to: Address, timeoutMs: number, isFromNewcomer: boolean) => number;
 
 const TIMEOUT_MS = 10_000;
-/** A conversation takes eight turns of two event loops. A cautious host gives a member this much more. */
-const CAUTIOUS_MS = 80_000;
 const RECEIVED_MAX_BYTES = 16 << 20;
 const BUFFER_MAX_BYTES = 512 << 10;
 /** A stream that times out held its slot much longer than one that fails. */
@@ -117,10 +115,11 @@ export class EnrolmentStreams {
   }
 
   #open(now: number, id: number, ticket: StreamTicket | undefined): Stream {
-    const { timers, isCautious } = this.#context;
+    const { timers, lag } = this.#context;
     const giveUp = (later: number): void => this.#fail(later, stream, 'no answer in time', SILENCE_COST);
     const timer = timers.at(now + TIMEOUT_MS, (later) => {
-      if (isCautious() && ticket?.isNonMember !== true) stream.timer = timers.at(later + CAUTIOUS_MS, giveUp);
+      const moreMs = lag.waitMs(later, 'enrolmentStream');
+      if (moreMs > 0 && ticket?.isNonMember !== true) stream.timer = timers.at(later + moreMs, giveUp);
       else giveUp(later);
     });
     const stream: Stream = {

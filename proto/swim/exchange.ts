@@ -120,7 +120,7 @@ export class Exchange {
 
   #timeoutMs(now: number): number {
     const { settings, lag } = this.#context;
-    return settings.tcpTimeoutMs + lag.patienceMs(now, this.#table.size);
+    return lag.waitMs(now, 'response', settings.tcpTimeoutMs);
   }
 
   #serve(

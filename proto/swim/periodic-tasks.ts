@@ -17,8 +17,6 @@ import { pushPullScale, suspicionMinMs } from './timing.ts';
 const LEAVE_GOSSIP_MS = 50;
 /** A stop is usually part of a restart, and encrypted traffic pauses from its first message on. */
 const STOP_GOSSIP_MS = 5;
-/** Probes are the largest part of an idle host's work, so a cautious host (lag.ts) sends fewer. */
-const CAUTIOUS_PROBE_SCALE = 3;
 
 export interface PeriodicTaskParts {
   readonly table: Members;
@@ -44,7 +42,7 @@ export class PeriodicTasks {
     const { table, prober } = this.#parts;
     this.#repeat(
       now,
-      (at) => probeIntervalMs * (this.#context.lag.isCautious(at, table.size) ? CAUTIOUS_PROBE_SCALE : 1),
+      (at) => this.#context.lag.waitMs(at, 'probeInterval', probeIntervalMs),
       (later) => prober.tick(later),
     );
     this.#nextGossipMs = now + this.#context.rng.float() * gossipIntervalMs;

@@ -246,10 +246,10 @@ export class Prober {
     this.#lastAck = { name, delayMs };
   }
 
-  /** Runs a time-out at `atMs`, or two lags later. The timers are added to `started`. */
+  /** Runs a time-out at `atMs`, or later on a late host. The timers are added to `started`. */
   #afterRoundTrip(atMs: number, run: (now: number) => void, started: Timer[] = []): void {
     const { timers, lag } = this.#context;
-    started.push(timers.at(atMs, (now) => started.push(timers.at(now + 2 * lag.ms(now), run))));
+    started.push(timers.at(atMs, (now) => started.push(timers.at(now + lag.waitMs(now, 'ack'), run))));
   }
 
   /** Returns null for members that don't understand the payload. */
@@ -311,9 +311,8 @@ export class Prober {
     const { self } = this.#membership;
     const { peer, seqNo } = probe;
     const [lagMs, isRepeated] = [lag.ms(now), probe.isIndirect];
-    // An indirect ping takes four hops.
-    const endMs =
-      lagMs === 0 ? probe.endMs : Math.max(probe.endMs, now + settings.probeTimeoutMs + 4 * lagMs);
+    const waitMs = lag.waitMs(now, 'indirectAck', settings.probeTimeoutMs);
+    const endMs = lagMs === 0 ? probe.endMs : Math.max(probe.endMs, now + waitMs);
     const onEnd = (later: number): void => {
       // If this host has become later meanwhile, the ack may be unread or lost.
       if (lag.ms(later) > lagMs && !isRepeated && probe.tcp !== 'acked') this.#tryOtherWays(later, probe);
@@ -354,7 +353,7 @@ export class Prober {
     const { peer, incarnation } = probe;
     const accuse = (later: number): void =>
       this.#membership.suspect(later, { ...this.#accusation(peer), incarnation });
-    const waitMs = this.#context.lag.lastPingMs(now, this.#table.size, probe.tcp === 'connected');
+    const waitMs = this.#context.lag.lastPingMs(now, probe.tcp === 'connected');
     if (waitMs === 0) return accuse(now);
     const timer = this.#context.timers.at(now + waitMs, accuse);
     this.ask(now, peer, waitMs, () => timer.cancel());

@@ -16,8 +16,6 @@ import { confirmationsWanted, suspicionMinMs, suspicionTimeoutMs } from './timin
 const READ_SOCKET_MS = 250;
 /** A suspect is pinged after these shares of the shortest suspicion. */
 const PING_SHARES = [0.5, 0.75];
-/** A late host waits this multiple of its lag for an ack. */
-const LAGS = 8;
 const START_GRACE = { fromMembers: 16, perMemberMs: 500, maxMs: 30_000 };
 
 export type AskSuspect = (now: number, peer: Peer, waitMs: number, onAnswer: (now: number) => void) => void;
@@ -47,7 +45,7 @@ export class Suspicions {
     const { size } = this.#table;
     const usualMs = suspicionMinMs(suspicionMult, size, probeIntervalMs);
     const maxMs = usualMs * suspicionMaxMult;
-    const graceMs = this.#context.lag.isCautious(now, size) ? maxMs : startGraceMs(peer, size);
+    const graceMs = this.#context.lag.isCautious(now) ? maxMs : startGraceMs(peer, size);
     const minMs = Math.min(Math.max(usualMs, graceMs), maxMs);
     const wanted = confirmationsWanted(suspicionMult, this.#table.size);
     const { name } = peer;
@@ -109,7 +107,7 @@ export class Suspicions {
 
   #expire(now: number, suspicion: Suspicion): void {
     const { lag, counts } = this.#context;
-    if (now < (suspicion.pingsMs[0] ?? -Infinity) + LAGS * lag.ms(now))
+    if (now < (suspicion.pingsMs[0] ?? -Infinity) + lag.waitMs(now, 'suspectAck'))
       return this.#schedule(suspicion, now + READ_SOCKET_MS);
     counts.add('suspicion-expired');
     this.#onExpired(now, suspicion.name);

@@ -1,7 +1,7 @@
 import { Counters } from '../counters.ts';
 import type { Address, FaultInjector, Rng } from '../env.ts';
 import { ipToBytes } from '../address.ts';
-import { Lag } from '../lag.ts';
+import type { Lag } from '../lag.ts';
 import { decodeMessage } from '../memberlist/messages.ts';
 import type { Message } from '../memberlist/messages.ts';
 import { openPacket } from '../memberlist/packet.ts';
@@ -62,7 +62,7 @@ export interface SwimDeps {
   /** Checks signed changes of address. Without it live members can't change theirs. */
   readonly isSignedRelocation?: RelocationCheck | undefined;
   readonly onReached?: ReachedListener | undefined;
-  readonly lag?: Lag;
+  readonly lag: Lag;
   /** In simulations only. */
   readonly fault?: FaultInjector | undefined;
   /** For simulations of many hosts, which share member tables. */
@@ -104,7 +104,7 @@ export class Swim implements SwimNode {
     const { rng, delegate, encryption, fault, isSignedRelocation } = deps;
     const settings = settingsOf(options);
     this.#settings = settings;
-    this.lag = deps.lag ?? new Lag();
+    this.lag = deps.lag;
     this.#table = deps.members ?? new MemberTable(rng);
     const currentEncryption = this.#encryptionOf(encryption, rng);
     this.#context = {
@@ -113,7 +113,6 @@ export class Swim implements SwimNode {
       delegate,
       timers: this.#timers,
       lag: this.lag,
-      isCautious: () => this.isCautious,
       transmits: this.#transmits,
       streamActions: this.#streamActions,
       events: this.#events,
@@ -356,7 +355,7 @@ export class Swim implements SwimNode {
   }
 
   get isCautious(): boolean {
-    return this.lag.isCautious(this.#nowMs, this.#table.size);
+    return this.lag.isCautious(this.#nowMs);
   }
 
   undecryptableSenders(): ReadonlyMap<string, number> {
@@ -423,6 +422,7 @@ export class Swim implements SwimNode {
    */
   #enter(now: number): void {
     this.#nowMs = now;
+    this.lag.members = this.#table.size;
     if (!this.#isStarted) {
       this.#isStarted = true;
       this.#membership.start(now);

@@ -1,7 +1,6 @@
 import { viewOf } from '../bytes.ts';
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
-import { MANY_MEMBERS } from '../lag.ts';
 import type { Lag } from '../lag.ts';
 import { dropOldest, getOrInsert } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
@@ -67,8 +66,6 @@ const FAILURES_MAX = 3;
 const SLOW_PEER_MS = 15_000;
 /** In a large cluster, a slow peer may answer pings this long before it has the records of this host. */
 const CATCH_UP_MS = 75_000;
-/** A late host waits this multiple of its lag longer. A late peer may not know this host yet. */
-const LAGS = 16;
 const ANSWERS_PER_SECOND = 500;
 const TRANSMITS_MAX = 4_096;
 const ASKED_MAX = 64;
@@ -143,7 +140,7 @@ export interface EchoOptions {
   readonly rng: Rng;
   /** Milliseconds since 1970. */
   readonly wall: () => number;
-  readonly lag?: Lag;
+  readonly lag: Lag;
   readonly pingByGossip?: (peer: string, waitMs: number, onAnswer: (now: number) => void) => void;
 }
 
@@ -343,14 +340,13 @@ export class DataPathEcho {
     const { lag, pingByGossip } = this.#options;
     if (watched.sent.length > 0)
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
-    const hasMissedPing =
-      pingByGossip !== undefined && !watched.isAwake && this.#watched.size >= MANY_MEMBERS;
+    const hasMissedPing = pingByGossip !== undefined && !watched.isAwake && lag.isLargeCluster;
     watched.isSlow = watched.failures > 1 && (watched.isSlow || hasMissedPing);
     // A cautious host blames a port only after a gossip ack, and does not add to the load of a slow peer.
-    const isCautious = watched.isSlow || lag?.isCautious(now, this.#watched.size) === true;
+    const isCautious = watched.isSlow || lag.isCautious(now);
     if (watched.failures === 1 || (isCautious && !watched.isAwake))
       [watched.isAwake, watched.awakeMs] = [false, now + (pingByGossip ? SLOW_PEER_MS : 0)];
-    const patienceMs = (isCautious ? CATCH_UP_MS : ANSWER_TIMEOUT_MS) + LAGS * (lag?.ms(now) ?? 0);
+    const patienceMs = lag.waitMs(now, 'echo', isCautious ? CATCH_UP_MS : ANSWER_TIMEOUT_MS);
     const isSettled = watched.failures >= FAILURES_MAX && now >= watched.awakeMs + patienceMs;
     if (isSettled) {
       const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();

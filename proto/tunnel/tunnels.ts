@@ -43,8 +43,6 @@ import type { MacKeys, TunnelPsk } from './psk.ts';
  */
 const TRANSMITS_MAX = 4096;
 const INITIATIONS_PER_SECOND = 100;
-/** Each message waits for the packet thread and for the main thread of its receiver. */
-const ROUND_TRIP_LAGS = 4;
 /** A date in 2255. It leaves room to count on within the safe integers, beyond which peers refuse. */
 const DATE_MAX_US = 9e15;
 /** All unknown sources share the limits of one address. */
@@ -93,7 +91,7 @@ export class Tunnels {
       indexes: new IndexTable(rng),
       initiations: new TokenBucket(INITIATIONS_PER_SECOND, INITIATIONS_PER_SECOND),
       starting: new Set(),
-      delayMs: (now) => ROUND_TRIP_LAGS * (lag?.ms(now) ?? 0),
+      delayMs: (now) => lag?.waitMs(now, 'handshake') ?? 0,
       peerCount: () => this.#peers.size,
       psks: () => this.#psks.map(({ psk }) => psk),
       nextTimestamp: (now) => {

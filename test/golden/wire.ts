@@ -9,6 +9,7 @@
 import { tunnelCrypto, tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Rng } from '../../proto/env.ts';
 import { toHex } from '../../proto/bytes.ts';
+import { Lag } from '../../proto/lag.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
@@ -97,7 +98,7 @@ export function exchange(tunnels: readonly Tunnels[], untilMs: number): Wire['tu
 export function stateHost(name: string): State {
   return new State(
     { node: name, epoch: EPOCH },
-    { rng: constant(0x33), wall: () => WALL_MS, signer: fakeSigner(name), verifier: fakeVerifier },
+    { rng: constant(0x33), lag: new Lag(), wall: () => WALL_MS, signer: fakeSigner(name), verifier: fakeVerifier },
   );
 }
 

@@ -4,6 +4,7 @@ import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { openGossipTransport } from '../../agent/cluster/gossip/transport.ts';
 import type { GossipTransport } from '../../agent/cluster/gossip/transport.ts';
 import { systemRng } from '../../agent/platform/base/entropy.ts';
+import { Lag } from '../../proto/lag.ts';
 import type { SwimDelegate, SwimEvent } from '../../proto/swim/interface.ts';
 import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { SwimOptions } from '../../proto/swim/options.ts';
@@ -44,7 +45,7 @@ export class RealMember {
         suspicionMult: 3,
         ...options,
       },
-      { rng: systemRng(), delegate, encryption },
+      { rng: systemRng(), lag: new Lag(), delegate, encryption },
     );
     const member = new RealMember(swim);
     member.#transport = await openGossipTransport({

@@ -16,6 +16,7 @@
 import { createSocket } from 'node:dgram';
 import { randomFillSync } from 'node:crypto';
 import koffi from 'koffi';
+import { Lag } from '../../proto/lag.ts';
 import { encodeMessage } from '../../proto/memberlist/messages.ts';
 import { SeededRng } from '../../proto/rng.ts';
 import { tunnelCrypto, tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
@@ -190,7 +191,12 @@ function sockaddrOf(target: string): Buffer {
 
 /** A request whose answer is to come back to the port that it went out from. */
 function echoAside(target: string): Uint8Array {
-  const echo = new DataPathEcho({ crypto: tunnelCrypto, rng: new SeededRng(1), wall: Date.now });
+  const echo = new DataPathEcho({
+    crypto: tunnelCrypto,
+    lag: new Lag(),
+    rng: new SeededRng(1),
+    wall: Date.now,
+  });
   echo.setPeers(0, new Map([['target', { addr: { ip: target, port: 4789 }, keyed: false }]]));
   for (let now = 0; ; now += 1_000) {
     echo.handleDeadline(now);

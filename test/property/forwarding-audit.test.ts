@@ -16,6 +16,7 @@ import { PacketThreads } from '../../agent/datapath/dataplane/supervisor/packet-
 import { Reconciler } from '../../agent/datapath/forwarding/reconciler.ts';
 import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';
+import { Lag } from '../../proto/lag.ts';
 import { SeededRng } from '../../proto/rng.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
@@ -37,7 +38,13 @@ const macOf = (pod: number): number => 0x02_42_0a_2a_00_02 + pod;
 const ipsOf = (pod: number): string[] => [`10.42.0.${2 + pod}`];
 
 function stateOf(node: string, other: string): State {
-  const env = { rng: new SeededRng(1), wall: () => 1_000, signer: fakeSigner(node), verifier: fakeVerifier };
+  const env = {
+    rng: new SeededRng(1),
+    lag: new Lag(),
+    wall: () => 1_000,
+    signer: fakeSigner(node),
+    verifier: fakeVerifier,
+  };
   const state = new State({ node, epoch: 1n }, env);
   state.handleMemberAlive(0, other, 1n);
   state.put(0, 0, TABLE.interest, interestKey(VNI), encodeInterest());

@@ -190,7 +190,7 @@ export class ClosedHost implements Host {
   }
 
   #start(life: LifeOfNode): SimLayer {
-    const { name, rng, wall } = life;
+    const { name, rng, wall, lag } = life;
     const { identity, listed } = this.#options;
     const epoch = BigInt(Math.floor(wall()) + life.life);
     // The ages of the stored revocations survive a restart.
@@ -199,7 +199,7 @@ export class ClosedHost implements Host {
     const revocations = before.filter(({ bytes }) => stored.has(toHex(bytes)));
     const state = new State(
       { node: name, epoch },
-      { ...identity, rng, wall, identities: { listed }, revocations },
+      { ...identity, rng, wall, lag, identities: { listed }, revocations },
     );
     const put = state.put.bind(state);
     if (this.isOlder)

@@ -7,6 +7,7 @@ import { RotationDriver } from '../../proto/keyring/rotation-driver.ts';
 import { Rotation } from '../../proto/keyring/rotation.ts';
 import { restoreKeyring } from '../../proto/keyring/saved-ring.ts';
 import type { SavedRing } from '../../proto/keyring/saved-ring.ts';
+import type { Lag } from '../../proto/lag.ts';
 import type { SecretKey } from '../../proto/secret-key.ts';
 import type { SeededRng } from '../../proto/rng.ts';
 import { TABLE } from '../../proto/state/interface.ts';
@@ -42,6 +43,7 @@ export class KeyringLayer implements SimLayer {
     name: string,
     epoch: bigint,
     rng: SeededRng,
+    lag: Lag,
     wall: () => number,
     intervalMs: number,
     disk: Disk,
@@ -49,7 +51,7 @@ export class KeyringLayer implements SimLayer {
     this.#disk = disk;
     this.state = new State(
       { node: name, epoch },
-      { rng, wall, signer: fakeSigner(name), verifier: fakeVerifier },
+      { rng, wall, lag, signer: fakeSigner(name), verifier: fakeVerifier },
     );
     const keyring = restoreKeyring(disk.file, disk.saved);
     const crypto = { aead: aesGcm, sha256, hkdf };
@@ -122,10 +124,10 @@ export function addKeyHost(sim: Simulation, disk: Disk, intervalMs = Infinity): 
     ip,
     seeds: SEEDS,
     meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: BigInt(WALL_MS) }),
-    layer: ({ name, rng, now }) => {
+    layer: ({ name, rng, lag, now }) => {
       const wall = (): number => WALL_MS + i * 3_600_000 + sim.now;
       const epoch = BigInt(WALL_MS + Math.floor(now));
-      layerNow = new KeyringLayer(name, epoch, rng, wall, intervalMs, disk);
+      layerNow = new KeyringLayer(name, epoch, rng, lag, wall, intervalMs, disk);
       return layerNow;
     },
     encryption: () => {

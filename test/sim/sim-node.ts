@@ -1,4 +1,5 @@
 import type { Address, FaultPoint } from '../../proto/env.ts';
+import { Lag } from '../../proto/lag.ts';
 import type { SeededRng } from '../../proto/rng.ts';
 import type { SwimDelegate, SwimEvent } from '../../proto/swim/interface.ts';
 import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
@@ -27,7 +28,7 @@ interface SimWorld {
  * restart, gets all events of membership, and is pumped after everything that happened to the node; there it
  * polls its own object and calls `swim.sendUser` and the like. Its deadlines are kept together with Swim's.
  *
- *   new Simulation(seed).addNode({ name: 'a', ip: '10.0.0.1', layer: ({ name, rng, now }) => {
+ *   new Simulation(seed).addNode({ name: 'a', ip: '10.0.0.1', layer: ({ name, rng, lag }) => {
  *     const state = new State(...);
  *     return { delegate: state.delegate, handleEvent(now, event, swim) {...}, pump(now, swim) {...},
  *              handleDeadline: (now) => state.handleDeadline(now), nextDeadline: () => state.nextDeadline()
@@ -52,6 +53,8 @@ export interface LifeOfNode {
   readonly rng: SeededRng;
   readonly now: number;
   readonly life: number;
+  /** The layer shares it with membership, as in the daemon. */
+  readonly lag: Lag;
   /** Where the host is now. */
   readonly ip: string;
   /** What it keeps between lives. */
@@ -72,6 +75,8 @@ export interface SimNodeOptions extends Partial<Omit<SwimOptions, 'name' | 'addr
   readonly port?: number;
   /** False: `events` stays empty, as long runs of many nodes need. */
   readonly keepEvents?: boolean;
+  /** For a layer that was created before the node. By default, each start has a new one. */
+  readonly lag?: Lag;
   readonly layer?: (of: LifeOfNode) => SimLayer;
   /** Keys of this node, made anew at every start after the layer; in clear without. */
   readonly encryption?: (of: { life: number }) => EncryptionDeps | undefined;
@@ -140,6 +145,7 @@ export class SimNode implements Receiver {
       layer,
       encryption,
       image,
+      lag = new Lag(),
       ...options
     } = this.#options;
     this.#life += 1;
@@ -149,6 +155,7 @@ export class SimNode implements Receiver {
       rng: rng.fork('layer'),
       now: this.#sim.now,
       life: this.#life,
+      lag,
       ip: this.addr.ip,
       disk: this.disk,
       wall: () => WALL_MS + this.#sim.now + this.wallOffsetMs,
@@ -159,6 +166,7 @@ export class SimNode implements Receiver {
     const members = image && new ImagedMemberTable(rng, image);
     const deps = {
       rng,
+      lag,
       delegate,
       encryption: encryption?.({ life: this.#life }),
       fault,

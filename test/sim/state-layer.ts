@@ -54,7 +54,7 @@ export class StateLayer implements SimLayer {
     rng: SeededRng,
     sim: Simulation,
     options: Partial<StateOptions>,
-    deps: Partial<StateDeps> = {},
+    deps: Partial<StateDeps> & Pick<StateDeps, 'lag'>,
   ) {
     this.#name = name;
     const wall = (): number => WALL_MS + sim.now;
@@ -128,8 +128,9 @@ export function addHost(sim: Simulation, options: HostOptions = {}): SimNode {
     name: nodeName,
     ip,
     seeds: [SEED],
-    layer: ({ name, rng, now }) => {
+    layer: ({ name, rng, lag, now }) => {
       const layer = new StateLayer(name, ip, BigInt(WALL_MS + Math.floor(now)), rng, sim, rest, {
+        lag,
         signer: fakeSigner(identity ?? name),
         // As the agent keeps them on disk.
         identities: { pins: [...(before?.identities.pins() ?? [])], listed },

@@ -43,11 +43,11 @@ export class StormLayer implements SimLayer {
   #announcedEpoch: bigint;
 
   constructor(life: LifeOfNode, sim: Simulation, { key, aead, rotateMs }: StormHostOptions) {
-    const { name, ip, rng, disk, wall } = life;
+    const { name, ip, rng, disk, wall, lag } = life;
     const before = disk.get(DISK.state) as State | undefined;
     const epoch = BigInt(Math.max(Math.floor(wall()), before === undefined ? 0 : Number(before.epoch) + 1));
     const pins = before === undefined ? [] : [...before.identities.pins()];
-    this.control = new StateLayer(name, ip, epoch, rng, sim, {}, { wall, identities: { pins } });
+    this.control = new StateLayer(name, ip, epoch, rng, sim, {}, { wall, lag, identities: { pins } });
     this.control.onChange = ({ scope, table, keyHex }) => {
       if (table === TABLE.keyring) this.#areKeysNew = true;
       if (table === TABLE.endpoint) this.onEndpoint?.(scope, keyHex);

@@ -1,4 +1,5 @@
 /** Creates the membership object with this host's name, address and capabilities. */
+import type { Lag } from '../../../proto/lag.ts';
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Signer } from '../../../proto/signing.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
@@ -20,6 +21,7 @@ import { verifier } from '../../platform/crypto/ed25519.ts';
 export interface SwimParts {
   readonly config: RunConfig;
   readonly state: State;
+  readonly lag: Lag;
   readonly epoch: bigint;
   readonly encryption: EncryptionDeps;
   /**
@@ -108,7 +110,7 @@ export function openSwim(parts: SwimParts): OpenedSwim {
     },
     {
       rng: systemRng(),
-      lag: state.lag,
+      lag: parts.lag,
       delegate: state.delegate,
       encryption,
       isSignedRelocation: relocationCheck(state.identities, verifier),

@@ -48,8 +48,7 @@ interface Peer extends PeerRow {
 
 export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
   protected readonly protocol = new FastPathProbes(systemRng());
-  /** A late response still counts, and a path must fail before TCP's retransmission after 3 s. */
-  protected override readonly holdMaxMs = 20;
+  protected override readonly wait = 'fastPathTimers';
   readonly #tunnel: ProbeSender;
   /**
    * For each peer whose probes have gone unanswered: the sample at its last round, and the cause that the

@@ -9,6 +9,7 @@
  * peer by its stand-in, and the driver translates to and from its mapping.
  */
 import type { Address } from '../../../proto/env.ts';
+import type { WaitName } from '../../../proto/lag.ts';
 import type { Keyring } from '../../../proto/memberlist/keyring.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
@@ -54,22 +55,13 @@ export interface PeerRow extends Address {
   readonly index: number;
 }
 
-/** The longest time for which a late host postpones the time-outs of its probes. */
-const HOLD_MAX_MS = 500;
-/**
- * A cautious host (proto/lag.ts) handles the time-outs of all probes together, at this interval. Otherwise
- * two slow hosts keep starting each other's search for a relay.
- */
-const CAUTIOUS_STEP_MS = 1_000;
-
 export abstract class PeerDriver<Peer extends Address & { readonly index?: number }, Transmit> {
   protected readonly parts: DriverParts;
   /** The peers that the protocol has accepted, by name. */
   protected readonly peers = new Map<string, Peer>();
   protected abstract readonly protocol: Protocol<Transmit>;
-  /** Whether traffic waits for the protocol, so that a cautious host does not slow it down. */
-  protected readonly isUrgent: boolean = false;
-  protected readonly holdMaxMs: number = HOLD_MAX_MS;
+  /** Selects how long a late host postpones the time-outs of the protocol. */
+  protected readonly wait: WaitName = 'probeTimers';
   readonly #moved = new Signal();
   readonly #timer = new DeadlineTimer(() => this.#handleDeadline(monotonicMs()));
   /** The hosts that have changed since the last comparison. This host's name stands for all. */
@@ -233,9 +225,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.applyResults();
     for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
       this.send(out);
-    this.#dueMs = this.protocol.nextDeadline();
-    if (!this.isUrgent && this.parts.gossip.swim.lag.isCautious(monotonicMs(), this.peers.size))
-      this.#dueMs = Math.ceil((this.#dueMs + HOLD_MAX_MS) / CAUTIOUS_STEP_MS) * CAUTIOUS_STEP_MS;
+    this.#dueMs = this.parts.gossip.swim.lag.deadline(monotonicMs(), this.wait, this.protocol.nextDeadline());
     this.#timer.arm(Math.max(this.#dueMs, this.#heldUntilMs));
   }
 
@@ -244,7 +234,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     const { lag } = this.parts.gossip.swim;
     const mayHold = this.#dueMs > this.#heldUntilMs;
     if (mayHold) lag.note(now, now - this.#dueMs);
-    if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + Math.min(2 * lag.ms(now), this.holdMaxMs);
+    if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + lag.waitMs(now, this.wait);
     else this.protocol.handleDeadline(now);
     this.settle();
   }

@@ -47,7 +47,7 @@ interface Peer extends PeerRow {
 
 export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   protected readonly protocol: Tunnels;
-  protected override readonly isUrgent = true;
+  protected override readonly wait = 'sessionTimers';
   readonly #relays: RelayDriver;
   /** The highest counter received in each session that the data path has, by local index. */
   readonly #installed = new Map<number, number>();

@@ -34,8 +34,6 @@ const MOVE_MS = 60_000;
 const LOSSES_MIN = 2;
 /** The interval at which a host without a server looks for one at the addresses of its seeds. */
 const SEEK_SECONDS = 10;
-/** A late host waits this multiple of its lag longer. */
-const CONNECT_LAGS = 8;
 
 export class HomeRouter implements Feature {
   readonly #parts: HostAddressParts;
@@ -80,7 +78,7 @@ export class HomeRouter implements Feature {
     if (cluster.node.uplinks().some(hasMoved))
       await waitUntil(MOVE_MS, () => works() || open().some(({ host }) => isUp(gossip.swim.member(host))));
     await waitUntil(CONNECT_MS, works);
-    await waitUntil(CONNECT_LAGS * gossip.swim.lag.ms(monotonicMs()), works);
+    await waitUntil(gossip.swim.lag.waitMs(monotonicMs(), 'uplink'), works);
     if (works()) return this.#unsteady(LOSSES_MIN)[0];
     const [unsteady] = this.#unsteady(1);
     if (unsteady !== undefined) return unsteady;

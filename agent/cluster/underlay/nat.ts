@@ -27,8 +27,6 @@ const ANSWER_MS = 3_000;
 const DOCTOR_MS = 5_000;
 /** Hosts join in bursts, so an update or a write waits this long for further ones. */
 const DELAY_MS = 50;
-/** With this lag, a connection from another host can time out. */
-const LATE_MS = 300;
 
 export class NatFeature implements Feature {
   readonly publicAddress: PublicAddress;
@@ -71,7 +69,7 @@ export class NatFeature implements Feature {
       },
       refreshMembers: (witness) => refreshMembers(gossip, witness),
       now: monotonicMs,
-      isLate: () => gossip.swim.lag.ms(monotonicMs()) > LATE_MS,
+      isLate: () => gossip.swim.lag.mayMissConnections(monotonicMs()),
       random: () => rng.float(),
       log,
     });

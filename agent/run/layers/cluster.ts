@@ -1,4 +1,5 @@
 /** Opens the cluster layer: gossip, replicated state, keys, identities and the links to peers. */
+import { Lag } from '../../../proto/lag.ts';
 import { State } from '../../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../../proto/state/trust/identities.ts';
 import type { Swim } from '../../../proto/swim/swim.ts';
@@ -105,11 +106,13 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const ownPin = pinned.find(({ name }) => name === config.nodeName);
   const epoch = nextEpoch(config.stateDir, wallMs(), ownPin?.minEpoch);
   const revocations = new RevocationFile(config.stateDir, log);
+  const lag = new Lag();
   const state = new State(
     { node: config.nodeName, epoch },
     {
       rng: systemRng(),
       wall: wallMs,
+      lag,
       signer,
       verifier,
       identities: { listed, pins: pinned },
@@ -120,6 +123,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const { swim, reached } = openSwim({
     config,
     state,
+    lag,
     epoch,
     encryption: keys.encryption,
     hasFastPath: fastPath.mode === 'on',

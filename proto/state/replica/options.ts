@@ -1,5 +1,6 @@
 /** Options and default limits of the state layer. */
 import type { FaultInjector, Rng } from '../../env.ts';
+import type { Lag } from '../../lag.ts';
 import type { IdentityOptions } from '../trust/identities.ts';
 import type { SavedRevocation } from '../trust/revocations.ts';
 import type { Signer, Verifier } from '../../signing.ts';
@@ -35,6 +36,8 @@ export interface StateDeps {
   readonly rng: Rng;
   /** The wall clock in ms since 1970, for the hybrid logical clock and the cluster's date. */
   readonly wall: () => number;
+  /** The same object as that of membership, which measures the lag. */
+  readonly lag: Lag;
   /** This host's identity, stable over restarts. */
   readonly signer: Signer;
   readonly verifier: Verifier;

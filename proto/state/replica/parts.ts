@@ -1,6 +1,5 @@
 /** Creates the parts of a State and connects them. */
 import { Backoff } from '../../backoff.ts';
-import { Lag } from '../../lag.ts';
 import type { LogName } from '../../signing.ts';
 import { Bulk } from '../repair/bulk.ts';
 import { Counters } from '../../counters.ts';
@@ -44,7 +43,7 @@ const RENUMBER_MIN_MS = 1_000;
 const RENUMBER_MAX_MS = 64_000;
 
 export function makeParts(config: StateConfig, deps: StateDeps) {
-  const { rng, wall, signer, verifier, fault } = deps;
+  const { rng, wall, lag, signer, verifier, fault } = deps;
   const { node: self, packetBytes, recordsPerLog } = config;
   const selfKey = signer.publicKey;
   const counters = new Counters();
@@ -58,7 +57,6 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   identities.isMember = (name) => owners.isMember(name);
   const ownLogs = new OwnLogs(config, store, hlc, signer, verifier);
   const unknownOwners = new UnknownOwners(store, owners, identities);
-  const lag = new Lag();
   const targets = new Targets(self, store, rng, lag);
   const outbox = new Outbox(config.rateBytes, config.burstBytes, () => counters.add('drop:outbox'), fault);
   const bulk = new Bulk({ self, signer, verifier, fault });
@@ -150,5 +148,5 @@ export function makeParts(config: StateConfig, deps: StateDeps) {
   epidemic.onOverflow = (now, scope) => client.trigger(now, scope, undefined, EARLY_SYNC_MS);
   const spreading = { merge, epidemic, heads, gaps, piggyback, distributor };
   const repair = { sendLeaveRecord, handleOutdated, client, server, treeRepair };
-  return { ...base, ...spreading, ...repair, lag, clock, revocations, peers };
+  return { ...base, ...spreading, ...repair, clock, revocations, peers };
 }

@@ -15,7 +15,6 @@
  */
 import { Backoff } from '../../backoff.ts';
 import { WireError, toHex } from '../../bytes.ts';
-import type { Lag } from '../../lag.ts';
 import { ROOTS_MAX, decodeAck, decodeRoots, encodeAck, encodeRoots } from '../wire/digest.ts';
 import { isLeaveRecord } from '../log/leave-records.ts';
 import type { ClusterClock } from '../trust/cluster-clock.ts';
@@ -104,11 +103,6 @@ export class State implements StateNode {
 
   get rights(): MemberRights {
     return this.#parts.rights;
-  }
-
-  /** Pass it to membership, which measures it. */
-  get lag(): Lag {
-    return this.#parts.lag;
   }
 
   get clock(): ClusterClock {

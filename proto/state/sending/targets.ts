@@ -48,7 +48,7 @@ export class Targets {
 
   /** The least time that the receivers get for a response. */
   patienceMs(now: number): number {
-    return this.#lag.patienceMs(now, this.#store.interestedAtMost(0));
+    return this.#lag.waitMs(now, 'response');
   }
 
   /** Encodes an update that its receiver need not forward. */

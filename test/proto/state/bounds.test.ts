@@ -1,5 +1,6 @@
 /** Limits that keep a State small under any load. */
 import t from 'tap';
+import { Lag } from '../../../proto/lag.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { decodeRoots } from '../../../proto/state/wire/digest.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -33,7 +34,13 @@ function host(
   node = 'me',
   verifier = fakeVerifier,
 ): State {
-  const deps = { rng: new SeededRng(1), wall: () => WALL_MS, signer: fakeSigner(node), verifier };
+  const deps = {
+    rng: new SeededRng(1),
+    lag: new Lag(),
+    wall: () => WALL_MS,
+    signer: fakeSigner(node),
+    verifier,
+  };
   const state = new State({ node, epoch: EPOCH, ...rate }, deps);
   for (const vni of scopes) state.put(0, 0, TABLE.interest, interestKey(vni), encodeInterest());
   for (let i = 1; i <= peers; i++) if (`p${i}` !== node) state.handleMemberAlive(0, `p${i}`, EPOCH);

@@ -5,6 +5,7 @@
  * duplication and jitter; reliable ones fail only as a whole, if the test says so. Push/pull exchanges
  * digests between random live pairs.
  */
+import { Lag } from '../../../proto/lag.ts';
 import { State } from '../../../proto/state/replica/state.ts';
 import type { StateOptions } from '../../../proto/state/replica/options.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -24,6 +25,7 @@ export interface Faults {
 interface Host {
   name: string;
   state: State;
+  lag: Lag;
   alive: boolean;
   epoch: bigint;
 }
@@ -64,10 +66,12 @@ export class Cluster {
   start(name: string, scopes: readonly number[] = [], epoch?: bigint): State {
     const known = this.hosts.get(name);
     const mine = epoch ?? (known === undefined ? BigInt(this.wallBase + this.now) : known.epoch + 1_000n);
+    const lag = new Lag();
     const state = new State(
       { node: name, epoch: mine, ...this.#options },
       {
         rng: new SeededRng(this.rng.u32()),
+        lag,
         wall: () => this.wallBase + this.now + (this.wallOffsets.get(name) ?? 0),
         signer: fakeSigner(name),
         verifier: fakeVerifier,
@@ -76,7 +80,7 @@ export class Cluster {
         revocations: known?.state.revocations.saved() ?? [],
       },
     );
-    this.hosts.set(name, { name, state, alive: true, epoch: mine });
+    this.hosts.set(name, { name, state, lag, alive: true, epoch: mine });
     for (const vni of scopes) state.put(this.now, 0, TABLE.interest, interestKey(vni), encodeInterest());
     return state;
   }

@@ -102,7 +102,10 @@ void t.test('late hosts do not repeat their requests to a slow newcomer, but rep
   cluster.start('new');
   write(cluster, 'new');
   cluster.run(2_000);
-  for (const { state } of cluster.hosts.values()) state.lag.note(cluster.now, 200);
+  for (const { lag } of cluster.hosts.values()) {
+    lag.members = cluster.hosts.size;
+    lag.note(cluster.now, 200);
+  }
   let pulls = 0;
   cluster.onDelivery = (bytes) => (pulls += Number(bytes[2] === KIND.pull));
   cluster.faults.latencyMs = 1_200;

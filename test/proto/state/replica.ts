@@ -2,6 +2,7 @@
  * The parts of a State without the State: replicas whose logs a test can damage, with counted messages
  * between them. Nothing is lost, and only deadlines take time.
  */
+import { Lag } from '../../../proto/lag.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { SYNC_FLAG, decodeMessage, encodeUpdate } from '../../../proto/state/wire/messages.ts';
@@ -34,6 +35,7 @@ export class Replicas {
       const options = { node: name, epoch: BigInt(WALL_MS), rateBytes: 1e9, burstBytes: 1e9 };
       const parts = makeParts(withDefaults(options), {
         rng: new SeededRng(i),
+        lag: new Lag(),
         wall: () => WALL_MS + this.now,
         signer: fakeSigner(name),
         verifier: fakeVerifier,

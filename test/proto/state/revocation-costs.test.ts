@@ -1,5 +1,6 @@
 /** How many signature checks very many revocations of one host cause on others. */
 import t from 'tap';
+import { Lag } from '../../../proto/lag.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -24,7 +25,13 @@ function counted(node: string, peers: readonly string[]): { state: State; looks:
       return fakeVerifier.verify(key, statement, signature);
     },
   };
-  const deps = { rng: new SeededRng(1), wall: () => WALL_MS, signer: fakeSigner(node), verifier };
+  const deps = {
+    rng: new SeededRng(1),
+    lag: new Lag(),
+    wall: () => WALL_MS,
+    signer: fakeSigner(node),
+    verifier,
+  };
   const options = { node, epoch: EPOCH, rateBytes: 1e9, burstBytes: 1e9 };
   const state = new State(options, deps);
   for (const peer of peers) state.handleMemberAlive(0, peer, EPOCH);

@@ -1,4 +1,5 @@
 import type { Address } from '../../../proto/env.ts';
+import { Lag } from '../../../proto/lag.ts';
 import { decodeMessage } from '../../../proto/memberlist/messages.ts';
 import type { Alive, Message } from '../../../proto/memberlist/messages.ts';
 import { openPacket, encryptPacket } from '../../../proto/memberlist/packet.ts';
@@ -47,6 +48,7 @@ export class Bench {
       { name: 'me', addr: { ip: '10.0.0.1', port: 7946 }, ...options },
       {
         rng: new SeededRng(1),
+        lag: new Lag(),
         encryption,
         delegate: {
           localState: () => NO_BYTES,

@@ -35,7 +35,12 @@ class Pair {
   constructor(psks: readonly TunnelPsk[][] = [[], []], clockAheadMs = 0, keyed = false) {
     this.echoes = [0, 1].map((i) => {
       const wall = (): number => WALL + this.now + i * clockAheadMs;
-      const echo = new DataPathEcho({ crypto: tunnelCrypto, rng: new SeededRng(i + 1), wall });
+      const echo = new DataPathEcho({
+        crypto: tunnelCrypto,
+        lag: new Lag(),
+        rng: new SeededRng(i + 1),
+        wall,
+      });
       echo.setKeys(psks[i]!, psks[i]!.length === 0);
       echo.setPeers(0, new Map([[`h${1 - i}`, { addr: this.addrs[1 - i]!, keyed }]]));
       return echo;
@@ -188,7 +193,12 @@ void t.test('datagrams from port 0 are not answered', async (t) => {
   const pair = new Pair();
   pair.net.passes = () => false;
   const asides: Uint8Array[] = [];
-  const asker = new DataPathEcho({ crypto: tunnelCrypto, rng: new SeededRng(5), wall: () => WALL });
+  const asker = new DataPathEcho({
+    crypto: tunnelCrypto,
+    lag: new Lag(),
+    rng: new SeededRng(5),
+    wall: () => WALL,
+  });
   asker.setPeers(0, new Map([['h0', { addr: pair.addrs[0]!, keyed: false }]]));
   for (let now = 0; asides.length === 0; now += 100) {
     asker.handleDeadline(now);
@@ -217,7 +227,7 @@ void t.test('any input is counted, never amplified, and answered up to a rate', 
   t.equal(echo.pollTransmit(), undefined);
   t.equal(pair.count(0, 'drop:malformed') + pair.count(0, 'drop:mac'), 10_000);
   // A valid request, repeated.
-  const other = new DataPathEcho({ crypto: tunnelCrypto, rng, wall: () => WALL });
+  const other = new DataPathEcho({ crypto: tunnelCrypto, lag: new Lag(), rng, wall: () => WALL });
   other.setPeers(0, new Map([['h0', { addr: pair.addrs[0]!, keyed: false }]]));
   other.handleDeadline(1_000);
   const request = other.pollTransmit()!.bytes;
@@ -384,6 +394,7 @@ void t.test('a silent port is reported later if the peer or this host is slow', 
 void t.test('a late host among many blames only the port of a peer that answers gossip', async (test) => {
   let now = 0;
   const lag = new Lag();
+  lag.members = 41;
   const echo = new DataPathEcho({
     crypto: tunnelCrypto,
     rng: new SeededRng(1),
@@ -407,7 +418,10 @@ void t.test(
   'among many peers, one that was slow gets time to catch up, and a prompt one none',
   async (test) => {
     let now = 0;
+    const lag = new Lag();
+    lag.members = 41;
     const echo = new DataPathEcho({
+      lag,
       crypto: tunnelCrypto,
       rng: new SeededRng(1),
       wall: () => WALL,

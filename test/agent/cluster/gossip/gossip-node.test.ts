@@ -1,6 +1,7 @@
 import { createSocket } from 'node:dgram';
 import t from 'tap';
 import { GossipNode } from '../../../../agent/cluster/gossip/gossip-node.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import type { StateChange } from '../../../../proto/state/interface.ts';
@@ -14,9 +15,10 @@ import { fakeSigner, fakeVerifier } from '../../../proto/state/fake-identity.ts'
 /** Real sockets, each node on an address of its own in the loopback range. */
 async function openNode(name: string, ip: string, port: number): Promise<GossipNode> {
   const rng = new SeededRng(port);
+  const lag = new Lag();
   const state = new State(
     { node: name, epoch: 1n },
-    { rng, wall: () => 1_000, signer: fakeSigner(name), verifier: fakeVerifier },
+    { rng, lag, wall: () => 1_000, signer: fakeSigner(name), verifier: fakeVerifier },
   );
   const swim = new Swim(
     {
@@ -25,7 +27,7 @@ async function openNode(name: string, ip: string, port: number): Promise<GossipN
       meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n }),
       takesUserData: isOverlaydMeta,
     },
-    { rng, delegate: state.delegate },
+    { rng, lag, delegate: state.delegate },
   );
   const { log } = recordingLog();
   const onFailure = (error: Error): void => {

@@ -159,7 +159,9 @@ void t.test('a refused peer is offered again, also after a change of another hos
 void t.test('a late host of a large cluster postpones its probes to the next common step', async (test) => {
   const cluster = new Cluster();
   for (let i = 1; i <= 50; i++) cluster.set(`h${i}`, i);
-  cluster.parts.gossip.swim.lag.note(monotonicMs() - 10_000, 200);
+  const { lag } = cluster.parts.gossip.swim;
+  lag.members = 51;
+  lag.note(monotonicMs() - 10_000, 200);
   const relays = new RelayDriver(cluster.parts);
   test.teardown(() => relays.close());
   const isBeforeStep = sleep(300);

@@ -9,6 +9,7 @@ import type {
   FdbRow,
   TableChange,
 } from '../../../../agent/datapath/dataplane/dataplane.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
@@ -62,7 +63,13 @@ function pair(t: Test) {
   const make = (node: string, seed: number): State =>
     new State(
       { node, epoch: 1n },
-      { rng: new SeededRng(seed), wall: () => 1_000, signer: fakeSigner(node), verifier: fakeVerifier },
+      {
+        rng: new SeededRng(seed),
+        lag: new Lag(),
+        wall: () => 1_000,
+        signer: fakeSigner(node),
+        verifier: fakeVerifier,
+      },
     );
   const here = make('here', 1);
   const there = make('there', 2);

@@ -29,6 +29,7 @@ import type { NewEndpoint } from '../../../../agent/overlay/endpoints/endpoints.
 import { Links } from '../../../../agent/overlay/endpoints/links.ts';
 import { LocalNetworks } from '../../../../agent/overlay/networks/local/local-networks.ts';
 import { NETWORK_FILE } from '../../../../agent/overlay/networks/definitions/network-file.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
 import { toHex } from '../../../../proto/bytes.ts';
@@ -185,7 +186,7 @@ export async function localHost(
   const { log, lines } = recordingLog();
   const state = new State(
     { node: 'a', epoch: BigInt(Date.now()) },
-    { rng: new SeededRng(1), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
+    { rng: new SeededRng(1), lag: new Lag(), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
   );
   const now = monotonicMs();
   const definition = { ...CONFIGURED, gateway: '' };

@@ -22,6 +22,7 @@ import { openGossipTransport } from '../../../../agent/cluster/gossip/transport.
 import { Journal } from '../../../../agent/platform/store/journal.ts';
 import { systemRng } from '../../../../agent/platform/base/entropy.ts';
 import { toHex } from '../../../../proto/bytes.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { Swim } from '../../../../proto/swim/swim.ts';
 import { recordingLog } from '../../recording-log.ts';
 
@@ -78,7 +79,7 @@ async function member(test: Test, name: string, ip: string): Promise<Swim> {
     broadcasts: () => [],
     ackPayload: () => new Uint8Array(0),
   };
-  const swim = new Swim({ name, addr: { ip, port: PORT } }, { rng: systemRng(), delegate });
+  const swim = new Swim({ name, addr: { ip, port: PORT } }, { rng: systemRng(), lag: new Lag(), delegate });
   const transport = await openGossipTransport({
     bindAddr: ip,
     port: PORT,

@@ -1,6 +1,7 @@
 /** Logs of owners that membership doesn't know: they share a budget, and don't affect known owners. */
 import t from 'tap';
 import type { Test } from 'tap';
+import { Lag } from '../../../../proto/lag.ts';
 import { SeededRng } from '../../../../proto/rng.ts';
 import { signBlock } from '../../../../proto/state/records/block.ts';
 import { toHex } from '../../../../proto/bytes.ts';
@@ -22,6 +23,7 @@ function host(node: string, peers: readonly string[]): State {
   const options = { node, epoch: EPOCH, rateBytes: 1e9, burstBytes: 1e9 };
   const deps = {
     rng: new SeededRng(1),
+    lag: new Lag(),
     wall: () => WALL_MS,
     signer: fakeSigner(node),
     verifier: fakeVerifier,

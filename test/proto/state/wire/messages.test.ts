@@ -1,6 +1,7 @@
 /** The wire format of state messages: golden bytes, round trips, and decoders with random input. */
 import * as fc from 'fast-check';
 import t from 'tap';
+import { Lag } from '../../../../proto/lag.ts';
 import { SeededRng } from '../../../../proto/rng.ts';
 import { openBlock, signBlock } from '../../../../proto/state/records/block.ts';
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../../../../proto/bytes.ts';
@@ -380,6 +381,7 @@ void t.test('a State that gets random messages neither throws nor grows, and kee
   const limits = { recordsPerLog: 64, ownersPerScope: 64 };
   const deps = {
     rng,
+    lag: new Lag(),
     wall: () => 1_700_000_000_000,
     signer: fakeSigner('me'),
     verifier: fakeVerifier,

@@ -10,6 +10,7 @@ import { NetworkDefinitions } from '../../../../../agent/overlay/networks/defini
 import { NETWORK_FILE } from '../../../../../agent/overlay/networks/definitions/network-file.ts';
 import { ProtectionFile } from '../../../../../agent/overlay/networks/protections/protection-file.ts';
 import { StateFile } from '../../../../../agent/platform/store/state-file.ts';
+import { Lag } from '../../../../../proto/lag.ts';
 import type { HostUse } from '../../../../../proto/networks/resolve.ts';
 import { TABLE } from '../../../../../proto/state/interface.ts';
 import { State } from '../../../../../proto/state/replica/state.ts';
@@ -30,7 +31,7 @@ function host(test: Test, directory: string, absent: readonly HostUse[] = []): H
   const { log, lines } = recordingLog();
   const state = new State(
     { node: 'a', epoch: BigInt(Date.now()) },
-    { rng: new SeededRng(1), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
+    { rng: new SeededRng(1), lag: new Lag(), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
   );
   const definitions = new NetworkDefinitions({
     self: 'a',
