@@ -17,8 +17,17 @@ export const PAUSE_MS = 20_000;
 const FADE = 10;
 /** From this many members on, a change of the cluster can keep a slow host busy for minutes. */
 const MANY_MEMBERS = 32;
-/** See `isCautious`. */
-const CAUTION = { delayMs: 200, forMs: 60_000 };
+/**
+ * Delays add up, and a share of the punctual time between them is subtracted. A sum of `sumMs` shows a
+ * shortage. One delay counts for at most `eachMaxMs`, so that takes at least three.
+ */
+const SHORTAGE = { sumMs: 1_000, eachMaxMs: 400, forgivenShare: 0.06 };
+/** A starved host is punctual while it is idle. So for this long after a shortage, one delay makes it late. */
+const RELAPSE_MS = 600_000;
+/** The least delay that counts by itself. */
+const NOTABLE_MS = 200;
+/** A host counts as delayed or late for this long after the last sign of it. */
+const REMEMBERED_MS = 60_000;
 /** With a longer lag, a connection from another host can time out. */
 const SLOW_ACCEPT_LAG_MS = 300;
 /** With a longer lag, a probe takes so long that the outage which it has met may be over. */
@@ -77,6 +86,12 @@ export class Lag {
   /** The size of the member table, which includes this host. Membership keeps it up to date. */
   members = 1;
   #endMs = -Infinity;
+  /** The sum of the delays, and the time up to which they are counted. */
+  #sumMs = 0;
+  #countedMs = -Infinity;
+  /** The times of the last notable delay, shortage and sign of lateness. */
+  #delayedMs = -Infinity;
+  #shortageMs = -Infinity;
   #lateMs = -Infinity;
 
   get isLargeCluster(): boolean {
@@ -85,8 +100,29 @@ export class Lag {
 
   note(now: number, delayMs: number): void {
     if (delayMs < MIN_MS || delayMs > PAUSE_MS) return;
-    if (delayMs >= CAUTION.delayMs) this.#lateMs = now;
-    this.#endMs = Math.max(this.#endMs, now + FADE * Math.min(delayMs, MAX_MS));
+    this.#addToSum(now, delayMs);
+
+    const isShortage = this.#sumMs >= SHORTAGE.sumMs;
+    const isNotable = delayMs >= NOTABLE_MS;
+    const isRelapse = isNotable && now - this.#shortageMs < RELAPSE_MS;
+    if (isNotable) this.#delayedMs = now;
+    if (isShortage) this.#shortageMs = now;
+    if (isShortage || isRelapse) this.#lateMs = now;
+
+    // One long stall predicts little, so the limit of the lag grows with the evidence of a shortage.
+    const evidence = this.isLate(now) ? 1 : this.#sumMs / SHORTAGE.sumMs;
+    this.#endMs = Math.max(this.#endMs, now + FADE * Math.min(delayMs, evidence * MAX_MS));
+  }
+
+  /** Many timers notice the same stall, so only the time since the previous call counts. */
+  #addToSum(now: number, delayMs: number): void {
+    const elapsedMs = now - this.#countedMs;
+    const stalledMs = Math.min(delayMs, elapsedMs);
+    const forgivenMs = SHORTAGE.forgivenShare * (elapsedMs - stalledMs);
+    const keptMs = Math.max(0, this.#sumMs - forgivenMs);
+
+    this.#sumMs = Math.min(keptMs + Math.min(stalledMs, SHORTAGE.eachMaxMs), SHORTAGE.sumMs);
+    this.#countedMs = now;
   }
 
   ms(now: number): number {
@@ -97,12 +133,27 @@ export class Lag {
     return this.ms(now) > SLOW_ACCEPT_LAG_MS;
   }
 
+  /** One delay is a reason to postpone a warning, but not an accusation. */
+  wasDelayed(now: number): boolean {
+    return now - this.#delayedMs < REMEMBERED_MS;
+  }
+
+  /** The time since the last sign of lasting lateness. */
+  punctualForMs(now: number): number {
+    return now - this.#lateMs;
+  }
+
+  /** Whether the lateness of this host is lasting, in a cluster of any size. */
+  isLate(now: number): boolean {
+    return this.punctualForMs(now) < REMEMBERED_MS;
+  }
+
   /**
    * Whether this host should leave accusations to the punctual members. If none is punctual, the busiest
    * host of a large cluster is far later than this one.
    */
   isCautious(now: number): boolean {
-    return this.isLargeCluster && now - this.#lateMs < CAUTION.forMs;
+    return this.isLargeCluster && this.isLate(now);
   }
 
   /** How long this host waits where a punctual one waits `usualMs`. */

@@ -1,4 +1,5 @@
 import type { Address } from '../env.ts';
+import type { Lag } from '../lag.ts';
 
 /**
  * The membership protocol as a pure object (sans I/O).
@@ -170,7 +171,8 @@ export interface SwimNode {
   relocate(now: number, addr: Address, meta: Uint8Array): void;
   /** Pings a known member once, for `overlayd ping`. Answers after `waitMs` are dropped. */
   ping(now: number, name: string, waitMs: number, onAnswer: (now: number) => void): void;
-  /** Whether this host is short of CPU in a large cluster (proto/lag.ts). */
+  readonly lag: Lag;
+  /** Whether the lag made this host cautious at the latest input or command. */
   readonly isCautious: boolean;
   /** Sends user messages over UDP, several in a packet. Throws RangeError for one above `userPacketBytes`. */
   sendUser(now: number, to: Address, ...messages: Uint8Array[]): void;

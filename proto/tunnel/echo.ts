@@ -64,8 +64,8 @@ const TOGETHER_MS = PERIOD_MS / 2;
 const FAILURES_MAX = 3;
 /** A peer that answers no gossip ping either is probably slow or down, and gets this much more time. */
 const SLOW_PEER_MS = 15_000;
-/** In a large cluster, a slow peer may answer pings this long before it has the records of this host. */
-const CATCH_UP_MS = 75_000;
+/** A slow peer may answer pings this long before it has the records of this host. FEW_PEERS take no time. */
+const CATCH_UP = { perPeerMs: 2_700, maxMs: 75_000 };
 const ANSWERS_PER_SECOND = 500;
 const TRANSMITS_MAX = 4_096;
 const ASKED_MAX = 64;
@@ -122,7 +122,7 @@ interface Watched {
   awakeMs: number;
   /** The peer has answered a gossip ping since the first failure. */
   isAwake: boolean;
-  /** It has missed such a ping, in a large cluster. */
+  /** It has missed such a ping. */
   isSlow: boolean;
   /** The number of answered requests, which selects the source port of the next one. */
   turn: number;
@@ -340,14 +340,20 @@ export class DataPathEcho {
     const { lag, pingByGossip } = this.#options;
     if (watched.sent.length > 0)
       watched.failures = watched.peer.isStarting === true ? 0 : watched.failures + 1;
-    const hasMissedPing = pingByGossip !== undefined && !watched.isAwake && lag.isLargeCluster;
+    const hasMissedPing = pingByGossip !== undefined && !watched.isAwake;
     watched.isSlow = watched.failures > 1 && (watched.isSlow || hasMissedPing);
-    // A cautious host blames a port only after a gossip ack, and does not add to the load of a slow peer.
-    const isCautious = watched.isSlow || lag.isCautious(now);
-    if (watched.failures === 1 || (isCautious && !watched.isAwake))
-      [watched.isAwake, watched.awakeMs] = [false, now + (pingByGossip ? SLOW_PEER_MS : 0)];
-    const patienceMs = lag.waitMs(now, 'echo', isCautious ? CATCH_UP_MS : ANSWER_TIMEOUT_MS);
-    const isSettled = watched.failures >= FAILURES_MAX && now >= watched.awakeMs + patienceMs;
+
+    // In a large cluster, frequent requests would add to the load of slow hosts.
+    const isSparing = lag.isCautious(now) || (watched.isSlow && lag.isLargeCluster);
+    // A late host blames a port only after a gossip ack.
+    const needsAck = isSparing || lag.isLate(now);
+    if (watched.failures === 1 || (needsAck && !watched.isAwake)) {
+      watched.isAwake = false;
+      watched.awakeMs = now + (pingByGossip ? SLOW_PEER_MS : 0);
+    }
+
+    const isSettled =
+      watched.failures >= FAILURES_MAX && now >= watched.awakeMs + this.#patienceMs(now, watched);
     if (isSettled) {
       const asideLately = now - watched.asideMs < ANSWER_TIMEOUT_MS + 1.5 * this.#periodMs();
       // A request of the peer has reached our data port, so only our present source port is blocked.
@@ -359,7 +365,7 @@ export class DataPathEcho {
     if (watched.failures > 0) this.#request(now, watched, true);
     this.#schedule(
       watched,
-      now + (isSettled ? this.#periodMs() : isCautious ? SLOW_PEER_MS : ANSWER_TIMEOUT_MS),
+      now + (isSettled ? this.#periodMs() : isSparing ? SLOW_PEER_MS : ANSWER_TIMEOUT_MS),
     );
     if (watched.failures > 0 && now < watched.awakeMs)
       pingByGossip?.(
@@ -367,6 +373,15 @@ export class DataPathEcho {
         ANSWER_TIMEOUT_MS,
         (later) => void ([watched.isAwake, watched.awakeMs] = [true, later]),
       );
+  }
+
+  /** How long the port of a peer that is awake may stay silent. Peers often share the delays of this host. */
+  #patienceMs(now: number, { isSlow }: Watched): number {
+    const { lag } = this.#options;
+    const mayBeBehind = isSlow || lag.wasDelayed(now) || lag.isLate(now);
+    const catchUpMs = Math.min((this.#watched.size - FEW_PEERS) * CATCH_UP.perPeerMs, CATCH_UP.maxMs);
+
+    return lag.waitMs(now, 'echo', Math.max(ANSWER_TIMEOUT_MS, mayBeBehind ? catchUpMs : 0));
   }
 
   /**

@@ -11,6 +11,7 @@ import { CAPABILITY, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import { ForwardingView } from '../../proto/view/forwarding.ts';
 import { cheapIdentity } from '../sim/cheap-identity.ts';
 import { ClosedCluster } from '../sim/closed-cluster.ts';
+import { makeLate } from './late-host.ts';
 import { Cluster } from './state/cluster.ts';
 import { Bench } from './swim/bench.ts';
 import { TunnelHost, pskOf } from './tunnel/host.ts';
@@ -69,7 +70,7 @@ void t.test(
   async (test) => {
     const bench = new Bench();
     for (const [i, name] of namesOf(40).entries()) bench.alive(name, i + 2);
-    bench.swim.lag.note(bench.now, 200);
+    makeLate(bench.swim.lag, bench.now);
     bench.wait(19_000);
     test.ok(bench.count('probe-failed') > 0);
     test.strictSame(bench.said('suspect'), []);

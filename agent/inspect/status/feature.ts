@@ -129,6 +129,7 @@ export class StatusFeature implements Feature {
         peers,
         echoes: echoes(),
         tcpOnly: tcpOnly(swim),
+        wasLate: swim.lag.punctualForMs(monotonicMs()) < probeRoundMs(swim),
         encrypted: new Set(
           networks().flatMap(({ name, encrypted, macs }) => (encrypted && macs !== undefined ? [name] : [])),
         ),
@@ -150,14 +151,17 @@ const hasRelay = (swim: SwimNode): boolean =>
     .members()
     .some((each) => isUp(each) && !isStandIn(each.addr.ip) && hasCapability(each, CAPABILITY.relay));
 
+const probeRoundMs = (swim: SwimNode): number =>
+  Math.max(PROBED_AFTER_MS, swim.members().length * PROBED_PER_PEER_MS);
+
 /** Live hosts without a round-trip time. Only UDP probes measure it. */
 function tcpOnly(swim: SwimNode): string[] {
   // A host that has been late may not have probed them yet.
   const { counts } = swim.counters();
   if (counts.has('stall') && !counts.has('udp-broken')) return [];
-  const members = swim.members();
-  const patienceMs = Math.max(PROBED_AFTER_MS, members.length * PROBED_PER_PEER_MS);
-  return members
+  const patienceMs = probeRoundMs(swim);
+  return swim
+    .members()
     .filter(({ name, state, rttMs, stateChangeMs }) => {
       const isOld = monotonicMs() - stateChangeMs > patienceMs;
       return name !== swim.self.name && state === 'alive' && rttMs === undefined && isOld;

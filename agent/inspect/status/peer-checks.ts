@@ -26,6 +26,8 @@ export interface PeerFacts {
   readonly echoes: readonly EchoStatus[];
   /** Hosts alive for a while whose gossip arrives by TCP only. */
   readonly tcpOnly: readonly string[];
+  /** This host was late during its last probes, so their time-outs are no sign of a firewall. */
+  readonly wasLate?: boolean;
   /** Names of encrypted networks that this host is attached to. */
   readonly encrypted: ReadonlySet<string>;
   readonly gossipPort: number;
@@ -47,6 +49,8 @@ export function checkPeers(facts: PeerFacts): Finding[] {
   const echoes = new Map(facts.echoes.map((echo) => [echo.peer, echo]));
   const isBehindRouter = facts.router !== undefined;
   const separation = separationFix(facts.peers, isBehindRouter);
+  const { wasLate = false } = facts;
+  const tcpOnly = wasLate ? [] : facts.tcpOnly;
   const findings = facts.peers.flatMap((peer) => {
     if (peer.state === 'dead' && peer.ephemeral === true) return [deadEphemeral(peer)];
     if (isAtPrivateAddress(peer, facts)) return [atPrivateAddress(peer, facts)];
@@ -63,12 +67,13 @@ export function checkPeers(facts: PeerFacts): Finding[] {
         ? sessionFindings(peer, facts.encrypted)
         : [incompatible(peer, peer.incompatible)]),
       // Gossip crosses a router in one TCP connection.
-      ...(facts.tcpOnly.includes(peer.name) && !isAcrossRouter(peer)
+      ...(tcpOnly.includes(peer.name) && !isAcrossRouter(peer)
         ? [udpGossipShut(peer, facts.gossipPortOf?.(peer.name) ?? facts.gossipPort, facts.peers)]
         : []),
     ];
   });
-  findings.push(...checkFastPaths(facts.peers, facts.fastPathPort));
+  const judged = facts.peers.filter((peer) => !wasLate || peer.fastPathProblem?.cause !== 'no-response');
+  findings.push(...checkFastPaths(judged, facts.fastPathPort));
   if (facts.router?.hasRelay === false) findings.push(...checkMissingRelay(facts.peers));
   // A server without containers leaves when it stops, and is then not listed as down.
   if (isBehindRouter && facts.peers.every(({ behindRouter, state }) => behindRouter || state === 'left'))

@@ -3,6 +3,7 @@ import t from 'tap';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { interestKey } from '../../../proto/state/values/interest.ts';
 import { KIND } from '../../../proto/state/wire/messages.ts';
+import { makeLate } from '../late-host.ts';
 import { Cluster } from './cluster.ts';
 
 function formed(size: number): Cluster {
@@ -104,7 +105,7 @@ void t.test('late hosts do not repeat their requests to a slow newcomer, but rep
   cluster.run(2_000);
   for (const { lag } of cluster.hosts.values()) {
     lag.members = cluster.hosts.size;
-    lag.note(cluster.now, 200);
+    makeLate(lag, cluster.now);
   }
   let pulls = 0;
   cluster.onDelivery = (bytes) => (pulls += Number(bytes[2] === KIND.pull));

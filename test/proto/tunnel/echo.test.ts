@@ -391,27 +391,63 @@ void t.test('a silent port is reported later if the peer or this host is slow', 
     test.ok(ms > 15_000 && ms < 22_000, `${ms} ms`);
 });
 
-void t.test('a late host among many blames only the port of a peer that answers gossip', async (test) => {
+/** The peers that a host has blamed by `endMs`, if no data port answers. It notes a delay in each second. */
+function blamed(
+  peers: number,
+  endMs: number,
+  delayAt: (now: number) => number,
+  answersGossip: (peer: string, now: number) => boolean,
+): string[] {
   let now = 0;
   const lag = new Lag();
-  lag.members = 41;
+  lag.members = peers + 1;
   const echo = new DataPathEcho({
     crypto: tunnelCrypto,
     rng: new SeededRng(1),
     wall: () => WALL,
     lag,
-    pingByGossip: (peer, _waitMs, onAnswer) => void (peer === '10.1.0.1' && onAnswer(now)),
+    pingByGossip: (peer, _waitMs, onAnswer) => void (answersGossip(peer, now) && onAnswer(now)),
   });
-  const ips = Array.from({ length: 40 }, (_, i) => `10.1.0.${i}`);
+  const ips = Array.from({ length: peers }, (_, i) => `10.1.0.${i}`);
   echo.setPeers(0, new Map(ips.map((ip) => [ip, { addr: { ip, port: PORT }, keyed: false }])));
-  for (; now < 120_000; now = echo.nextDeadline()) {
-    lag.note(now, 200);
+
+  for (; now < endMs; now += 1_000) {
+    lag.note(now, delayAt(now));
     echo.handleDeadline(now);
   }
-  test.same(
-    echo.status(now).flatMap(({ peer, state }) => (state === 'silent' ? peer : [])),
-    ['10.1.0.1'],
-  );
+  return echo.status(now).flatMap(({ peer, state }) => (state === 'silent' ? peer : []));
+}
+
+void t.test('a late host blames only the port of a peer that answers gossip', async (test) => {
+  for (const peers of [2, 29, 40]) {
+    const names = blamed(
+      peers,
+      120_000,
+      () => 200,
+      (peer) => peer === '10.1.0.1',
+    );
+    test.same(names, ['10.1.0.1'], `${peers} peers`);
+  }
+});
+
+void t.test('among 30 hosts, a peer gets time to catch up after a delay of either host', async (test) => {
+  const afterOwnDelay = (endMs: number): number =>
+    blamed(
+      29,
+      endMs,
+      (now) => (now === 0 ? 200 : 0),
+      () => true,
+    ).length;
+  test.same([50_000, 90_000].map(afterOwnDelay), [0, 29]);
+
+  const afterMissedPing = (endMs: number): number =>
+    blamed(
+      29,
+      endMs,
+      () => 0,
+      (_peer, now) => now > 10_000,
+    ).length;
+  test.same([50_000, 90_000].map(afterMissedPing), [0, 29]);
 });
 
 void t.test(

@@ -14,6 +14,7 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { Lag } from '../../../../proto/lag.ts';
 import { Routes } from '../../../../proto/relay/routes.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { makeLate } from '../../../proto/late-host.ts';
 
 const meta = encodeMeta({
   stateProtocolMin: 1,
@@ -161,7 +162,7 @@ void t.test('a late host of a large cluster postpones its probes to the next com
   for (let i = 1; i <= 50; i++) cluster.set(`h${i}`, i);
   const { lag } = cluster.parts.gossip.swim;
   lag.members = 51;
-  lag.note(monotonicMs() - 10_000, 200);
+  makeLate(lag, monotonicMs() - 10_000);
   const relays = new RelayDriver(cluster.parts);
   test.teardown(() => relays.close());
   const isBeforeStep = sleep(300);

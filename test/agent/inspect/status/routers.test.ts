@@ -7,13 +7,16 @@ import type { Peer, Ping, Status } from '../../../../agent/inspect/status/schema
 import { FdbView } from '../../../../agent/overlay/networks/commands/fdb-view.ts';
 import type { FdbViewParts } from '../../../../agent/overlay/networks/commands/fdb-view.ts';
 import { startApi } from '../../../../agent/platform/api/server.ts';
+import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { fold } from '../../../../agent/platform/base/findings/causes.ts';
 import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { shownIp } from '../../../../agent/platform/base/routers.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { isStandIn } from '../../../../proto/stand-in.ts';
 import type { MemberState } from '../../../../proto/swim/interface.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
 import type { EchoState } from '../../../../proto/tunnel/echo.ts';
+import { makeLate } from '../../../proto/late-host.ts';
 import { scratchDirectory, silentLog } from '../../platform/api/fake-view.ts';
 import { inProcess } from '../../platform/cli/overlayd.ts';
 
@@ -89,6 +92,7 @@ function hostOf(self: Name, scene: Scene = {}) {
     swim: {
       self: members[names.indexOf(self)]!,
       members: () => members,
+      lag: new Lag(),
       counters: () => ({ counts: new Map() }),
       member: (name: Name) => members[names.indexOf(name)],
     },
@@ -230,6 +234,18 @@ void t.test(
 void t.test('a relay between homes and gossip over TCP are no findings', async (test) => {
   test.strictSame(await hostOf('server').causes(), []);
   test.strictSame(await hostOf('nas', { relays: { far: 'server' } }).causes(), []);
+});
+
+void t.test('a host blames no port for the probes that timed out while it was late', async (test) => {
+  const { parts, causes } = hostOf('pi');
+  Object.assign(parts.links, { fastPathProblemTo: () => ({ cause: 'no-response' }) });
+  const checks = async (): Promise<string[]> => (await causes()).map(({ check }) => check).sort();
+
+  makeLate(parts.swim.lag, monotonicMs() - 30_000);
+  test.strictSame(await checks(), ['fast-path', 'gossip-port']);
+
+  makeLate(parts.swim.lag, monotonicMs());
+  test.strictSame(await checks(), []);
 });
 
 void t.test('an unencrypted network is named if it needs to cross a router', async (test) => {
