@@ -5,7 +5,7 @@ import { dataplaneMetrics } from '../datapath/dataplane/metrics.ts';
 import { fastPathMetrics } from '../datapath/fast-path/metrics.ts';
 import { clusterMetrics } from '../cluster/enrolment/metrics.ts';
 import { forwardingMetrics } from '../datapath/forwarding/metrics.ts';
-import { gossipMetrics } from '../cluster/gossip/metrics.ts';
+import { gossipMetrics, latenessMetrics } from '../cluster/gossip/metrics.ts';
 import { ipamMetrics } from '../overlay/ipam/metrics.ts';
 import { namesMetrics } from '../overlay/names/metrics.ts';
 import { portsMetrics } from '../overlay/ports/metrics.ts';
@@ -36,6 +36,7 @@ export const METRICS: readonly Metric[] = [
   ...flowsMetrics(NOTHING),
   ...memberMetrics(NOTHING),
   ...gossipMetrics(NOTHING, NOTHING),
+  ...latenessMetrics(NOTHING),
   ...clusterMetrics(NOTHING, NOTHING),
   ...ephemeralMetrics(NOTHING),
   ...peerMetrics(NOTHING),
@@ -73,7 +74,7 @@ export function metricsPage(): string {
       '```',
     ].join('\n'),
     'Each host must serve its metrics at an address that Prometheus reaches, for example `metrics-addr: 192.0.2.10:9472`. Check [what others see there](status-page.md#who-sees-what).',
-    '- Alerts: [overlayd.rules.yml](../../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They report hosts that are down, clusters that are split, ' +
+    '- Alerts: [overlayd.rules.yml](../../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They report hosts that are down or [cautious](../guides/monitoring.md#stalls-and-late-hosts), clusters that are split, ' +
       'dropped frames, lossy or relayed paths, [services without backends](services.md#a-service-without-backends), and networks short of addresses.\n- Dashboard: import [overlayd.json](../../packaging/grafana/overlayd.json) in Grafana.',
   ].join('\n\n');
 }

@@ -11,6 +11,7 @@ import { FeatureStack } from '../platform/feature/stack.ts';
 import type { DescriptorStore } from '../platform/io/tap/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../platform/io/sockets/socket-group.ts';
 import { Metrics } from '../platform/metrics/registry.ts';
+import { watchLateness } from '../cluster/gossip/lateness.ts';
 import { readUpgrade } from '../overlay/ports/upgrade-file.ts';
 import { Page } from '../inspect/page/page.ts';
 import { controlFastPath } from './fast-path-control.ts';
@@ -62,6 +63,7 @@ export async function startDaemon(
       const synced = waitForFirstSync(cluster.gossip, cluster.state, names).then(() => names.markSynced());
       if (hasDockerContainers) await synced;
     }
+    features.add(watchLateness(cluster.swim.lag, log));
     const daemon = daemonOf(runtimes);
     metrics.serve(features.metrics, {
       health: { heartbeatAgeMs: () => daemon.heartbeatAgeMs(), notReady: runtimes.notReady },

@@ -23,6 +23,15 @@ groups:
           summary: '{{ $value }} hosts of the cluster are dead'
           description: '"overlayd peers" on any other host names them. Remove a host that is permanently gone with "overlayd peers rm HOST".'
 
+      - alert: OverlaydHostCautious
+        # An overloaded host misses scrapes, and is punctual between bursts of work.
+        expr: avg_over_time(overlayd_cautious[10m]) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: overlayd on {{ $labels.instance }} keeps running late
+          description: That host waits longer before it declares a peer dead. Check it for a shortage of CPU or memory, or a slow disk.
+
       - alert: OverlaydDataPortBlocked
         expr: overlayd_peer_blocked == 1
         for: 2m

@@ -43,6 +43,22 @@ tests:
               summary: overlayd on a does not respond
               description: Containers on that host may be unreachable. See "systemctl status overlayd" and its log.
 
+  - name: one host is cautious for half an hour with gaps, and another only after its start
+    interval: 1m
+    input_series:
+      - { series: 'overlayd_cautious{job="overlayd", instance="a"}', values: '0x9 1x7 0 1 stale 1x18 0x20' }
+      - { series: 'overlayd_cautious{job="overlayd", instance="b"}', values: '_x15 1x2 0x40' }
+    alert_rule_test:
+      - { alertname: OverlaydHostCautious, eval_time: 20m, exp_alerts: [] }
+      - alertname: OverlaydHostCautious
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: overlayd, instance: a }
+            exp_annotations:
+              summary: overlayd on a keeps running late
+              description: That host waits longer before it declares a peer dead. Check it for a shortage of CPU or memory, or a slow disk.
+      - { alertname: OverlaydHostCautious, eval_time: 46m, exp_alerts: [] }
+
   - name: a host dies, the observer restarts, and the host is revoked half an hour later
     interval: 1m
     input_series:

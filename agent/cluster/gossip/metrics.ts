@@ -1,7 +1,9 @@
 /** Metrics of membership and replicated state. */
+import type { Lag } from '../../../proto/lag.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
-import { by, counter } from '../../platform/metrics/metric.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { by, counter, gauge } from '../../platform/metrics/metric.ts';
 import type { Metric, Sample } from '../../platform/metrics/metric.ts';
 
 export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>): Metric[] {
@@ -59,6 +61,16 @@ export function gossipMetrics(swim: SwimNode, state: Pick<StateNode, 'counters'>
     counter('state_divergences_total', 'Records that had to be repaired; must stay 0', () => {
       return state.counters().get('divergence') ?? 0;
     }),
+  ];
+}
+
+export function latenessMetrics(lag: Lag): Metric[] {
+  return [
+    gauge(
+      'cautious',
+      '1 while this host of a large cluster keeps running late, and waits longer before it declares a peer dead',
+      () => Number(lag.isCautious(monotonicMs())),
+    ),
   ];
 }
 
