@@ -1,7 +1,7 @@
 /** Findings of the doctor about the limits of membership, and about the members that delay a checkpoint. */
 import type { AwaitedMember, EnrolmentNode, LimitUsage } from '../../../proto/enrolment/interface.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { WARN_SHARE, limitFinding, listed } from '../../platform/base/findings/limits.ts';
+import { WARN_SHARE, limitFinding, listedHosts } from '../../platform/base/findings/limits.ts';
 
 type Node = Pick<EnrolmentNode, 'cluster' | 'limits' | 'awaitedMembers'>;
 
@@ -34,7 +34,7 @@ export function checkHistory(node: Node): Finding[] {
     const names = awaited.filter((member) => member.reason === reason).map(({ name }) => name);
     if (names.length === 0) return [];
     return limitFinding(
-      `the clean-up of removed hosts waits for members that ${what}: ${listed(names)}`,
+      `the clean-up of removed hosts waits for members that ${what}: ${listedHosts(names)}`,
       fix,
       near.length > 0 ? 'warn' : 'info',
     );

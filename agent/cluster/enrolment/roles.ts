@@ -11,7 +11,7 @@ import type { GrantedNetworks } from '../../../proto/state/grant.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { checkAdministrator } from '../identity/worker-refusal.ts';
 import type { RoleParts } from '../identity/worker-refusal.ts';
@@ -137,7 +137,7 @@ export class Roles {
       findings.push({
         check: 'roles',
         severity: 'error',
-        what: `these members run a version without roles, so they do not enforce the limits of workers: ${listed(older)}`,
+        what: `these members run a version without roles, so they do not enforce the limits of workers: ${listedHosts(older)}`,
         cure: 'Upgrade them to overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
       });
     return findings;

@@ -2,6 +2,7 @@
 import { CUT_OFF } from '../../platform/base/findings/causes.ts';
 import { findingOf, limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
 import type { KeyringEntry } from './schemas.ts';
 
@@ -33,7 +34,7 @@ export function checkKeys(keys: readonly KeyringEntry[], isClosed = false): Find
     .map(({ fingerprint, missing, state }): Finding => ({
       check: 'keyring',
       severity: state === 'held' ? 'info' : 'warn',
-      what: `key ${fingerprint} (${state}) is missing on ${missing.join(', ')}`,
+      what: `key ${fingerprint} (${state}) is missing on ${listedHosts(missing)}`,
       cure: fix,
       possibleCauses: CUT_OFF,
     }));

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
@@ -133,7 +134,7 @@ function report(context: CliContext, options: ClientOptions, entry: KeyringEntry
   if (options.output === 'json') printJson(context, entry);
   else {
     const { fingerprint, missing } = entry;
-    const wait = missing.length === 0 ? '' : `; still missing on ${printable(missing.join(', '))}`;
+    const wait = missing.length === 0 ? '' : `; still missing on ${printable(listedHosts(missing))}`;
     context.out(`key ${fingerprint} ${what}${wait}\n`);
   }
 }

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
@@ -87,7 +87,7 @@ function print(
     for (const { cause, effects } of groups) {
       const head = `${colour(cause.severity)} ${printable(cause.check)}: ${printable(cause.what)}\n`;
       context.out(wrapped(head, context.width, INDENT.length));
-      const hosts = cause.hosts ? `On ${listed(cause.hosts)}` : [];
+      const hosts = cause.hosts ? `On ${listedHosts(cause.hosts)}` : [];
       for (const line of [hosts, cause.cure ?? [], effectLines(effects, options)].flat())
         context.out(`${INDENT}${printable(line)}\n`);
     }
@@ -106,7 +106,7 @@ function effectLines(effects: readonly GroupedFinding[], { all }: DoctorOptions)
   if (effects.length === 0) return [];
   const lines = effects
     .slice(0, EFFECTS_SHOWN)
-    .map(({ check, what, hosts }) => `- ${check}${hosts ? ` on ${listed(hosts, 3)}` : ''}: ${what}`);
+    .map(({ check, what, hosts }) => `- ${check}${hosts ? ` on ${listedHosts(hosts, 3)}` : ''}: ${what}`);
   const rest = effects.length - lines.length;
   return [
     'Effects:',

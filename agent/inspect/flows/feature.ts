@@ -7,6 +7,7 @@ import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { naturalOrder } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import { parseInterval } from '../../platform/config/interval.ts';
@@ -266,7 +267,7 @@ export class FlowsFeature implements Feature {
     const what = request.subject === 'flows' ? 'flows' : 'containers';
     const gaps = Array.from(absent, ([reason, names]): Gap => {
       const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more hosts` : '';
-      const listed = `${names.sort().slice(0, NAMED_MAX).join(', ')}${more}`;
+      const listed = `${names.sort(naturalOrder).slice(0, NAMED_MAX).join(', ')}${more}`;
       const advice = reason === 'too-many' ? narrowingAdvice(request, isSuggestion) : '';
       return { reason, message: `${what} on ${listed} are missing: ${WHY_MISSING[reason]}${advice}` };
     });

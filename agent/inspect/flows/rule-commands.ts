@@ -8,7 +8,7 @@ import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
 import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { definitionOf } from '../../overlay/networks/definitions/definitions.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions/definitions.ts';
@@ -188,7 +188,7 @@ export class RuleCommands implements OutboundLists {
     if (!dryRun) warnings.push(...this.#storageWarnings(name, revision, unconfirmed));
     if (unconfirmed.length > 0 && entries.length > scoped.given.length)
       warnings.push(
-        `the stored rules are replaced as a whole, so this undoes another project's change that only ${listed(unconfirmed)} may have.`,
+        `the stored rules are replaced as a whole, so this undoes another project's change that only ${listedHosts(unconfirmed)} may have.`,
       );
     const { lost = 0, missing } = evidence;
     return {
@@ -316,7 +316,7 @@ export class RuleCommands implements OutboundLists {
       );
     else if (unconfirmed.length > 0)
       warnings.push(
-        `the change is stored, but ${listed(unconfirmed)} did not confirm it. A host applies it when it is reachable. Repeat this command to check.`,
+        `the change is stored, but ${listedHosts(unconfirmed)} did not confirm it. A host applies it when it is reachable. Repeat this command to check.`,
       );
     return warnings;
   }

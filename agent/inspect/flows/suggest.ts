@@ -16,7 +16,7 @@ import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
 import { RULES_MAX, formatPeer, formatRule, parseRules, parseTarget } from '../../../proto/policy/rules.ts';
 import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { isFew, rulesFor } from './advice.ts';
 import { DNS_NAMES_MAX, dnsNamesOf, isDeniedQuery, isDockerQuery } from './dns-names.ts';
 import { DIRECTIONS, Drafts, addRules } from './drafts.ts';
@@ -176,7 +176,7 @@ class Suggester {
     if ((dnsName ?? hasMoreDnsNames) === undefined) return false;
     if (old.length === 0) return true;
     this.#warnings.add(
-      `The release of overlayd on ${listed(old)} cannot read stored dns: rules, so none are suggested.`,
+      `The release of overlayd on ${listedHosts(old)} cannot read stored dns: rules, so none are suggested.`,
     );
     return false;
   }

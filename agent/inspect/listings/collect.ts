@@ -9,6 +9,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import type { HostState } from '../../cluster/gossip/ask-hosts.ts';
 import type { NetworkUse } from '../../overlay/networks/schemas.ts';
+import { naturalOrder } from '../../platform/base/findings/limits.ts';
 import { NETWORKS_PER_REQUEST } from './schemas.ts';
 import type { Gap, Listing, ListingResponse } from './schemas.ts';
 
@@ -127,7 +128,8 @@ const mayHaveContainers = ({ endpoints }: NetworkUse): boolean => endpoints !== 
 
 function gap(network: string, uses: readonly NetworkUse[], reason: string, why: string): Gap[] {
   if (uses.length === 0) return [];
-  const hosts = uses.slice(0, NAMED_MAX).map(({ host, names, endpoints = 0 }) => {
+  const sorted = uses.toSorted((a, b) => naturalOrder(a.host, b.host));
+  const hosts = sorted.slice(0, NAMED_MAX).map(({ host, names, endpoints = 0 }) => {
     const more = endpoints > names.length ? `, and ${endpoints - names.length} more` : '';
     return names.length === 0 ? host : `${host} (${names.join(', ')}${more})`;
   });

@@ -3,7 +3,7 @@ import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
 import { CAUSE } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { DEVICE } from '../../datapath/fast-path/tunnel/device.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Peer } from './schemas.ts';
 
 const NAMES_SHOWN = 8;
@@ -64,7 +64,7 @@ export function checkFastPaths(peers: readonly Peer[], port: number): Finding[] 
     groups.set(key, group);
   }
   return Array.from(groups.values(), ({ cause, mtu, ip, names }) => {
-    const hosts = listed(names, NAMES_SHOWN);
+    const hosts = listedHosts(names, NAMES_SHOWN);
     return { check: 'fast-path', severity: 'info', ...TEXTS[cause]({ hosts, ip, port, mtu }) };
   });
 }

@@ -2,7 +2,7 @@
 import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
 import { hostDown } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { WARN_SHARE, listed } from '../../platform/base/findings/limits.ts';
+import { WARN_SHARE, listedHosts } from '../../platform/base/findings/limits.ts';
 import { recreation } from '../networks/subnets/route-overlaps.ts';
 import type { NetworkPool } from './network-pool.ts';
 
@@ -56,7 +56,7 @@ export function pausedHint(pool: NetworkPool): string | undefined {
   return [
     absent.length > 0 && startOrRemove(absent),
     older.length > 0 &&
-      `Upgrade ${listed(older)} to 0.4.0 or newer, and do not use the setting "range-lease" there.`,
+      `Upgrade ${listedHosts(older)} to 0.4.0 or newer, and do not use the setting "range-lease" there.`,
     removed &&
       `To free the addresses of the removed host now, run "overlayd networks reclaim ${removed.name}".`,
   ]
@@ -75,7 +75,7 @@ export function shortageFix(pool: NetworkPool): string {
 }
 
 export function startOrRemove(hosts: readonly string[]): string {
-  return `Start ${listed(hosts)}. Only if a host is permanently gone, remove it with "overlayd peers rm ${hostWord(hosts)}".`;
+  return `Start ${listedHosts(hosts)}. Only if a host is permanently gone, remove it with "overlayd peers rm ${hostWord(hosts)}".`;
 }
 
 /** The argument of a command that applies to one of these hosts. */
@@ -104,7 +104,7 @@ export function capacityFindings(pool: NetworkPool): Finding[] {
     findings.push({
       check: 'addresses',
       severity: 'info',
-      what: `${unowned} IPv${pool.family} addresses of ${where} have no known owner, and their clean-up waits for ${listed([...absent, ...older])}`,
+      what: `${unowned} IPv${pool.family} addresses of ${where} have no known owner, and their clean-up waits for ${listedHosts([...absent, ...older])}`,
       cure: paused,
     });
   if (record >= WARN_SHARE)

@@ -5,7 +5,7 @@ import type { Obstacle } from '../../../proto/ipam/leases/resumption.ts';
 import { CUT_OFF, CAUSE, hostDown } from '../../platform/base/findings/causes.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
 import { hostWord, startOrRemove } from './capacity.ts';
 
@@ -34,7 +34,7 @@ export function unconfirmed(pool: NetworkPool, now: number, what: string): Overl
 
 /** The error for a host that may create the pool, but lacks the evidence that none exists. */
 export function awaitingMembers({ pool, network }: NetworkPool, what: string): OverlaydError {
-  const hosts = listed(pool.awaited.sort());
+  const hosts = listedHosts(pool.awaited);
   return new OverlaydError(
     'OVL_ADDRESSES_NONE',
     `no ${what} for network "${network.name}": this host has no ranges, and waits for ${hosts}, which may own some`,
@@ -155,7 +155,7 @@ function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<strin
     ];
   }
   if (down.size === 0) return [];
-  const hosts = [...down].sort().join(', ');
+  const hosts = listedHosts(down);
   return [
     {
       check: 'addresses',

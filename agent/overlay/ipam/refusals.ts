@@ -2,7 +2,7 @@
 import { anyHolds } from '../../../proto/ipam/block.ts';
 import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { hostWord, pausedHint, shortageFix } from './capacity.ts';
 import { awaitingMembers, otherOwners, unconfirmed } from './findings.ts';
 import type { NetworkPool } from './network-pool.ts';
@@ -135,7 +135,7 @@ function missingOwners(pool: NetworkPool, address: bigint | undefined): string {
   );
   if (owner !== undefined) return `it belongs to ${owner.name}, which is not reachable`;
   const owners = otherOwners(pool).map(({ name }) => name);
-  const names = owners.length === 0 ? '' : ` (${listed(owners.sort())})`;
+  const names = owners.length === 0 ? '' : ` (${listedHosts(owners)})`;
   return `no host that owns addresses of this network is reachable${names}`;
 }
 

@@ -18,7 +18,7 @@ import { POLICY_MODE } from '../../../proto/state/wire/rpc.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { SMALL_REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import type { HostAnswers } from '../../cluster/gossip/ask-hosts.ts';
@@ -122,7 +122,7 @@ export class ModeChange implements ModeChanges {
     const hosts = this.attachedHosts(resolved);
     const old = hosts.filter(lacking('policy'));
     if (old.length > 0) {
-      const obstacle = `the release of overlayd on ${old.join(', ')} enforces no policy`;
+      const obstacle = `the release of overlayd on ${listedHosts(old)} enforces no policy`;
       throw refusal(obstacle, 'Upgrade overlayd there, or stop the containers that use the network there.');
     }
     const stored = rules.get(network.name);
@@ -135,7 +135,7 @@ export class ModeChange implements ModeChanges {
     );
     if (taps.length === 0) return;
     throw refusal(
-      `it has a shared TAP on ${taps.join(', ')}, and machines on such a TAP can use any address`,
+      `it has a shared TAP on ${listedHosts(taps)}, and machines on such a TAP can use any address`,
       `Run "overlayd networks detach ${network.name}" there, or remove its VNI from that host's configuration. A host with the setting "join-all" must first be restarted without it.`,
     );
   }
@@ -148,7 +148,7 @@ export class ModeChange implements ModeChanges {
       if (old.length === 0) return;
       throw new OverlaydError(
         'OVL_POLICY_OBSTACLE',
-        `the release of overlayd on ${old.join(', ')} ${fault} of network "${network.value.name}"`,
+        `the release of overlayd on ${listedHosts(old)} ${fault} of network "${network.value.name}"`,
         { hint: 'Upgrade overlayd there, or stop the containers that use the network there, or use labels.' },
       );
     };
@@ -162,7 +162,7 @@ export class ModeChange implements ModeChanges {
     if (old.length === 0) return;
     throw new OverlaydError(
       'OVL_POLICY_OBSTACLE',
-      `the release of overlayd on ${listed(old)} cannot apply rules to all containers of network "${network}"`,
+      `the release of overlayd on ${listedHosts(old)} cannot apply rules to all containers of network "${network}"`,
       { hint: 'Upgrade overlayd there, or use labels.' },
     );
   }
@@ -199,7 +199,7 @@ export class ModeChange implements ModeChanges {
     const hosts = this.#users(network);
     const old = hosts.filter(this.#options.lacking('encryptsInPlace'));
     if (old.length > 0) {
-      const obstacle = `the release of overlayd on ${old.join(', ')} cannot encrypt a network that is in use`;
+      const obstacle = `the release of overlayd on ${listedHosts(old)} cannot encrypt a network that is in use`;
       throw encryptionObstacle(name, obstacle, 'Upgrade overlayd there.');
     }
     const { answers } = await this.#ask(hosts, network.id, CHECK_ATTEMPTS);
@@ -207,7 +207,7 @@ export class ModeChange implements ModeChanges {
     if (unable.length === 0) return;
     throw encryptionObstacle(
       name,
-      `overlayd on ${unable.join(', ')} has no keyring, or has several packet threads`,
+      `overlayd on ${listedHosts(unable)} has no keyring, or has several packet threads`,
       'Close the cluster with "overlayd init --adopt", or give all hosts the setting "keyring". Remove the setting "workers".',
     );
   }

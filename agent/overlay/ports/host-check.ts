@@ -1,7 +1,7 @@
 /** For the `services` commands: asks which hosts do not open some mesh ports, and formats the result. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { parsePortRange } from '../../platform/config/port-ranges.ts';
@@ -55,5 +55,8 @@ export function checkWarnings({ closed, unknown }: MeshPortCheck): string[] {
       host === ALL_HOSTS ? 'the hosts' : host,
       reasonText(reason),
     );
-  return Array.from(lines.values(), ({ subject, hosts, why }) => `${subject} on ${hosts.join(', ')}: ${why}`);
+  return Array.from(
+    lines.values(),
+    ({ subject, hosts, why }) => `${subject} on ${listedHosts(hosts)}: ${why}`,
+  );
 }

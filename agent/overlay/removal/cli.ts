@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ApiClient } from '../../platform/api/client.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import { EXIT } from '../../platform/cli/context.ts';
@@ -65,7 +66,7 @@ async function remove(
   if (problems.length === 0) print(`${printable(name)} is removed\n`);
   for (const { network, waitsFor } of left.ranges) {
     if (waitsFor === undefined) continue;
-    const note = `its addresses in network ${network} become free when these hosts are up and upgraded, or removed: ${waitsFor.join(', ')}. To free them now, run "overlayd networks reclaim ${name}".`;
+    const note = `its addresses in network ${network} become free when these hosts are up and upgraded, or removed: ${listedHosts(waitsFor)}. To free them now, run "overlayd networks reclaim ${name}".`;
     print(`${printable(note)}\n`);
   }
   for (const problem of problems) context.err(`${printable(problem)}\n`);
@@ -123,7 +124,7 @@ function problemsOf(left: Removal): string[] {
     return `its addresses in network ${network} are not free yet: ${backupHost} has to take them over. Start that host, or run "overlayd networks reclaim HOST" there to see the cause.`;
   });
   if (!hasOldKey(left)) return [...new Set(ranges)];
-  const key = `the old gossip key is still accepted on ${left.oldKeyOn?.join(', ')}. Run "overlayd doctor" there.`;
+  const key = `the old gossip key is still accepted on ${listedHosts(left.oldKeyOn ?? [])}. Run "overlayd doctor" there.`;
   return [...new Set(ranges), key];
 }
 

@@ -9,7 +9,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { findingOf } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
@@ -103,7 +103,7 @@ export class EphemeralFeature implements Feature {
 }
 
 function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
-  const waiting = absent.length === 0 ? '' : ` (waiting: ${listed(absent)})`;
+  const waiting = absent.length === 0 ? '' : ` (waiting: ${listedHosts(absent)})`;
   const paused = `the removal of ephemeral hosts is paused${waiting}`;
   const finding = {
     check: 'ephemeral',
@@ -131,7 +131,7 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
     return {
       ...finding,
       what: `${paused}, because this host reaches no permanent host`,
-      cure: `Start or reconnect ${listed(down)}. ${NO_PERMANENT_HOST}`,
+      cure: `Start or reconnect ${listedHosts(down)}. ${NO_PERMANENT_HOST}`,
     };
   }
   const cause =
@@ -141,6 +141,6 @@ function pauseFinding(pause: Pause, absent: readonly string[]): Finding {
   return {
     ...finding,
     what: `${paused}, because ${cause}`,
-    cure: `Start or reconnect ${listed(down)}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
+    cure: `Start or reconnect ${listedHosts(down)}. Remove a host that is permanently gone with "overlayd peers rm HOST".`,
   };
 }

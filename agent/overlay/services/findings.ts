@@ -7,7 +7,7 @@ import type { Winner } from '../../../proto/view/network-table.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 
@@ -40,7 +40,7 @@ function adviceFor(name: string, backends: Service['backends']): Pick<Finding, '
   }
   const hosts = [...new Set(backends.map(({ host }) => host))].sort();
   return {
-    cure: `Start overlayd on ${listed(hosts)}, or start a backend on another host.`,
+    cure: `Start overlayd on ${listedHosts(hosts)}, or start a backend on another host.`,
     possibleCauses: [...CUT_OFF, ...hosts.map(hostDown)],
   };
 }
@@ -106,7 +106,7 @@ export function sameNameFindings(network: string, endpoints: Iterable<Endpoint>)
   for (const [name, sharing] of byName) {
     const hosts = [...new Set(sharing.map(({ owner }) => owner))];
     if (hosts.length < 2 || sharing.every(({ role }) => role?.isLabelled || role?.isRoundRobin)) continue;
-    getOrInsert(byHosts, listed(hosts.sort()), () => []).push(`"${name}"`);
+    getOrInsert(byHosts, listedHosts(hosts), () => []).push(`"${name}"`);
   }
   return Array.from(byHosts, ([hosts, names]) => ({
     check: 'duplicate-name',

@@ -13,7 +13,7 @@ import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { SerialQueue } from '../../platform/base/serial-queue.ts';
 import { DEFAULT_GOSSIP_PORT, NODE_GOSSIP_PORT } from '../../platform/config/defaults.ts';
@@ -107,8 +107,7 @@ export class GossipPort implements Feature {
     const failed = witnesses.flatMap(({ witness }, index) =>
       reports[index]?.isReached === true ? [] : witness,
     );
-    if (failed.length > 0)
-      this.#stay(`${listed(failed.sort())} did not reach it at port ${NODE_GOSSIP_PORT}`);
+    if (failed.length > 0) this.#stay(`${listedHosts(failed)} did not reach it at port ${NODE_GOSSIP_PORT}`);
     return failed.length === 0;
   }
 

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ApiClient } from '../../../platform/api/client.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { collect, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import { EXIT } from '../../../platform/cli/context.ts';
@@ -57,7 +58,7 @@ export function adopt(context: CliContext, options: AdoptOptions): Promise<void>
     if (late.length > 0) {
       throw new OverlaydError(
         'OVL_ADOPTION_INCOMPLETE',
-        `these hosts have not switched to the closed cluster: ${late.join(', ')}`,
+        `these hosts have not switched to the closed cluster: ${listedHosts(late)}`,
         {
           hint: 'The other hosts have switched. Run "overlayd doctor" on the listed hosts. A host that does not rejoin by itself needs a token from "overlayd invite".',
         },

@@ -1,7 +1,7 @@
 /** `overlayd peers promote` and `demote`, and the options for a worker's networks. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { listed } from '../../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
@@ -82,7 +82,7 @@ async function change(context: CliContext, options: ClientOptions, body: RoleReq
   const result = await withClient(options.socket, (client) => client.ask(clusterApi.setRole, { body }));
   if (options.output === 'json') printJson(context, result);
   else for (const line of linesOf(result)) context.out(`${printable(line)}\n`);
-  const absent = `these members have not confirmed the role, and apply it when they learn of it: ${listed(result.unconfirmed)}`;
+  const absent = `these members have not confirmed the role, and apply it when they learn of it: ${listedHosts(result.unconfirmed)}`;
   for (const warning of [...result.warnings, ...(result.unconfirmed.length > 0 ? [absent] : [])])
     context.err(`warning: ${printable(warning)}\n`);
 }

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { splitDrops } from '../../../platform/base/findings/harmless-drops.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { formatHostPort } from '../../../platform/config/address.ts';
 import { fastPathText } from '../../../datapath/fast-path/summary.ts';
 import { copiedStateFix } from '../../../cluster/enrolment/refusals.ts';
@@ -68,7 +69,7 @@ const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u00
 function encryptionText(gossip: Status['gossipEncryption']): string {
   if (gossip === undefined || gossip.mode === 'off') return 'none, gossip is not encrypted';
   const { mode, primary, keys, next, waitingFor = [] } = gossip;
-  const missing = waitingFor.length === 0 ? '' : `, waiting for ${printable(waitingFor.join(', '))}`;
+  const missing = waitingFor.length === 0 ? '' : `, waiting for ${printable(listedHosts(waitingFor))}`;
   const coming = next === undefined ? '' : `, next ${next}${missing}`;
   return `gossip ${mode}, key ${primary ?? '-'} of ${keys ?? '-'}${coming}`;
 }

@@ -12,7 +12,7 @@ import { monotonicMs } from '../../../platform/base/clock.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { PROTOCOL_NAMES } from '../../../platform/base/ip-protocols.ts';
-import { listed } from '../../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { quoted } from '../../../platform/base/shell.ts';
 import { unwatchAll } from '../../../platform/base/signal.ts';
 import type { Unwatch } from '../../../platform/base/signal.ts';
@@ -76,7 +76,7 @@ export class UnsharedRecords implements Feature {
     const rejoin = `stop the containers on that network, run "overlayd leave --forget" here, and ${token}.`;
     const findings = this.#lastingChanges().map(({ what, repeat, isNew }): Finding => {
       const steps = [
-        down.length > 0 && `Start ${listed(down)}, which may have it.`,
+        down.length > 0 && `Start ${listedHosts(down)}, which may have it.`,
         repeat &&
           `If the change is wanted, for example after the restore of an administrator, repeat it. ${repeat}`,
         `${isNew ? 'In either case' : 'To drop the change'}, ${rejoin}`,

@@ -1,7 +1,7 @@
 /** Describes the ports and stopped containers that the removal of a network strands, and what to do. */
 import { getOrInsert } from '../../../../proto/maps.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { listed } from '../../../platform/base/findings/limits.ts';
+import { listed, listedHosts } from '../../../platform/base/findings/limits.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { formatSpan, joinedPorts } from '../../../platform/config/port-ranges.ts';
 import { quoted } from '../../../platform/base/shell.ts';
@@ -14,7 +14,7 @@ export function strandedWarnings(name: string, { ports, stopped, unknownHosts }:
     ...(unknownHosts.length === 0
       ? []
       : [
-          `it is unknown whether stopped containers on ${listed(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down, or if it runs 0.4.0 or earlier. Check there with "docker ps -a --filter network=${name}".`,
+          `it is unknown whether stopped containers on ${listedHosts(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down, or if it runs 0.4.0 or earlier. Check there with "docker ps -a --filter network=${name}".`,
         ]),
   ];
 }

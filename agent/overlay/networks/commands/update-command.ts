@@ -5,6 +5,7 @@ import { TIMES_LABEL } from '../../../../proto/networks/change-times.ts';
 import { originOf } from '../../../../proto/networks/resolve.ts';
 import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { definitionOf } from '../definitions/definitions.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { parseEgressVia } from '../egress-via.ts';
@@ -99,15 +100,15 @@ export async function runUpdate(
   warnings.push(...(listed?.warnings ?? []));
   if (withoutMode?.length)
     warnings.push(
-      `the policy mode is stored, but ${withoutMode.join(', ')} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
+      `the policy mode is stored, but ${listedHosts(withoutMode)} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy. Repeat this command to check.`,
     );
   if (unencrypted?.length)
     warnings.push(
-      `encryption is stored, but ${unencrypted.join(', ')} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
+      `encryption is stored, but ${listedHosts(unencrypted)} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer. Repeat this command to check.`,
     );
   if (undiverted?.length)
     warnings.push(
-      `the egress hosts are stored, but ${undiverted.join(', ')} did not confirm them, so containers there may still connect from their former address. A host confirms them when it is reachable and runs a release with egress hosts. Repeat this command to check.`,
+      `the egress hosts are stored, but ${listedHosts(undiverted)} did not confirm them, so containers there may still connect from their former address. A host confirms them when it is reachable and runs a release with egress hosts. Repeat this command to check.`,
     );
   const results = [withoutMode, unencrypted, undiverted, listed?.unconfirmed].filter(
     (hosts) => hosts !== undefined,

@@ -1,7 +1,7 @@
 /** Refuses a list of egress hosts that could not take effect. */
 import { CAPABILITY } from '../../../../proto/swim/meta.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { listed } from '../../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { POD_NETWORK } from '../../../platform/config/defaults.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
 import { egressHostsOf } from '../egress-via.ts';
@@ -46,5 +46,5 @@ export function checkEgressHosts(
     );
   const old = [...new Set([...named, ...attached])].filter((host) => ignoresEgressHosts(hosts, host));
   if (old.length > 0)
-    refuse(`the release of overlayd on ${listed(old)} would ignore them`, 'Upgrade overlayd there.');
+    refuse(`the release of overlayd on ${listedHosts(old)} would ignore them`, 'Upgrade overlayd there.');
 }

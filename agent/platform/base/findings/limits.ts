@@ -33,5 +33,13 @@ export function listed(names: readonly string[], shownMax = 10): string {
   return names.slice(0, shownMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
+/** Compares names so that h2 comes before h10. */
+export const naturalOrder = (a: string, b: string): number => a.localeCompare(b, 'en', { numeric: true });
+
+/** Like `listed`, in natural order. */
+export function listedHosts(hosts: Iterable<string>, shownMax?: number): string {
+  return listed([...hosts].sort(naturalOrder), shownMax);
+}
+
 /** The doctor warns when this share of a limit is in use. */
 export const WARN_SHARE = 0.8;

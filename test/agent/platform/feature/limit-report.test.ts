@@ -1,7 +1,7 @@
 /** What exceeds a limit is logged once and shown by the doctor. */
 import tap from 'tap';
 import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
-import { limitFinding, listed } from '../../../../agent/platform/base/findings/limits.ts';
+import { limitFinding, listed, listedHosts } from '../../../../agent/platform/base/findings/limits.ts';
 import { loadCore, readCounters, readDrops } from '../../../../agent/datapath/dataplane/shared/core.ts';
 import { CORE_LIMITS, coreLimits } from '../../../../agent/datapath/dataplane/feature.ts';
 import { LimitReport } from '../../../../agent/platform/feature/stack.ts';
@@ -75,4 +75,9 @@ void tap.test('full forwarding tables and records name what is left out', async 
 
 void tap.test('a long list says how much it omits', async (t) => {
   t.equal(listed('abcdefghijkl'.split('')), 'a, b, c, d, e, f, g, h, i, j and 2 more');
+});
+
+void tap.test('a list of hosts is short and in natural order', async (test) => {
+  const hosts = Array.from({ length: 99 }, (_, i) => `h${i + 2}`).sort();
+  test.equal(listedHosts(hosts), 'h2, h3, h4, h5, h6, h7, h8, h9, h10, h11 and 89 more');
 });
