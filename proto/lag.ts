@@ -22,7 +22,7 @@ const MANY_MEMBERS = 32;
  * shortage. One delay counts for at most `eachMaxMs`, so that takes at least three.
  */
 const SHORTAGE = { sumMs: 1_000, eachMaxMs: 400, forgivenShare: 0.06 };
-/** A starved host is punctual while it is idle. So for this long after a shortage, one delay makes it late. */
+/** A starved host is punctual while idle. So for this long after a shortage, one delay makes it late. */
 const RELAPSE_MS = 600_000;
 /** The least delay that counts by itself. */
 const NOTABLE_MS = 200;
