@@ -15,6 +15,7 @@ import {
   checkEchoes,
   longestSilenceMs,
   startPair,
+  untilDoctorSays,
   untilInKernel,
   untilProbes,
 } from './fast-path-pair.ts';
@@ -80,7 +81,7 @@ netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => 
       await untilProbes(daemons, 'blocked');
     });
     soakOk(sub, silenceMs <= 5_000, `silent for ${silenceMs} ms`);
-    sub.match((await daemons[0].client('doctor')).stdout, /probes to UDP 4799 of h2 do not return/);
+    await sub.resolves(untilDoctorSays(daemons[0], 'probes to UDP 4799 of h2 do not return'));
     await nft(hosts[1].namespace, 'delete table inet closed');
     await untilInKernel(stream, daemons);
   });

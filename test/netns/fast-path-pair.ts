@@ -191,3 +191,9 @@ export async function longestSilenceMs(stream: NumberStream, action: () => Promi
   }
   return Math.round(longestMs);
 }
+
+export function untilDoctorSays(daemon: Daemon, text: string): Promise<unknown> {
+  return until(`the doctor of ${daemon.host.name} says "${text}"`, PATIENCE_MS, async () =>
+    (await daemon.client('doctor')).stdout.replaceAll(/\s+/g, ' ').includes(text),
+  );
+}

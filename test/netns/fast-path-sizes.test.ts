@@ -3,7 +3,7 @@
  * doctor names what limits them.
  */
 import tap from 'tap';
-import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
+import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { newLinkRequest, readLink } from '../../agent/platform/io/netlink/links.ts';
 import {
@@ -16,7 +16,15 @@ import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { endpointInterfacesOf, startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
 import { FAST_PATH_PROGRAMS, attach, createNetwork } from './fast-path-hosts.ts';
-import { ON, PATIENCE_MS, checkEchoes, untilInKernel, untilPathMtu, untilProbes } from './fast-path-pair.ts';
+import {
+  ON,
+  PATIENCE_MS,
+  checkEchoes,
+  untilDoctorSays,
+  untilInKernel,
+  untilPathMtu,
+  untilProbes,
+} from './fast-path-pair.ts';
 import { nft } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
 import { NumberStream, serve, traffic } from './traffic.ts';
@@ -49,12 +57,6 @@ function bytesToDaemon(host: Host): number {
       JSON.parse(host.ip('-s', '-j', 'link', 'show', name)) as { stats64: { tx: { bytes: number } } }[],
   );
   return links.reduce((sum, { stats64 }) => sum + stats64.tx.bytes, 0);
-}
-
-function untilDoctorSays(daemon: Daemon, text: string): Promise<unknown> {
-  return until(`the doctor of ${daemon.host.name} says "${text}"`, PATIENCE_MS, async () =>
-    (await daemon.client('doctor')).stdout.replaceAll(/\s+/g, ' ').includes(text),
-  );
 }
 
 netnsTest('hosts with different MTUs', [...FAST_PATH_PROGRAMS, 'nft'], async (t) => {
