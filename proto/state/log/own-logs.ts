@@ -7,9 +7,13 @@
  *
  * A block keeps the hash of each superseded record, because its signature covers them. When there are more
  * hashes than records, the oldest records are written again, which lets replicas drop the old blocks.
+ *
+ * The log of a network that all hosts have left is dropped. Only its last sequence number is kept, because a
+ * sequence number must not be used twice in an epoch.
  */
 import { signBlock } from '../records/block.ts';
 import { encodeText } from '../../bytes.ts';
+import { setNewest } from '../../maps.ts';
 import { add64, subtract64 } from '../records/hash.ts';
 import type { Hlc } from '../records/hlc.ts';
 import type { Update } from '../wire/messages.ts';
@@ -59,6 +63,8 @@ const SIGNED_PER_TURN = 32;
  */
 const HASHED_MIN = 4_096;
 const HASHED_SHARE = 1;
+const SWEEP_MS = 60_000;
+const DROPPED_MAX = 16_384;
 const EMPTY = new Uint8Array(0);
 
 interface Piece {
@@ -82,7 +88,10 @@ export class OwnLogs {
   readonly #verifier: Verifier;
   readonly #ownerBytes: number;
   readonly #logs = new Map<number, OwnLog>();
+  /** The last sequence number of each dropped log of this epoch, by scope. */
+  readonly #droppedEnds = new Map<number, number>();
   #epoch: bigint;
+  #sweepMs = 0;
   #flushMs = Infinity;
   #markerMs = Infinity;
 
@@ -120,6 +129,7 @@ export class OwnLogs {
       const markerMs = now + this.#config.settleMs;
       own = { log, sent: 0, sentDigest: 0n, pending: [], signed: 0, before: new Map(), markerMs };
       this.#logs.set(scope, own);
+      this.#resume(now, own);
       this.#markerMs = Math.min(this.#markerMs, own.markerMs);
     }
     return own;
@@ -178,6 +188,7 @@ export class OwnLogs {
   /** Starts a new epoch and writes all live records again. */
   renumber(now: number, epoch: bigint): void {
     this.#epoch = epoch;
+    this.#droppedEnds.clear();
     for (const own of this.#logs.values()) {
       const live = [...own.log.records.values()].filter(
         (r) => !r.tombstone && r.table !== TABLE_MARKER && r.table !== TABLE_LEAVE,
@@ -197,12 +208,39 @@ export class OwnLogs {
   }
 
   handleDeadline(now: number): void {
+    if (now >= this.#sweepMs) this.#dropUnused(now);
     if (now < this.#markerMs) return;
     this.#markerMs = Infinity;
     for (const own of this.#logs.values()) {
       if (own.markerMs <= now) this.#writeMarker(now, own);
       this.#markerMs = Math.min(this.#markerMs, own.markerMs);
     }
+  }
+
+  /** Drops the logs that contain only their marker, unless a host is still attached, even an absent one. */
+  #dropUnused(now: number): void {
+    this.#sweepMs = now + SWEEP_MS;
+    for (const [scope, { log, sent }] of this.#logs) {
+      const isEmpty = log.records.size === 1 && log.marker !== undefined && sent === log.have;
+      if (!isEmpty || this.#store.interestedAtMost(scope) > 0) continue;
+
+      setNewest(this.#droppedEnds, scope, log.have, DROPPED_MAX);
+      this.#logs.delete(scope);
+      this.#store.removeScope(scope);
+    }
+  }
+
+  /** Continues a dropped log. To other hosts, it looks like a log whose tombstones were purged. */
+  #resume(now: number, own: OwnLog): void {
+    const { log } = own;
+    const end = this.#droppedEnds.get(log.scope);
+    if (end === undefined) return;
+
+    this.#droppedEnds.delete(log.scope);
+    log.cover(0, end);
+    log.floor = end;
+    own.sent = end;
+    this.#writeMarker(now, own);
   }
 
   /**

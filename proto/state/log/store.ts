@@ -96,6 +96,13 @@ export class Store {
     for (const log of this.logs(scope)) if (log.owner !== this.#self) this.removeLog(log);
   }
 
+  /** Forgets a scope that no host is attached to, with our own log. */
+  removeScope(scope: number): void {
+    for (const log of this.logs(scope)) log.clear();
+    this.#scopes.delete(scope);
+    this.#interestedCache.delete(scope);
+  }
+
   /** Marks the root of the scope as outdated. */
   touch(scope: number): void {
     const known = this.#scopes.get(scope);
