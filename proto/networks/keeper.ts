@@ -13,7 +13,6 @@ import { TABLE } from '../state/interface.ts';
 import { decodeInterest, vniOfKeyHex } from '../state/values/interest.ts';
 import { REVISION_MAX, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
-import { decodeGone, encodeGone } from '../state/values/network-gone.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { admittedNetworks } from './admission.ts';
 import type { Survey } from './admission.ts';
@@ -21,11 +20,13 @@ import { TIMES_LABEL, rulesMarkOf, withRulesMark, withoutTimes } from './change-
 import type { RulesMark } from './change-times.ts';
 import { chooseSubnet, chooseUnrouted, chooseVni } from './choose.ts';
 import { confirmationLabels, expectedProtections } from './fixed-protections.ts';
-import { protectionAtRemoval, supersedes, withFixedLabels } from './last-protection.ts';
+import { protectionAtRemoval, withFixedLabels } from './last-protection.ts';
 import { UNTIMED_REVISION } from './option-merge.ts';
 import { reservedSubnets } from './reserved-subnets.ts';
 import { NETWORKS_MAX, NetworkRegistry } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
+import { RemovalRecords } from './removal-records.ts';
+import type { RemovalRecordsHost } from './removal-records.ts';
 import { resolveNetworks, subnetsOf } from './resolve.ts';
 import type {
   ConfiguredNetwork,
@@ -35,10 +36,10 @@ import type {
   ResolvedNetwork,
 } from './resolve.ts';
 import { SharedRecords, unlessMalformed } from './shared-records.ts';
-import type { RecordType, SharedRecordsHost } from './shared-records.ts';
+import type { RecordType } from './shared-records.ts';
 import { withMissedUpdates } from './successors.ts';
 
-export interface KeeperOptions extends SharedRecordsHost {
+export interface KeeperOptions extends RemovalRecordsHost {
   /** ms since 1970. */
   readonly wall: () => number;
   readonly saved?: SavedNetworks | undefined;
@@ -66,7 +67,6 @@ const RENUMBER_AFTER_MS = 3_000;
 const AHEAD_MAX_MS = 5_000;
 const HLC_COUNTER_BITS = 16n;
 const HLC_MAX = 2n ** 64n - 1n;
-const ID_BYTES = 16;
 
 /** Every host has records of both kinds, and a step reads all of them. */
 const networkIn = memoized((value: Uint8Array) => unlessMalformed(() => decodeNetwork(value)));
@@ -86,19 +86,11 @@ const DEFINITION: RecordType<MadeNetwork> = {
     withRulesMark(announced.labels, rulesMarkOf(known.labels)) !== announced.labels,
 };
 
-const REMOVAL: RecordType<GoneNetwork> = {
-  table: TABLE.networkGone,
-  decode: (key, value) => (key.length === ID_BYTES ? [toHex(key), decodeGone(value)] : undefined),
-  encode: encodeGone,
-  authorOf: ({ by }) => by,
-  isOutdated: (announced, known) => supersedes(known.protection, announced.protection),
-};
-
 export class NetworkKeeper {
   readonly #options: KeeperOptions;
   #registry: NetworkRegistry;
   readonly #definitions: SharedRecords<MadeNetwork>;
-  readonly #removals: SharedRecords<GoneNetwork>;
+  readonly #removals: RemovalRecords;
   readonly #expiry = new DelayedClock();
   readonly #renumberSinceMs = new Map<string, number>();
   #uses: readonly HostUse[] = [];
@@ -110,7 +102,7 @@ export class NetworkKeeper {
     this.#options = options;
     this.#registry = new NetworkRegistry(options.saved);
     this.#definitions = new SharedRecords(now, options, DEFINITION);
-    this.#removals = new SharedRecords(now, options, REMOVAL);
+    this.#removals = new RemovalRecords(now, options);
     this.#keptVersion = this.#registry.version;
   }
 
@@ -126,9 +118,14 @@ export class NetworkKeeper {
 
   get registry(): Pick<
     NetworkRegistry,
-    'made' | 'gone' | 'removalsByName' | 'isGone' | 'saved' | 'counters' | 'version'
+    'made' | 'gone' | 'removalsOf' | 'isGone' | 'saved' | 'counters' | 'version'
   > {
     return this.#registry;
+  }
+
+  /** A step reads only the removals whose changes were reported here. */
+  get removals(): Pick<RemovalRecords, 'note' | 'noteUnread'> {
+    return this.#removals;
   }
 
   nextDeadline(): number {
@@ -138,7 +135,7 @@ export class NetworkKeeper {
   step(now: number): void {
     const registry = this.#registry;
     const wallMs = this.#options.wall();
-    const removals = this.#removals.received();
+    const removals = this.#removals.received(registry);
     const definitions = this.#definitions.received();
     for (const { key, value } of removals) registry.remove(key, value, wallMs);
     const versions = [...registry.made.values(), ...definitions.map(({ value }) => value)];
@@ -154,7 +151,7 @@ export class NetworkKeeper {
     this.#keep();
     this.#nextMs = Math.min(
       renumberMs,
-      this.#removals.publish(now, registry.gone, removals),
+      this.#removals.publish(now, registry),
       this.#definitions.publish(now, registry.made, definitions),
     );
   }
@@ -197,7 +194,7 @@ export class NetworkKeeper {
     const atMs = this.#options.wall();
     this.#commit((registry) => {
       const first = registry.made.get(ids[0]!);
-      const protection = first && protectionAtRemoval([...registry.gone.values()], first);
+      const protection = first && protectionAtRemoval(registry.removalsOf(first.name), first);
       for (const id of ids)
         if (!registry.gone.has(id))
           registry.remove(id, { atMs, name, by: this.#options.self, protection }, atMs);
@@ -313,6 +310,7 @@ export class NetworkKeeper {
   #replaceRegistry(saved: SavedNetworks): void {
     const registry = new NetworkRegistry(saved, this.#registry.version + 1);
     this.#options.keep(registry.saved());
+    for (const id of this.#registry.gone.keys()) this.#removals.note(id);
     this.#registry = registry;
     this.#keptVersion = registry.version;
   }
@@ -367,11 +365,10 @@ export class NetworkKeeper {
   #updateSuccessors(versions: readonly MadeNetwork[]): void {
     const registry = this.#registry;
     const { version } = registry;
-    const removals = registry.removalsByName();
     for (const { made: before, aliases } of this.#resolution.networks) {
       if (before === undefined) continue;
       const twins = aliases.flatMap((id) => versions.filter(({ made }) => made.id === id));
-      const after = withMissedUpdates(before, twins, removals.get(before.name) ?? []);
+      const after = withMissedUpdates(before, twins, registry.removalsOf(before.name));
       if (after && registry.merge(after)) this.#options.onMerge?.({ kind: 'successor', before, after });
       for (const alias of this.#trimAliases(aliases, after ?? before)) registry.merge(alias);
       for (const { made } of twins) this.#mark(before.made.id, rulesMarkOf(made.labels));

@@ -7,7 +7,7 @@
  */
 import { ipToBytes } from '../address.ts';
 import { Counters } from '../counters.ts';
-import { getOrInsert } from '../maps.ts';
+import { getOrInsert, update } from '../maps.ts';
 import { parsePrefix } from '../prefix.ts';
 import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
@@ -43,6 +43,9 @@ export interface SavedNetworks {
 export class NetworkRegistry {
   #made = new Map<string, MadeNetwork>();
   #gone = new Map<string, GoneNetwork>();
+  /** The values of `#gone`, by the name of the network. */
+  readonly #goneByName = new Map<string, GoneNetwork[]>();
+  #changedRemovals = new Set<string>();
   readonly #counters = new Counters();
   readonly #setAside: ReadonlyMap<string, MadeNetwork>;
   #version: number;
@@ -51,7 +54,7 @@ export class NetworkRegistry {
   constructor(saved?: SavedNetworks, version = 0) {
     this.#version = version;
     this.#setAside = new Map(saved?.setAside?.map((network) => [network.made.id, network]));
-    for (const { id, ...gone } of saved?.gone ?? []) this.#gone.set(id, gone);
+    for (const { id, ...gone } of saved?.gone ?? []) this.#setGone(id, gone);
     for (const network of saved?.made ?? []) this.merge(network);
   }
 
@@ -68,10 +71,15 @@ export class NetworkRegistry {
     return this.#gone;
   }
 
-  removalsByName(): Map<string, GoneNetwork[]> {
-    const removals = new Map<string, GoneNetwork[]>();
-    for (const gone of this.#gone.values()) getOrInsert(removals, gone.name, () => []).push(gone);
-    return removals;
+  removalsOf(name: string): readonly GoneNetwork[] {
+    return this.#goneByName.get(name) ?? [];
+  }
+
+  /** The IDs of the removals that were added, revised or dropped since the last call. */
+  takeChangedRemovals(): ReadonlySet<string> {
+    const ids = this.#changedRemovals;
+    this.#changedRemovals = new Set();
+    return ids;
   }
 
   /** Whether the network was removed or set aside, rather than being unknown. */
@@ -100,6 +108,8 @@ export class NetworkRegistry {
       change();
     } catch (error) {
       [this.#made, this.#gone] = before;
+      this.#goneByName.clear();
+      for (const gone of this.#gone.values()) this.#listOf(gone.name).push(gone);
       this.#version++;
       throw error;
     }
@@ -125,25 +135,27 @@ export class NetworkRegistry {
     if (isKnown) this.#limitGone(GONE_MAX - 1);
     // A removal by a host whose clock is ahead must expire, too.
     const atMs = isOld ? nowMs : Math.min(gone.atMs, nowMs);
-    this.#gone.set(id, { ...gone, atMs, ...(protection && { protection }) });
+    this.#setGone(id, { ...gone, atMs, ...(protection && { protection }) });
     this.#made.delete(id);
     this.#limitGone(GONE_MAX);
+    // Another host may still announce the removal that a full registry has dropped.
+    if (!this.#gone.has(id)) return false;
     this.#version++;
     return true;
   }
 
   /** Replaces a removal by another version of it. */
   reviseRemoval(id: string, gone: GoneNetwork): void {
-    this.#gone.set(id, gone);
+    this.#setGone(id, gone);
     this.#version++;
   }
 
   forgetOld(nowMs: number): void {
-    for (const [id, { atMs }] of this.#gone) {
-      if (nowMs - atMs <= GONE_KEEP_MS) continue;
-      this.#gone.delete(id);
+    this.#gone.forEach(({ atMs }, id) => {
+      if (nowMs - atMs <= GONE_KEEP_MS) return;
+      this.#setGone(id, undefined);
       this.#version++;
-    }
+    });
   }
 
   /** The host that removed the network may have missed an update, or run a version that records nothing. */
@@ -155,12 +167,12 @@ export class NetworkRegistry {
     if (options !== undefined || Object.keys(labels).length === 0)
       return options && withFixedLabels(options, labels);
     // The network may be an alias, so a new generation could displace the options of another removal.
-    const [last] = lastProtections(this.#gone.values(), gone.name);
+    const [last] = lastProtections(this.removalsOf(gone.name), gone.name);
     return { generation: last?.generation ?? 0, revision: 0, labels };
   }
 
   #mergedOptions(known: MadeNetwork['made'], { name, protection }: GoneNetwork): GoneNetwork['protection'] {
-    const own = nextProtection(this.#gone.values(), name, known);
+    const own = nextProtection(this.removalsOf(name), name, known);
     // A definition without options or times may be an alias, whose options are those of another definition.
     const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;
     if (isUntimed) return withOmittedEgressHosts(protection, own.labels);
@@ -172,8 +184,26 @@ export class NetworkRegistry {
   #limitGone(most: number): void {
     while (this.#gone.size > most) {
       const [oldest] = [...this.#gone].reduce((a, b) => (b[1].atMs < a[1].atMs ? b : a));
-      this.#gone.delete(oldest);
+      this.#setGone(oldest, undefined);
     }
+  }
+
+  /** Adds, replaces or drops a removal. */
+  #setGone(id: string, gone: GoneNetwork | undefined): void {
+    const before = this.#gone.get(id);
+    update(this.#gone, id, gone);
+    this.#changedRemovals.add(id);
+
+    if (before !== undefined) {
+      const list = this.#listOf(before.name);
+      list.splice(list.indexOf(before), 1);
+      if (list.length === 0) this.#goneByName.delete(before.name);
+    }
+    if (gone !== undefined) this.#listOf(gone.name).push(gone);
+  }
+
+  #listOf(name: string): GoneNetwork[] {
+    return getOrInsert(this.#goneByName, name, () => []);
   }
 
   saved(): SavedNetworks {

@@ -74,6 +74,10 @@ export class RepublishPlanner {
     return plan;
   }
 
+  waitingKeys(): Iterable<string> {
+    return this.#waiting.keys();
+  }
+
   #dueMs({ what, sinceMs }: Waiting, isOurs: boolean, place: number): number {
     if (what === 'withdraw') return sinceMs + OVERLAP_MS;
     return isOurs ? sinceMs : Math.max(sinceMs, this.#startMs + QUIET_START_MS) + place * STEP_MS;

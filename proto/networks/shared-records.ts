@@ -7,8 +7,9 @@
  * returns by its own rules, stores the result, and only then passes it to `publish`. So no host announces a
  * record that it would lose in a restart. Workers store the records, but announce none.
  */
-import { WireError, fromHex } from '../bytes.ts';
-import type { StateNode } from '../state/interface.ts';
+import { WireError, fromHex, toHex } from '../bytes.ts';
+import { getOrInsert } from '../maps.ts';
+import type { Claim, StateNode } from '../state/interface.ts';
 import { RepublishPlanner } from './republish-planner.ts';
 
 export interface SharedRecordsHost {
@@ -41,6 +42,10 @@ export class SharedRecords<V> {
   readonly #host: SharedRecordsHost;
   readonly #type: RecordType<V>;
   readonly #planner: RepublishPlanner;
+  /** By the bytes of a record's value, so that each record is decoded once. */
+  readonly #decoded = new WeakMap<Uint8Array, readonly [string, V] | undefined>();
+  /** The value of each record of this host, so that an unchanged one is not encoded again. */
+  readonly #announced = new Map<string, V>();
 
   constructor(now: number, host: SharedRecordsHost, type: RecordType<V>) {
     this.#host = host;
@@ -52,10 +57,29 @@ export class SharedRecords<V> {
   received(): Announcement<V>[] {
     const found: Announcement<V>[] = [];
     for (const { owner, key, value } of this.#host.state.records(0, this.#type.table)) {
-      const decoded = unlessMalformed(() => this.#type.decode(key, value));
+      const decoded = this.#decode(key, value);
       if (decoded !== undefined) found.push({ owner, key: decoded[0], value: decoded[1] });
     }
     return found;
+  }
+
+  /** Like `received`, for the claims on one key. */
+  decodeClaims(key: string, claims: readonly Claim[]): Announcement<V>[] {
+    return claims.flatMap(({ owner, value }) => {
+      const decoded = this.#decoded.get(value) ?? this.#decode(fromHex(key), value);
+      return decoded === undefined ? [] : { owner, key, value: decoded[1] };
+    });
+  }
+
+  /** The keys of the records that were never decoded. */
+  *unreadKeys(): Generator<string> {
+    for (const { key, value } of this.#host.state.records(0, this.#type.table))
+      if (!this.#decoded.has(value)) yield toHex(key);
+  }
+
+  /** The keys that wait to be announced or withdrawn. The next `publish` must include them. */
+  plannedKeys(): Iterable<string> {
+    return this.#planner.waitingKeys();
   }
 
   /**
@@ -64,7 +88,7 @@ export class SharedRecords<V> {
    */
   publish(now: number, known: ReadonlyMap<string, V>, received: readonly Announcement<V>[]): number {
     const { self, state } = this.#host;
-    const { table, authorOf, isOutdated } = this.#type;
+    const { authorOf, isOutdated } = this.#type;
     const announcers = new Map<string, Set<string>>();
     const ours = new Set<string>();
     for (const { owner, key, value } of received) {
@@ -80,8 +104,8 @@ export class SharedRecords<V> {
     const withdrawn = new Set(isWorker ? ours : plan.withdraw);
     for (const key of [...plan.announce, ...ours]) {
       const value = known.get(key);
-      if (value === undefined || withdrawn.has(key)) state.delete(now, 0, table, fromHex(key));
-      else this.announce(now, key, value);
+      if (value === undefined || withdrawn.has(key)) this.#withdraw(now, key);
+      else if (!ours.has(key) || this.#announced.get(key) !== value) this.announce(now, key, value);
     }
     return plan.nextMs;
   }
@@ -89,12 +113,20 @@ export class SharedRecords<V> {
   /** Announces a record at once, even if this host is not responsible for it. */
   announce(now: number, key: string, value: V): void {
     this.#host.state.put(now, 0, this.#type.table, fromHex(key), this.#type.encode(value));
+    this.#announced.set(key, value);
   }
 
   withdrawAll(now: number): void {
-    const { self, state } = this.#host;
-    for (const { owner, key } of this.received())
-      if (owner === self) state.delete(now, 0, this.#type.table, fromHex(key));
+    for (const { owner, key } of this.received()) if (owner === this.#host.self) this.#withdraw(now, key);
+  }
+
+  #withdraw(now: number, key: string): void {
+    this.#host.state.delete(now, 0, this.#type.table, fromHex(key));
+    this.#announced.delete(key);
+  }
+
+  #decode(key: Uint8Array, value: Uint8Array): readonly [string, V] | undefined {
+    return getOrInsert(this.#decoded, value, () => unlessMalformed(() => this.#type.decode(key, value)));
   }
 }
 

@@ -3,7 +3,7 @@
  * whole set, and a removal is an empty set.
  */
 import { toHex } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
+import { getOrInsert, memoized } from '../maps.ts';
 import { GONE_KEEP_MS } from '../networks/registry.ts';
 import { unlessMalformed } from '../networks/shared-records.ts';
 import type { Announcement } from '../networks/shared-records.ts';
@@ -22,16 +22,18 @@ import {
 import type { Part, RuleSet } from './rule-set-record.ts';
 import { StoredRules } from './stored-rules.ts';
 
+/** When a network of each name was last removed, in ms since 1970. It is Infinity while one exists. */
+export type LastUses = Pick<ReadonlyMap<string, number>, 'get'>;
+
 export interface RuleStoreOptions extends StampedStoreOptions<RuleSet> {
-  /** When a network of each name was last removed, in ms since 1970. It is Infinity while one exists. */
-  readonly lastUses: () => ReadonlyMap<string, number>;
+  readonly lastUses: () => LastUses;
 }
 
 /** One version of a network's rules. */
 export interface KnownSet extends RuleSet {
   readonly digest: bigint;
   readonly rules: StoredRules;
-  readonly parts: ReadonlyMap<string, Part>;
+  readonly parts: ReadonlyMap<string, AuthoredPart>;
 }
 
 /** The limit for the sets of existing networks. A part has up to 752 bytes, so this is about 3 MB. */
@@ -50,12 +52,7 @@ const RULE_SET: StampedType<RuleSet, KnownSet, AuthoredPart> = {
   isOutdated: (announced, own) => announced.digest !== own.digest,
   keyOf: ({ network }) => network,
   parse: known,
-  partsOf: (sets) =>
-    new Map(
-      [...sets.values()].flatMap(({ by, parts }) =>
-        Array.from(parts, ([key, part]) => [key, { ...part, by }] as const),
-      ),
-    ),
+  partsOf: memoized((sets) => new Map([...sets.values()].flatMap(({ parts }) => [...parts]))),
   isRemoval: ({ entries }) => entries.length === 0,
   isLater: (a, b) => (a.atMs === b.atMs ? a.digest > b.digest : a.atMs > b.atMs),
 };
@@ -133,7 +130,8 @@ export class RuleStore extends StampedStore<RuleSet, KnownSet, AuthoredPart> {
 }
 
 function known(set: RuleSet, bytes = encodeRuleSet(set)): KnownSet {
-  const parts = partsOf(set.network, bytes);
+  const parts = new Map<string, AuthoredPart>();
+  for (const [key, part] of partsOf(set.network, bytes)) parts.set(key, { ...part, by: set.by });
   return { ...set, digest: digestOf(bytes), rules: new StoredRules(set.entries), parts };
 }
 
@@ -143,6 +141,6 @@ function knownOfParts(parts: readonly Part[]): KnownSet | undefined {
 }
 
 /** Infinity for the rules of an existing network. */
-function idleSince({ network, atMs, entries }: RuleSet, uses: ReadonlyMap<string, number>): number {
+function idleSince({ network, atMs, entries }: RuleSet, uses: LastUses): number {
   return entries.length === 0 ? atMs : Math.max(atMs, uses.get(network) ?? 0);
 }

@@ -149,7 +149,7 @@ export class NetworkAdmission implements NetworkPort {
     const shared = this.#survey && madeOf(this.#survey);
     this.#survey = undefined;
     if (shared === undefined || !definitions.role.isWorker) return;
-    const own = definitions.saved().made.filter(({ made }) => !shared.has(made.id));
+    const own = definitions.created().filter(({ made }) => !shared.has(made.id));
     const used = own.filter(({ name, made }) => {
       const network = definitions.resolve(made.id);
       const isUsed = network && definitions.usersOf(network).some(({ host }) => host === self);
@@ -190,7 +190,7 @@ export class NetworkAdmission implements NetworkPort {
   #clashes(survey: Survey): Clash[] {
     const { self, definitions } = this.#parts;
     const configured = definitions.configured().flatMap(({ owner, value }) => (owner === self ? value : []));
-    return findClashes([...definitions.saved().made, ...configured], survey);
+    return findClashes([...definitions.created(), ...configured], survey);
   }
 
   /** Undefined if the network can be set aside. */

@@ -86,6 +86,8 @@ export class NetworksFeature implements Feature {
       options.clusterRecords.watch((changes) => definitions.handleChanges(changes)),
       polled(() => definitions.role.networks).watch(() => definitions.touch()),
     );
+    // Records may have arrived while the networks were opened.
+    definitions.touch();
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });

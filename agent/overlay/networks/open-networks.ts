@@ -193,7 +193,7 @@ function followVnis(state: State, definitions: NetworkDefinitions, joined: Joine
   let told = '';
   const tell = (): void => {
     const configured = definitions.configured().map(({ value }) => value);
-    const all = [...definitions.saved().made, ...configured, ...joined.list()];
+    const all = [...definitions.created(), ...configured, ...joined.list()];
     const networks = new Map(all.map(({ name, vni }) => [`${name} ${vni}`, { name, vni }]));
     const text = [...networks.keys()].sort().join();
     if (text === told) return;

@@ -11,7 +11,7 @@ import { rulesMarkOf } from '../../../proto/networks/change-times.ts';
 import type { RulesMark } from '../../../proto/networks/change-times.ts';
 import type { RuleSet } from '../../../proto/policy/rule-set-record.ts';
 import { RuleStore } from '../../../proto/policy/rule-store.ts';
-import type { KnownSet } from '../../../proto/policy/rule-store.ts';
+import type { KnownSet, LastUses } from '../../../proto/policy/rule-store.ts';
 import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
@@ -34,7 +34,10 @@ export interface KeptRulesOptions {
   readonly stateDir: string;
   readonly state: StateNode;
   readonly changed: Pick<Gossip['changed'], 'clusterRecords' | 'members'>;
-  readonly definitions: Pick<NetworkDefinitions, 'all' | 'saved' | 'resolution' | 'resolved' | 'markRules'>;
+  readonly definitions: Pick<
+    NetworkDefinitions,
+    'all' | 'removalsOf' | 'resolution' | 'resolved' | 'markRules'
+  >;
   readonly log: Log;
 }
 
@@ -219,9 +222,9 @@ function parseFindings(set: KnownSet | undefined): Finding[] {
   }));
 }
 
-function lastUses(definitions: KeptRulesOptions['definitions']): Map<string, number> {
-  const removals = definitions.saved().gone.toSorted((a, b) => a.atMs - b.atMs);
-  const uses = new Map(removals.map(({ name, atMs }) => [name, atMs]));
-  for (const { name } of definitions.all()) uses.set(name, Infinity);
-  return uses;
+function lastUses(definitions: KeptRulesOptions['definitions']): LastUses {
+  const existing = new Set(definitions.all().map(({ name }) => name));
+  const lastRemovalMs = (name: string): number =>
+    definitions.removalsOf(name).reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
+  return { get: (name) => (existing.has(name) ? Infinity : lastRemovalMs(name)) };
 }

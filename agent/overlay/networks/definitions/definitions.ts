@@ -133,22 +133,25 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#timer.step();
   }
 
-  /** Call when network records or the live hosts may have changed. */
+  /** Call when the live hosts may have changed, or records of which `handleChanges` was not told. */
   touch(): void {
+    this.#keeper.removals.noteUnread();
     this.#timer.stepSoon();
   }
 
   handleChanges(changes: readonly StateChange[]): void {
     for (const { table, keyHex } of changes) {
+      if (table === TABLE.networkGone) this.#keeper.removals.note(keyHex);
       // The key of a created network is its ID. Each host announces its configured ones by name.
       const isOfHost = table === TABLE.network ? keyHex.length !== 2 * ID_BYTES : HOST_TABLES.has(table);
       if (isOfHost) this.#timer.stepLater(this.#options.state.interested(0).length);
-      else if (!UNRELATED_TABLES.has(table)) this.touch();
+      else if (!UNRELATED_TABLES.has(table)) this.#timer.stepSoon();
     }
   }
 
   /** Reads the records at once. */
   refresh(): void {
+    this.#keeper.removals.noteUnread();
     this.#timer.step();
   }
 
@@ -242,6 +245,16 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return reservedSubnets(this.#options.state);
   }
 
+  /** The removed networks of this name. */
+  removalsOf(name: string): readonly GoneNetwork[] {
+    return this.#keeper.registry.removalsOf(name);
+  }
+
+  /** The created networks, including aliases. */
+  created(): MadeNetwork[] {
+    return [...this.#keeper.registry.made.values()];
+  }
+
   saved(): SavedNetworks {
     return this.#keeper.registry.saved();
   }
@@ -332,7 +345,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** `beforeStoring` runs if the network is new and valid, and may throw to prevent it. */
   create(spec: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
     checkSpec(spec, this.#options.limits);
-    this.#timer.step();
+    this.refresh();
     const standing = this.find(spec.name);
     if (standing !== undefined) {
       refuseDifferent(spec, standing);
@@ -414,11 +427,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** The fixed protections that removed networks expect of the existing ones, by name. */
   expectedProtections(): Map<string, FixedProtection[]> {
-    const removals = this.#keeper.registry.removalsByName();
     return new Map(
       this.resolution.networks.flatMap(({ value: { name } }) => {
         // An update can encrypt a network while a host that is cut off removes it and its successors.
-        const expected = expectedProtections(this.#predecessorLabels(name, removals).all);
+        const expected = expectedProtections(this.#predecessorLabels(name).all);
         return expected.length === 0 ? [] : [[name, expected]];
       }),
     );
@@ -426,10 +438,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
   /** The egress hosts of removed networks that could not be given to the existing ones, by name. */
   lostEgressHosts(): Map<string, string> {
-    const removals = this.#keeper.registry.removalsByName();
     return new Map(
       this.resolution.networks.flatMap(({ made, definers }) => {
-        const labels = made && removals.has(made.name) && missedEgressLabels(made, removals.get(made.name)!);
+        const removals = made ? this.removalsOf(made.name) : [];
+        const labels = made && removals.length > 0 && missedEgressLabels(made, removals);
         return labels && definers.length === 0 ? [[made.name, optionOf({ labels }, 'egressVia')]] : [];
       }),
     );
@@ -551,13 +563,13 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   #inherit(spec: NetworkSpec): ReturnType<typeof inherit> {
-    const predecessors = this.#predecessorLabels(spec.name, this.#keeper.registry.removalsByName());
+    const predecessors = this.#predecessorLabels(spec.name);
     return inherit(spec, predecessors, this.#options.limits.largestMtu(true));
   }
 
   /** The labels of the removed networks of this name. Those that this host has lost count as removed last. */
-  #predecessorLabels(name: string, byName: Map<string, GoneNetwork[]>): Record<'last' | 'all', Labels[]> {
-    const removals = byName.get(name) ?? [];
+  #predecessorLabels(name: string): Record<'last' | 'all', Labels[]> {
+    const removals = this.removalsOf(name);
     const last = lastProtections(removals, name).map(({ labels }) => labels);
     const lost = this.#options.protections?.lostLabelsOf(name) ?? [];
     return {

@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
 import { GONE_MAX, NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
+import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 
 const id = z.string().regex(/^[0-9a-f]{32}$/);
@@ -49,12 +50,16 @@ const fileSchema = z.object({
   gone: z.array(goneSchema).max(GONE_MAX),
 });
 
+function toJson(network: MadeNetwork): object {
+  return { ...network, made: { ...network.made, hlc: String(network.made.hlc) } };
+}
+
 export const NETWORK_FILE: StateFormat<SavedNetworks | undefined> = {
   name: 'networks.json',
   subject: 'the network definitions',
   schema: fileSchema,
   empty: undefined,
-  replacer: (_, part) => (typeof part === 'bigint' ? String(part) : part),
+  encode: ({ made, gone, setAside }) => ({ made: made.map(toJson), gone, setAside: setAside?.map(toJson) }),
   writing: 'durable',
   ifDamaged: 'set-aside',
   failsOnReadError: true,
