@@ -41,11 +41,14 @@ interface OpenPort {
   readonly record: NamesRecord | undefined;
 }
 
+/** The last verdicts of a closed port have arrived long before this. */
+const KEEP_CLOSED_MS = 60_000;
+
 export class PolicedPorts {
   readonly #options: PortsOptions;
   readonly #open = new Map<number, OpenPort>();
-  /** The last endpoint on each port, also after the port was closed. */
-  readonly #last = new Map<number, PolicedEndpoint>();
+  /** The last endpoint on each recently closed port, oldest first. */
+  readonly #closed = new Map<number, { readonly policed: PolicedEndpoint; readonly atMs: number }>();
   /** The port of each open endpoint, by ID. */
   readonly #ports = new Map<string, number>();
   /** The port that has written each record, by VNI and MAC. A container's successor may have its MAC. */
@@ -64,7 +67,7 @@ export class PolicedPorts {
   }
 
   onPort(port: number): PolicedEndpoint | undefined {
-    return this.#last.get(port);
+    return (this.#open.get(port) ?? this.#closed.get(port))?.policed;
   }
 
   /** Call when a network has changed. */
@@ -80,9 +83,19 @@ export class PolicedPorts {
     if (before === undefined) return;
     // The port keeps its policy until the data path has closed it. Without its sets, it only allows less.
     this.#open.delete(port);
+    this.#rememberClosed(before.policed);
     this.#ports.delete(before.policed.endpoint.id);
     this.#withdraw(port, before.record);
     this.#options.sets.release(setsOf(before.policed.rows));
+  }
+
+  #rememberClosed(policed: PolicedEndpoint): void {
+    const now = monotonicMs();
+    for (const [port, { atMs }] of this.#closed) {
+      if (now - atMs < KEEP_CLOSED_MS) break;
+      this.#closed.delete(port);
+    }
+    this.#closed.set(policed.port, { policed, atMs: now });
   }
 
   #put({ endpoint, port, mac, network: { vni } }: OpenLink): void {
@@ -118,7 +131,7 @@ export class PolicedPorts {
       record &&= this.#announce(policed, record);
     }
     this.#open.set(port, { policed, record });
-    this.#last.set(port, policed);
+    this.#closed.delete(port);
   }
 
   /** Returns undefined if the replicated state has no room for the record. The next change tries again. */

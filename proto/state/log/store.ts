@@ -100,7 +100,6 @@ export class Store {
   removeScope(scope: number): void {
     for (const log of this.logs(scope)) log.clear();
     this.#scopes.delete(scope);
-    this.#interestedCache.delete(scope);
   }
 
   /** Marks the root of the scope as outdated. */
@@ -175,7 +174,8 @@ export class Store {
         if (owner === this.#self || this.#owners.isPeer(owner)) names.push(owner);
       }
     }
-    this.#interestedCache.set(scope, names);
+    // Nothing would delete the entry of a removed network.
+    if (names.length > 0) this.#interestedCache.set(scope, names);
     return names;
   }
 
