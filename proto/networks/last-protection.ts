@@ -2,6 +2,7 @@
  * Keeps the inherited options of a network in the record of its removal, so that any host can give them to
  * the next network of that name. `compose down` and `up` would otherwise open a closed network.
  */
+import { memoized } from '../maps.ts';
 import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
 import { LABELS_MAX, labelsFit } from '../state/values/network.ts';
@@ -24,20 +25,38 @@ import { INHERITED_OPTIONS, strictness } from './protections.ts';
  * network had aliases, or if both sides of a partition have removed a network of this name.
  */
 export function lastProtections(removals: Iterable<GoneNetwork>, name: string): LastProtection[] {
-  const all = [...removals].flatMap((gone) => (gone.name === name ? (gone.protection ?? []) : []));
+  const all: LastProtection[] = [];
+  for (const gone of removals) if (gone.name === name && gone.protection) all.push(gone.protection);
+
   const latest = all.reduce((max, { generation }) => Math.max(max, generation), 0);
   return all.filter(({ generation }) => generation === latest);
 }
+
+const hasList = (labels: Labels): boolean => strictness(labels, 'egressVia') > 0;
+
+const decidesEgress = memoized(({ protection }: GoneNetwork): boolean => {
+  const labels = protection?.labels ?? {};
+  return hasList(labels) || timeOf(labels, 'egressVia') >= 0;
+});
+
+const labelsText = memoized(({ labels }: LastProtection): string => JSON.stringify(labels));
+
+/** The different sets of labels of these removals. A name may have thousands of removals, but few differ. */
+export const distinctLabels = memoized((removals: readonly GoneNetwork[]): readonly Labels[] => {
+  const byText = new Map<string, Labels>();
+  for (const { protection } of removals)
+    if (protection) byText.set(labelsText(protection), protection.labels);
+  return [...byText.values()];
+});
 
 /**
  * The list of egress hosts that a successor inherits from these removals, with its time. A network that has
  * neither does not count, because its creator ran 0.5.0 or knew no predecessor.
  */
 export function lastEgressLabels(removals: readonly GoneNetwork[], name: string): Labels {
-  const hasList = (labels: Labels): boolean => strictness(labels, 'egressVia') > 0;
-  const counts = (labels: Labels = {}): boolean => hasList(labels) || timeOf(labels, 'egressVia') >= 0;
-  const counted = removals.filter(({ protection }) => counts(protection?.labels));
-  const [latest] = lastProtections(counted, name)
+  if (!distinctLabels(removals).some(hasList)) return {};
+
+  const [latest] = lastProtections(removals.filter(decidesEgress), name)
     .filter(({ labels }) => hasList(labels))
     .sort((a, b) => timeOf(b.labels, 'egressVia') - timeOf(a.labels, 'egressVia'));
   return withOptionOf({}, latest?.labels ?? {}, 'egressVia');

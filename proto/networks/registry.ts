@@ -7,7 +7,7 @@
  */
 import { ipToBytes } from '../address.ts';
 import { Counters } from '../counters.ts';
-import { getOrInsert, update } from '../maps.ts';
+import { update } from '../maps.ts';
 import { parsePrefix } from '../prefix.ts';
 import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
@@ -44,7 +44,7 @@ export class NetworkRegistry {
   #made = new Map<string, MadeNetwork>();
   #gone = new Map<string, GoneNetwork>();
   /** The values of `#gone`, by the name of the network. */
-  readonly #goneByName = new Map<string, GoneNetwork[]>();
+  readonly #goneByName = new Map<string, readonly GoneNetwork[]>();
   #changedRemovals = new Set<string>();
   readonly #counters = new Counters();
   readonly #setAside: ReadonlyMap<string, MadeNetwork>;
@@ -71,6 +71,7 @@ export class NetworkRegistry {
     return this.#gone;
   }
 
+  /** A change replaces the list, so a reader can keep what it has derived from one. */
   removalsOf(name: string): readonly GoneNetwork[] {
     return this.#goneByName.get(name) ?? [];
   }
@@ -109,7 +110,7 @@ export class NetworkRegistry {
     } catch (error) {
       [this.#made, this.#gone] = before;
       this.#goneByName.clear();
-      for (const gone of this.#gone.values()) this.#listOf(gone.name).push(gone);
+      for (const gone of this.#gone.values()) this.#index(gone);
       this.#version++;
       throw error;
     }
@@ -195,15 +196,14 @@ export class NetworkRegistry {
     this.#changedRemovals.add(id);
 
     if (before !== undefined) {
-      const list = this.#listOf(before.name);
-      list.splice(list.indexOf(before), 1);
-      if (list.length === 0) this.#goneByName.delete(before.name);
+      const others = this.removalsOf(before.name).filter((each) => each !== before);
+      update(this.#goneByName, before.name, others.length > 0 ? others : undefined);
     }
-    if (gone !== undefined) this.#listOf(gone.name).push(gone);
+    if (gone !== undefined) this.#index(gone);
   }
 
-  #listOf(name: string): GoneNetwork[] {
-    return getOrInsert(this.#goneByName, name, () => []);
+  #index(gone: GoneNetwork): void {
+    this.#goneByName.set(gone.name, this.removalsOf(gone.name).concat(gone));
   }
 
   saved(): SavedNetworks {

@@ -9,7 +9,7 @@ import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
 import { timeOf, withTime } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { lastEgressLabels } from './last-protection.ts';
+import { distinctLabels, lastEgressLabels } from './last-protection.ts';
 import {
   BOTH_FAMILIES,
   RESERVED_GATEWAY_LABEL,
@@ -31,8 +31,11 @@ export function withMissedUpdates(
 ): MadeNetwork | undefined {
   const { hlc, revision } = network.made;
   if (revision >= UNTIMED_REVISION) return undefined;
-  const earlier = removals.filter(({ atMs }) => atMs <= hlcMs(hlc));
-  const predecessors = earlier.map((gone) => gone.protection?.labels ?? {});
+  const createdMs = hlcMs(hlc);
+  const isEarlier = ({ atMs }: GoneNetwork): boolean => atMs <= createdMs;
+  // The labels of an unchanged list are not read again.
+  const earlier = removals.every(isEarlier) ? removals : removals.filter(isEarlier);
+  const predecessors = distinctLabels(earlier);
   let { labels } = network.made;
   for (const option of INHERITED_OPTIONS) {
     if (option === 'egressVia' && !mayHaveEgressHosts(network)) continue;

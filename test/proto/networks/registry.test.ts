@@ -5,6 +5,7 @@ import { confirmationLabels, expectedProtections } from '../../../proto/networks
 import { lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
 import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
+import { withMissedUpdates } from '../../../proto/networks/successors.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { testSeed } from '../../seed.ts';
 
@@ -187,3 +188,24 @@ void t.test(
     test.match(last()[0]?.labels, labels, 'that removal displaces no options');
   },
 );
+
+void t.test('the labels of the removals of a name are read once, and not in each step', async (test) => {
+  let reads = 0;
+  const registry = new NetworkRegistry();
+  const successor = network(NOW * 2 ** 16);
+  const protection = {
+    generation: 1,
+    revision: 0,
+    get labels(): Record<string, string> {
+      reads++;
+      return {};
+    },
+  };
+  registry.remove(idOf(1), { atMs: NOW - 1, name: successor.name, by: 'a', protection }, NOW);
+  withMissedUpdates(successor, [], registry.removalsOf(successor.name));
+  test.ok(reads > 0);
+
+  reads = 0;
+  withMissedUpdates(successor, [], registry.removalsOf(successor.name));
+  test.equal(reads, 0);
+});

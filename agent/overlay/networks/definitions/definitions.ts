@@ -10,7 +10,11 @@ import type { RulesMark } from '../../../../proto/networks/change-times.ts';
 import { expectedProtections } from '../../../../proto/networks/fixed-protections.ts';
 import { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
-import { lastEgressLabels, lastProtections } from '../../../../proto/networks/last-protection.ts';
+import {
+  distinctLabels,
+  lastEgressLabels,
+  lastProtections,
+} from '../../../../proto/networks/last-protection.ts';
 import { lostProtectionText } from '../../../../proto/networks/protections.ts';
 import type { FixedProtection } from '../../../../proto/networks/protections.ts';
 import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
@@ -574,7 +578,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const lost = this.#options.protections?.lostLabelsOf(name) ?? [];
     return {
       last: [...last, lastEgressLabels(removals, name), ...lost],
-      all: [...removals.map(({ protection }) => protection?.labels ?? {}), ...lost],
+      all: [...distinctLabels(removals), ...lost],
     };
   }
 
