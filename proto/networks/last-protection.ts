@@ -39,13 +39,14 @@ const decidesEgress = memoized(({ protection }: GoneNetwork): boolean => {
   return hasList(labels) || timeOf(labels, 'egressVia') >= 0;
 });
 
-const labelsText = memoized(({ labels }: LastProtection): string => JSON.stringify(labels));
+const labelsText = memoized(({ protection }: GoneNetwork): string =>
+  JSON.stringify(protection?.labels ?? {}),
+);
 
 /** The different sets of labels of these removals. A name may have thousands of removals, but few differ. */
 export const distinctLabels = memoized((removals: readonly GoneNetwork[]): readonly Labels[] => {
   const byText = new Map<string, Labels>();
-  for (const { protection } of removals)
-    if (protection) byText.set(labelsText(protection), protection.labels);
+  for (const gone of removals) byText.set(labelsText(gone), gone.protection?.labels ?? {});
   return [...byText.values()];
 });
 

@@ -2,7 +2,7 @@ import t from 'tap';
 import { array, assert, boolean, nat, property, record } from 'fast-check';
 import { GONE_KEEP_MS, GONE_MAX, NETWORKS_MAX, NetworkRegistry } from '../../../proto/networks/registry.ts';
 import { confirmationLabels, expectedProtections } from '../../../proto/networks/fixed-protections.ts';
-import { lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
+import { distinctLabels, lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
 import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
 import { withMissedUpdates } from '../../../proto/networks/successors.ts';
@@ -208,4 +208,8 @@ void t.test('the labels of the removals of a name are read once, and not in each
   reads = 0;
   withMissedUpdates(successor, [], registry.removalsOf(successor.name));
   test.equal(reads, 0);
+});
+
+void t.test('a removal by a version that records no labels still counts as a predecessor', async (test) => {
+  test.same(distinctLabels([{ atMs: NOW, name: 'blue', by: 'a' }]), [{}]);
 });
