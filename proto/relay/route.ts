@@ -5,9 +5,9 @@ import type { RouteTiming } from './timing.ts';
 /**
  * Decides whether one peer is reached directly or through a relay.
  *
- *   steady      While there is traffic, the current path is probed a few times a second. Without traffic it
- *               is not probed. For a lone message, such as a keepalive, one answer of the direct path is
- *               enough.
+ *   steady      While there is traffic, the current path is probed a few times a second, and less often
+ *               between sparse messages. Without traffic it is not probed. For a lone message, such as a
+ *               keepalive, one answer of the direct path is enough.
  *   searching   An answer is overdue. The current path is probed every 40 ms, relays from the second probe
  *               on. If the current path answers, it stays in use; otherwise the relay with the shortest round
  *               trip is used.
@@ -55,6 +55,8 @@ export class Route {
   #trafficMs = -Infinity;
   /** The last traffic was a single message after a pause. */
   #isLone = false;
+  /** The last two messages were far apart, like heartbeats. */
+  #isSparse = false;
   #dueMs = Infinity;
   /** Token of the last probe of the current path, until it is answered. */
   #waiting: number | undefined;
@@ -98,8 +100,9 @@ export class Route {
   /** Something was sent to the peer. */
   noteTraffic(now: number): void {
     const wasActive = this.isActive;
-    const { activeForMs } = this.#context.timing;
+    const { activeForMs, sparseMs } = this.#context.timing;
     this.#isLone = now - this.#trafficMs >= activeForMs;
+    this.#isSparse = now - this.#trafficMs >= sparseMs;
     this.#trafficMs = now;
     this.#activeUntilMs = now + activeForMs;
     if (!wasActive) this.#dueMs = Math.min(this.#dueMs, now);
@@ -189,7 +192,7 @@ export class Route {
 
   #pauseMs(): number {
     const { timing, everyMs } = this.#context;
-    if (this.isActive) return everyMs();
+    if (this.isActive) return Math.max(everyMs(), this.#isSparse ? timing.sparseMs : 0);
     return this.#relay === undefined ? Infinity : timing.idleMs;
   }
 

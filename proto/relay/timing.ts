@@ -2,6 +2,8 @@
 export interface RouteTiming {
   /** Interval between probes of the current path while there is traffic. Longer with many active peers. */
   readonly everyMs: number;
+  /** That interval while messages are at least this far apart. A relay is still found within a second. */
+  readonly sparseMs: number;
   /** Interval between probes of a relayed peer's direct path without traffic. */
   readonly idleMs: number;
   /** No search starts in this time after a peer appeared: it may not know this host yet. */
@@ -35,6 +37,7 @@ export interface RouteTiming {
 
 export const DEFAULT_ROUTE_TIMING: RouteTiming = {
   everyMs: 250,
+  sparseMs: 700,
   idleMs: 1_000,
   meetMs: 3_000,
   activeForMs: 2_000,

@@ -56,7 +56,22 @@ void t.test('a path with one message a second is also probed between the message
     mesh.run(mesh.now + ms);
   }
   mesh.cut('h1', 'h2');
-  sub.ok(when(mesh, 900, () => mesh.reaches('h1', 'h2')) < FOUND_MS);
+  sub.ok(when(mesh, 900, () => mesh.reaches('h1', 'h2')) < 900, 'before the next message');
+});
+
+void t.test('sparse messages get fewer probes, until the traffic grows', async (sub) => {
+  const mesh = new Mesh({ hosts: 3 });
+  for (let second = 1; second <= 60; second++) {
+    mesh.at('h1').noteTraffic(mesh.now, 'h2');
+    mesh.run(second * 1_000);
+  }
+  sub.ok(mesh.sent <= 180, `${mesh.sent} requests and answers in a minute`);
+
+  mesh.talk('h1', 'h2');
+  mesh.run(mesh.now + 1_000);
+  const before = mesh.sent;
+  mesh.run(mesh.now + 10_000);
+  sub.ok(mesh.sent - before >= 78, 'then four requests a second are answered');
 });
 
 void t.test('a path that works in only one direction counts as broken', async (sub) => {
