@@ -11,6 +11,8 @@ export class Estimate {
   #variationMs = 0;
   #loss = 0;
   #probes = 0;
+  /** The loss among probes of all sizes that fit the path. A full queue drops more of the large ones. */
+  #fittingLoss = 0;
 
   get rttMs(): number | undefined {
     return this.#rttMs;
@@ -43,6 +45,11 @@ export class Estimate {
     return this.#probes;
   }
 
+  /** Records the result of a probe whose size has turned out to fit the path. */
+  noteFitting(wasAnswered: boolean): void {
+    this.#fittingLoss += ((wasAnswered ? 0 : 1) - this.#fittingLoss) * LOSS_WEIGHT;
+  }
+
   /** A probe that was recorded as lost has been answered. Subtracts its present share of the average. */
   arrivedLate(probe: number): void {
     const laterSteps = Math.max(0, this.#probes - Math.max(probe, 1 / LOSS_WEIGHT));
@@ -58,7 +65,7 @@ export class Estimate {
 
   /** How many consecutive losses are not a coincidence on this path. */
   tries(least: number, most: number): number {
-    const loss = Math.min(this.#loss, 0.9);
+    const loss = Math.min(this.#fittingLoss, 0.9);
     if (loss <= 0) return least;
     return Math.min(most, Math.max(least, Math.ceil(Math.log(BAD_LUCK) / Math.log(loss))));
   }

@@ -4,8 +4,8 @@ import type { ProbeBudget } from './probe-budget.ts';
 /** Parameters of path MTU discovery. Sizes are bytes of an underlay IP packet, times ms. */
 export interface PathTiming {
   /**
-   * Never probe below this size. Every round contains a probe of this size as a control, because it always
-   * crosses a working path.
+   * The MTU is never lower. A probe of this size serves as a control, because it always crosses a working
+   * path.
    */
   readonly floorBytes: number;
   /** BASE_PLPMTU of RFC 8899 §5.1.2: expected to pass everywhere. */
@@ -16,11 +16,13 @@ export interface PathTiming {
   readonly firstWaitMs: number;
   readonly leastWaitMs: number;
   readonly mostWaitMs: number;
-  /** Interval of confirmations (CONFIRMATION_TIMER), with and without traffic. Longer with many peers. */
+  /** Interval of confirmations (CONFIRMATION_TIMER), at full pace and when idle. Longer with many peers. */
   readonly confirmActiveMs: number;
   readonly confirmIdleMs: number;
   /** How long a path counts as active after traffic. */
   readonly activeForMs: number;
+  /** After a path has been inactive for this long, any traffic has it confirmed at once. */
+  readonly quietMs: number;
   /** Time until a larger size is tried again (PMTU_RAISE_TIMER): initially, after a black hole, maximum. */
   readonly raiseMs: number;
   readonly raiseSoonMs: number;
@@ -28,8 +30,8 @@ export interface PathTiming {
   /** First pause for a peer that never answered. It grows up to confirmIdleMs. */
   readonly silentMs: number;
   /**
-   * Consecutive lost probes, with smaller ones answered, after which a size counts as too large (MAX_PROBES).
-   * More on lossy paths.
+   * The rounds that must count against a size before it is too large (MAX_PROBES). Lossy and congested paths
+   * need more.
    */
   readonly tries: number;
   readonly triesMost: number;
@@ -45,12 +47,13 @@ export const DEFAULT_TIMING: PathTiming = {
   confirmActiveMs: 500,
   confirmIdleMs: 30_000,
   activeForMs: 2_000,
+  quietMs: 10_000,
   raiseMs: 60_000,
   raiseSoonMs: 10_000,
   raiseMostMs: 600_000,
   silentMs: 1_000,
   tries: 3,
-  triesMost: 8,
+  triesMost: 20,
 };
 
 export interface SearchOptions {

@@ -1,17 +1,21 @@
 import { backoffMs } from '../backoff.ts';
 import { Estimate } from './estimate.ts';
 import type { SearchOptions } from './options.ts';
+import { Pace } from './pace.ts';
+import { Trial, largestOf } from './trial.ts';
+import type { RoundProbe } from './trial.ts';
 
 /**
  * Packetization layer path MTU discovery for one path (DPLPMTUD, RFC 8899 §5), without ICMP.
  *
  * Each round sends probes of several sizes, one of them small enough to cross any working path. An answered
- * size passes. An unanswered one counts as too large only after several consecutive rounds in which a smaller
- * one was answered. So loss, a dead path or a suspended host never lower the MTU.
+ * size passes. An unanswered one is in doubt, and counts as too large only after several rounds in which a
+ * full queue cannot explain its loss (trial.ts). So loss, congestion, a dead path or a suspended host do not
+ * lower the MTU.
  *
  *   base       nothing was answered yet: use the MTU of our own interface
  *   search     try sizes between the largest that passes and the smallest that doesn't
- *   complete   both are known: confirm the MTU, twice a second under traffic; try larger sizes now and then
+ *   complete   both are known: confirm the MTU at the pace of the traffic; try larger sizes now and then
  *   error      even the base size doesn't pass (§5.2.2); searched and confirmed like the others
  *
  * After a failed confirmation, further rounds with intermediate sizes follow at once. So a black hole (§4.3)
@@ -25,19 +29,19 @@ export interface Probe {
   readonly token: number;
 }
 
-interface Sent extends Probe {
+interface Sent {
+  readonly probe: RoundProbe;
   readonly sentMs: number;
   /** The number under which the estimate has recorded the probe as lost. */
   lostAs?: number | undefined;
 }
 
 interface Round {
-  /** Unanswered probes. */
-  readonly tokens: Map<number, number>;
-  readonly sizes: readonly number[];
-  /** A normal confirmation, without intermediate sizes. */
-  readonly isPlain: boolean;
-  largest: number;
+  readonly probes: readonly RoundProbe[];
+  /** The probes that have been sent so far. */
+  readonly sent: Sent[];
+  /** Set if a size was in doubt when the round began. */
+  readonly trial: Trial | undefined;
 }
 
 /** Sizes in one round, besides the control. */
@@ -47,19 +51,23 @@ const FEW_PATHS = 16;
 /** Earlier probes whose late answers are still accepted. */
 const REMEMBERED = 64;
 const REMEMBERED_MS = 5_000;
+/** A full queue can drop whole rounds, so a trial takes the path for dead only after more than these. */
+const SILENT_TRIAL_ROUNDS = 4;
 /** Retry interval while no probes can be sent. */
 const NO_SESSION_MS = 100;
 
 export class PathSearch {
   readonly #options: SearchOptions;
   readonly #estimate = new Estimate();
+  readonly #pace = new Pace();
   /** Largest size that passes, 0 if nothing was answered yet; smallest that doesn't. */
   #low = 0;
   #high: number;
   /** The link's own MTU has not been tested yet. */
   #isLinkUntested = true;
-  /** Consecutive rounds in which a size failed. */
+  /** The sizes in doubt, and the rounds that have counted against each. */
   readonly #fails = new Map<number, number>();
+  #trial: Trial | undefined;
   /** Sizes to test. */
   #batch: number[];
   /** The current round. */
@@ -136,31 +144,38 @@ export class PathSearch {
     return this.#queue.shift();
   }
 
-  /** The path has traffic: confirm the MTU soon and often. */
-  noteTraffic(now: number): void {
+  /** These bytes were sent on the path. More traffic brings the next confirmation forward. */
+  noteTraffic(now: number, bytes: number): void {
     const { budget, timing } = this.#options;
+    const wasQuiet = now - this.#activeUntilMs >= timing.quietMs;
+    this.#pace.noteTraffic(now, bytes);
     this.#activeUntilMs = now + timing.activeForMs;
     if (!this.#isActive) budget.countActive(1);
     this.#isActive = true;
-    if (this.#round === undefined && this.#low > 0 && this.#reservation === undefined)
-      this.#dueMs = Math.min(this.#dueMs, Math.max(now, this.#confirmedMs + this.#confirmMs()));
+
+    if (this.#round !== undefined || this.#low === 0 || this.#reservation !== undefined) return;
+    const confirmMs = wasQuiet ? this.#busyMs() : this.#pacedMs();
+    const pauseMs = Math.max(confirmMs, this.#trial?.pauseMs() ?? 0);
+    this.#dueMs = Math.min(this.#dueMs, Math.max(now, this.#confirmedMs + pauseMs));
   }
 
   /** False if it doesn't belong to one of our probes. */
   handleAnswer(now: number, token: number, bytes: number): boolean {
-    const probe = this.#sent.get(token);
-    if (probe === undefined || probe.bytes !== bytes) return false;
+    const sent = this.#sent.get(token);
+    if (sent?.probe.bytes !== bytes) return false;
     this.#sent.delete(token);
-    this.#estimate.answered(now - probe.sentMs);
-    if (probe.lostAs !== undefined) this.#estimate.arrivedLate(probe.lostAs);
+    sent.probe.isAnswered = true;
+    this.#estimate.answered(now - sent.sentMs);
+    if (sent.lostAs !== undefined) this.#estimate.arrivedLate(sent.lostAs);
     this.#silentRounds = 0;
     // Probes from before a black hole don't show what passes now.
-    if (probe.sentMs >= this.#loweredMs) this.#passed(bytes);
+    if (sent.sentMs >= this.#loweredMs) this.#passed(bytes);
+
     const round = this.#round;
-    if (round?.tokens.delete(token) !== true) return true;
-    if (round.largest === 0) this.#shortenWait(now, now - probe.sentMs);
-    round.largest = Math.max(round.largest, bytes);
-    if (round.tokens.size === 0) this.#closeRound(now);
+    if (round?.sent.includes(sent) !== true) return true;
+    if (round.trial?.isSpread !== true) this.#shortenWait(now, now - sent.sentMs);
+    const endsTrial = round.trial !== undefined && bytes === largestOf(round.probes);
+    if (endsTrial || round.probes.every(({ isAnswered }) => isAnswered)) this.#closeRound(now, round);
     return true;
   }
 
@@ -169,36 +184,69 @@ export class PathSearch {
    * smaller size.
    */
   handleTooLong(token: number): void {
-    const probe = this.#sent.get(token);
-    if (probe !== undefined) this.#fails.set(probe.bytes, this.#options.timing.triesMost);
+    const sent = this.#sent.get(token);
+    if (sent !== undefined) this.#fails.set(sent.probe.bytes, this.#options.timing.triesMost);
   }
 
   handleDeadline(now: number): void {
     if (now < this.#dueMs) return;
-    if (this.#round !== undefined) this.#closeRound(now);
-    else this.#openRound(now);
+    const round = this.#round;
+    if (round === undefined) this.#openRound(now);
+    else if (round.sent.length < round.probes.length) this.#sendBurst(now, round);
+    else this.#closeRound(now, round);
   }
 
   #openRound(now: number): void {
+    // A raise would discard the doubts of a running trial.
+    if (now >= this.#raiseAtMs && this.#trial === undefined) this.#beginRaise();
+    const probes = this.#planRound();
+    // The ballast counts as one probe, because it has about the bytes of one.
+    const count = probes.filter(({ role }) => role === 'size').length + (this.#trial === undefined ? 0 : 1);
+    if (!this.#maySend(now, count)) return;
+
+    this.#round = { probes, sent: [], trial: this.#trial };
+    this.#confirmedMs = now;
+    if (this.#trial === undefined) this.#pace.noteProbe();
+    this.#sendBurst(now, this.#round);
+  }
+
+  #planRound(): RoundProbe[] {
     const { timing, rng, budget, linkBytes } = this.#options;
-    if (now >= this.#raiseAtMs) this.#beginRaise();
     const isSuspect = this.#fails.has(this.#low);
     const batch = this.#low === 0 && budget.paths > FEW_PATHS ? [linkBytes] : this.#batch;
     const wanted = this.#below(isSuspect ? this.#fallbackSizes() : [this.#low, ...batch]);
-    const sizes = [timing.floorBytes, ...wanted.filter((size) => size > timing.floorBytes)];
-    if (!this.#maySend(now, sizes.length)) return;
-    const tokens = new Map<number, number>();
-    for (const bytes of sizes) {
+    const sizes = wanted.filter((size) => size > timing.floorBytes);
+
+    if (this.#low > 0 && sizes.some((size) => this.#fails.has(size))) {
+      this.#trial ??= new Trial(timing, rng);
+      return this.#trial.plan(sizes, this.#waitMs());
+    }
+    this.#trial = undefined;
+    return [timing.floorBytes, ...sizes].map((bytes) => ({ bytes, role: 'size', gapMs: 0 }));
+  }
+
+  /** Sends the round's probes up to its next gap. */
+  #sendBurst(now: number, round: Round): void {
+    const { rng } = this.#options;
+    for (const probe of round.probes.slice(round.sent.length)) {
       // 53 bits.
       const token = rng.u32() * 0x20_0000 + (rng.u32() >>> 11);
-      tokens.set(token, bytes);
-      this.#sent.set(token, { bytes, token, sentMs: now });
-      this.#queue.push({ bytes, token });
+      const sent = { probe, sentMs: now };
+      round.sent.push(sent);
+      this.#sent.set(token, sent);
+      this.#queue.push({ bytes: probe.bytes, token });
+
+      this.#dueMs = now + (round.probes[round.sent.length]?.gapMs ?? this.#waitMs());
+      if (this.#dueMs > now) break;
     }
     this.#forgetOld(now);
-    this.#round = { tokens, sizes, isPlain: !isSuspect, largest: 0 };
-    this.#confirmedMs = now;
-    this.#dueMs = now + this.#estimate.waitMs(timing.firstWaitMs, timing.leastWaitMs, timing.mostWaitMs);
+  }
+
+  /** The timeout of an answer. A full queue can hold a probe for seconds. */
+  #waitMs(): number {
+    const { firstWaitMs, leastWaitMs, mostWaitMs } = this.#options.timing;
+    const mostMs = this.#trial?.isSpread === true ? REMEMBERED_MS : mostWaitMs;
+    return this.#estimate.waitMs(firstWaitMs, leastWaitMs, mostMs);
   }
 
   /** Whether this many probes can be sent now. Otherwise sets the time for the next attempt. */
@@ -240,31 +288,53 @@ export class PathSearch {
     return [from, ...between, this.#low];
   }
 
-  #closeRound(now: number): void {
-    const round = this.#round;
-    if (round === undefined) return;
+  #closeRound(now: number, round: Round): void {
+    const { probes, trial } = round;
+    const largest = largestOf(probes.filter(({ isAnswered }) => isAnswered));
     this.#round = undefined;
-    const unanswered = new Set(round.tokens.values());
-    const control = [...round.tokens].find(([, bytes]) => bytes === this.#options.timing.floorBytes);
-    const number = this.#estimate.note(control === undefined);
-    const lost = control && this.#sent.get(control[0]);
-    if (lost !== undefined) lost.lostAs = number;
-    if (round.largest === 0) this.#silentRounds += 1;
-    const tries = this.#estimate.tries(this.#options.timing.tries, this.#options.timing.triesMost);
-    for (const bytes of round.sizes) {
-      const isAlive = round.sizes.some((other) => other < bytes && !unanswered.has(other));
-      if (!unanswered.has(bytes) || !isAlive) continue;
-      const fails = (this.#fails.get(bytes) ?? 0) + 1;
-      this.#fails.set(bytes, fails);
-      // Don't lower the MTU before a round has shown which size passes instead.
-      if (fails < tries || (round.isPlain && bytes === this.#low)) continue;
-      this.#failed(now, bytes, round.largest);
-      break;
-    }
+    this.#noteLoss(round, largest);
+
+    const isConclusive = trial?.judge(probes) ?? true;
+    if (largest === 0) this.#silentRounds += 1;
+    else if (isConclusive) this.#countFails(now, round, largest);
+
+    if (trial?.isStale === true) for (const size of this.#fails.keys()) this.#fails.set(size, 1);
+    if (this.#fails.size === 0) this.#trial = undefined;
     this.#settle(now);
   }
 
+  /** `largest` is the largest size that was answered in the round. */
+  #noteLoss({ sent, trial }: Round, largest: number): void {
+    const [control] = sent;
+    if (trial === undefined && control !== undefined)
+      control.lostAs = this.#estimate.note(control.probe.isAnswered === true);
+
+    // A trial can end while its later probes are still on their way.
+    const lastAnswered = sent.findLastIndex(({ probe }) => probe.isAnswered);
+    const settled = this.#fails.size === 0 ? sent.slice(0, lastAnswered + 1) : sent;
+    for (const { probe } of settled)
+      if (probe.bytes <= largest) this.#estimate.noteFitting(probe.isAnswered === true);
+  }
+
+  /** Counts the round against each of its sizes above `largest`. */
+  #countFails(now: number, { probes, trial }: Round, largest: number): void {
+    const { timing } = this.#options;
+    const lost = probes.filter(({ role, bytes }) => role === 'size' && bytes > largest);
+
+    for (const bytes of this.#below(lost.map((probe) => probe.bytes))) {
+      const fails = (this.#fails.get(bytes) ?? 0) + 1;
+      this.#fails.set(bytes, fails);
+      // Only a trial shows which size passes instead.
+      if (trial === undefined || fails < this.#estimate.tries(trial.leastTries, timing.triesMost)) continue;
+      this.#failed(now, bytes, trial.largest);
+      return;
+    }
+  }
+
   #passed(bytes: number): void {
+    // The rounds that have counted against this size were mere loss.
+    for (let i = this.#fails.get(bytes) ?? 0; i > 0; i--) this.#estimate.noteFitting(false);
+
     this.#low = Math.max(this.#low, bytes);
     for (const size of this.#fails.keys()) if (size <= bytes) this.#fails.delete(size);
     if (bytes >= this.#high) this.#high = this.#options.linkBytes + 1;
@@ -273,11 +343,12 @@ export class PathSearch {
   }
 
   /**
-   * This size is too large. Lowers the MTU if it was larger, to `largest`, the largest size answered in this
-   * round.
+   * This size is too large. Lowers the MTU if it was larger, to `largest`, the largest size answered in the
+   * trial.
    */
   #failed(now: number, bytes: number, largest: number): void {
     const { timing } = this.#options;
+    this.#trial = undefined;
     this.#high = Math.min(this.#high, bytes);
     this.#isLinkUntested = false;
     if (this.#low >= bytes) {
@@ -308,25 +379,37 @@ export class PathSearch {
       this.#isActive = false;
       budget.countActive(-1);
     }
-    if (this.#silentRounds > 0) {
-      const most = this.#isActive && this.#low > 0 ? this.#confirmMs() * 2 : timing.confirmIdleMs;
+
+    const trialPauseMs = this.#trial?.pauseMs() ?? 0;
+    if (this.#silentRounds > (this.#trial === undefined ? 0 : SILENT_TRIAL_ROUNDS)) {
+      const most = this.#isActive && this.#low > 0 ? this.#busyMs() * 2 : timing.confirmIdleMs;
       const wait = backoffMs(timing.silentMs, Math.min(this.#silentRounds - 1, 10), most);
-      this.#dueMs = now + wait * (0.75 + rng.float() / 2);
+      this.#dueMs = now + Math.max(wait, trialPauseMs) * (0.75 + rng.float() / 2);
       return;
     }
+
     if (this.#low > 0 && this.#batch.length === 0) this.#batch = this.#nextBatch();
     if (this.#batch.length > 0 || this.#fails.has(this.#low)) {
-      this.#dueMs = now;
+      this.#dueMs = now + trialPauseMs;
       return;
     }
+
     this.#scheduleRaise(now);
-    const every = this.#confirmMs() * (this.#isActive ? 1 : 0.75 + rng.float() / 2);
+    const idleMs = budget.confirmMs(false, timing.confirmIdleMs) * (0.75 + rng.float() / 2);
+    const every = Math.min(idleMs, this.#isActive ? this.#pacedMs() : Infinity);
     this.#dueMs = Math.min(now + every, Math.max(now, this.#raiseAtMs));
   }
 
-  #confirmMs(): number {
+  /** The interval of confirmations during a bulk transfer. */
+  #busyMs(): number {
     const { budget, timing } = this.#options;
-    return budget.confirmMs(this.#isActive, this.#isActive ? timing.confirmActiveMs : timing.confirmIdleMs);
+    return budget.confirmMs(true, timing.confirmActiveMs);
+  }
+
+  /** The interval of confirmations for the present traffic. */
+  #pacedMs(): number {
+    const earnedMs = Math.min(this.#pace.intervalMs(this.#low), this.#options.timing.confirmIdleMs);
+    return Math.max(this.#busyMs(), earnedMs);
   }
 
   /** The search is finished. Schedules the next test of larger sizes, at growing intervals. */

@@ -184,7 +184,7 @@ export class Paths {
   noteTraffic(now: number, name: string, bytes: number): void {
     const path = this.#paths.get(name);
     if (path === undefined || bytes < this.#timing.floorBytes) return;
-    path.search.noteTraffic(now);
+    path.search.noteTraffic(now, bytes);
     this.#settle(path);
   }
 

@@ -7,6 +7,7 @@ import type { ProbeState } from '../../proto/fast-path/probes.ts';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { Background, inNamespace, run, until } from '../../agent/demo/process.ts';
+import type { Testbed } from '../../agent/demo/testbed.ts';
 import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { allKnown, allLearnt, signalDaemon, testbedFor } from './cluster.ts';
 import { serve, traffic } from './traffic.ts';
@@ -18,6 +19,7 @@ const MEBIBYTES = 4;
 const [DATAGRAMS, DATAGRAM_BYTES] = [1_000, 1_200];
 
 export interface Pair {
+  readonly testbed: Testbed;
   readonly hosts: readonly [Host, Host];
   /** Replace an entry after a restart. */
   readonly daemons: [Daemon, Daemon];
@@ -35,7 +37,7 @@ export async function startPair(
   await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
   const containers = [hosts[0].addContainer(), hosts[1].addContainer()] as const;
   await allLearnt(daemons, containers);
-  return { hosts, daemons: daemons as [Daemon, Daemon], containers };
+  return { testbed, hosts, daemons: daemons as [Daemon, Daemon], containers };
 }
 
 /**

@@ -62,8 +62,9 @@ void t.test('broadcasts alone do not count as traffic, large packets do', async 
     return (crowd.sent - sent) / 60;
   };
   const { floorBytes } = DEFAULT_TIMING;
-  sub.ok(perSecond(floorBytes - 1) < 2, 'as if idle');
-  sub.ok(perSecond(floorBytes) > 70, 'four a second and peer');
+  sub.ok(perSecond(floorBytes - 1) < 0.5, 'as if idle');
+  sub.ok(perSecond(floorBytes) > 1, 'each path is confirmed twice a minute');
+  sub.ok(perSecond(TRAFFIC) > 70, 'bulk transfers get four a second and peer');
 });
 
 void t.test('removed peers return their share of the probes', async (sub) => {

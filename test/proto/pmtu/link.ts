@@ -6,6 +6,7 @@ import { Paths, headersOf } from '../../../proto/pmtu/paths.ts';
 import type { PathStatus, PathTransmit, PathsOptions, ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import type { Address } from '../../../proto/env.ts';
+import type { Queue } from './queue.ts';
 
 export interface LinkOptions {
   readonly seed?: number;
@@ -28,6 +29,8 @@ interface Flight {
 }
 
 const HEAD = 64;
+/** Half a second of the slowest transfer that counts as bulk: 480 kbit/s. */
+const BULK_BYTES = 30_000;
 
 export class Link {
   readonly a: Paths;
@@ -37,8 +40,12 @@ export class Link {
   loss: number;
   isUp = true;
   delayMs: number;
-  /** There is traffic from A to B. */
+  /** There is a bulk transfer from A to B. */
   isBusy = false;
+  /** The bottleneck between A and B. */
+  queue: Queue | undefined;
+  /** Whether oversized packets take room in the queue before they are dropped. */
+  narrowsBehindQueue = false;
   /** Packets and bytes that A sent, and the largest answer of B. */
   readonly sent = { packets: 0, bytes: 0, largestAnswer: 0 };
   now = 0;
@@ -104,7 +111,7 @@ export class Link {
       to.handleDatagram(now, bytes.subarray(0, HEAD), bytes.length, from);
     if (now >= this.#nextLookMs) {
       this.#nextLookMs = now + 500;
-      if (this.isBusy) this.a.noteTraffic(now, 'b', 10_000);
+      if (this.isBusy) this.a.noteTraffic(now, 'b', BULK_BYTES);
     }
     this.a.handleDeadline(now);
     this.b.handleDeadline(now);
@@ -126,8 +133,15 @@ export class Link {
 
   #send({ to, bytes }: PathTransmit, paths: Paths, from: Address): void {
     const wasLost = this.#rng.float() < this.loss;
-    if (!this.isUp || wasLost || bytes.length + headersOf(to.ip) > this.mtu) return;
-    const atMs = this.now + this.delayMs + this.#rng.float() * this.#jitterMs;
+    const packetBytes = bytes.length + headersOf(to.ip);
+    const fits = packetBytes <= this.mtu;
+    if (!this.isUp || wasLost || (!fits && !this.narrowsBehindQueue)) return;
+
+    const queue = paths === this.b ? this.queue : undefined;
+    const leftMs = queue === undefined ? this.now : queue.send(this.now, packetBytes);
+    if (leftMs === undefined || !fits) return;
+
+    const atMs = leftMs + this.delayMs + this.#rng.float() * this.#jitterMs;
     this.#flights.push({ atMs, to: paths, from, bytes });
   }
 }

@@ -37,6 +37,7 @@ void t.test('the search handles jumbo frames, IPv6, and an MTU below the base si
     [9000, 1500, 1500],
     [9000, 8_940, 8_900],
     [65_535, 65_535, 65_535],
+    [65_535, 1500, 1500],
     [1_000, 1_000, 1_000],
     [1_000, 700, 692],
   ] as const) {
