@@ -3,7 +3,8 @@
  * does so only while probes (frames.ts) return through that port. Otherwise the frames use the data port.
  *
  * A probe is as large as the largest frame for the peer, because the kernel has its own idea of the path MTU.
- * Only peers with traffic are probed, so an idle cluster sends nothing.
+ * Only peers with traffic are probed, so an idle cluster sends nothing. An active path gets full-size probes
+ * at the pace of its traffic, and between them small checks, which only show that the port is open.
  *
  * A response is as large as its request, and a peer may be unable to send as much as it receives. If only a
  * small probe returns, a search finds the largest size that does, and the kernel sends frames up to that
@@ -15,6 +16,7 @@
  */
 import { backoffMs } from '../backoff.ts';
 import type { Rng } from '../env.ts';
+import { Pace } from '../pmtu/pace.ts';
 import { SMALLEST_PROBE_BYTES, probeRequest, probeToken } from './frames.ts';
 
 /**
@@ -47,6 +49,10 @@ const TRIES = 5;
 /** With many peers the interval grows, up to a limit at which a path still fails within 5 s. */
 const PROBES_PER_SECOND = 400;
 const INTERVAL_MAX_MS = 2_500;
+/** Traffic with longer gaps is sparse, like heartbeats, and its path has the longest interval. */
+const SPARSE_MS = 700;
+/** The longest interval of full-size probes. */
+const FULL_SIZE_MAX_MS = 30_000;
 /** The pause after an unanswered probe on a path that is not active. It doubles up to the limit. */
 const BACKOFF_MS = 100;
 const BACKOFF_MAX_MS = 5_000;
@@ -74,6 +80,17 @@ interface Path {
   unanswered: number;
   dueMs: number;
   trafficMs: number;
+  /** The last times of traffic that was not sparse, of a response, and of a full-size probe. */
+  denseMs: number;
+  answeredMs: number;
+  fullSizeMs: number;
+  readonly pace: Pace;
+}
+
+interface Request {
+  readonly path: Path;
+  readonly bytes: number;
+  readonly isCheck: boolean;
 }
 
 export class FastPathProbes {
@@ -81,7 +98,7 @@ export class FastPathProbes {
   readonly #paths = new Map<string, Path>();
   /** The paths that are not idle. */
   readonly #busy = new Set<Path>();
-  readonly #byToken = new Map<number, { readonly path: Path; readonly bytes: number }>();
+  readonly #byToken = new Map<number, Request>();
   readonly #doubtful = new Set<string>();
   readonly #transmits: Uint8Array[] = [];
   readonly #changes: ProbeChange[] = [];
@@ -120,6 +137,10 @@ export class FastPathProbes {
         unanswered: 0,
         dueMs: 0,
         trafficMs: 0,
+        denseMs: -Infinity,
+        answeredMs: 0,
+        fullSizeMs: 0,
+        pace: new Pace(),
       });
       return;
     }
@@ -142,10 +163,14 @@ export class FastPathProbes {
   }
 
   /** Call when frames were sent to the peer. The first call after an idle period sends a probe at once. */
-  noteTraffic(now: number, peer: string): void {
+  noteTraffic(now: number, peer: string, bytes: number): void {
     const path = this.#paths.get(peer);
     if (path === undefined) return;
+    if (now - path.trafficMs < SPARSE_MS) path.denseMs = now;
     path.trafficMs = now;
+    path.pace.noteTraffic(now, bytes);
+
+    if (path.state === 'active' && path.unanswered === 0) path.dueMs = this.#nextProbeMs(path);
     if (path.state !== 'idle') return;
     this.#busy.add(path);
     this.#restart(now, path, 'probing');
@@ -164,17 +189,17 @@ export class FastPathProbes {
     const token = probeToken(payload);
     const probe = token === undefined ? undefined : this.#byToken.get(token);
     if (probe?.path.target.ip !== ip) return false;
-    const { path, bytes } = probe;
+    const { path, bytes, isCheck } = probe;
     const isSettled = bytes === path.target.frameBytes || bytes === (path.foundBytes ?? path.limitBytes);
     this.#forgetProbes(path);
-    if (!isSettled) {
+    if (!isSettled && !isCheck) {
       path.foundBytes = bytes;
       this.#probe(now, path);
       return true;
     }
-    this.#setState(path, 'active', bytes);
-    const spreadMs = (this.#busy.size * 1_000) / PROBES_PER_SECOND;
-    path.dueMs = now + Math.min(Math.max(INTERVAL_MS, spreadMs), INTERVAL_MAX_MS);
+    if (!isCheck) this.#setState(path, 'active', bytes);
+    path.answeredMs = now;
+    path.dueMs = this.#nextProbeMs(path);
     return true;
   }
 
@@ -192,7 +217,8 @@ export class FastPathProbes {
         path.foundBytes = undefined;
         this.#setState(path, 'blocked');
       }
-      this.#probe(now, path);
+      const isCheck = path.state === 'active' && path.unanswered === 0 && now < fullSizeDueMs(path);
+      this.#probe(now, path, isCheck);
     }
   }
 
@@ -227,10 +253,26 @@ export class FastPathProbes {
     this.#probe(now, path);
   }
 
-  #probe(now: number, path: Path): void {
-    const isWidening = now >= path.widenMs;
+  /** When an active path is probed again after a response. */
+  #nextProbeMs(path: Path): number {
+    const { answeredMs, denseMs } = path;
+    const spreadMs = (this.#busy.size * 1_000) / PROBES_PER_SECOND;
+    const earliestMs = answeredMs + Math.max(INTERVAL_MS, spreadMs);
+    const isDense = answeredMs - denseMs < INTERVAL_MAX_MS;
+    const wantedMs = isDense ? earliestMs : Math.max(earliestMs, fullSizeDueMs(path));
+    return Math.min(wantedMs, answeredMs + INTERVAL_MAX_MS);
+  }
+
+  #probe(now: number, path: Path, isCheck = false): void {
+    const isWidening = !isCheck && now >= path.widenMs;
     if (isWidening) path.widenMs = now + WIDEN_MS;
-    path.rounds.push(Array.from(new Set(sizesOf(path, isWidening)), (bytes) => this.#send(path, bytes)));
+    if (!isCheck) {
+      path.fullSizeMs = now;
+      path.pace.noteProbe();
+    }
+
+    const sizes = new Set(isCheck ? [SMALLEST_PROBE_BYTES] : sizesOf(path, isWidening));
+    path.rounds.push(Array.from(sizes, (bytes) => this.#send({ path, bytes, isCheck })));
     for (const old of path.rounds.splice(0, path.rounds.length - TRIES).flat()) this.#byToken.delete(old);
     const pauseMs = backoffMs(BACKOFF_MS, path.unanswered, BACKOFF_MAX_MS);
     path.dueMs = now + (path.state === 'active' ? RETRY_MS : pauseMs);
@@ -238,11 +280,11 @@ export class FastPathProbes {
   }
 
   /** Returns the probe's token. */
-  #send(path: Path, bytes: number): number {
+  #send(request: Request): number {
     let token = this.#rng.u32();
     while (this.#byToken.has(token)) token = this.#rng.u32();
-    this.#byToken.set(token, { path, bytes });
-    this.#transmits.push(probeRequest(path.target.ip, bytes, token));
+    this.#byToken.set(token, request);
+    this.#transmits.push(probeRequest(request.path.target.ip, request.bytes, token));
     return token;
   }
 
@@ -260,6 +302,11 @@ export class FastPathProbes {
     path.state = state;
     path.limitBytes = limitBytes;
   }
+}
+
+/** A probe costs twice its size, because the response is as large. */
+function fullSizeDueMs({ fullSizeMs, pace, target }: Path): number {
+  return fullSizeMs + Math.min(pace.intervalMs(2 * target.frameBytes), FULL_SIZE_MAX_MS);
 }
 
 /** The sizes of the next round of probes, the largest first. */

@@ -44,6 +44,7 @@ const SELECTION_DELAY_MS = 20;
 interface Peer extends PeerRow {
   /** The last reading. The kernel forwards neither flooded nor encrypted frames, so those start no probes. */
   unicastMark: number;
+  txBytes: number;
 }
 
 export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
@@ -106,7 +107,8 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
       decided.add(row.index);
       if (announcedFastPathPort(meta) !== running.now.fastPathPort || this.isAcrossRouter(row)) continue;
       const before = this.peers.get(name);
-      peers.set(name, { ...row, unicastMark: before?.index === row.index ? before.unicastMark : 0 });
+      const readings = before?.index === row.index ? before : { unicastMark: 0, txBytes: 0 };
+      peers.set(name, { ...readings, ...row });
     }
     return peers;
   }
@@ -131,12 +133,14 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
 
   protected override handleTraffic(now: number): boolean {
     for (const [name, peer] of this.peers) {
-      const { unicastMark } = this.parts.dataplane.peerCounters(peer.index);
+      const { unicastMark, txBytes } = this.parts.dataplane.peerCounters(peer.index);
+      const sentBytes = txBytes - peer.txBytes;
+      peer.txBytes = txBytes;
       if (unicastMark === peer.unicastMark) continue;
       peer.unicastMark = unicastMark;
       // No signal reports a change of the path MTU.
       this.#setTarget(now, name, peer);
-      this.protocol.noteTraffic(now, name);
+      this.protocol.noteTraffic(now, name, sentBytes);
     }
     return true;
   }

@@ -20,6 +20,7 @@ class Scene {
   delayMs = 0;
   isOpen: (request: Uint8Array) => boolean = () => true;
   busyPeers = ['b'];
+  traffic = { bytes: 10_000, everyMs: STEP_MS };
   #inFlight: { readonly dueMs: number; readonly request: Uint8Array }[] = [];
 
   constructor() {
@@ -28,7 +29,8 @@ class Scene {
 
   run(ms: number): void {
     for (const end = this.now + ms; this.now < end; this.now += STEP_MS) {
-      for (const peer of this.busyPeers) this.probes.noteTraffic(this.now, peer);
+      if (this.now % this.traffic.everyMs === 0)
+        for (const peer of this.busyPeers) this.probes.noteTraffic(this.now, peer, this.traffic.bytes);
       if (this.probes.nextDeadline() <= this.now) this.probes.handleDeadline(this.now);
       for (let request = this.probes.pollTransmit(); request; request = this.probes.pollTransmit()) {
         this.sent.push(request);
@@ -98,6 +100,34 @@ void t.test('a closed port is given up within 3 s, and used again when it opens'
   scene.isOpen = () => true;
   scene.run(5_100);
   test.same(scene.states, ['probing', 'active', 'blocked', 'active']);
+});
+
+void t.test('light traffic gets few full-size probes, and a transfer gets one at once', async (test) => {
+  const scene = new Scene();
+  scene.traffic = { bytes: 1_000, everyMs: 1_000 };
+  scene.run(100_000);
+  const bytes = scene.sent.reduce((sum, { length }) => sum + length, 0);
+  test.ok(bytes < 10_000, `${bytes} bytes of requests beside 100 kB`);
+  test.same(scene.states, ['probing', 'active'], 'small checks set no limit');
+
+  scene.isOpen = (request) => request.length <= 1_200;
+  scene.traffic = { bytes: 10_000, everyMs: STEP_MS };
+  scene.run(2_600);
+  test.equal(scene.probes.limitBytes('b'), 1_200);
+});
+
+void t.test('a closed port is given up in time beside small or sparse packets', async (test) => {
+  for (const [everyMs, withinMs] of [
+    [200, 2_600],
+    [1_000, 4_600],
+  ] as const) {
+    const scene = new Scene();
+    scene.traffic = { bytes: 100, everyMs };
+    scene.run(10_010);
+    scene.isOpen = () => false;
+    scene.run(withinMs);
+    test.equal(scene.probes.state('b'), 'blocked', `a packet every ${everyMs} ms`);
+  }
 });
 
 void t.test('with thousands of busy peers a closed port is still given up within 5 s', async (test) => {
