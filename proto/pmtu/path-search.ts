@@ -206,7 +206,7 @@ export class PathSearch {
 
     this.#round = { probes, sent: [], trial: this.#trial };
     this.#confirmedMs = now;
-    if (this.#trial === undefined) this.#pace.noteProbe();
+    if (this.#trial === undefined && this.#batch.length === 0) this.#pace.noteProbe();
     this.#sendBurst(now, this.#round);
   }
 

@@ -50,6 +50,15 @@ void t.test('a transfer that stalls at once has its narrowed path found within a
   sub.ok(tookMs < 1_000, `${tookMs} ms`);
 });
 
+void t.test('a search does not use up the confirmations of a stalled transfer', async (sub) => {
+  const tookMs = worstDetectionMs((link) => {
+    link.mtu = 1450;
+    link.a.noteTraffic(link.now, 'b', 100_000);
+    link.run(10_000, () => link.path.mtu === 1450 && link.path.state === 'complete');
+  });
+  sub.ok(tookMs < 1_000, `${tookMs} ms`);
+});
+
 void t.test('a single large packet has a quiet path confirmed at once', async (sub) => {
   const tookMs = worstDetectionMs((link, run) => {
     sendEachSecond(link, 1_000, 1);
