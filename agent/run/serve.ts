@@ -23,6 +23,7 @@ import { OverlaydError } from '../platform/base/errors.ts';
 import { asInformation } from '../platform/base/journal-priority.ts';
 import { createLog } from '../platform/base/log.ts';
 import type { ChangeableLog, Log } from '../platform/base/log.ts';
+import { standardOutput } from '../platform/base/log-output.ts';
 import { SerialQueue } from '../platform/base/serial-queue.ts';
 import type { ServiceManager } from '../platform/io/sockets/service-manager.ts';
 import { replaceFile } from '../platform/store/disk.ts';
@@ -48,6 +49,7 @@ export async function serve(given: Sources, context: CliContext): Promise<number
   } finally {
     await kept.pod?.close();
     kept.restorePriority?.();
+    await standardOutput().drained();
   }
 }
 
@@ -91,6 +93,9 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     if (file.path !== undefined) log.info({ path: file.path }, 'the configuration file was read');
     if (file.warning !== undefined) log.warn({}, file.warning);
     for (const warning of warnings) log.warn({}, warning);
+    const memory = await import('./process-memory.ts');
+    memory.excludeMemoryFromDumps(log);
+    memory.lockProgram(log);
     if (config.raisesPriority)
       kept.restorePriority ??= (await import('./priority.ts')).raisePriority(config.isKubernetes, log);
     const pod = config.isKubernetes ? (kept.pod ??= await openPod(config, sources, log)) : undefined;
@@ -107,6 +112,7 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     const daemon = await (pod?.start(config, descriptors, log) ?? startDaemon(config, descriptors, log));
     hasStarted = true;
     endStandIn?.();
+    await standardOutput().drained();
     context.err(asInformation(renderReport(daemon.report())));
     // Anything but a terminal may be a log, which must not contain a token.
     const invitation = process.stderr.isTTY

@@ -33,9 +33,11 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.strictSame(values('KillMode'), ['mixed']);
   t.strictSame(values('ExecReload'), ['/opt/overlayd/reload $MAINPID']);
   t.ok(
-    Number.parseInt(values('WatchdogSec')[0] ?? '', 10) > 10,
-    'a packet thread that hangs is replaced before',
+    Number.parseInt(values('WatchdogSec')[0] ?? '', 10) * 0.75 > 60,
+    'the watchdog, which is fed four times a period, outlasts a stall of a minute',
   );
+  t.strictSame(values('LimitCORE'), ['0']);
+  t.strictSame([values('MemoryMin'), values('Slice')], [['256M'], ['-.slice']], 'no slice limits MemoryMin');
   t.ok(Number.parseInt(values('TimeoutStopSec')[0] ?? '', 10) > 15, 'longer than the daemon takes to leave');
   t.notMatch(UNIT, /^MemoryDenyWriteExecute=/m);
   t.strictSame(values('SystemCallFilter'), ['@system-service @pkey bpf'], 'for V8 and the fast path');

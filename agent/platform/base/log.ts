@@ -12,6 +12,7 @@ import type { DestinationStream } from 'pino';
 import { OverlaydError } from './errors.ts';
 import { isJournal, withPriority } from './journal-priority.ts';
 import type { LogFormat, LogLevel } from './log-options.ts';
+import { standardOutput } from './log-output.ts';
 import { withoutTokens } from './token-text.ts';
 
 /** The part of pino in use, restricted to the fields of the vocabulary. */
@@ -82,14 +83,14 @@ export interface LogFields {
 
 const SECRETS = ['key', 'keys', 'keyring', 'psk', 'secret', 'privateKey', 'sessionKey', 'password'];
 
-/** Default destination: stdout, written synchronously, so that nothing is lost at exit. */
+/** The default destination is stdout (log-output.ts). */
 export function createLog(
   options: { readonly level: LogLevel; readonly format: LogFormat },
   destination?: DestinationStream,
 ): ChangeableLog {
   let { format } = options;
   const hasPriorities = destination === undefined && isJournal(1);
-  const output = destination ?? pino.destination({ fd: 1, sync: true });
+  const output = destination ?? standardOutput();
   const chosen: DestinationStream = {
     write(json) {
       const line = withoutTokens(format === 'text' ? asText(json) : json);
@@ -109,6 +110,9 @@ export function createLog(
     },
     chosen,
   );
+  if (destination === undefined)
+    standardOutput().onLoss = (count) =>
+      log.warn({ count }, 'log lines were lost, because the output was blocked or full');
   return Object.defineProperty(log, 'format', {
     get: () => format,
     set: (wanted: LogFormat) => {

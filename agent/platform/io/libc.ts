@@ -166,6 +166,13 @@ export function bpf(command: number, attributes: Bytes): number {
   return noted(bpfNative(SYS_BPF, command, attributes, attributes.length));
 }
 
+const mlock2 = setUp('int mlock2(uintptr_t, size_t, uint)');
+const MLOCK_ONFAULT = 1;
+/** Locks the pages of a range that are present, and each other one when it is first used. */
+export function lockOnFault(address: number, lengthBytes: number): number {
+  return mlock2(address, lengthBytes, MLOCK_ONFAULT);
+}
+
 const schedSetattr = setUp('int64 syscall(int64, int, void *, uint)');
 /** sched_setattr(2) with the normal policy. New threads and processes do not inherit a negative value. */
 export function setUninheritedNice(thread: number, nice: number): number {

@@ -4,7 +4,7 @@
  *
  * Send errors are ignored; the timeouts of the manager cover a lost notification.
  */
-import { AF_UNIX, SOCK_CLOEXEC, SOCK_DGRAM, close, sendTo, socket } from '../libc.ts';
+import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, close, sendTo, socket } from '../libc.ts';
 import { sendDescriptors } from './passed-descriptors.ts';
 
 /** sun_path of unix(7). */
@@ -43,7 +43,8 @@ export class ServiceManager {
 
   /** Call more often than `watchdogMs`, and only while the daemon is healthy. */
   alive(): void {
-    this.#send(['WATCHDOG=1']);
+    // A manager that waits for its disk reads nothing, and its queue may fill up.
+    this.#send(['WATCHDOG=1'], [], MSG_DONTWAIT);
   }
 
   /**
@@ -60,7 +61,7 @@ export class ServiceManager {
     this.#send(['FDSTOREREMOVE=1', `FDNAME=${name}`]);
   }
 
-  #send(lines: readonly string[], fds: readonly number[] = []): boolean {
+  #send(lines: readonly string[], fds: readonly number[] = [], flags = 0): boolean {
     if (this.#address === undefined) return true;
     // A new socket for each message: messages are rare, and a restarted manager has a new socket.
     const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
@@ -68,7 +69,7 @@ export class ServiceManager {
     const message = new TextEncoder().encode(lines.map((line) => line.replaceAll('\n', ' ')).join('\n'));
     const sent =
       fds.length === 0
-        ? sendTo(fd, message, message.length, 0, this.#address, this.#address.length)
+        ? sendTo(fd, message, message.length, flags, this.#address, this.#address.length)
         : sendDescriptors(fd, message, fds, this.#address);
     close(fd);
     return sent === message.length;
