@@ -11,6 +11,7 @@ import { FeatureStack } from '../platform/feature/stack.ts';
 import type { DescriptorStore } from '../platform/io/tap/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../platform/io/sockets/socket-group.ts';
 import { Metrics } from '../platform/metrics/registry.ts';
+import { writerOf } from '../platform/store/state-writer.ts';
 import { watchLateness } from '../cluster/gossip/lateness.ts';
 import { readUpgrade } from '../overlay/ports/upgrade-file.ts';
 import { Page } from '../inspect/page/page.ts';
@@ -25,7 +26,7 @@ import { openRuntimes, recoverRuntimes } from './layers/runtimes.ts';
 import type { OpenKubernetes, RuntimesLayer } from './layers/runtimes.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import type { Daemon } from './report-schema.ts';
-import { listedRoutes } from './routes.ts';
+import { listedRoutes, respondingAfterWrites } from './routes.ts';
 import { beginStartPhase, endStartPhase } from './start-phase.ts';
 import { startupReport } from './startup-report.ts';
 
@@ -69,7 +70,11 @@ export async function startDaemon(
       health: { heartbeatAgeMs: () => daemon.heartbeatAgeMs(), notReady: runtimes.notReady },
       site: new Page(features.routes, features.metrics),
     });
-    features.add(await startApi(listedRoutes(features.routes), config.socket, log));
+    const routes = listedRoutes(features.routes).map((route) =>
+      respondingAfterWrites(route, config.stateDir),
+    );
+    await writerOf(config.stateDir).drained();
+    features.add(await startApi(routes, config.socket, log));
     if (group !== undefined) await openToGroup(config.socket, group, log);
     return daemon;
   } catch (error) {

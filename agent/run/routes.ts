@@ -3,6 +3,8 @@
  * generated from it, so the two cannot differ.
  */
 import type { Route, RouteSpec } from '../platform/api/route.ts';
+import { standardOutput } from '../platform/base/log-output.ts';
+import { writerOf } from '../platform/store/state-writer.ts';
 import { attachmentsApi } from '../runtimes/attachments/api.ts';
 import { captureApi } from '../inspect/capture/api.ts';
 import { mirrorApi } from '../runtimes/docker/mirror/api.ts';
@@ -61,4 +63,22 @@ export function listedRoutes(routes: readonly Route[]): Route[] {
     if (route === undefined) throw new Error(`no feature handles ${spec.method} ${spec.path}`);
     return route;
   });
+}
+
+/**
+ * Makes a route respond only when the log has its lines, and the state directory has its changes. A route that
+ * only reads must also respond while the disk stalls.
+ */
+export function respondingAfterWrites(route: Route, stateDir: string): Route {
+  const { spec } = route;
+  const waitsForFiles = spec.method !== 'GET' && spec.skipsWrites !== true;
+  return {
+    spec,
+    async handle(input) {
+      const response: unknown = await route.handle(input);
+      if (waitsForFiles) await writerOf(stateDir).drained();
+      if (spec.skipsWrites !== true) await standardOutput().drained();
+      return response;
+    },
+  };
 }

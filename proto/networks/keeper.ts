@@ -36,7 +36,7 @@ import type {
   ResolvedNetwork,
 } from './resolve.ts';
 import { SharedRecords, unlessMalformed } from './shared-records.ts';
-import type { RecordType } from './shared-records.ts';
+import type { RecordType, Timing } from './shared-records.ts';
 import { withMissedUpdates } from './successors.ts';
 
 export interface KeeperOptions extends RemovalRecordsHost {
@@ -45,7 +45,7 @@ export interface KeeperOptions extends RemovalRecordsHost {
   readonly saved?: SavedNetworks | undefined;
   /** The prefixes that this host reaches outside the overlay. A chosen subnet avoids them where it can. */
   readonly routes: () => Iterable<string>;
-  readonly keep: (networks: SavedNetworks) => void;
+  readonly keep: (networks: SavedNetworks, timing: Timing) => void;
   /** This host has created the network, or has chosen a new subnet for it. */
   readonly onNewSubnet?: (id: string) => void;
   /** Gets the uses that are in force, and returns the last uses of absent hosts. */
@@ -148,7 +148,10 @@ export class NetworkKeeper {
     this.#reportTwins(standing);
     this.#updateSuccessors(versions);
     const renumberMs = this.#renumber(now);
-    this.#keep();
+    this.#keep('later');
+    this.#nextMs = renumberMs;
+    if (this.#options.isStored?.() === false) return;
+
     this.#nextMs = Math.min(
       renumberMs,
       this.#removals.publish(now, registry),
@@ -309,7 +312,7 @@ export class NetworkKeeper {
 
   #replaceRegistry(saved: SavedNetworks): void {
     const registry = new NetworkRegistry(saved, this.#registry.version + 1);
-    this.#options.keep(registry.saved());
+    this.#options.keep(registry.saved(), 'now');
     for (const id of this.#registry.gone.keys()) this.#removals.note(id);
     this.#registry = registry;
     this.#keptVersion = registry.version;
@@ -429,13 +432,14 @@ export class NetworkKeeper {
   #commit(change: (registry: NetworkRegistry) => void): void {
     this.#registry.atomically(() => {
       change(this.#registry);
-      this.#keep();
+      this.#keep('now');
     });
   }
 
-  #keep(): void {
-    if (this.#registry.version === this.#keptVersion) return;
-    this.#options.keep(this.#registry.saved());
+  #keep(timing: Timing): void {
+    const isOverdue = timing === 'now' && this.#options.isStored?.() === false;
+    if (this.#registry.version === this.#keptVersion && !isOverdue) return;
+    this.#options.keep(this.#registry.saved(), timing);
     this.#keptVersion = this.#registry.version;
   }
 }

@@ -15,7 +15,12 @@ import { RepublishPlanner } from './republish-planner.ts';
 export interface SharedRecordsHost {
   readonly self: string;
   readonly state: Pick<StateNode, 'records' | 'put' | 'delete' | 'administrators'>;
+  /** False while a store of the timing `later` is incomplete. A step then announces nothing. */
+  readonly isStored?: () => boolean;
 }
+
+/** A command stores `now`. A step may store `later`, and must run again when that is complete. */
+export type Timing = 'now' | 'later';
 
 export interface RecordType<V> {
   readonly table: Parameters<StateNode['records']>[1];

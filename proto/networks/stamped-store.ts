@@ -10,7 +10,7 @@
 import { DelayedClock } from '../delayed-clock.ts';
 import { nextStamp } from '../stamp.ts';
 import { SharedRecords } from './shared-records.ts';
-import type { Announcement, RecordType, SharedRecordsHost } from './shared-records.ts';
+import type { Announcement, RecordType, SharedRecordsHost, Timing } from './shared-records.ts';
 
 interface Stamped {
   readonly network: string;
@@ -24,7 +24,7 @@ export interface StampedStoreOptions<Saved> extends SharedRecordsHost {
   /** ms since 1970. */
   readonly wall: () => number;
   readonly saved: readonly Saved[];
-  readonly keep: (values: readonly Saved[]) => void;
+  readonly keep: (values: readonly Saved[], timing: Timing) => void;
   readonly onChange?: () => void;
 }
 
@@ -78,8 +78,9 @@ export abstract class StampedStore<Saved extends Stamped, Value extends Saved = 
     const isSame =
       values.size === this.values.size && [...values].every(([key, value]) => this.values.get(key) === value);
     if (!isSame) this.#apply(values);
-    if (this.#kept !== this.values) this.#keep(this.values);
-    this.#nextMs = this.records.publish(now, partsOf(this.values), received);
+    if (this.#kept !== this.values) this.#keep(this.values, 'later');
+    const isStored = this.#options.isStored?.() ?? true;
+    this.#nextMs = isStored ? this.records.publish(now, partsOf(this.values), received) : Infinity;
   }
 
   /**
@@ -91,7 +92,7 @@ export abstract class StampedStore<Saved extends Stamped, Value extends Saved = 
       (each) => !this.#type.isRemoval(each) && !isShared(each.network),
     );
     const values = this.#parse(own.map((value) => ({ ...value, atMs: 0 })));
-    this.#keep(values);
+    this.#keep(values, 'now');
     this.records.withdrawAll(now);
     this.#apply(values);
     this.step(now);
@@ -105,7 +106,7 @@ export abstract class StampedStore<Saved extends Stamped, Value extends Saved = 
       const atMs = nextStamp(this.#options.wall(), values.get(key)?.atMs, afterMs);
       values.set(key, this.#type.parse({ ...change, atMs, by: this.#options.self } as Saved));
     }
-    this.#keep(values);
+    this.#keep(values, 'now');
     this.#apply(values);
     this.step(now);
   }
@@ -114,8 +115,8 @@ export abstract class StampedStore<Saved extends Stamped, Value extends Saved = 
     return new Map(saved.map((each) => [this.#type.keyOf(each), this.#type.parse(each)]));
   }
 
-  #keep(values: ReadonlyMap<string, Value>): void {
-    this.#options.keep([...values.values()]);
+  #keep(values: ReadonlyMap<string, Value>, timing: Timing): void {
+    this.#options.keep([...values.values()], timing);
     this.#kept = values;
   }
 

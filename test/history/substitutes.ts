@@ -3,8 +3,12 @@
  * ciphers, and the features that only move packets. All other code is real, and so are the signatures and
  * the files of the state directory.
  */
+import { mkdirSync } from 'node:fs';
+import { dirname } from 'node:path';
 import type { Endpoint } from '../../agent/overlay/endpoints/endpoint.ts';
 import { signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
+import { applyNow } from '../../agent/platform/store/file-change.ts';
+import type { FileChange } from '../../agent/platform/store/file-change.ts';
 import { getOrInsert } from '../../proto/maps.ts';
 import { below } from '../../proto/rng.ts';
 import { cheapAead } from '../sim/cheap-aead.ts';
@@ -54,6 +58,16 @@ function verify(publicKey: Uint8Array, bytes: Uint8Array, signature: Uint8Array)
   if (verdicts.size > 10_000) verdicts.clear();
   const key = `${publicKey.length} ${signature.length} ${Buffer.concat([publicKey, signature, bytes]).toString('latin1')}`;
   return getOrInsert(verdicts, key, () => verifier.verify(publicKey, bytes, signature));
+}
+
+/** A daemon that is killed within this time loses the change. */
+const WRITE_MS = 5;
+
+async function applyInBackground(change: FileChange, signal: AbortSignal): Promise<void> {
+  await new Promise((resolve) => GLOBALS.setTimeout(resolve, WRITE_MS));
+  signal.throwIfAborted();
+  mkdirSync(dirname(change.path), { recursive: true });
+  applyNow(change.type === 'replace' ? { ...change, isDurable: false } : change);
 }
 
 class NoNamespace extends Error {}
@@ -120,6 +134,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'platform/io/tap/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
   'platform/store/checks': { checkStateDir: () => [] },
   'platform/store/directory-lock': { lockDirectory: () => nothing },
+  'platform/store/file-change': { applyInBackground },
   'cluster/gossip/member-query': { membersAt: nothing },
   'cluster/gossip/transport': { openGossipTransport },
   'cluster/peers/links': {

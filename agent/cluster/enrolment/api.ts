@@ -65,6 +65,8 @@ export const clusterApi = {
   forget: defineRoute({
     method: 'DELETE',
     path: '/v1/cluster',
+    // The daemon restarts as soon as the handler returns.
+    skipsWrites: true,
     summary: 'Leave the cluster, delete the membership and all keys, and restart the daemon',
     response: gossipApi.leave.response,
     query: { force: 'true: also on the last permanent administrator of a cluster with workers' },

@@ -76,15 +76,8 @@ export class IdentityControl {
 
   /** Saves new revocations and logs them. */
   save(): void {
-    const { state, file, log } = this.#options;
-    try {
-      file.write(state.revocations.version + state.revocations.ages.version, () => state.revocations.saved());
-    } catch (err) {
-      log.error(
-        { err },
-        'revocations could not be saved; after a restart they are fetched from other hosts again',
-      );
-    }
+    const { state, file } = this.#options;
+    file.write(state.revocations.version + state.revocations.ages.version, () => state.revocations.saved());
     this.report();
   }
 

@@ -48,6 +48,7 @@ export class PinFile {
 
   /** Writes the file if `version` has changed. */
   write(version: number, pins: Iterable<Pin>): void {
-    if (version !== this.#writtenVersion && this.#file.write([...pins])) this.#writtenVersion = version;
+    if (version !== this.#writtenVersion) this.#file.write([...pins]);
+    this.#writtenVersion = version;
   }
 }

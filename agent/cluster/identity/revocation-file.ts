@@ -25,12 +25,16 @@ const REVOCATION_FILE: StateFormat<readonly SavedRevocation[]> = {
   consequence: 'its intact entries are kept, and the rest will be fetched from other hosts',
 };
 
+const NO_VERSION = -1;
+
 export class RevocationFile {
   readonly #file: StateFile<readonly SavedRevocation[]>;
+  readonly #log: Log;
   #writtenVersion: number | undefined;
 
   constructor(stateDir: string, log: Log) {
     this.#file = new StateFile(stateDir, REVOCATION_FILE, log);
+    this.#log = log;
   }
 
   get path(): string {
@@ -46,14 +50,21 @@ export class RevocationFile {
     this.#file.write(revocations);
   }
 
-  /**
-   * Writes the file if `version` has changed. It is not created while there is no revocation. Throws
-   * OverlaydError.
-   */
+  /** Writes the file in the background if `version` has changed. Without a revocation, it is not created. */
   write(version: number, saved: () => readonly SavedRevocation[]): void {
     if (version === this.#writtenVersion) return;
     const revocations = saved();
-    if (revocations.length > 0 || this.#writtenVersion !== undefined) this.#file.write(revocations);
+    const isNeeded = revocations.length > 0 || this.#writtenVersion !== undefined;
     this.#writtenVersion = version;
+    if (!isNeeded) return;
+
+    this.#file.writeLater(revocations, (err) => {
+      if (err === undefined) return;
+      this.#writtenVersion = NO_VERSION;
+      this.#log.error(
+        { err },
+        'revocations could not be saved; after a restart they are fetched from other hosts again',
+      );
+    });
   }
 }

@@ -111,15 +111,14 @@ export class ClusterKeysControl {
     if (fingerprint !== undefined && fingerprint !== this.#primary)
       log.info({ fingerprint }, 'gossip is encrypted with a new primary key');
     this.#primary = fingerprint;
-    try {
-      file.write(ring.saved(now));
-      this.#isSaved = true;
-    } catch (err) {
-      if (!(err instanceof OverlaydError)) throw err;
-      if (this.#isSaved)
+
+    const isRetry = !this.#isSaved;
+    this.#isSaved = true;
+    file.writeLater(ring.saved(now), (err) => {
+      this.#isSaved = err === undefined;
+      if (err !== undefined && !isRetry)
         log.error({ err }, 'gossip keys could not be saved; after a restart they are fetched again');
-      this.#isSaved = false;
-    }
+    });
   }
 }
 

@@ -160,7 +160,7 @@ export class KeyringControl {
     const now = monotonicMs();
     try {
       this.#driver.run(now);
-      if (now - this.#savedMs > SAVE_EVERY_MS) this.#save(now);
+      if (now - this.#savedMs > SAVE_EVERY_MS) this.#saveAge(now);
     } catch (err) {
       if (!(err instanceof OverlaydError)) throw err;
       this.#options.log.error({ err }, 'gossip keys were not changed');
@@ -178,6 +178,14 @@ export class KeyringControl {
     if (this.#isClosed) return;
     const waitMs = Math.max(SOON_MS, this.#driver.nextDeadline() - monotonicMs());
     this.#timer = setTimeout(() => this.#run(), waitMs);
+  }
+
+  #saveAge(now: number): void {
+    const { keys, log } = this.#options;
+    this.#savedMs = now;
+    keys.file.writeLater(keys.rotation.saved(now), (err) => {
+      if (err !== undefined) log.warn({ err }, 'the age of the gossip key could not be saved');
+    });
   }
 
   #save(now: number): void {

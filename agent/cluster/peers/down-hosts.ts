@@ -142,7 +142,8 @@ export class DownHosts implements Feature {
 
   #save(): void {
     this.#update();
-    if (!this.#isSaved) this.#isSaved = this.#options.file.write([...this.#hosts.values()]);
+    if (!this.#isSaved) this.#options.file.write([...this.#hosts.values()]);
+    this.#isSaved = true;
   }
 
   #update(): void {

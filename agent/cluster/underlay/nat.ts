@@ -127,14 +127,14 @@ export class NatFeature implements Feature {
       const list = [...entries].filter(([ip]) => oneWay.has(ip) === isOneWay);
       return list.length === 0 ? undefined : list;
     };
-    try {
-      addressFile.update({
-        publicAddr: running.now.publicAddr,
-        privatePeers: listOf(false),
-        oneWayPeers: listOf(true),
-      });
-    } catch (err) {
+    const changes = {
+      publicAddr: running.now.publicAddr,
+      privatePeers: listOf(false),
+      oneWayPeers: listOf(true),
+    };
+    addressFile.update(changes, (err) => {
+      if (err === undefined) return;
       log.warn({ err }, 'cannot store the addresses behind NAT; this host finds them again after a restart');
-    }
+    });
   }
 }

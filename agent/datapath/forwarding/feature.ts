@@ -98,7 +98,8 @@ export class Forwarding implements Feature {
   }
 
   #save(): void {
-    this.#isSaveDue = this.#restored !== undefined || !this.#file.write([...this.reconciler.announced()]);
+    this.#isSaveDue = this.#restored !== undefined;
+    if (!this.#isSaveDue) this.#file.write([...this.reconciler.announced()]);
   }
 }
 

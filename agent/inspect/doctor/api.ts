@@ -23,6 +23,7 @@ export const doctorApi = {
   others: defineRoute({
     method: 'POST',
     path: '/v1/doctor/others',
+    skipsWrites: true,
     summary: 'Ask all other hosts for their findings, for up to 100 s. Nothing is changed',
     response: z.array(sharedFindingSchema),
   }),

@@ -134,6 +134,11 @@ export class FlowLog {
     return this.#entries.size;
   }
 
+  /** The ID of the newest line. */
+  get lastId(): number {
+    return this.#id;
+  }
+
   add(observation: Observation, { count, answers }: Counts, nowMs: number): void {
     this.#put({ ...observation, count, answered: answers, firstMs: nowMs, lastMs: nowMs });
   }

@@ -39,11 +39,14 @@ export interface RecorderOptions extends NamingOptions {
 const WAIT_SECONDS = 5;
 const WAITING_MAX = 4_096;
 /**
- * A small log is written at this interval. A larger one is written less often, which bounds the bytes a
- * second.
+ * Each write replaces the whole file, which wears an SD card. So only a new line, from which `policy suggest`
+ * may derive a rule, is written soon.
  */
-const SAVE_SECONDS = 30;
-const SAVED_LINES_PER_SECOND = 50;
+const SAVE_LINES_SECONDS = 30;
+const SAVE_COUNTS_SECONDS = 900;
+/** A large log is written less often, which bounds the bytes a day. */
+const SAVED_LINES_PER_SECOND = 2.5;
+const FORGET_TOTALS_SECONDS = 30;
 
 interface Waiting {
   readonly local: PolicedEndpoint;
@@ -64,12 +67,13 @@ export class Recorder {
   readonly #stop: Unwatch;
   #waiting: Waiting[] = [];
   #second = 0;
-  #saved = { changes: 0, second: 0 };
+  #saved: { readonly changes: number; readonly lastId: number; readonly second: number };
 
   constructor(options: RecorderOptions) {
     this.#options = options;
     this.#file = new StateFile(options.stateDir, FLOWS_FILE, options.log);
     this.#log = new FlowLog(this.#file.read());
+    this.#saved = { changes: 0, lastId: this.#log.lastId, second: 0 };
     this.#stop = unwatchAll(
       options.dataplane.verdicts.watch((batch) => this.#record(batch)),
       options.deniedQueries.watch((query) => this.#countQuery(query)),
@@ -94,9 +98,12 @@ export class Recorder {
   tick(): void {
     this.#second++;
     this.#addWaiting();
-    const interval = Math.max(SAVE_SECONDS, this.#log.size / SAVED_LINES_PER_SECOND);
-    if (this.#second < this.#saved.second + interval) return;
-    this.#save();
+
+    const leastSeconds = this.#log.lastId === this.#saved.lastId ? SAVE_COUNTS_SECONDS : SAVE_LINES_SECONDS;
+    const interval = Math.max(leastSeconds, this.#log.size / SAVED_LINES_PER_SECOND);
+    if (this.#second >= this.#saved.second + interval) this.#save();
+
+    if (this.#second % FORGET_TOTALS_SECONDS !== 0) return;
     for (const network of this.#totals.keys())
       if (!this.#options.hasNetwork(network)) this.#totals.delete(network);
   }
@@ -179,11 +186,10 @@ export class Recorder {
     ])[1] += count;
   }
 
-  /** A failed write is logged once, and repeated at the next interval. */
   #save(): void {
     this.#log.expire(this.#options.wallMs());
-    const { changes } = this.#log;
-    const isSaved = changes === this.#saved.changes || this.#file.write(this.#log.stored());
-    this.#saved = { changes: isSaved ? changes : this.#saved.changes, second: this.#second };
+    const { changes, lastId } = this.#log;
+    if (changes !== this.#saved.changes) this.#file.write(this.#log.stored());
+    this.#saved = { changes, lastId, second: this.#second };
   }
 }

@@ -26,6 +26,7 @@ export const statusApi = {
   ping: defineRoute({
     method: 'POST',
     path: '/v1/peers/:name/ping',
+    skipsWrites: true,
     summary: 'Ping a host once, over the data path and over gossip',
     response: pingSchema,
     parameters: { name: 'Name or address of the host' },

@@ -150,12 +150,12 @@ export class EndpointJournal {
     if (isDeepStrictEqual(row, old)) return;
     const { workload, description, policy } = row;
     const isSameLink = isDeepStrictEqual(row, { ...old, workload, description, policy });
-    this.#write(endpoint, isSameLink, () => this.journal.put('endpoint', endpoint.id, row));
+    this.#write(endpoint, isSameLink, row);
   }
 
   /** Throws OverlaydError. */
   delete(endpoint: Endpoint): void {
-    this.#write(endpoint, false, () => this.journal.delete('endpoint', endpoint.id));
+    this.#write(endpoint, false, null);
   }
 
   close(): void {
@@ -164,17 +164,16 @@ export class EndpointJournal {
 
   /**
    * A container runtime reports workloads, changed rules and macvlan containers again after a restart, so a
-   * full disk must not keep their changes from taking effect. Nothing reports a machine again, and it may
-   * outlive a power failure of this host, so its row is synced.
+   * full or slow disk must not keep their changes from taking effect. Nothing reports a machine again, and
+   * it may outlive a power failure of this host, so its row is synced.
    */
-  #write({ runtime, link }: Endpoint, isOnlyWorkload: boolean, write: () => void): void {
+  #write({ id, runtime, link }: Endpoint, isOnlyWorkload: boolean, row: Row | null): void {
     const isReportedAgain = runtime !== 'manual' && (isOnlyWorkload || link === 'shared');
-    try {
-      write();
-      if (link === 'shared' && !isReportedAgain) this.journal.sync();
-    } catch (error) {
-      if (!isReportedAgain) throw error;
-    }
+    if (isReportedAgain) return this.journal.putLater('endpoint', id, row);
+
+    if (row === null) this.journal.delete('endpoint', id);
+    else this.journal.put('endpoint', id, row);
+    if (link === 'shared') this.journal.sync();
   }
 }
 

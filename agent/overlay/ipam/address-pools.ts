@@ -17,7 +17,6 @@ import { everySeconds } from '../../platform/base/beat.ts';
 import { burstMs } from '../../platform/base/burst.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
-import { OverlaydError } from '../../platform/base/errors.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -46,7 +45,7 @@ import { PoolSet } from './pool-set.ts';
 import { hasNoLease, reclaim, unreclaimed } from './reclaiming.ts';
 import type { Unreclaimed } from './reclaiming.ts';
 
-export interface AddressPoolsOptions extends PoolSetOptions {
+export interface AddressPoolsOptions extends Omit<PoolSetOptions, 'onSaved'> {
   readonly endpoints: (vni: number) => Iterable<EndpointSeen>;
   /** Rises with every change of `endpoints`. */
   readonly endpointsVersion: () => number;
@@ -99,6 +98,7 @@ export class AddressPools implements Addresses {
     this.#pools = new PoolSet({
       ...options,
       podCidrs: () => this.podCidrs,
+      onSaved: (pool, error) => this.#endSave(pool, error),
       onDuplicate: (network, ip) => this.duplicate.emit({ network, ip }),
     });
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
@@ -237,21 +237,19 @@ export class AddressPools implements Addresses {
     let next = now + PUMP_MAX_MS;
     for (const pool of this.#pools) {
       if (pool.pool.nextDeadline() <= now) pool.pool.handleDeadline(now);
-      this.#flush(now, pool);
-      next = Math.min(next, pool.pool.nextDeadline());
+      pool.pump(now);
+      next = Math.min(next, pool.nextDeadline(now));
     }
     this.#isPumping = false;
     this.#timer.armWithin(Math.max(SOON_MS, next - now));
   }
 
-  /** Saves before announcing; retried if the disk fails. */
-  #flush(now: number, pool: NetworkPool): void {
-    try {
-      pool.pump(now);
-    } catch (err) {
-      if (!(err instanceof OverlaydError)) throw err;
-      this.#options.log.error({ err, network: pool.network.name }, 'address ranges could not be saved');
-    }
+  #endSave(pool: NetworkPool, error: Error | undefined): void {
+    if (this.#isClosed) return;
+    const now = monotonicMs();
+    pool.endSave(now, error);
+    // The pool may have changed again meanwhile.
+    this.#soon(error === undefined ? 0 : pool.nextDeadline(now) - now);
   }
 
   // Addresses

@@ -2,7 +2,6 @@
  * Connects one address pool (proto/ipam) to its state file, its records and the requests that wait for it.
  */
 import { WireError, fromHex } from '../../../proto/bytes.ts';
-import type { StateNode } from '../../../proto/state/interface.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { lacksRecord } from '../../../proto/ipam/ask.ts';
 import type { Ask, Refuse } from '../../../proto/ipam/ask.ts';
@@ -11,15 +10,17 @@ import { anyHolds, blockText, holds, parseAddress, parseBlock } from '../../../p
 import type { PoolEvent } from '../../../proto/ipam/events.ts';
 import { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
-import { NO_ALLOCATION, isEmpty, newPartnersOf, partnersOf } from '../../../proto/ipam/allocation.ts';
+import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { addressText } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import type { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
-import type { Log } from '../../platform/base/log.ts';
+import { PoolOutbox } from './pool-outbox.ts';
+import type { OutboxDeps } from './pool-outbox.ts';
 import { RangeFile } from './range-file.ts';
+import type { RangeFileContent } from './range-file.ts';
 
 export interface PoolNetwork {
   readonly id: string;
@@ -49,16 +50,12 @@ export interface PodCidrs {
   all(pool: NetworkPool): ReadonlyMap<string, readonly Block[]>;
 }
 
-export interface PoolDeps {
+export interface PoolDeps extends OutboxDeps {
   readonly self: string;
   readonly leaseMs: number;
   readonly stateDir: string;
-  readonly state: StateNode;
-  readonly send: (to: string, bytes: Uint8Array) => void;
-  /** Makes a host fetch our records at once. */
-  readonly announceTo?: (host: string) => void;
-  /** Sends a host our allocation record of a pool, ahead of all gossip. */
-  readonly sendRecordTo?: (host: string, pool: Uint8Array) => void;
+  /** A save in the background has ended. Call `endSave` of the pool, unless the daemon is stopping. */
+  readonly onSaved: (pool: NetworkPool, error: Error | undefined) => void;
   /** Whether a host has created the network, or is an administrator that has it in its configuration. */
   readonly isDefinedBy?: (network: PoolNetwork, host: string) => boolean;
   /** Whether the creator was removed or has lost the network, and this host is the first administrator. */
@@ -68,11 +65,11 @@ export interface PoolDeps {
   readonly podCidrs?: () => PodCidrs | undefined;
   /** A container of this host has an address that its owner has given to another container. */
   readonly onDuplicate?: (network: string, ip: string) => void;
-  readonly log: Log;
 }
 
 /** Time to receive existing records after joining. */
 const CREATE_AFTER_MS = 2_000;
+const RETRY_MS = 2_000;
 const NAMED_MAX = 16;
 
 export class NetworkPool {
@@ -83,9 +80,12 @@ export class NetworkPool {
   readonly pool: RangePool;
   readonly #deps: PoolDeps;
   readonly #file: RangeFile;
+  readonly #outbox: PoolOutbox;
   readonly #waiters = new Set<() => void>();
   #isRemoved = false;
-  #published = NO_ALLOCATION;
+  /** The content that is being saved in the background. */
+  #saving: RangeFileContent | undefined;
+  #isFailing = false;
   #badRecords = 0;
 
   /** Throws OverlaydError. */
@@ -122,6 +122,7 @@ export class NetworkPool {
       },
       saved?.state,
     );
+    this.#outbox = new PoolOutbox(this.pool, network.name, deps);
     const { space } = this.pool;
     for (const address of [...(saved?.used ?? []), ...(saved?.reclaimed ?? [])])
       space.use(address, saved?.holders.get(address));
@@ -203,9 +204,13 @@ export class NetworkPool {
     if (this.pool.space.keep(fixed)) this.pool.markUnsaved();
   }
 
-  /** Saves the state. Throws OverlaydError. */
+  /** Saves the state and waits for the disk, then publishes and sends. Throws OverlaydError. */
   save(now: number): void {
-    this.pump(now, false);
+    if (this.isSaving) this.pool.markUnsaved();
+    this.#flush(now, (content) => this.#file.write(content));
+    this.#saving = undefined;
+    this.#isFailing = false;
+    this.#outbox.send(now);
   }
 
   /**
@@ -217,54 +222,63 @@ export class NetworkPool {
     this.save(now);
   }
 
-  /** Saves, publishes, sends and logs what is due. Throws OverlaydError if the disk fails. */
-  pump(now: number, wakes = true): void {
-    const { pool } = this;
-    const { state, send } = this.#deps;
-    // Before the flush, so that the file contains these changes.
-    const lost = pool.view.events.some(({ type }) => type === 'lost');
-    if (lost) this.#noteLoss();
-    const { used, holders, staticBlocks } = pool.space;
-    const writes = pool.flush(now, (saved) =>
-      this.#file.write({
-        state: saved,
-        used,
-        reclaimed: this.reclaimed,
-        holders: holders.now,
-        past: holders.past,
-        staticBlocks,
-      }),
-    );
-    if (pool.view.events.some(({ type }) => type === 'lost') && !lost) this.#noteLoss();
-    for (const { table, key, value } of writes) {
-      const number = table === 'allocation' ? TABLE.range : TABLE.rangeReplica;
-      if (value === undefined) state.delete(now, 0, number, key);
-      else this.#put(now, number, key, value);
-    }
-    if (writes.some(({ table }) => table === 'allocation')) {
-      for (const host of partnersOf(pool.view.allocation)) this.#deps.announceTo?.(host);
-      for (const host of newPartnersOf(pool.view.allocation, this.#published))
-        this.#deps.sendRecordTo?.(host, pool.options.pool);
-      this.#published = pool.view.allocation;
-    }
-    for (let out = pool.pollMessage(); out !== undefined; out = pool.pollMessage()) send(out.to, out.bytes);
-    for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#report(event);
-    if (wakes) for (const wake of this.#waiters) wake();
+  get isSaving(): boolean {
+    return this.#saving !== undefined;
   }
 
-  #put(
-    now: number,
-    table: typeof TABLE.range | typeof TABLE.rangeReplica,
-    key: Uint8Array,
-    value: Uint8Array,
-  ): void {
-    try {
-      this.#deps.state.put(now, 0, table, key, value);
-    } catch (err) {
-      // PoolState.fits prevents this. An unannounced change is never committed.
-      if (!(err instanceof RangeError)) throw err;
-      this.#deps.log.error({ err, network: this.network.name }, 'address ranges could not be announced');
-    }
+  /** The time of the next `pump`. */
+  nextDeadline(now: number): number {
+    if (this.isSaving) return Infinity;
+    return this.#isFailing ? now + RETRY_MS : this.pool.nextDeadline();
+  }
+
+  /**
+   * Saves, publishes, sends and logs what is due. Other hosts and timers cause these changes, so the file is
+   * written in the background. To the other hosts, a slow disk then looks like a slow network.
+   */
+  pump(now: number): void {
+    if (!this.isSaving) this.#saveLater(now);
+    for (const wake of this.#waiters) wake();
+  }
+
+  endSave(now: number, err: Error | undefined): void {
+    const wasFailing = this.#isFailing;
+    this.#saving = undefined;
+    this.#isFailing = err !== undefined;
+    if (err === undefined) return this.#outbox.send(now);
+
+    this.pool.markUnsaved();
+    this.#outbox.dropMessages();
+    if (!wasFailing)
+      this.#deps.log.error({ err, network: this.network.name }, 'address ranges could not be saved');
+  }
+
+  #saveLater(now: number): void {
+    this.#flush(now, (unsaved) => (this.#saving = unsaved));
+    const content = this.#saving;
+    if (content === undefined) return this.#outbox.send(now);
+
+    this.#file.writeLater(content, (error) => {
+      if (this.#saving === content) this.#deps.onSaved(this, error);
+    });
+  }
+
+  /** Passes the state to `save` if it has changed, fills the outbox, and logs the events. */
+  #flush(now: number, save: (content: RangeFileContent) => void): void {
+    const { pool, reclaimed } = this;
+    const hasLoss = (): boolean => pool.view.events.some(({ type }) => type === 'lost');
+    // Before the flush, so that the file contains these changes.
+    const hadLoss = hasLoss();
+    if (hadLoss) this.#noteLoss();
+
+    const { used, holders, staticBlocks } = pool.space;
+    const records = pool.flush(now, (state) =>
+      save({ state, used, reclaimed, holders: holders.now, past: holders.past, staticBlocks }),
+    );
+    if (hasLoss() && !hadLoss) this.#noteLoss();
+
+    this.#outbox.collect(records);
+    for (let event = pool.pollEvent(); event !== undefined; event = pool.pollEvent()) this.#report(event);
   }
 
   /** Remembers addresses in use here whose range was taken over, until they are released or ours again. */
@@ -377,16 +391,18 @@ export class NetworkPool {
     return `${id}/${family}`;
   }
 
-  /** Withdraws all records. `isGone`: this host's ranges have ended for good, as with their network. */
-  remove(now: number, isGone: boolean): void {
+  /** Withdraws all records. `ended` names what has ended for good: this host's ranges, or their network. */
+  remove(now: number, ended?: 'ranges' | 'network'): void {
     const { state } = this.#deps;
     this.#isRemoved = true;
+    this.#outbox.withdraw(now);
     const { options, view } = this.pool;
     state.delete(now, 0, TABLE.range, options.pool);
     for (const name of this.pool.answered)
       state.delete(now, 0, TABLE.rangeReplica, fromHex(view.replicaKeyHex(name)));
     const hasBlocks = view.hasAllocation && !isEmpty(view.record());
-    if (isGone || (!hasBlocks && this.reclaimed.size === 0)) this.#removeFile();
+    if (ended === 'network') this.#file.removeLater();
+    else if (ended === 'ranges' || (!hasBlocks && this.reclaimed.size === 0)) this.#removeFile();
     for (const wake of this.#waiters) wake();
   }
 

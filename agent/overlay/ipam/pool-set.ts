@@ -173,9 +173,9 @@ export class PoolSet {
   /** The other hosts free this host's ranges, so a later grant must not find them in the file. */
   #giveUp(now: number, key: string, network: PoolNetwork): void {
     const pool = this.#pools.get(key);
-    if (pool !== undefined) return this.#drop(now, key, pool, true);
+    if (pool !== undefined) return this.#drop(now, key, pool, 'ranges');
     try {
-      new NetworkPool(now, network, this.#options).remove(now, true);
+      new NetworkPool(now, network, this.#options).remove(now, 'ranges');
     } catch (err) {
       this.#options.log.warn({ err }, 'the file with the address ranges of a network could not be read');
     }
@@ -186,7 +186,7 @@ export class PoolSet {
     const key = NetworkPool.keyOf(id, family);
     const pool = this.#pools.get(key);
     if (pool === undefined) return;
-    this.#drop(now, key, pool, true);
+    this.#drop(now, key, pool, 'ranges');
     this.#open(now, key, pool.network, this.#keysLazily());
   }
 
@@ -274,12 +274,7 @@ export class PoolSet {
   }
 
   /** The file is kept if it has content and the network may return, for example after a conflict. */
-  #drop(
-    now: number,
-    key: string,
-    pool: NetworkPool,
-    isGone = this.#options.networks.isGone(pool.network.id),
-  ): void {
+  #drop(now: number, key: string, pool: NetworkPool, ended?: 'ranges'): void {
     const poolHex = toHex(pool.pool.options.pool);
     this.#pools.delete(key);
     this.#byPool.delete(poolHex);
@@ -287,7 +282,7 @@ export class PoolSet {
       const [, keyHex = ''] = id.split(' ');
       if (keyHex.startsWith(poolHex)) this.#authors.delete(id);
     }
-    pool.remove(now, isGone);
+    pool.remove(now, ended ?? (this.#options.networks.isGone(pool.network.id) ? 'network' : undefined));
   }
 
   // Look-up

@@ -65,7 +65,7 @@ interface Pool {
 
 /** `read` returns undefined if there is no file, or if the file belongs to another subnet. */
 export class RangeFile extends StateFile<RangeFileContent | undefined> {
-  constructor(stateDir: string, pool: Pool, log?: Pick<Log, 'error'>) {
+  constructor(stateDir: string, pool: Pool, log?: Partial<Pick<Log, 'warn' | 'error'>>) {
     super(
       stateDir,
       {

@@ -28,6 +28,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
+import { writerOf } from '../../platform/store/state-writer.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
@@ -98,6 +99,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   readonly #saving = new CoalescedTask(() => this.#save(), { delayMs: SAVE_MS });
   readonly #addressReading = new CoalescedTask(() => this.#readOwnAddresses(), { delayMs: OWN_ADDRESSES_MS });
   readonly #unwatch: Unwatch;
+  #saved: SavedPolicy;
   /** Set while a network has a mode. */
   #unwatchCluster: Unwatch | undefined;
   #modes: SavedPolicy['modes'];
@@ -118,6 +120,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.#options = options;
     this.#file = new StateFile(options.stateDir, POLICY_FILE, log);
     const saved = this.#file.read();
+    this.#saved = saved;
     this.#modes = saved.modes;
     this.#definitions = new Map(Object.entries(saved.sets));
     this.#hosts = new Hosts({ swim: gossip.swim, known, view, ownAddresses, storedUses });
@@ -163,7 +166,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       canEncrypt: (name) => joined.encryptionError(name) === undefined,
       view: options.reconciler.view,
       awaitsUpdate: (id) => options.networks.inheritance?.awaitsUpdate(id) ?? false,
-      applied: () => this.applied(),
+      applied: () => this.applied().then(() => writerOf(options.stateDir).drained()),
       log,
     });
     this.settled = new EarlyVerdicts({ dataplane, policy: this, flushSets: () => this.#sets.flush() });
@@ -408,7 +411,8 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   #save(): void {
     const saved = { modes: this.#modes, sets: Object.fromEntries(this.#definitions) };
     // A host that has never seen a mode gets no file.
-    if (!isDeepStrictEqual(saved, this.#file.peek())) this.#file.write(saved);
+    if (!isDeepStrictEqual(saved, this.#saved)) this.#file.write(saved);
+    this.#saved = saved;
   }
 }
 

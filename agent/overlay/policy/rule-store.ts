@@ -55,7 +55,7 @@ export class KeptRules {
   readonly changed = new Signal();
   readonly #store: RuleStore;
   readonly #previous: PreviousRules;
-  readonly #timer: RecordTimer;
+  readonly #timer: RecordTimer<readonly RuleSet[]>;
   readonly #definitions: KeptRulesOptions['definitions'];
   /** By the name of the network. */
   #marks = new Map<string, RulesMark>();
@@ -72,8 +72,9 @@ export class KeptRules {
       wall: () => state.clock.read(),
       saved,
       lastUses: () => lastUses(definitions),
-      keep: (sets) => {
-        file.write(sets);
+      isStored: () => this.#timer.isStored,
+      keep: (sets, timing) => {
+        this.#timer.keep(sets, timing);
         this.#previous.follow(sets);
       },
       onChange: () => this.changed.emit(),
@@ -81,7 +82,7 @@ export class KeptRules {
     this.#definitions = definitions;
     this.#readMarks();
     const afterStep = (): void => definitions.markRules((name) => this.#ownMark(name));
-    this.#timer = new RecordTimer({ protocol: this.#store, subject: 'policy rules', afterStep, log });
+    this.#timer = new RecordTimer({ protocol: this.#store, file, subject: 'policy rules', afterStep, log });
     this.#timer.stepSoon();
     this.#unwatch = unwatchAll(
       definitions.resolved.watch(() => this.#readMarks()),

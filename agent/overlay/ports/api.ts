@@ -115,6 +115,7 @@ export const portsApi = {
   check: defineRoute({
     method: 'POST',
     path: '/v1/mesh-ports/check',
+    skipsWrites: true,
     summary: 'Ask all hosts which of these ports they do not open as mesh ports. Nothing is changed',
     response: checkSchema,
     body: rangesSchema,

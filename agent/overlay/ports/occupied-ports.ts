@@ -68,7 +68,7 @@ export interface ContainerPort extends HostPort {
 }
 
 export interface OccupiedOptions {
-  readonly file: Pick<StateFile<Content>, 'read' | 'write'>;
+  readonly file: Pick<StateFile<Content>, 'read' | 'write' | 'writeLater'>;
   /** The mesh ports that the previous run had open. */
   readonly opened: readonly HostPort[];
   readonly now: () => number;
@@ -89,7 +89,8 @@ export class OccupiedPorts {
   #logged = new Set<string>();
   /** Set while the record may lack entries. Only the listed ports are known to have no other owner. */
   #incomplete: { readonly untilMs: number; readonly free: Set<string> } | undefined;
-  #saved: string;
+  /** The text of the last write, unless it has failed. */
+  #saved: string | undefined;
   #failure: Error | undefined;
 
   constructor(options: OccupiedOptions) {
@@ -207,26 +208,29 @@ export class OccupiedPorts {
   claim(ports: readonly HostPort[]): void {
     const keys = new Set(ports.map(keyOfPort));
     const content = this.#content();
-    this.#write({ ...content, ports: content.ports.filter((entry) => !keys.has(keyOfPort(entry))) });
+    const claimed = { ...content, ports: content.ports.filter((entry) => !keys.has(keyOfPort(entry))) };
+    this.#options.file.write(claimed);
+    this.#saved = JSON.stringify(claimed);
+    this.#failure = undefined;
+
     for (const port of ports) this.forget(port);
   }
 
   /** Never throws. After a failure the record holds until the daemon stops, and `observe` tries again. */
   #save(): void {
-    try {
-      this.#write(this.#content());
-    } catch (error) {
-      if (this.#failure === undefined)
-        this.#options.log.error({ err: error }, 'cannot save the ports that other programs use');
-      this.#failure = error as Error;
-    }
-  }
-
-  #write(content: Content): void {
+    const content = this.#content();
     const text = JSON.stringify(content);
-    if (text !== this.#saved) this.#options.file.write(content);
+    if (text === this.#saved) return;
+
     this.#saved = text;
-    this.#failure = undefined;
+    this.#options.file.writeLater(content, (err) => {
+      const wasFailing = this.#failure !== undefined;
+      this.#failure = err;
+      if (err === undefined) return;
+
+      this.#saved = undefined;
+      if (!wasFailing) this.#options.log.error({ err }, 'cannot save the ports that other programs use');
+    });
   }
 
   #content(): Content {

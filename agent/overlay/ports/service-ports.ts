@@ -24,7 +24,7 @@ export class KeptServicePorts {
   readonly changed = new Signal();
   readonly #unwatch: Unwatch;
   readonly #ports: ServicePorts;
-  readonly #timer: RecordTimer;
+  readonly #timer: RecordTimer<readonly ServicePortRecord[]>;
 
   constructor(options: KeptServicePortsOptions) {
     const file = new StateFile(options.stateDir, SERVICE_PORT_FILE, options.log);
@@ -32,10 +32,16 @@ export class KeptServicePorts {
       ...options,
       wall: () => options.state.clock.read(),
       saved: file.read(),
-      keep: (ports) => file.write(ports),
+      keep: (ports, timing) => this.#timer.keep(ports, timing),
+      isStored: () => this.#timer.isStored,
       onChange: () => this.changed.emit(),
     });
-    this.#timer = new RecordTimer({ protocol: this.#ports, subject: 'published ports', log: options.log });
+    this.#timer = new RecordTimer({
+      protocol: this.#ports,
+      file,
+      subject: 'published ports',
+      log: options.log,
+    });
     this.#timer.stepSoon();
     this.#unwatch = options.clusterRecords.watch((changes) => {
       // Interest records and ranges count endpoints, so they change with every container.

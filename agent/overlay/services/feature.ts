@@ -8,6 +8,7 @@ import type { Winner } from '../../../proto/view/network-table.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
+import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -197,7 +198,7 @@ export class ServicesFeature implements Feature {
     this.#known.noteOutages(this.#options.isDown);
     cache.saveVipHolders(new Map(networks().map(({ vni }) => [vni, this.#known.vipHolders(vni)])));
     const now = monotonicMs();
-    this.#pauseUntilMs = now + PAUSE_FACTOR * (now - began);
+    this.#pauseUntilMs = now + pauseAfterMs(now - began, PAUSE_FACTOR);
   }
 
   #all(): NetworkService[] {

@@ -4,6 +4,7 @@
  */
 import type { ServiceName } from '../../../proto/services/stable-addresses.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
+import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
@@ -22,9 +23,7 @@ export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'>
   readonly log: Log;
 }
 
-/**
- * The pause after a write is this multiple of the write's duration, which limits the cost in large clusters.
- */
+/** The pause after a write is this multiple of the time for encoding, which is long in large clusters. */
 const PAUSE_FACTOR = 100;
 
 export class NamesCache implements Feature {
@@ -92,6 +91,6 @@ export class NamesCache implements Feature {
       })),
     );
     const now = monotonicMs();
-    this.#pauseUntilMs = now + PAUSE_FACTOR * (now - began);
+    this.#pauseUntilMs = now + pauseAfterMs(now - began, PAUSE_FACTOR);
   }
 }

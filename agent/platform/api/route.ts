@@ -16,6 +16,8 @@ export interface RouteSpec<Answer = unknown, Body = unknown> {
   readonly body?: z.ZodType<Body>;
   /** The media type of a body that is not JSON. */
   readonly bodyType?: 'text/plain';
+  /** The response waits for no write in the background. */
+  readonly skipsWrites?: true;
 }
 
 export interface RouteInput<Body = unknown> {

@@ -7,6 +7,7 @@ import { z } from 'zod';
 import type { Log } from '../base/log.ts';
 import { StateFile } from './state-file.ts';
 import type { StateFormat } from './state-file.ts';
+import type { OnWritten } from './state-writer.ts';
 import { ipSchema, placeSchema } from './underlay-file.ts';
 
 const addressSchema = z.object({
@@ -37,10 +38,16 @@ export class AddressFile extends StateFile<StoredAddress> {
     super(stateDir, ADDRESS_FILE, log);
   }
 
-  /** Changes some fields, and writes the file only if they differ. Throws OverlaydError. */
-  update(changes: StoredAddress): void {
+  /**
+   * Changes some fields, and writes the file only if they differ. With `onWritten`, it does so in the
+   * background. Otherwise it throws OverlaydError.
+   */
+  update(changes: StoredAddress, onWritten?: OnWritten): void {
     const before = this.peek();
     const next = { ...before, ...changes };
-    if (JSON.stringify(next) !== JSON.stringify(before)) this.write(next);
+    if (JSON.stringify(next) === JSON.stringify(before)) return;
+
+    if (onWritten === undefined) this.write(next);
+    else this.writeLater(next, onWritten);
   }
 }

@@ -14,12 +14,15 @@ import { OverlaydError } from '../base/errors.ts';
 import { reasonOf } from '../base/reason.ts';
 import { setting } from '../base/setting.ts';
 
+export function temporaryOf(path: string): string {
+  return `${path}.new`;
+}
+
 /**
  * Writes a temporary file and renames it, so that a crash of the daemon leaves the old or the new file, never
  * a part.
  */
-export function replaceFile(path: string, text: string): void {
-  const temporary = `${path}.new`;
+export function replaceFile(path: string, text: string, temporary = temporaryOf(path)): void {
   try {
     writeFileSync(temporary, text, { mode: 0o600 });
   } catch (error) {
@@ -34,8 +37,7 @@ export function replaceFile(path: string, text: string): void {
 /**
  * Like `replaceFile`, but the content and the name are synced to disk, so they also survive a power failure.
  */
-export function replaceFileDurably(path: string, text: string): void {
-  const temporary = `${path}.new`;
+export function replaceFileDurably(path: string, text: string, temporary = temporaryOf(path)): void {
   writeDurably(temporary, text);
   renameSync(temporary, path);
   syncDirectory(dirname(path));

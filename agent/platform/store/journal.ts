@@ -4,17 +4,21 @@
  * disk) leaves no partial line, and later writes still work.
  *
  * A line cut short by a crash is the last one and is ignored, because that change was never acknowledged. All
- * lines survive a crash of the daemon.
+ * lines survive a crash of the daemon, except those of `putLater` that were still waiting for the disk.
  *
  * A new key also survives a power failure, because the address ranges are synced, and an address without its
  * endpoint would count as never used. Later changes and deletions are synced only with the next new key: no
  * container runs after a boot, so their loss leaves only rows to clean up.
  */
-import { closeSync, fdatasyncSync, ftruncateSync, openSync, writeFileSync } from 'node:fs';
+import { closeSync, fdatasyncSync, ftruncateSync, openSync, statSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { makeDirectory, readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
+import type { FileChange } from './file-change.ts';
+import { writerOf } from './state-writer.ts';
 
 const SLACK_LINES = 256;
+/** `putLater` drops further changes while this many characters wait for the disk. */
+const TAIL_MAX = 4 << 20;
 
 type Line = readonly [kind: string, key: string, value: unknown];
 
@@ -41,6 +45,8 @@ export class Journal {
   #lines = 0;
   #rewriteAt = 0;
   #sizeBytes = 0;
+  /** The lines of `putLater` that belong at `#sizeBytes`, and may not be written yet. */
+  #tail = '';
   #fd = -1;
   #isClosed = false;
 
@@ -80,6 +86,27 @@ export class Journal {
     if (this.#live.has(`${kind} ${key}`)) this.#append([kind, key, null]);
   }
 
+  /**
+   * Writes in the background, and never throws. Use it for a change that the next run can learn again. The
+   * value null deletes the key.
+   */
+  putLater(kind: string, key: string, value: unknown): void {
+    if (this.#isClosed || this.#tail.length > TAIL_MAX) return;
+    const line: Line = [kind, key, value];
+    this.#apply(line);
+    this.#lines++;
+    this.#tail += `${JSON.stringify(line)}\n`;
+
+    const writer = writerOf(dirname(this.#path));
+    writer.later(this.#tailChange(), (error) => {
+      if (error !== undefined) return this.#takeBack();
+      // A further line may have been added since.
+      if (writer.pending(this.#path) !== undefined) return;
+      this.#noteTailWritten();
+      if (this.#lines > this.#rewriteAt && !this.#isClosed) this.#shorten();
+    });
+  }
+
   /** Makes all changes survive a power failure. */
   sync(): void {
     try {
@@ -106,6 +133,7 @@ export class Journal {
       if (this.#isClosed) throw new Error('the journal is closed');
       // The file was replaced, and the new one could not be opened then.
       if (this.#fd < 0) this.#fd = openSync(this.#path, 'a', 0o600);
+      this.#writeTail();
       this.#write(this.#fd, text);
       if (this.#isDurable && !this.#live.has(`${line[0]} ${line[1]}`)) fdatasyncSync(this.#fd);
     } catch (error) {
@@ -116,6 +144,21 @@ export class Journal {
     this.#lines++;
     this.#sizeBytes += Buffer.byteLength(text);
     if (this.#lines > this.#rewriteAt) this.#shorten();
+  }
+
+  #tailChange(): FileChange {
+    return { type: 'append', path: this.#path, text: this.#tail, offset: this.#sizeBytes };
+  }
+
+  #writeTail(): void {
+    if (this.#tail === '') return;
+    writerOf(dirname(this.#path)).now(this.#tailChange());
+    this.#noteTailWritten();
+  }
+
+  #noteTailWritten(): void {
+    this.#sizeBytes += Buffer.byteLength(this.#tail);
+    this.#tail = '';
   }
 
   /** Removes a partial line, so that the next one does not follow it. */
@@ -146,10 +189,13 @@ export class Journal {
     const text = [...this.#live.values()].map((line) => `${JSON.stringify(line)}\n`).join('');
     // A failure may come after the file was replaced, so the next append opens it again.
     this.#release();
-    (this.#isDurable ? replaceFileDurably : replaceFile)(this.#path, text);
+    try {
+      (this.#isDurable ? replaceFileDurably : replaceFile)(this.#path, text);
+    } finally {
+      this.#sizeBytes = statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0;
+    }
     this.#lines = this.#live.size;
     this.#rewriteAt = 2 * this.#lines + SLACK_LINES;
-    this.#sizeBytes = Buffer.byteLength(text);
     this.#fd = openSync(this.#path, 'a', 0o600);
   }
 }

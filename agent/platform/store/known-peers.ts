@@ -104,7 +104,7 @@ export class KnownPeers {
       .sort()
       .join();
     if (key === this.#writtenKey && Math.abs(wallMs - this.#writtenMs) < REFRESH_MS) return;
-    if (!this.#file.write(peers)) return;
+    this.#file.write(peers);
     this.#writtenKey = key;
     this.#writtenMs = wallMs;
   }

@@ -3,12 +3,15 @@
  * durability and its handling of damage in a `StateFormat`. Every file is an object with the key
  * `"version": 1`.
  */
-import { renameSync, rmSync } from 'node:fs';
+import { renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../base/log.ts';
 import { reasonOf } from '../base/reason.ts';
-import { makeDirectory, readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
+import { makeDirectory, readIfAny, stateDirectoryError } from './disk.ts';
+import type { FileChange } from './file-change.ts';
+import { writerOf } from './state-writer.ts';
+import type { OnWritten, StateWriter } from './state-writer.ts';
 
 const versionSchema = z.object({ version: z.literal(1) });
 
@@ -19,8 +22,6 @@ interface StateContent<T> {
   readonly empty: T;
   /** The inverse of `schema`. Without it, the value is written as it is. */
   readonly encode?: (value: NonNullable<T>) => object;
-  /** Passed to JSON.stringify. */
-  readonly replacer?: (key: string, part: unknown) => unknown;
 }
 
 export interface StateFormat<T> extends StateContent<T> {
@@ -32,8 +33,8 @@ export interface StateFormat<T> extends StateContent<T> {
    * - `durable`: synced to disk, and a failure is thrown. Use it for state that is announced to other hosts
    *   afterwards.
    * - `required`: not synced, but a failure is thrown.
-   * - `best-effort`: not synced, skipped if nothing changed, and a failure is logged. The daemon works
-   *   without the file.
+   * - `best-effort`: written in the background and not synced. A write is skipped if nothing changed, and a
+   *   failed one is logged and repeated. The daemon works without the file.
    */
   readonly writing: 'durable' | 'required' | 'best-effort';
   /**
@@ -86,14 +87,16 @@ function readableText(path: string): string {
 
 export class StateFile<T> {
   readonly path: string;
+  readonly #stateDir: string;
   readonly #format: StateFormat<T>;
   readonly #log: Partial<Pick<Log, 'warn' | 'error'>>;
-  /** The text of the last successful best-effort write. */
+  /** The text of the last best-effort write, unless it has failed. */
   #written = '';
   #isFailing = false;
 
   constructor(stateDir: string, format: StateFormat<T>, log: Partial<Pick<Log, 'warn' | 'error'>> = {}) {
     this.path = join(stateDir, format.name);
+    this.#stateDir = stateDir;
     this.#format = format;
     this.#log = log;
   }
@@ -105,7 +108,7 @@ export class StateFile<T> {
     } catch (error) {
       const salvaged = this.#format.salvage?.(readableText(this.path), this.path);
       this.#handleUnreadable(error as Error);
-      if (salvaged) this.#tryWrite(this.#textOf(salvaged));
+      if (salvaged) this.#restore(salvaged);
       return salvaged ?? this.#format.empty;
     }
   }
@@ -121,37 +124,63 @@ export class StateFile<T> {
     }
   }
 
-  /** Returns false if a best-effort write failed. The other kinds of write throw OverlaydError. */
-  write(value: NonNullable<T>): boolean {
-    const { writing, subject } = this.#format;
+  /** A write that is not best-effort waits for the disk, and throws OverlaydError. */
+  write(value: NonNullable<T>): void {
+    const { writing } = this.#format;
     const text = this.#textOf(value);
     if (writing === 'best-effort') return this.#tryWrite(text);
     try {
-      makeDirectory(dirname(this.path));
-      (writing === 'durable' ? replaceFileDurably : replaceFile)(this.path, text);
-      return true;
+      if (writing === 'required') makeDirectory(dirname(this.path));
+      this.#writer.now(this.#replacement(text));
     } catch (cause) {
-      throw stateDirectoryError(`${subject} in ${this.path}`, cause);
+      throw this.#errorOf(cause);
     }
+  }
+
+  /**
+   * Writes a durable file in the background. Use it for changes that a timer or another host causes.
+   * `onWritten` gets an OverlaydError after a failure, and the caller must then repeat the write.
+   */
+  writeLater(value: NonNullable<T>, onWritten: OnWritten): void {
+    const change = this.#replacement(this.#textOf(value));
+    this.#writer.later(change, (cause) => onWritten(cause && this.#errorOf(cause)));
   }
 
   /** Throws OverlaydError. */
   remove(): void {
     try {
-      rmSync(this.path, { force: true });
+      this.#writer.now({ type: 'remove', path: this.path });
       this.#written = '';
     } catch (cause) {
-      throw stateDirectoryError(`${this.#format.subject} in ${this.path}`, cause);
+      throw this.#errorOf(cause);
     }
   }
 
+  /** Removes the file in the background. Its name must never be used again. */
+  removeLater(): void {
+    this.#writer.later({ type: 'remove', path: this.path }, (error) => this.#noteResult(error, 'removed'));
+  }
+
+  get #writer(): StateWriter {
+    return writerOf(this.#stateDir);
+  }
+
+  #replacement(text: string): FileChange {
+    return { type: 'replace', path: this.path, text, isDurable: this.#format.writing === 'durable' };
+  }
+
+  #errorOf(cause: unknown): Error {
+    return stateDirectoryError(`${this.#format.subject} in ${this.path}`, cause);
+  }
+
   #textOf(value: NonNullable<T>): string {
-    const { encode, replacer } = this.#format;
-    return JSON.stringify({ version: 1, ...(encode?.(value) ?? value) }, replacer);
+    const { encode } = this.#format;
+    return JSON.stringify({ version: 1, ...(encode?.(value) ?? value) });
   }
 
   #parse(): T {
-    const text = readIfAny(this.path);
+    const pending = this.#writer.pending(this.path);
+    const text = pending?.type === 'replace' ? pending.text : readIfAny(this.path);
     if (text === undefined) return this.#format.empty;
     const json: unknown = JSON.parse(text);
     versionSchema.parse(json);
@@ -161,7 +190,7 @@ export class StateFile<T> {
   #handleUnreadable(error: Error): void {
     const { path } = this;
     const { subject, writing, ifDamaged, failsOnReadError, consequence, isSecret } = this.#format;
-    if (failsOnReadError && 'syscall' in error) throw stateDirectoryError(`${subject} in ${path}`, error);
+    if (failsOnReadError && 'syscall' in error) throw this.#errorOf(error);
     if (typeof ifDamaged === 'object') throw ifDamaged.refuse(path);
     let message = `${subject} could not be read`;
     try {
@@ -177,18 +206,31 @@ export class StateFile<T> {
     this.#log[level]?.(isSecret ? { path } : { path, error: error.message }, message);
   }
 
-  /** Logs only the first of consecutive failures. */
-  #tryWrite(text: string): boolean {
-    if (text === this.#written) return true;
+  /** The damaged file may have been moved, so a crash must not come before its replacement. */
+  #restore(salvaged: NonNullable<T>): void {
     try {
-      replaceFile(this.path, text);
-      this.#written = text;
-      this.#isFailing = false;
+      this.#writer.now(this.#replacement(this.#textOf(salvaged)));
     } catch (error) {
-      const fields = { path: this.path, error: reasonOf(error) };
-      if (!this.#isFailing) this.#log.warn?.(fields, `${this.#format.subject} could not be written`);
-      this.#isFailing = true;
+      this.#noteResult(error, 'written');
     }
-    return !this.#isFailing;
+  }
+
+  #tryWrite(text: string): void {
+    if (text === this.#written) return;
+    this.#written = text;
+    this.#writer.later(this.#replacement(text), (error) => {
+      if (error !== undefined) this.#written = '';
+      this.#noteResult(error, 'written');
+    });
+  }
+
+  /** Logs only the first of consecutive failures. */
+  #noteResult(error: unknown, action: 'written' | 'removed'): void {
+    const wasFailing = this.#isFailing;
+    this.#isFailing = error !== undefined;
+    if (wasFailing || !this.#isFailing) return;
+
+    const fields = { path: this.path, error: reasonOf(error) };
+    this.#log.warn?.(fields, `${this.#format.subject} could not be ${action}`);
   }
 }

@@ -14,6 +14,7 @@ import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts'
 import { checkStateDir } from '../../platform/store/checks.ts';
 import { lockDirectory } from '../../platform/store/directory-lock.ts';
 import { makeDirectory, stateDirectoryError } from '../../platform/store/disk.ts';
+import { BackgroundWriter } from '../../platform/store/state-writer.ts';
 
 export interface PlatformLayer {
   /** The configuration at the start. */
@@ -40,6 +41,7 @@ export function openPlatform(
   const notices = new Notices();
   features.add({ findings: () => notices.recent(monotonicMs()) });
   features.add(claimStateDirectory(config));
+  features.add(new BackgroundWriter(config.stateDir));
   return { ...given, running: { now: config }, notices, fail: (error) => failures.emit(error), failed };
 }
 

@@ -40,6 +40,7 @@ import type { Log } from '../../../platform/base/log.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import { DEFAULT_NETWORK } from '../../../platform/config/networks.ts';
+import type { StateFile } from '../../../platform/store/state-file.ts';
 import type { ProtectionFile } from '../protections/protection-file.ts';
 import type { NetworkRemoval, NetworkUse } from '../schemas.ts';
 import { ConflictReporter } from './conflicts.ts';
@@ -71,7 +72,7 @@ export interface DefinitionsOptions {
   readonly self: string;
   readonly state: StateNode;
   readonly limits: SpecLimits;
-  readonly file: { read(): SavedNetworks | undefined; write(networks: SavedNetworks): void };
+  readonly file: StateFile<SavedNetworks | undefined>;
   readonly ownSubnets?: Pick<OwnSubnets, 'add'>;
   /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
   readonly isEncryptedByDefault?: () => boolean;
@@ -111,7 +112,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   readonly #options: DefinitionsOptions;
   readonly #keeper: NetworkKeeper;
   readonly #reporter: ConflictReporter;
-  readonly #timer: RecordTimer;
+  readonly #timer: RecordTimer<SavedNetworks>;
   readonly #newIds = new Set<string>();
   #signalledState = '';
   #routing: { readonly of: NetworkResolution; readonly routing: Routing } | undefined;
@@ -128,12 +129,13 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       saved: file.read(),
       routes: routedPrefixes,
       onNewSubnet: (id) => this.#newIds.add(id),
-      keep: (networks) => file.write(networks),
+      keep: (networks, timing) => this.#timer.keep(networks, timing),
+      isStored: () => this.#timer.isStored,
       absentUses: (uses) => options.storedUses?.note(uses) ?? [],
       onMerge: (merge) => this.#merges.push(merge),
     });
     const afterStep = (): void => this.#afterStep();
-    this.#timer = new RecordTimer({ protocol: this.#keeper, subject: 'networks', afterStep, log });
+    this.#timer = new RecordTimer({ protocol: this.#keeper, file, subject: 'networks', afterStep, log });
     this.#timer.step();
   }
 

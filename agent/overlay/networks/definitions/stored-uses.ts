@@ -125,7 +125,8 @@ export class StoredUses {
   }
 
   #save(): void {
-    this.#isSaved = this.#file.write({ sinceMs: this.#sinceMs, hosts: [...this.#hosts.values()] });
+    this.#isSaved = true;
+    this.#file.write({ sinceMs: this.#sinceMs, hosts: [...this.#hosts.values()] });
   }
 }
 

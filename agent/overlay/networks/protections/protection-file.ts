@@ -67,6 +67,7 @@ export class ProtectionFile {
           : entry,
       );
     const entries = [...known, ...this.#lost].filter(({ labels }) => Object.keys(labels).length > 0);
-    if (this.#file.write(entries)) this.#savedVersion = registry.version;
+    this.#file.write(entries);
+    this.#savedVersion = registry.version;
   }
 }

@@ -128,7 +128,8 @@ export class ContainerLabels {
   }
 
   #save(): void {
-    this.#isUnsaved = this.#deps.labelsFile?.write({ containers: Object.fromEntries(this.#own) }) === false;
+    this.#isUnsaved = false;
+    this.#deps.labelsFile?.write({ containers: Object.fromEntries(this.#own) });
   }
 }
 

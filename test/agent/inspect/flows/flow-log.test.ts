@@ -1,5 +1,5 @@
 /** The flow log of one host: sums, limits, names, and the file in the state directory. */
-import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { VerdictBatch, VerdictRecord } from '../../../../agent/datapath/dataplane/policy.ts';
@@ -15,6 +15,7 @@ import type { DeniedQuery } from '../../../../agent/overlay/names/feature.ts';
 import type { Line } from '../../../../agent/inspect/flows/schemas.ts';
 import type { AddressIdentity, PolicedEndpoint } from '../../../../agent/overlay/policy/interface.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { writerFor } from '../../platform/store/stalled-disk.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { AUDITED, DENIED, NOW, container, deniedQuery, line, named, ofClass } from './lines.ts';
 
@@ -313,18 +314,36 @@ void tap.test('a damaged file is reported, and replaced', async (t) => {
 
 void tap.test('a full disk stops nothing, and the log is written when there is room again', async (t) => {
   const directory = t.testdir();
+  const writer = writerFor(t, directory);
   const { recorder, report, wait, logged, lines } = recorderIn(directory);
   t.teardown(() => recorder.close());
   report();
-  for (let i = 0; i < 2; i++) {
-    symlinkSync('/dev/full', join(directory, 'flows.json.new'));
-    wait(30);
-    t.strictSame(readdirSync(directory), [], 'the partial file is removed');
-  }
+  symlinkSync('/dev/full', join(directory, 'flows.json.new'));
+  wait(30);
+  await writer.drained();
+  t.strictSame(readdirSync(directory), [], 'the partial file is removed');
   t.match(logged, { length: 1, 0: { message: 'the flow log could not be written' } });
   t.equal(lines().length, 1);
-  wait(30);
+  await writer.close();
   t.ok(existsSync(join(directory, 'flows.json')));
+});
+
+void tap.test('a new flow is written soon, and mere counts and large logs rarely', async (t) => {
+  const path = join(t.testdir(), 'flows.json');
+  const { recorder, report, wait } = recorderIn(t.testdirName);
+  t.teardown(() => recorder.close());
+  const secondsToWrite = (): number => {
+    rmSync(path, { force: true });
+    let seconds = 0;
+    for (; !existsSync(path) && seconds < 10_000; seconds++) wait(1);
+    return seconds;
+  };
+  report();
+  t.equal(secondsToWrite(), 30);
+  report();
+  t.equal(secondsToWrite(), 900);
+  for (let destinationPort = 1; destinationPort < 1_000; destinationPort++) report({ destinationPort });
+  t.equal(secondsToWrite(), 400);
 });
 
 void tap.test(

@@ -83,6 +83,7 @@ export class PoolHosts {
       alive: () => this.hosts.keys(),
       isSettled: () => true,
       send: (to, bytes) => this.#messages.push({ from: name, to, bytes }),
+      onSaved: (pool, error) => pool.endSave(this.now, error),
       podCidrs: () => this.podCidrs.get(name)?.(),
       log,
     });

@@ -78,8 +78,8 @@ void t.test('a pool that comes late hears what was said before, and what is take
   test.strictSame([...pool.pool.view.peers.keys()].sort(), ['a', 'b']);
   test.ok(pool.pool.view.answerOf('a', 'b'), 'the copy that a keeps of b');
   const key = pool.pool.view.replicaKeyHex('b');
-  b.pool.remove(cluster.now, false);
-  a.pool.remove(cluster.now, false);
+  b.pool.remove(cluster.now);
+  a.pool.remove(cluster.now);
   cluster.hosts.get('c')!.pools.handleChanges([
     { scope: 0, table: TABLE.rangeReplica, keyHex: key },
     { scope: 0, table: TABLE.rangeReplica, keyHex: 'ff'.repeat(33) },

@@ -7,7 +7,14 @@ export function memoryOccupied(more: Partial<OccupiedOptions> = {}) {
   const clock = { ms: 0 };
   const { log, lines } = recordingLog();
   let content = OCCUPIED_FILE.empty;
-  const file: OccupiedOptions['file'] = { read: () => content, write: (next) => Boolean((content = next)) };
+  const file: OccupiedOptions['file'] = {
+    read: () => content,
+    write: (next) => void (content = next),
+    writeLater(next, onWritten) {
+      content = next;
+      onWritten();
+    },
+  };
   const restart = (): OccupiedPorts =>
     new OccupiedPorts({ file, opened: [], now: () => clock.ms, log, ...more });
   return { occupied: restart(), restart, clock, lines };

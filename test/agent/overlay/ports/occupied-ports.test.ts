@@ -132,11 +132,14 @@ void t.test('after damage to the file, only the ports that were open before are 
 
 void t.test('a record that cannot be saved still holds, and a claim then fails', async (sub) => {
   let isFull = true;
-  const write = (): boolean => {
+  const write = (): void => {
     if (isFull) throw new Error('the disk is full');
-    return true;
   };
-  const { occupied, lines } = memoryOccupied({ file: { read: () => OCCUPIED_FILE.empty, write } });
+  const writeLater = (_: unknown, onWritten: (error?: Error) => void): void =>
+    onWritten(isFull ? new Error('the disk is full') : undefined);
+  const { occupied, lines } = memoryOccupied({
+    file: { read: () => OCCUPIED_FILE.empty, write, writeLater },
+  });
   occupied.observe([sshd]);
   occupied.observe([]);
   sub.match(occupied.failure, { message: 'the disk is full' });

@@ -81,10 +81,11 @@ void t.test('an I/O error is not damage, and does not reset the state', (test) =
 void t.test('a failing best-effort write is logged once, and succeeds later', (test) => {
   const path = join(test.testdir(), 'missing', 'file');
   const { file, lines } = fileAt(path, { writing: 'best-effort' });
-  test.same([file.write({ n: 1 }), file.write({ n: 1 })], [false, false]);
+  file.write({ n: 1 });
+  file.write({ n: 1 });
   test.equal(lines.length, 1);
   mkdirSync(dirname(path));
-  test.ok(file.write({ n: 1 }));
+  file.write({ n: 1 });
   test.strictSame(file.read(), { n: 1 });
   test.end();
 });
