@@ -1,7 +1,7 @@
 /** A host whose state directory and log are on an ext4 file system of their own, which a test can stall. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
@@ -10,8 +10,8 @@ import { startHost } from './attached.ts';
 export const DISK_PROGRAMS = ['mkfs.ext4', 'fsfreeze'];
 
 /** It runs in the daemon's mount namespace, so the file system ends with the daemon. */
-const MOUNT = `cd "$0"; mkdir state; mkfs.ext4 -q -m 0 disk.img 256M; mount -o loop disk.img state
-  chmod 700 state; exec "$@" >>state/log`;
+const MOUNT = `cd "$0"; mkdir state; mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init=0 disk.img 256M
+  mount -o loop disk.img state; chmod 700 state; exec "$@" >>state/log`;
 /** Its input also ends if the test is killed. A process that waits for a frozen disk cannot be killed. */
 const FREEZE = 'exec 3<"$0"; fsfreeze -f /dev/fd/3; echo frozen; read _ || true; fsfreeze -u /dev/fd/3';
 
@@ -24,6 +24,12 @@ export function startOnOwnDisk(host: Host, options: DaemonOptions): Promise<Daem
 
 export function onDisk({ process: { pid }, host }: Daemon, file = ''): string {
   return join(`/proc/${pid}/root`, host.scratch, 'state', file);
+}
+
+/** The disk's numbers, as MAJOR:MINOR. */
+export function deviceOf(daemon: Daemon): string {
+  const { dev } = statSync(onDisk(daemon));
+  return `${(dev >> 8) & 0xfff}:${(dev & 0xff) | ((dev >> 12) & 0xfff00)}`;
 }
 
 export function readFromDisk(daemon: Daemon, file: string): string {

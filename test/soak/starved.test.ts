@@ -10,19 +10,18 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
 import { startCluster } from '../netns/cluster.ts';
 import { netnsTest } from '../netns/guard.ts';
+import { quotaGroup } from './quota-group.ts';
 
 const HOSTS = 5;
 const STARVED_MS = 60_000;
 const SHARE = 0.1;
 const STOP_PERIOD_MS = 3000;
-const PERIOD_US = 100_000;
 /** Found within a round of probes, then the longest suspicion of five hosts, then a moment of gossip. */
 const DEATH_SEEN_MS = 6_000 + 24_000 + 2_000;
 /** Ends the starving, and tells by what it was done. */
@@ -32,7 +31,7 @@ function byQuota(daemon: Daemon): Starving {
   // It ends by itself, should this process be killed.
   const loop = `for (const end = Date.now() + ${2 * STARVED_MS}; Date.now() < end; );`;
   const hog = spawn(process.execPath, ['-e', loop], { stdio: 'ignore' });
-  const group = quotaGroup([daemon.process.pid, hog.pid as number]);
+  const group = quotaGroup([daemon.process.pid, hog.pid as number], SHARE);
   if (group === undefined) {
     hog.kill('SIGKILL');
     return byStops(daemon);
@@ -69,46 +68,6 @@ function byStops({ process: { pid } }: Daemon): Starving {
     await cycle;
     return `${stops} stops`;
   };
-}
-
-interface QuotaGroup {
-  throttledPeriods(): number;
-  remove(): Promise<void>;
-}
-
-/** Processes with all their threads in a group with a quota. undefined: there are no such groups here. */
-function quotaGroup(pids: readonly number[], share = SHARE, periodUs = PERIOD_US): QuotaGroup | undefined {
-  const v1 = '/sys/fs/cgroup/cpu';
-  const isV1 = existsSync(join(v1, 'cpu.cfs_quota_us'));
-  const root = isV1 ? v1 : '/sys/fs/cgroup';
-  const directory = join(root, `overlayd-starved-${pids[0]}`);
-  const enter = (group: string, pid: number): void => writeFileSync(join(group, 'cgroup.procs'), String(pid));
-  try {
-    mkdirSync(directory);
-    if (isV1) {
-      writeFileSync(join(directory, 'cpu.cfs_period_us'), String(periodUs));
-      writeFileSync(join(directory, 'cpu.cfs_quota_us'), String(periodUs * share));
-    } else {
-      writeFileSync(join(directory, 'cpu.max'), `${periodUs * share} ${periodUs}`);
-    }
-    for (const pid of pids) enter(directory, pid);
-  } catch {
-    if (existsSync(directory)) rmdirSync(directory);
-    return undefined;
-  }
-  const throttledPeriods = (): number =>
-    Number(/^nr_throttled (\d+)/m.exec(readFileSync(join(directory, 'cpu.stat'), 'utf8'))?.[1]);
-  const remove = async (): Promise<void> => {
-    for (const pid of pids) if (existsSync(`/proc/${pid}`)) enter(root, pid);
-    for (let tries = 0; existsSync(directory) && tries < 50; tries++) {
-      try {
-        rmdirSync(directory);
-      } catch {
-        await sleep(50);
-      }
-    }
-  };
-  return { throttledPeriods, remove };
 }
 
 /** How often a host was declared dead, by the log of one daemon. */

@@ -1,0 +1,70 @@
+/**
+ * What a host needs while it is idle and in light use: memory, disk writes and traffic. Needs root.
+ *
+ *   node build/bench/needs.js [--hosts N] [--seconds N]
+ *
+ * docs/internals/benchmarking.md describes the method.
+ */
+import { readFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import type { Daemon } from '../agent/demo/hosts.ts';
+import { sleep } from '../agent/demo/process.ts';
+import { Testbed } from '../agent/demo/testbed.ts';
+import { startHost } from '../test/netns/attached.ts';
+import { SteadyClient, openSites } from '../test/netns/light-use.ts';
+import { deviceOf, startOnOwnDisk } from '../test/netns/own-disk.ts';
+import { memoryMib } from './harness/daemon-usage.ts';
+
+/** The writes that follow a change have ended after this time. */
+const SETTLE_MS = 70_000;
+const SECTOR_BYTES = 512;
+const DAY_SECONDS = 86_400;
+
+const { values } = parseArgs({
+  options: { hosts: { type: 'string', default: '3' }, seconds: { type: 'string', default: '200' } },
+});
+const seconds = Number(values.seconds);
+
+/** The disk's counter includes the log and the journal of ext4. */
+function counters(daemon: Daemon): { writtenBytes: number; trafficBytes: number } {
+  const { pid } = daemon.process;
+  const sectors = readFileSync(`/sys/dev/block/${deviceOf(daemon)}/stat`, 'utf8')
+    .trim()
+    .split(/\s+/)[6];
+  const devices = readFileSync(`/proc/${pid}/net/dev`, 'utf8');
+  const [, received, sent] = /eth0:\s*(\d+)(?:\s+\d+){7}\s+(\d+)/.exec(devices)!;
+  return { writtenBytes: Number(sectors) * SECTOR_BYTES, trafficBytes: Number(received) + Number(sent) };
+}
+
+async function measure(title: string, daemon: Daemon): Promise<void> {
+  await sleep(SETTLE_MS);
+  const before = counters(daemon);
+  await sleep(seconds * 1_000);
+  const after = counters(daemon);
+
+  const memory = memoryMib(daemon.process.pid).now;
+  const megabytesADay = (((after.writtenBytes - before.writtenBytes) / seconds) * DAY_SECONDS) / 1e6;
+  const kilobytes = (after.trafficBytes - before.trafficBytes) / seconds / 1_000;
+  process.stdout.write(
+    `${title}: ${memory.toFixed(0)} MiB, ${megabytesADay.toFixed(1)} MB written a day, ${kilobytes.toFixed(2)} kB/s\n`,
+  );
+}
+
+const testbed = new Testbed();
+try {
+  const options = { open: false, join: [] } as const;
+  const subject = await startOnOwnDisk(testbed.addHost(), options);
+  const daemons = [subject];
+  while (daemons.length < Number(values.hosts)) daemons.push(await startHost(testbed.addHost(), options));
+  const [own, ...others] = await openSites(daemons);
+  await measure(`idle, with ${others.length} peers`, subject);
+
+  const client = new SteadyClient(
+    own!,
+    others.map(({ name }) => name),
+  );
+  await measure('a request a second to each peer', subject);
+  process.stdout.write(`${(await client.failures()).length} queries or requests failed\n`);
+} finally {
+  testbed.close();
+}
