@@ -66,8 +66,8 @@ export function listedRoutes(routes: readonly Route[]): Route[] {
 }
 
 /**
- * Makes a route respond only when the log has its lines, and the state directory has its changes. A route that
- * only reads must also respond while the disk stalls.
+ * Makes a route respond only when the log has its lines, and the state directory has its changes. A
+ * route that only reads must also respond while the disk stalls.
  */
 export function respondingAfterWrites(route: Route, stateDir: string): Route {
   const { spec } = route;

@@ -3,7 +3,6 @@
  * with their disk, and the logging thread also serves DNS and gossip.
  */
 import { fstatSync, writeFile, writeFileSync } from 'node:fs';
-import { Signal } from './signal.ts';
 
 /** Starts a write, and calls `done` when it has ended. */
 type Sink = (text: string, done: (error?: Error | null) => void) => void;
@@ -16,7 +15,7 @@ export class LogOutput {
   /** Gets the number of lost lines when the output works again. */
   onLoss: (count: number) => void = () => undefined;
   readonly #sink: Sink;
-  readonly #emptied = new Signal();
+  readonly #onDrained = new Set<() => void>();
   #waiting: string[] = [];
   #waitingLength = 0;
   #lostCount = 0;
@@ -45,12 +44,12 @@ export class LogOutput {
     await new Promise<void>((resolve) => {
       const end = (): void => {
         clearTimeout(timer);
-        unwatch();
+        this.#onDrained.delete(end);
         this.#isStalled = this.#isWriting;
         resolve();
       };
       const timer = setTimeout(end, DRAIN_MAX_MS);
-      const unwatch = this.#emptied.watch(end);
+      this.#onDrained.add(end);
     });
   }
 
@@ -63,7 +62,7 @@ export class LogOutput {
   #writeWaiting(): void {
     const lines = this.takeWaiting();
     this.#isWriting = lines.length > 0;
-    if (!this.#isWriting) return this.#emptied.emit();
+    if (!this.#isWriting) return this.#onDrained.forEach((end) => end());
 
     this.#sink(lines.join(''), (error) => {
       this.#isStalled = false;
