@@ -29,10 +29,15 @@ void t.test('words are kept over a restart; a damaged file is told and put aside
   rmSync(path, { force: true });
   mkdirSync(path);
   test.throws(
-    () => file.write(2, () => words),
+    () => file.writeAhead(words),
     { code: 'OVL_STATE_DIR' },
     'an operator is not told that it is kept',
   );
+  file.write(2, () => words);
+  test.match(lines.at(-1), { level: 'error', message: /^revocations could not be saved/ });
+  rmSync(path, { recursive: true });
+  file.write(2, () => words);
+  test.same(file.read(), words, 'the next call repeats the write');
 });
 
 void t.test('the intact revocations of a truncated file stay in force', async (test) => {
