@@ -8,11 +8,11 @@
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import type { Daemon } from '../agent/demo/hosts.ts';
-import { sleep } from '../agent/demo/process.ts';
+import { runNow, sleep } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { startHost } from '../test/netns/attached.ts';
 import { SteadyClient, openSites } from '../test/netns/light-use.ts';
-import { deviceOf, startOnOwnDisk } from '../test/netns/own-disk.ts';
+import { deviceOf, onDisk, startOnOwnDisk } from '../test/netns/own-disk.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 
 /** The writes that follow a change have ended after this time. */
@@ -28,6 +28,8 @@ const seconds = Number(values.seconds);
 /** The disk's counter includes the log and the journal of ext4. */
 function counters(daemon: Daemon): { writtenBytes: number; trafficBytes: number } {
   const { pid } = daemon.process;
+  // The kernel would write earlier changes up to minutes later.
+  runNow(['sync', '--file-system', onDisk(daemon)]);
   const sectors = readFileSync(`/sys/dev/block/${deviceOf(daemon)}/stat`, 'utf8')
     .trim()
     .split(/\s+/)[6];
