@@ -26,6 +26,11 @@ export async function main(argv: readonly string[]): Promise<void> {
 export async function loadModules(role: 'daemon' | 'client'): Promise<void> {
   await buildProgram(processContext(), role === 'daemon' ? 'run' : undefined);
   if (role === 'daemon')
-    await Promise.all([import('./run/serve.ts'), import('./run/priority.ts'), import('./run/daemon.ts')]);
+    await Promise.all([
+      import('./run/serve.ts'),
+      import('./run/process-memory.ts'),
+      import('./run/priority.ts'),
+      import('./run/daemon.ts'),
+    ]);
   else await Promise.all([import('./platform/api/client.ts'), import('./inspect/doctor/examine.ts')]);
 }

@@ -33,8 +33,14 @@ export function listed(names: readonly string[], shownMax = 10): string {
   return names.slice(0, shownMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
+/** It is created on first use, because that loads locale data. */
+let collator: Intl.Collator | undefined;
+
 /** Compares names so that h2 comes before h10. */
-export const naturalOrder = (a: string, b: string): number => a.localeCompare(b, 'en', { numeric: true });
+export function naturalOrder(a: string, b: string): number {
+  collator ??= new Intl.Collator('en', { numeric: true });
+  return collator.compare(a, b);
+}
 
 /** Like `listed`, in natural order. */
 export function listedHosts(hosts: Iterable<string>, shownMax?: number): string {
