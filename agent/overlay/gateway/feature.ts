@@ -7,6 +7,7 @@
  * seconds after any change in the kernel, and once a minute. A sync that finds no change does not run
  * iptables.
  */
+import { dropOldest } from '../../../proto/maps.ts';
 import { cidrContains, hostRoute } from '../../../proto/prefix.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
@@ -75,6 +76,8 @@ const BATCH_SECONDS = 5;
 const AUDIT_SECONDS = 60;
 const FAMILIES = [4, 6] as const;
 const NO_NETWORK = -1;
+/** A forgotten subnet is checked like a new one before it gets a route again. */
+const FORMER_SUBNETS_MAX = 1_024;
 
 export class GatewayFeature implements Feature {
   readonly conntrack: HostConntrack;
@@ -96,7 +99,7 @@ export class GatewayFeature implements Feature {
   #rows = new Map<string, GatewayRow>();
   /** The links of the last plan. */
   #planned: readonly Link[] | undefined;
-  /** The subnets that have had a route through the host link at any time since the start. */
+  /** The subnets that have or have had a route through the host link, the most recent last. */
   readonly #known = new Set<string>();
 
   constructor(options: GatewayOptions) {
@@ -370,7 +373,7 @@ export class GatewayFeature implements Feature {
       networks: { ownSubnets },
     } = this.#options;
     const [routes, linked] = [this.#routes.local(), this.#routes.linked()];
-    for (const subnet of linked) this.#known.add(subnet);
+    this.#remember(linked);
     const configured = running.now.networks.flatMap((each) => (each.isDefault ? [] : listSubnets(each)));
     const plan = planGateways(networks, {
       routes,
@@ -385,6 +388,14 @@ export class GatewayFeature implements Feature {
     this.#planned = plan.links;
     this.#missing.update(networks, plan, routes);
     return plan;
+  }
+
+  #remember(linked: readonly string[]): void {
+    for (const subnet of linked) {
+      this.#known.delete(subnet);
+      this.#known.add(subnet);
+    }
+    dropOldest(this.#known, linked.length + FORMER_SUBNETS_MAX);
   }
 
   async #removeLeftover(): Promise<void> {

@@ -98,7 +98,7 @@ export interface HostFacts {
    * an ID.
    */
   readonly linked: readonly (Pick<Link, 'subnet'> & Partial<Pick<Link, 'id'>>)[];
-  /** The subnets that have had a route at any time since the start. */
+  /** The subnets that have a route, and the latest of those that have had one since the start. */
   readonly known: ReadonlySet<string>;
 }
 
