@@ -11,6 +11,10 @@
  * size. Each round of the search sends several sizes, the largest first. The first response of a round thus
  * shows the largest size that passes, and the search needs no timeouts.
  *
+ * A full queue also drops large probes and passes small ones. So each round ends with two probes of the size
+ * found: a queue with room for both had room for one more byte. Only such rounds confirm a limit. While a
+ * search makes no progress, the frames use the data port.
+ *
  * A path fails after a number of unanswered probes, not after a time. A host that was not scheduled for some
  * seconds has sent no probes in that time, and so keeps its paths.
  */
@@ -20,7 +24,7 @@ import { Pace } from '../pmtu/pace.ts';
 import { SMALLEST_PROBE_BYTES, probeRequest, probeToken } from './frames.ts';
 
 /**
- * idle: there is no traffic. probing: no probe has returned yet. active: the kernel sends the peer's frames.
+ * idle: there is no traffic. probing: no size is proven yet. active: the kernel sends the peer's frames.
  * blocked: probes do not return.
  */
 export const PROBE_STATES = ['idle', 'probing', 'active', 'blocked'] as const;
@@ -61,6 +65,10 @@ const BACKOFF_MAX_MS = 5_000;
  * with its last try.
  */
 const DOUBTFUL_ROUNDS = 2;
+/** The rounds that must confirm a limit. One is not enough, because a queue can drain within a round. */
+const CONFIRMATIONS = 4;
+/** The rounds of a search without progress after which the frames use the data port. */
+const STALLED_ROUNDS = 2;
 /** The interval in which a limited path is probed with a larger size. */
 const WIDEN_MS = 5_000;
 /** A path becomes idle after this time without traffic. */
@@ -74,10 +82,13 @@ interface Path {
   limitBytes: number | undefined;
   /** Set during a search: the largest size that has returned. */
   foundBytes: number | undefined;
+  confirmations: number;
   widenMs: number;
-  /** The tokens of the latest rounds since the last response. A late response to any of them counts. */
+  /** The tokens of the latest rounds that have decided nothing. A late response to any of them counts. */
   rounds: number[][];
+  /** The rounds since the last response, and since the last one that has decided anything. */
   unanswered: number;
+  undecided: number;
   dueMs: number;
   trafficMs: number;
   /** The last times of traffic that was not sparse, of a response, and of a full-size probe. */
@@ -91,6 +102,8 @@ interface Request {
   readonly path: Path;
   readonly bytes: number;
   readonly isCheck: boolean;
+  /** The requests of a round share this count of responses with the size that the search has found. */
+  readonly round: { found: number };
 }
 
 export class FastPathProbes {
@@ -132,9 +145,11 @@ export class FastPathProbes {
         state: 'idle',
         limitBytes: undefined,
         foundBytes: undefined,
+        confirmations: 0,
         widenMs: 0,
         rounds: [],
         unanswered: 0,
+        undecided: 0,
         dueMs: 0,
         trafficMs: 0,
         denseMs: -Infinity,
@@ -170,7 +185,7 @@ export class FastPathProbes {
     path.trafficMs = now;
     path.pace.noteTraffic(now, bytes);
 
-    if (path.state === 'active' && path.unanswered === 0) path.dueMs = this.#nextProbeMs(path);
+    if (path.state === 'active' && path.undecided === 0) path.dueMs = this.#nextProbeMs(path);
     if (path.state !== 'idle') return;
     this.#busy.add(path);
     this.#restart(now, path, 'probing');
@@ -189,17 +204,14 @@ export class FastPathProbes {
     const token = probeToken(payload);
     const probe = token === undefined ? undefined : this.#byToken.get(token);
     if (probe?.path.target.ip !== ip) return false;
-    const { path, bytes, isCheck } = probe;
-    const isSettled = bytes === path.target.frameBytes || bytes === (path.foundBytes ?? path.limitBytes);
-    this.#forgetProbes(path);
-    if (!isSettled && !isCheck) {
-      path.foundBytes = bytes;
-      this.#probe(now, path);
-      return true;
-    }
-    if (!isCheck) this.#setState(path, 'active', bytes);
-    path.answeredMs = now;
-    path.dueMs = this.#nextProbeMs(path);
+    this.#byToken.delete(token!);
+
+    const { path, bytes, isCheck, round } = probe;
+    path.unanswered = 0;
+    const isKnownLimit = path.foundBytes === undefined && bytes === path.limitBytes;
+    if (isCheck || isKnownLimit || bytes === path.target.frameBytes) this.#settle(now, probe);
+    else if (bytes === path.foundBytes) this.#confirm(now, probe);
+    else if (round.found === 0 || bytes > path.foundBytes!) this.#search(now, probe, 0);
     return true;
   }
 
@@ -216,8 +228,10 @@ export class FastPathProbes {
       if (path.unanswered >= TRIES) {
         path.foundBytes = undefined;
         this.#setState(path, 'blocked');
+      } else if (path.foundBytes !== undefined && path.undecided >= STALLED_ROUNDS) {
+        this.#setState(path, 'probing');
       }
-      const isCheck = path.state === 'active' && path.unanswered === 0 && now < fullSizeDueMs(path);
+      const isCheck = path.state === 'active' && path.undecided === 0 && now < fullSizeDueMs(path);
       this.#probe(now, path, isCheck);
     }
   }
@@ -247,6 +261,30 @@ export class FastPathProbes {
     return peers;
   }
 
+  #settle(now: number, { path, bytes, isCheck }: Request): void {
+    this.#forgetProbes(path);
+    if (!isCheck) this.#setState(path, 'active', bytes);
+    path.answeredMs = now;
+    path.dueMs = this.#nextProbeMs(path);
+  }
+
+  /** Sends the next round of a search, from the size of this answered request. */
+  #search(now: number, { path, bytes }: Request, confirmations: number): void {
+    this.#forgetProbes(path);
+    path.foundBytes = bytes;
+    path.confirmations = confirmations;
+    this.#probe(now, path);
+  }
+
+  #confirm(now: number, request: Request): void {
+    request.round.found++;
+    if (request.round.found < 2) return;
+
+    const confirmations = request.path.confirmations + 1;
+    if (confirmations < CONFIRMATIONS) this.#search(now, request, confirmations);
+    else this.#settle(now, request);
+  }
+
   #restart(now: number, path: Path, state: ProbeState): void {
     this.#forgetProbes(path);
     this.#setState(path, state, state === 'active' ? path.limitBytes : undefined);
@@ -271,12 +309,14 @@ export class FastPathProbes {
       path.pace.noteProbe();
     }
 
-    const sizes = new Set(isCheck ? [SMALLEST_PROBE_BYTES] : sizesOf(path, isWidening));
-    path.rounds.push(Array.from(sizes, (bytes) => this.#send({ path, bytes, isCheck })));
+    const sizes = isCheck ? [SMALLEST_PROBE_BYTES] : sizesOf(path, isWidening);
+    const round = { found: 0 };
+    path.rounds.push(sizes.map((bytes) => this.#send({ path, bytes, isCheck, round })));
     for (const old of path.rounds.splice(0, path.rounds.length - TRIES).flat()) this.#byToken.delete(old);
-    const pauseMs = backoffMs(BACKOFF_MS, path.unanswered, BACKOFF_MAX_MS);
+    const pauseMs = backoffMs(BACKOFF_MS, path.undecided, BACKOFF_MAX_MS);
     path.dueMs = now + (path.state === 'active' ? RETRY_MS : pauseMs);
     path.unanswered++;
+    path.undecided++;
   }
 
   /** Returns the probe's token. */
@@ -293,6 +333,7 @@ export class FastPathProbes {
     path.rounds = [];
     path.foundBytes = undefined;
     path.unanswered = 0;
+    path.undecided = 0;
   }
 
   #setState(path: Path, state: ProbeState, provenBytes = Infinity): void {
@@ -312,8 +353,9 @@ function fullSizeDueMs({ fullSizeMs, pace, target }: Path): number {
 /** The sizes of the next round of probes, the largest first. */
 function sizesOf({ target, state, limitBytes, foundBytes, unanswered }: Path, isWidening: boolean): number[] {
   if (foundBytes !== undefined) {
-    const sizes = [foundBytes];
+    const sizes = [foundBytes, foundBytes];
     for (let step = 1; foundBytes + step < target.frameBytes; step *= 2) sizes.unshift(foundBytes + step);
+    if (unanswered >= TRIES - 1) sizes.push(SMALLEST_PROBE_BYTES);
     return [target.frameBytes, ...sizes];
   }
   const sizes = [limitBytes ?? target.frameBytes];

@@ -34,7 +34,7 @@ const TEXTS: Record<ProbeCause, (subject: Subject) => Pick<Finding, 'what' | 'cu
   }),
   'no-response': ({ hosts, port }) => ({
     what: `probes to UDP ${port} of ${hosts} do not return, whatever their size: ${SLOWER}`,
-    cure: `Run "overlayd doctor" on the other host. Unless it names another cause, open UDP ${port} between the hosts, in both directions.`,
+    cure: `Run "overlayd doctor" on the other host. Unless it names another cause, open UDP ${port} between the hosts, in both directions. If this note comes and goes, the line may only be overloaded.`,
     possibleCauses: [CAUSE.anyFirewall],
   }),
   'route-mtu': ({ hosts, ip, mtu }) => ({
