@@ -133,6 +133,11 @@ export class Lag {
     return this.ms(now) > SLOW_ACCEPT_LAG_MS;
   }
 
+  /** Whether this host's own delays can explain that a request gets no response within a second or two. */
+  mayMissResponses(now: number): boolean {
+    return this.isLate(now) || this.ms(now) > SLOW_PROBE_LAG_MS;
+  }
+
   /** One delay is a reason to postpone a warning, but not an accusation. */
   wasDelayed(now: number): boolean {
     return now - this.#delayedMs < REMEMBERED_MS;

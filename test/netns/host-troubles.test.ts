@@ -16,6 +16,14 @@ import { pings } from './outside.ts';
 const PICTURES = process.env['OVERLAYD_PICTURES'];
 const OPTIONS = { args: ['--relay', 'off'] };
 
+/** On a busy machine a daemon can be late, and then blames a port only after its regular check. */
+function unlessLate(ask: () => Promise<object>): Promise<object> {
+  return until('explain judges the port', 60_000, async () => {
+    const result = await ask();
+    return !JSON.stringify(result).includes('is running late') && result;
+  });
+}
+
 netnsTest('a blocked data port, then a dead host', ['ping', 'iptables', 'chromium'], async (t) => {
   const { testbed, daemons } = await startCluster(t, { hosts: 3, ...OPTIONS });
   const [first, second] = testbed.hosts as [Host, Host, Host];
@@ -48,12 +56,12 @@ netnsTest('a blocked data port, then a dead host', ['ping', 'iptables', 'chromiu
   await firewall('-A');
   const blocked = /The packet does not arrive\. UDP port 4789 is blocked from h1 to h2\.\nFix: Open UDP 4789/;
   t.match(
-    await a.client('explain', one.ipv4, two.ipv4),
+    await unlessLate(() => a.client('explain', one.ipv4, two.ipv4)),
     { status: 1, stdout: blocked },
     'before the regular check',
   );
   t.match(
-    await explain(c, two, one),
+    await unlessLate(() => explain(c, two, one)),
     { arrives: false, legs: [{ host: 'h2', cause: 'data-port-blocked', detail: /from h1 to h2/ }] },
     'asked on a third host, in the direction in which only the replies are lost',
   );

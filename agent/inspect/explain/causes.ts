@@ -11,6 +11,7 @@ import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
+import { LATE_HOST_FIX } from '../../cluster/peers/port-blame.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause, Connection } from './schemas.ts';
@@ -36,6 +37,14 @@ export function hostSilent(host: string): Cause {
     cause: 'host-down',
     detail: `${host} has stopped answering.`,
     fix: `Check that ${host} is up and that "overlayd status" works there.`,
+  };
+}
+
+export function hostLate(host: string, peer: string): Cause {
+  return {
+    cause: 'host-late',
+    detail: `The data port of ${peer} has not responded in time, but ${host} is running late.`,
+    fix: LATE_HOST_FIX,
   };
 }
 

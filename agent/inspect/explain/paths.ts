@@ -10,7 +10,8 @@ import { routerPortFix } from '../../platform/base/routers.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
-import { hostDown, noRelay, portBlocked } from './causes.ts';
+import { mayBlameDataPort } from '../../cluster/peers/port-blame.ts';
+import { hostDown, hostLate, noRelay, portBlocked } from './causes.ts';
 import type { Cause } from './schemas.ts';
 
 /**
@@ -23,7 +24,7 @@ const PROBE_EVERY_MS = 300;
 export interface PathsOptions {
   readonly self: string;
   readonly dataPort: number;
-  readonly swim: Pick<SwimNode, 'self' | 'member'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'lag'>;
   readonly gossip: Pick<Gossip, 'ping'>;
   readonly links: Pick<PeerLinks, 'echo' | 'relays'>;
   readonly view: Pick<ForwardingView, 'vtep' | 'peerAt'>;
@@ -67,6 +68,8 @@ export class Paths {
       if (answers.has('data')) return undefined;
     }
     if (answers.size === 0) return undefined;
+    if (!mayBlameDataPort(swim.lag, links.echo, host)) return hostLate(self, host);
+
     const isAcrossRouter = this.isAcrossRouter(host);
     const isHere = isAcrossRouter ? isStandIn(vtep.ip) : answers.has('aside');
     const cause = isHere ? portBlocked(host, self, dataPort) : portBlocked(self, host, vtep.port);

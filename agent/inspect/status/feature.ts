@@ -112,6 +112,7 @@ export class StatusFeature implements Feature {
       for (const name of silent) gossip.ping(name, PINGS * PING_MS, () => silent.delete(name));
       await waitUntil(PING_MS, () => silent.size === 0);
     }
+    if (swim.lag.mayMissResponses(monotonicMs())) silent.clear();
     return [...silent, ...atPrivate.flatMap(({ name, state }) => (state === 'dead' ? name : []))];
   }
 

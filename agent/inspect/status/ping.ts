@@ -11,6 +11,7 @@ import { otherMembers } from '../../cluster/gossip/members.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
+import { mayBlameDataPort } from '../../cluster/peers/port-blame.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Peer, Ping } from './schemas.ts';
 
@@ -18,7 +19,7 @@ const WAIT_MS = 1_000;
 
 export interface PingParts {
   readonly running: RunningConfig;
-  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly swim: Pick<SwimNode, 'self' | 'members' | 'lag'>;
   readonly downHosts: Pick<DownHosts, 'list'>;
   readonly gossip: Pick<Gossip, 'ping'>;
   readonly links: Pick<PeerLinks, 'echo' | 'relays'>;
@@ -27,7 +28,7 @@ export interface PingParts {
 
 /** Returns when both ports have replied, or after a second. Throws OverlaydError for an unknown host. */
 export function pingHost(parts: PingParts, peers: readonly Peer[], nameOrAddress: string): Promise<Ping> {
-  const { gossip, links, reconciler, running } = parts;
+  const { swim, gossip, links, reconciler, running } = parts;
   const { name, addr } = memberOf(parts, nameOrAddress);
   const vtep = reconciler.view.vtep(name);
   const { addr: ip, mapping, routerPath } = peers.find((peer) => peer.name === name)!;
@@ -40,6 +41,8 @@ export function pingHost(parts: PingParts, peers: readonly Peer[], nameOrAddress
     const end = (): void => {
       clearTimeout(timer);
       const silent = isAnswered ? 'shut-here' : 'silent';
+      const isLost = isAsked && dataMs === undefined;
+      const late = isLost && !mayBlameDataPort(swim.lag, links.echo, name);
       resolve({
         name,
         gossip: { addr: formatHostPort(ip, addr.port), ...rounded(gossipMs) },
@@ -51,8 +54,9 @@ export function pingHost(parts: PingParts, peers: readonly Peer[], nameOrAddress
         ...(relay !== undefined && { relay }),
         ...(routerPath !== undefined && { routerPath }),
         ...(routerPath === 'router' &&
-          isAsked &&
-          dataMs === undefined && { fix: routerPortFix(name, vtep!, running.now.dataPort) }),
+          isLost &&
+          !late && { fix: routerPortFix(name, vtep!, running.now.dataPort) }),
+        ...(late && { late }),
       });
     };
     const timer = setTimeout(end, WAIT_MS);

@@ -150,6 +150,10 @@ export const pingSchema = z.object({
   relay: z.string().optional().describe('The relay: the host through which the traffic goes'),
   routerPath,
   fix: z.string().optional().describe('What to do about a data port that is silent across a router'),
+  late: z
+    .boolean()
+    .optional()
+    .describe('This host is running late, so the missing reply is no sign of a blocked data port'),
 });
 export type Ping = z.infer<typeof pingSchema>;
 

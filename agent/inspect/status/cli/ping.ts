@@ -11,6 +11,7 @@ import type { CliContext } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { repeat } from '../../../platform/cli/repeat.ts';
+import { LATE_HOST_FIX } from '../../../cluster/peers/port-blame.ts';
 import { statusApi } from '../api.ts';
 import { isAcrossRouter } from '../schemas.ts';
 import type { Ping } from '../schemas.ts';
@@ -73,7 +74,7 @@ function lineOf({ name, gossip, data }: Ping, number: number): string {
 }
 
 /** Describes what blocks the traffic and how to fix it. Returns an empty string if both ports reply. */
-function adviceOf({ name, data, gossip, relay, routerPath, fix }: Ping): string {
+function adviceOf({ name, data, gossip, relay, routerPath, fix, late }: Ping): string {
   const port = portOf(data.addr);
   const way = relay === undefined ? '' : ` Until then, traffic goes through ${relay}.`;
   const dataPath = {
@@ -92,7 +93,11 @@ function adviceOf({ name, data, gossip, relay, routerPath, fix }: Ping): string 
       : fix && `No UDP passes between ${name} and this host. ${fix}${way}`;
   const silent = isAcrossRouter({ routerPath }) ? name : `UDP ${portOf(gossip.addr)} of ${name}`;
   const noGossip = `${silent} does not answer: check that overlayd runs there.`;
-  const lines = [viaRouter ?? dataPath, gossip.rttMs === undefined ? noGossip : ''];
+  const lateness = `This host is running late, and may have missed the reply. ${LATE_HOST_FIX}`;
+  const lines = [
+    late === true ? lateness : (viaRouter ?? dataPath),
+    gossip.rttMs === undefined ? noGossip : '',
+  ];
   return lines.flatMap((line) => (line === '' ? [] : [`  ${printable(line)}\n`])).join('');
 }
 

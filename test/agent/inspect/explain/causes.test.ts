@@ -9,8 +9,11 @@ import type { ExplainOptions } from '../../../../agent/inspect/explain/feature.t
 import type { ExplainNetwork } from '../../../../agent/inspect/explain/networks.ts';
 import type { Explanation } from '../../../../agent/inspect/explain/schemas.ts';
 import { Destinations } from '../../../../agent/overlay/egress-hosts/destinations.ts';
+import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { fromHex } from '../../../../proto/bytes.ts';
+import { Lag } from '../../../../proto/lag.ts';
 import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
+import { makeLate } from '../../../proto/late-host.ts';
 
 const SINCE = '2030-01-01T00:00:00Z';
 const NETWORK: ExplainNetwork = {
@@ -55,6 +58,7 @@ async function explain(
   outcome = NOT_ROUTED,
   routers?: Routers,
   workers: Readonly<Record<string, readonly string[]>> = {},
+  lag = new Lag(),
 ): Promise<Explanation> {
   const expired = encodeEndpoint({
     mobility: 0,
@@ -98,13 +102,18 @@ async function explain(
       rights: { networksOf: (host: string) => workers[host] },
       hiddenRecords: () => [{ owner: 'c', key: fromHex('000000000004'), value: expired }],
     },
-    swim: { self: { name: 'a', addr: { ip: routers?.[0] } }, members: () => [], member: () => undefined },
+    swim: {
+      self: { name: 'a', addr: { ip: routers?.[0] } },
+      members: () => [],
+      member: () => undefined,
+      lag,
+    },
     links: {
       sessions: () => [
         { peer: 'b', lastError: 'no common cluster key' },
         { peer: 'd', ageMs: 0 },
       ],
-      echo: { ping: () => true },
+      echo: { ping: () => true, status: () => [{ peer: 'b', state: 'open' }] },
       relays: { relayOf: () => undefined },
     },
     downHosts: { list: () => [{ name: 'c', addr: '192.0.2.3', since: SINCE }] },
@@ -182,6 +191,11 @@ void t.test('the causes at a router', async (test) => {
   test.match((await explain('client', '10.1.0.3', outcome, ['198.51.100.1', '127.130.0.2'])).legs, [
     { detail: 'No UDP passes through the router between a and b.', fix: /on a\. If nothing arrives from b/ },
   ]);
+
+  const lag = new Lag();
+  makeLate(lag, monotonicMs());
+  const { legs } = await explain('client', '10.1.0.3', outcome, ['198.51.100.1', '127.130.0.2'], {}, lag);
+  test.match(legs, [{ cause: 'host-late' }], 'a late host blames no firewall');
 });
 
 void t.test('a network that a worker was not given', async (test) => {

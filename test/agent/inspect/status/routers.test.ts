@@ -110,7 +110,7 @@ function hostOf(self: Name, scene: Scene = {}) {
       sessions: () => [],
       paths: { path: () => undefined },
       relays: { relayOf: (name: Name) => relays[name] },
-      echo: { ping: (name: Name) => name in echoes },
+      echo: { ping: (name: Name) => name in echoes, status: (): unknown => parts.echoes() },
       fastPathTo: () => undefined,
       fastPathProblemTo: () => undefined,
     },
@@ -321,4 +321,20 @@ void t.test('a public host does not take a member at a private address for stopp
         cure: /^If fixed is behind a router, run "overlayd doctor" there/,
       },
     });
+});
+
+void t.test('the pings of a late host blame no firewall by themselves', async (test) => {
+  const nas = hostOf('nas', { echoes: { pi: 'open', server: 'open' } });
+  test.match((await nas.cli('ping pi -c 1')).stdout, 'open it there');
+  makeLate(nas.parts.swim.lag, monotonicMs());
+  for (const peer of ['pi', 'server']) {
+    const { stdout } = await nas.cli(`ping ${peer} -c 1`);
+    test.match(stdout, 'This host is running late');
+    test.notMatch(stdout, 'firewall');
+  }
+
+  const server = hostOf('server', { states: { fixed: 'alive' }, echoes: { nas: 'silent' } });
+  makeLate(server.parts.swim.lag, monotonicMs());
+  test.match((await server.cli('ping nas -c 1')).stdout, 'firewall', 'the periodic check agrees');
+  test.notMatch(JSON.stringify(await server.causes()), 'announces a private address');
 });
