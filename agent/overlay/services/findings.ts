@@ -102,16 +102,16 @@ export function sameNameFindings(network: string, endpoints: Iterable<Endpoint>)
     if (endpoint.name === '' || endpoint.held || endpoint.role?.health === 'draining') continue;
     getOrInsert(byName, endpoint.name.toLowerCase(), () => []).push(endpoint);
   }
-  const byHosts = new Map<string, string[]>();
+  const byHosts = new Map<string, { hosts: string[]; names: string[] }>();
   for (const [name, sharing] of byName) {
-    const hosts = [...new Set(sharing.map(({ owner }) => owner))];
+    const hosts = [...new Set(sharing.map(({ owner }) => owner))].sort();
     if (hosts.length < 2 || sharing.every(({ role }) => role?.isLabelled || role?.isRoundRobin)) continue;
-    getOrInsert(byHosts, listedHosts(hosts), () => []).push(`"${name}"`);
+    getOrInsert(byHosts, JSON.stringify(hosts), () => ({ hosts, names: [] })).names.push(`"${name}"`);
   }
-  return Array.from(byHosts, ([hosts, names]) => ({
+  return Array.from(byHosts.values(), ({ hosts, names }) => ({
     check: 'duplicate-name',
     severity: 'warn',
-    what: `the hosts ${hosts} run containers with the same name on network "${network}", so requests for their names and aliases are spread over all of them: ${listed(names.sort())}`,
+    what: `the hosts ${listedHosts(hosts)} run containers with the same name on network "${network}", so requests for their names and aliases are spread over all of them: ${listed(names.sort())}`,
     cure: 'If they are unrelated, rename them or their Compose project ("docker compose -p NAME"). If they are replicas, give each the label overlayd.service=NAME or overlayd.endpoint=dnsrr.',
   }));
 }

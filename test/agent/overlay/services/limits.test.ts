@@ -79,4 +79,8 @@ void tap.test('the same container name on several hosts', async (t) => {
     'a move',
   );
   t.strictSame(texts(on('a', ''), on('b', ''), on('a', 'db'), on('a', 'db')), [], 'no names, or one host');
+
+  const onTen = (name: string) => Array.from({ length: 10 }, (_, index) => on(`h${index}`, name));
+  const many = texts(...onTen('db'), on('x', 'db'), ...onTen('web'), on('y', 'web'));
+  t.equal(many.length, 2, 'lists of hosts that differ only in the part that is not shown');
 });
