@@ -10,7 +10,15 @@
  * endpoint would count as never used. Later changes and deletions are synced only with the next new key: no
  * container runs after a boot, so their loss leaves only rows to clean up.
  */
-import { closeSync, fdatasyncSync, ftruncateSync, openSync, statSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  fdatasyncSync,
+  ftruncateSync,
+  openSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname } from 'node:path';
 import { makeDirectory, readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
 import type { FileChange } from './file-change.ts';
@@ -47,6 +55,8 @@ export class Journal {
   #sizeBytes = 0;
   /** The lines of `putLater` that belong at `#sizeBytes`, and may not be written yet. */
   #tail = '';
+  /** The compaction that runs in the background. The tail waits for it. */
+  #compaction: FileChange | undefined;
   #fd = -1;
   #isClosed = false;
 
@@ -96,15 +106,7 @@ export class Journal {
     this.#apply(line);
     this.#lines++;
     this.#tail += `${JSON.stringify(line)}\n`;
-
-    const writer = writerOf(dirname(this.#path));
-    writer.later(this.#tailChange(), (error) => {
-      if (error !== undefined) return this.#takeBack();
-      // A further line may have been added since.
-      if (writer.pending(this.#path) !== undefined) return;
-      this.#noteTailWritten();
-      if (this.#lines > this.#rewriteAt && !this.#isClosed) this.#shorten();
-    });
+    this.#writeTailLater();
   }
 
   /** Makes all changes survive a power failure. */
@@ -131,6 +133,7 @@ export class Journal {
     const text = `${JSON.stringify(line)}\n`;
     try {
       if (this.#isClosed) throw new Error('the journal is closed');
+      this.#finishCompaction();
       // The file was replaced, and the new one could not be opened then.
       if (this.#fd < 0) this.#fd = openSync(this.#path, 'a', 0o600);
       this.#writeTail();
@@ -156,6 +159,19 @@ export class Journal {
     this.#noteTailWritten();
   }
 
+  #writeTailLater(): void {
+    if (this.#tail === '' || this.#compaction !== undefined) return;
+
+    const writer = writerOf(dirname(this.#path));
+    writer.later(this.#tailChange(), (error) => {
+      if (error !== undefined) return this.#takeBack();
+      // A further line may have been added since.
+      if (writer.pending(this.#path) !== undefined) return;
+      this.#noteTailWritten();
+      if (this.#lines > this.#rewriteAt && !this.#isClosed) this.#shortenLater();
+    });
+  }
+
   #noteTailWritten(): void {
     this.#sizeBytes += Buffer.byteLength(this.#tail);
     this.#tail = '';
@@ -179,6 +195,47 @@ export class Journal {
     }
   }
 
+  /** The old and the new file have the same entries, so the journal continues with either. */
+  #shortenLater(): void {
+    // It is durable in any journal, because the writer would repeat another kind of change after a failure.
+    const change: FileChange = { type: 'replace', path: this.#path, text: this.#liveText(), isDurable: true };
+    this.#compaction = change;
+    this.#release();
+    this.#resetLines();
+
+    writerOf(dirname(this.#path)).later(change, () => {
+      if (this.#compaction !== change) return;
+      try {
+        this.#noteCompactionEnded();
+      } catch {
+        // The next `put` repeats the compaction, and reports the error.
+      }
+      this.#writeTailLater();
+    });
+  }
+
+  #finishCompaction(): void {
+    if (this.#compaction === undefined) return;
+    writerOf(dirname(this.#path)).now(this.#compaction);
+    this.#noteCompactionEnded();
+  }
+
+  #noteCompactionEnded(): void {
+    this.#sizeBytes = statSync(this.#path).size;
+    // With O_CREAT, this call would wait for a frozen file system.
+    if (!this.#isClosed) this.#fd = openSync(this.#path, constants.O_WRONLY | constants.O_APPEND);
+    this.#compaction = undefined;
+  }
+
+  #liveText(): string {
+    return [...this.#live.values()].map((line) => `${JSON.stringify(line)}\n`).join('');
+  }
+
+  #resetLines(): void {
+    this.#lines = this.#live.size;
+    this.#rewriteAt = 2 * this.#lines + SLACK_LINES;
+  }
+
   #apply(line: Line): void {
     const id = `${line[0]} ${line[1]}`;
     if (line[2] === null) this.#live.delete(id);
@@ -186,16 +243,14 @@ export class Journal {
   }
 
   #rewrite(): void {
-    const text = [...this.#live.values()].map((line) => `${JSON.stringify(line)}\n`).join('');
     // A failure may come after the file was replaced, so the next append opens it again.
     this.#release();
     try {
-      (this.#isDurable ? replaceFileDurably : replaceFile)(this.#path, text);
+      (this.#isDurable ? replaceFileDurably : replaceFile)(this.#path, this.#liveText());
     } finally {
       this.#sizeBytes = statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0;
     }
-    this.#lines = this.#live.size;
-    this.#rewriteAt = 2 * this.#lines + SLACK_LINES;
+    this.#resetLines();
     this.#fd = openSync(this.#path, 'a', 0o600);
   }
 }

@@ -1,5 +1,5 @@
 /** Writes in the background, and their order with writes that wait for the disk. */
-import { existsSync, mkdirSync, readFileSync, readdirSync, rmdirSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, rmdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -149,9 +149,33 @@ void tap.test('the lines of a journal keep their order, also across a compaction
 
   for (let n = 1; n <= 300; n++) journal.putLater('row', 'c', n);
   journal.putLater('row', 'a', null);
-  await writer.drained();
+  await writer.close();
   t.equal(readFileSync(path, 'utf8'), '["row","b","ü"]\n["row","c",300]\n');
 });
+
+for (const next of ['put', 'putLater'] as const)
+  for (const fails of [false, true])
+    void tap.test(`${next} during a compaction in the background, which fails: ${fails}`, async (t) => {
+      const directory = t.testdir();
+      const writer = writerFor(t, directory);
+      const path = join(directory, 'journal');
+      const journal = new Journal(path, 'the rows');
+      t.teardown(() => journal.close());
+
+      const stall = stallNext('rename');
+      for (let n = 1; n <= 300; n++) journal.putLater('row', 'a', n);
+      await stall.reached;
+      if (fails) rmSync(`${path}.new`);
+      journal.putLater('row', 'b', 1);
+      journal[next]('row', 'c', 1);
+      stall.release();
+      await writer.close();
+      t.strictSame(readEntries(path).map(String), ['row,a,300', 'row,b,1', 'row,c,1']);
+
+      journal.put('row', 'd', 1);
+      const lines = readFileSync(path, 'utf8').trim().split('\n');
+      t.equal(lines.length, fails && next === 'putLater' ? 303 : 4);
+    });
 
 void tap.test('a command responds after its writes, and a query during the stall', async (t) => {
   const directory = t.testdir();
