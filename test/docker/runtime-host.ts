@@ -69,6 +69,7 @@ export class RuntimeHost {
   readonly #bin: string;
   readonly #daemons: Daemon[];
   #daemonArgs: readonly string[] = [];
+  #daemonWrapper: readonly string[] = [];
 
   private constructor(engine: Engine, daemons: Daemon[]) {
     const { host } = engine;
@@ -89,6 +90,7 @@ export class RuntimeHost {
     daemons: Daemon[],
     hasDocker = false,
     args: readonly string[] = [],
+    wrapper: readonly string[] = [],
   ): Promise<RuntimeHost> {
     const engine = await Engine.hold(host);
     const mounts = join(host.scratch, 'mounts');
@@ -96,6 +98,7 @@ export class RuntimeHost {
     runNow(engine.inside(['sh', '-c', MOUNT_SCRIPT, 'sh', mounts]));
     const self = new RuntimeHost(engine, daemons);
     self.#daemonArgs = args;
+    self.#daemonWrapper = [...engine.wrapper, ...wrapper];
     if (hasDocker)
       self.#daemonArgs = [
         ...args,
@@ -126,7 +129,7 @@ export class RuntimeHost {
   }
 
   startDaemon(): Daemon {
-    this.#daemons.push(this.host.startDaemon({ wrapper: this.engine.wrapper, args: this.#daemonArgs }));
+    this.#daemons.push(this.host.startDaemon({ wrapper: this.#daemonWrapper, args: this.#daemonArgs }));
     return this.daemon;
   }
 

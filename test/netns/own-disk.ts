@@ -15,10 +15,14 @@ const MOUNT = `cd "$0"; mkdir state; mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_in
 /** Its input also ends if the test is killed. A process that waits for a frozen disk cannot be killed. */
 const FREEZE = 'exec 3<"$0"; fsfreeze -f /dev/fd/3; echo frozen; read _ || true; fsfreeze -u /dev/fd/3';
 
+export function ownDiskWrapper(host: Host): string[] {
+  return ['sh', '-ec', MOUNT, host.scratch];
+}
+
 export function startOnOwnDisk(host: Host, options: DaemonOptions): Promise<Daemon> {
   return startHost(host, {
     ...options,
-    wrapper: ['sh', '-ec', MOUNT, host.scratch, ...(options.wrapper ?? [])],
+    wrapper: [...ownDiskWrapper(host), ...(options.wrapper ?? [])],
   });
 }
 

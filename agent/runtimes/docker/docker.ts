@@ -229,6 +229,7 @@ async function openDriver(
           mayUse: (network) => options.networks.role.mayUse(network),
           overlayOf: (id) => store.networks.get(id)?.overlay?.id,
           isAttached: (id) => options.joined.isAttachedByHand(id),
+          stored: () => store.drained(),
           log,
         })
       : undefined;

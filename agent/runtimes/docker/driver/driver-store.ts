@@ -5,7 +5,7 @@
  * endpoints (agent/overlay/endpoints).
  */
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import type { Log } from '../../../platform/base/log.ts';
 import { Signal } from '../../../platform/base/signal.ts';
@@ -13,6 +13,7 @@ import type { RuntimeUse } from '../../../overlay/gateway/networks.ts';
 import { DOCKER_FILE, EndpointJournal } from '../../../overlay/endpoints/endpoint-journal.ts';
 import { optionFields } from '../../../overlay/networks/options.ts';
 import type { Journal } from '../../../platform/store/journal.ts';
+import { writerOf } from '../../../platform/store/state-writer.ts';
 
 const poolSchema = z.object({
   id: z.string(),
@@ -106,10 +107,12 @@ export class DriverStore {
   /** Pools (by ID) and addresses (by key) of an earlier run. */
   readonly #inherited = new Set<string>();
   readonly #journal: Journal;
+  readonly #stateDir: string;
   readonly networksChanged = new Signal();
 
   constructor({ journal, invalidCount, path }: EndpointJournal, log: Log) {
     this.#journal = journal;
+    this.#stateDir = dirname(path);
     let unread = invalidCount;
     for (const [kind, key, value] of journal.entries())
       if (KINDS.has(kind) && !this.#take(kind, key, value)) unread++;
@@ -167,6 +170,18 @@ export class DriverStore {
     this.#journal.put('network', network.id, network);
     this.networks.set(network.id, network);
     this.networksChanged.emit();
+  }
+
+  /** For a change that another host has caused, and that the next run would learn again. */
+  putNetworkLater(network: NetworkRecord): void {
+    this.#journal.putLater('network', network.id, network);
+    this.networks.set(network.id, network);
+    this.networksChanged.emit();
+  }
+
+  /** Resolves when all background writes to the state directory so far have ended. */
+  drained(): Promise<void> {
+    return writerOf(this.#stateDir).drained();
   }
 
   deleteNetwork(id: string): void {

@@ -120,7 +120,7 @@ export class Resolver {
         !overlay.encrypted && { encrypted: true, mtu: definition.mtu };
       if (isSame && !encryption) continue;
       const updated = { ...overlay, ...options, ...encryption, idleGateway: idleOf(definition) };
-      store.putNetwork({ ...record, overlay: updated });
+      store.putNetworkLater({ ...record, overlay: updated });
     }
   }
 

@@ -34,6 +34,8 @@ export interface MirrorOptions {
   readonly overlayOf: (dockerId: string) => string | undefined;
   /** True if the operator attached a TAP to the network with this ID, in order to use macvlan on it. */
   readonly isAttached: (id: string) => boolean;
+  /** Resolves when the disk has stored the changes of networks so far. */
+  readonly stored: () => Promise<void>;
   readonly log: Log;
 }
 
@@ -72,7 +74,9 @@ export class DockerMirror {
    * A failed pass needs no retry: the watcher reads the networks again when Docker returns, and every minute.
    */
   async #tryPass(): Promise<void> {
-    const { api, log } = this.#options;
+    const { api, stored, log } = this.#options;
+    // Docker calls the driver for each change, whose records would block the daemon on a stalled disk.
+    await stored();
     await this.#pass(api!).catch((err: unknown) => log.debug({ err }, "Docker's networks cannot be read"));
   }
 

@@ -3,6 +3,7 @@
  */
 import { createServer } from 'node:http';
 import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import { DockerApi } from '../../../../../agent/runtimes/engine-api/api.ts';
 import { networkSchema } from '../../../../../agent/runtimes/engine-api/schemas.ts';
@@ -43,6 +44,7 @@ function scene(definitions: NetworkDefinition[], existing: object[] = [], more: 
     mayUse: () => true,
     overlayOf: (id) => `id-${id}`,
     isAttached: (id) => state.attached.has(id),
+    stored: async () => undefined,
     log,
     ...more,
   });
@@ -50,7 +52,7 @@ function scene(definitions: NetworkDefinition[], existing: object[] = [], more: 
     await mirror.sync();
     return [...docker.keys()].sort();
   };
-  return { mirror, state, names, lines };
+  return { mirror, state, names, lines, docker };
 }
 
 void t.test('only networks made by overlayd are created, and only its own are removed', async (test) => {
@@ -153,4 +155,16 @@ void t.test('a lost network leaves Docker with its last container', async (test)
   test.strictSame(await names(), ['blue']);
   state.stopped = false;
   test.strictSame(await names(), []);
+});
+
+void t.test('Docker gets no new network while the disk stalls', async (test) => {
+  let endStall!: () => void;
+  const stall = new Promise<void>((resolve) => (endStall = resolve));
+  const { names, docker } = scene([definition('blue')], [], { stored: () => stall });
+  const later = names();
+  await nextTurn();
+  test.equal(docker.size, 0);
+
+  endStall();
+  test.strictSame(await later, ['blue']);
 });
