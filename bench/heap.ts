@@ -2,15 +2,15 @@
  * Shows whether the heap of a daemon levels off while containers and networks come and go. Needs root, curl
  * and dig.
  *
- *   node build/bench/heap.js [--minutes N] [--rounds-per-sample N] [--repeat-names] [--snapshots DIRECTORY]
+ *   node build/bench/heap.js [--minutes N] [--rounds-per-sample N] [--small-tables] [--snapshots DIRECTORY]
  *
  * Two hosts share an encrypted network with policy in audit mode. In each round, one of them runs a job with
  * a network of its own, and three containers on the shared network. Each container has a new name, service
  * and published port, sends DNS queries, and connects to the other host. Meanwhile the metrics and the Docker
  * API of that host are read.
  *
- * The flow log and the virtual IPs remember names for longer than a run takes. With `--repeat-names`, the
- * containers of the shared network use the same names in every second round, so these tables stay small.
+ * The tables that remember the past take longer to fill than a run. With `--small-tables`, they are full
+ * after about 100 rounds, so any later growth of the data is a leak.
  *
  * A sample is a heap snapshot, so it contains no garbage. `--snapshots` keeps the files, which Chrome's
  * developer tools can compare.
@@ -21,15 +21,16 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Daemon, Namespace } from '../agent/demo/hosts.ts';
-import { until } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
-import { attach, runJob } from './churn/jobs.ts';
+import { AttachClient, addNamespace } from '../test/netns/attached.ts';
+import { untilKnown } from '../test/netns/light-use.ts';
+import { runJob } from './churn/jobs.ts';
+import { copyWithSmallTables } from './churn/small-tables.ts';
 import { heapSizes, snapshotWrapper, takeSnapshot } from './churn/snapshot.ts';
 
 const NETWORK = 'shared';
 const ROUND_MS = 4_000;
 const STEP_MS = 100;
-const WAIT_MS = 30_000;
 const CONTAINERS_PER_ROUND = 3;
 const MS_PER_MINUTE = 60_000;
 const WEB_SERVER = "require('http').createServer((_, response) => response.end()).listen(80)";
@@ -39,7 +40,7 @@ const { values } = parseArgs({
   options: {
     minutes: { type: 'string', default: '60' },
     'rounds-per-sample': { type: 'string', default: '50' },
-    'repeat-names': { type: 'boolean', default: false },
+    'small-tables': { type: 'boolean', default: false },
     snapshots: { type: 'string' },
   },
 });
@@ -70,20 +71,20 @@ async function startCluster(): Promise<Daemon[]> {
   writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
   const hosts = [testbed.addHost(), testbed.addHost()];
   for (const host of hosts) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
+  const program = values['small-tables'] ? copyWithSmallTables(join(testbed.scratch, 'program')) : undefined;
   const daemons = hosts.map((host) =>
-    host.startDaemon({ args: ['--keyring', keyring], open: false, wrapper: snapshotWrapper(host) }),
+    host.startDaemon({ args: ['--keyring', keyring], open: false, program, wrapper: snapshotWrapper(host) }),
   );
   for (const daemon of daemons) await daemon.ready(1);
 
   await daemons[0]!.json('networks', 'create', NETWORK, '--encrypted', '--policy=audit', '--opt=discovery');
   for (const daemon of daemons) {
-    await until('the network is known', WAIT_MS, async () => {
-      const { stdout } = await daemon.client('networks');
-      return stdout.includes(NETWORK);
-    });
+    await untilKnown(daemon, NETWORK);
     const { name } = daemon.host;
-    const server = await attach(daemon, { network: NETWORK, name: `server-${name}`, service: `web-${name}` });
-    server.namespace.spawn([process.execPath, '-e', WEB_SERVER]);
+    const server = addNamespace(daemon.host, 'server');
+    const naming = { name: `server-${name}`, service: `web-${name}` };
+    await new AttachClient(daemon.socket).attach(server, { network: NETWORK, ...naming });
+    server.spawn([process.execPath, '-e', WEB_SERVER]);
   }
   return daemons;
 }
@@ -93,9 +94,8 @@ async function runRound(own: Daemon, other: Daemon, round: number): Promise<void
   const dockerClient = [...CURL, '--unix-socket', join(host.scratch, 'discovery', NETWORK, 'docker.sock')];
   const events = host.exec([...dockerClient, '--max-time', '2', 'http://localhost/events']);
 
-  const series = values['repeat-names'] ? own.host.name : round;
   for (let index = 0; index < CONTAINERS_PER_ROUND; index++)
-    await runContainer(own, `task-${series}-${index}`, `web-${host.name}`);
+    await runContainer(own, `task-${round}-${index}`, `web-${host.name}`);
   await runJob(own, `job-${round}`, () => sleep(STEP_MS));
 
   await request(host, [...dockerClient, 'http://localhost/containers/json']);
@@ -104,21 +104,23 @@ async function runRound(own: Daemon, other: Daemon, round: number): Promise<void
 }
 
 async function runContainer(daemon: Daemon, name: string, server: string): Promise<void> {
-  const container = await attach(daemon, {
+  const client = new AttachClient(daemon.socket);
+  const container = addNamespace(daemon.host, name);
+  const attachment = await client.attach(container, {
     network: NETWORK,
     name,
     service: `${name}-service`,
     allow: `${name}-client:80`,
     ports: [{ protocol: 'tcp', hostPort: 0, port: 80 }],
   });
-  const { namespace, attachment } = container;
 
-  const response = await request(namespace, ['dig', '+short', `@${attachment.dns.servers[0]}`, server, name]);
+  const response = await request(container, ['dig', '+short', `@${attachment.dns.servers[0]}`, server, name]);
   const address = /^[\d.]+$/m.exec(response)?.[0];
   if (address === undefined) failures++;
-  else await request(namespace, [...CURL, '--max-time', '3', `http://${address}/`]);
+  else await request(container, [...CURL, '--max-time', '3', `http://${address}/`]);
 
-  await container.remove();
+  await client.detach(attachment);
+  container.remove();
 }
 
 async function request(namespace: Namespace, argv: readonly string[]): Promise<string> {

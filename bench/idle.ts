@@ -16,12 +16,12 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { ApiClient } from '../agent/platform/api/client.ts';
-import { clusterApi } from '../agent/cluster/enrolment/api.ts';
 import type { Host } from '../agent/demo/hosts.ts';
 import { until } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { statusApi } from '../agent/inspect/status/api.ts';
 import { Home, addServer } from '../test/netns/homes.ts';
+import { enrol } from '../test/netns/light-use.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 import { countRouterTraffic } from './idle/router-traffic.ts';
 import { datagrams, loadSince, sentBytes, snapshot } from './idle/threads.ts';
@@ -74,15 +74,6 @@ function start(host: Host, main: string, first: Host, more: Record<string, strin
   return { main, pid, api: new ApiClient(socket) };
 }
 
-async function closeCluster(subjects: readonly Subject[]): Promise<void> {
-  for (const { main, api } of subjects)
-    await until(`${main} answers`, READY_MS, () => api.ask(statusApi.status).catch(() => false));
-  const [first, ...others] = subjects.map(({ api }) => api);
-  await first!.ask(clusterApi.init, { body: { encrypted: values.encrypted } });
-  const { token } = await first!.ask(clusterApi.invite, { body: { reusable: true, ttlSeconds: 3_600 } });
-  for (const api of others) await api.ask(clusterApi.join, { body: { token } });
-}
-
 function startCrowd(hosts: readonly Host[]): void {
   const crowd = testbed.addHost();
   const ips = Array.from({ length: peers }, (_, i) => `10.77.${1 + Math.floor(i / 250)}.${1 + (i % 250)}`);
@@ -116,7 +107,8 @@ try {
   const encryption = values.encrypted && !isClosed ? encryptionOptions(first.scratch) : {};
   const subjects = hosts.map((host, index) => start(host, mains[index]!, first, encryption));
   if (peers > 0) startCrowd(hosts);
-  if (isClosed) await closeCluster(subjects);
+  const apis = subjects.map(({ api }) => api);
+  if (isClosed) await enrol(apis, values.encrypted);
   for (const { main, api } of subjects) {
     await until(`${main} sees all others`, READY_MS, async () => {
       const status = await api.ask(statusApi.status).catch(() => undefined);

@@ -1,7 +1,7 @@
 /**
  * What a host needs while it is idle and in light use: memory, disk writes and traffic. Needs root.
  *
- *   node build/bench/needs.js [--hosts N] [--seconds N]
+ *   node build/bench/needs.js [--hosts N] [--seconds N] [--jobs N]
  *
  * docs/internals/benchmarking.md describes the method.
  */
@@ -11,7 +11,7 @@ import type { Daemon } from '../agent/demo/hosts.ts';
 import { runNow, sleep } from '../agent/demo/process.ts';
 import { Testbed } from '../agent/demo/testbed.ts';
 import { startHost } from '../test/netns/attached.ts';
-import { SteadyClient, openSites } from '../test/netns/light-use.ts';
+import { SteadyClient, openSites, runJob } from '../test/netns/light-use.ts';
 import { deviceOf, onDisk, startOnOwnDisk } from '../test/netns/own-disk.ts';
 import { memoryMib } from './harness/daemon-usage.ts';
 
@@ -21,7 +21,11 @@ const SECTOR_BYTES = 512;
 const DAY_SECONDS = 86_400;
 
 const { values } = parseArgs({
-  options: { hosts: { type: 'string', default: '3' }, seconds: { type: 'string', default: '200' } },
+  options: {
+    hosts: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '1800' },
+    jobs: { type: 'string', default: '0' },
+  },
 });
 const seconds = Number(values.seconds);
 
@@ -59,6 +63,11 @@ try {
   const daemons = [subject];
   while (daemons.length < Number(values.hosts)) daemons.push(await startHost(testbed.addHost(), options));
   const [own, ...others] = await openSites(daemons);
+
+  // Each job leaves two lines in the flow log.
+  const curl = ['curl', '--noproxy', '*', '--max-time', '5', `http://${own!.ip}:8080/`];
+  for (let count = 0; count < Number(values.jobs); count++)
+    await runJob(subject, 'blue', (job) => job.exec(curl));
   await measure(`idle, with ${others.length} peers`, subject);
 
   const client = new SteadyClient(

@@ -6,10 +6,13 @@ import { until } from '../../agent/demo/process.ts';
 
 const PRELOAD = new URL('snapshot-child.js', import.meta.url).href;
 const WAIT_MS = 120_000;
+/** V8 uses nearly all of these lists to note which optimized code depends on the shape of an object. */
+const DEPENDENT_CODE = 'system / WeakArrayList';
 
 interface Snapshot {
   readonly snapshot: { readonly meta: { readonly node_fields: string[]; readonly node_types: [string[]] } };
   readonly nodes: readonly number[];
+  readonly strings: readonly string[];
 }
 
 export interface HeapSizes {
@@ -37,17 +40,19 @@ export async function takeSnapshot(daemon: Daemon): Promise<string> {
 }
 
 export function heapSizes(file: string): HeapSizes {
-  const { snapshot, nodes } = JSON.parse(readFileSync(file, 'utf8')) as Snapshot;
+  const { snapshot, nodes, strings } = JSON.parse(readFileSync(file, 'utf8')) as Snapshot;
   const fields = snapshot.meta.node_fields;
   const [types] = snapshot.meta.node_types;
   const typeOffset = fields.indexOf('type');
+  const nameOffset = fields.indexOf('name');
   const sizeOffset = fields.indexOf('self_size');
 
   const sizes: HeapSizes = { codeBytes: 0, nativeBytes: 0, dataBytes: 0 };
   for (let node = 0; node < nodes.length; node += fields.length) {
     const type = types[nodes[node + typeOffset]!];
     const bytes = nodes[node + sizeOffset]!;
-    if (type === 'code') sizes.codeBytes += bytes;
+    const name = strings[nodes[node + nameOffset]!];
+    if (type === 'code' || name === DEPENDENT_CODE) sizes.codeBytes += bytes;
     else if (type === 'native') sizes.nativeBytes += bytes;
     else sizes.dataBytes += bytes;
   }

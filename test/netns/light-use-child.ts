@@ -11,7 +11,8 @@ import { createServer, get } from 'node:http';
 const PORT = 8080;
 /** This is the default of the resolvers of glibc and musl. */
 const TIMEOUT_MS = 5_000;
-const LIFETIME_MS = 3_600_000;
+/** The default run of bench/needs.ts takes more than an hour. */
+const LIFETIME_MS = 4 * 3_600_000;
 
 const print = (line: string): unknown => process.stdout.write(`${line}\n`);
 

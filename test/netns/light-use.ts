@@ -7,8 +7,10 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Container, Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Background } from '../../agent/demo/process.ts';
+import { statusApi } from '../../agent/inspect/status/api.ts';
+import type { ApiClient } from '../../agent/platform/api/client.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
-import { WAIT_MS, apiOf, isUp, together } from './closed-hosts.ts';
+import { WAIT_MS, apiOf, together } from './closed-hosts.ts';
 
 const CHILD = fileURLToPath(new URL('light-use-child.js', import.meta.url));
 
@@ -20,13 +22,19 @@ export interface Site {
   readonly dnsServer: string;
 }
 
-/** The daemons must have started without `--open` and `--join`. */
-export async function closeCluster(daemons: readonly Daemon[]): Promise<void> {
-  for (const daemon of daemons) await isUp(daemon);
-  const [first, ...others] = daemons.map(apiOf);
-  await first!.ask(clusterApi.init, { body: { encrypted: true } });
+/** The first daemon creates a cluster, and the others join it. None may have `--open` or `--join`. */
+export async function enrol(apis: readonly ApiClient[], encrypted: boolean): Promise<void> {
+  for (const api of apis)
+    await until('the daemon responds', WAIT_MS, () => api.ask(statusApi.status).catch(() => false));
+
+  const [first, ...others] = apis;
+  await first!.ask(clusterApi.init, { body: { encrypted } });
   const { token } = await first!.ask(clusterApi.invite, { body: { reusable: true, ttlSeconds: 3_600 } });
   for (const api of others) await api.ask(clusterApi.join, { body: { token } });
+}
+
+export async function closeCluster(daemons: readonly Daemon[]): Promise<void> {
+  await enrol(daemons.map(apiOf), true);
   await together(daemons);
 }
 
