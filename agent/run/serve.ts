@@ -15,7 +15,6 @@ import { reloadableChanges, withRunningUnderlay } from '../platform/config/reloa
 import { DEFAULT_DOCKER_PLUGIN } from '../platform/config/defaults.ts';
 import type { NetworkConfig } from '../platform/config/run-config.ts';
 import { thisMachine } from '../platform/config/underlay.ts';
-import { endSpareThread, startSpareThread } from '../datapath/dataplane/supervisor/spare-thread.ts';
 import { StandbyFiles, standIn } from '../runtimes/docker/standby.ts';
 import { joinInstructions } from '../cluster/enrolment/cli/invite.ts';
 import { RestartRequest } from '../cluster/enrolment/forget.ts';
@@ -83,7 +82,6 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
   const isManagedPlugin = context.environment['DOCKER_MANAGED_PLUGIN'] === 'overlayd';
   const endStandIn = isManagedPlugin ? standIn(DEFAULT_DOCKER_PLUGIN) : undefined;
   let hasStarted = false;
-  const spareThread = startSpareThread().catch(() => undefined);
   try {
     // Resolving the configuration may wait for the underlay's carrier.
     const loaded = await Promise.race([loadConfig(sources, thisMachine), signals.stop]);
@@ -104,8 +102,6 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     standby.prepare(config.dockerPlugin?.path);
     const { ServiceManager } = await import('../platform/io/sockets/service-manager.ts');
     const { openDescriptorStore } = await import('../platform/io/tap/descriptor-store.ts');
-    // Until then, loading modules would enlarge this thread's heap (agent/platform/base/small-heap.ts).
-    await spareThread;
     const { startDaemon } = await import('./daemon.ts');
     const manager = new ServiceManager(context.environment);
     const descriptors = openDescriptorStore(context.environment, manager);
@@ -150,7 +146,6 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     return (await kept.pod.pauseAfter(error, signals.stop)) === 'retry' ? 'restart' : EXIT.good;
   } finally {
     endStandIn?.();
-    endSpareThread();
     signals.dispose();
   }
 }

@@ -3,7 +3,7 @@
  * trap ends only the thread, never the daemon: the thread reports it, and the supervisor starts
  * another one with new memory and tables.
  */
-import { parentPort } from 'node:worker_threads';
+import { parentPort, workerData } from 'node:worker_threads';
 import { addressOf } from '../../../platform/io/libc.ts';
 import { openCipher } from './cipher.ts';
 import { ControlBlock } from '../shared/control-block.ts';
@@ -48,4 +48,4 @@ function start(options: ThreadOptions): void {
   }
 }
 
-parentPort?.once('message', (options?: ThreadOptions) => options && start(options));
+start(workerData as ThreadOptions);

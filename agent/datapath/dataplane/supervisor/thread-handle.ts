@@ -3,8 +3,9 @@
  * and eventfd. After a crash, the supervisor creates a new PacketThread.
  */
 import { randomInt } from 'node:crypto';
-import type { Worker } from 'node:worker_threads';
+import { Worker } from 'node:worker_threads';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { PROGRAM_ROOT } from '../../../platform/base/program-root.ts';
 import {
   EFD_CLOEXEC,
   EFD_NONBLOCK,
@@ -23,9 +24,9 @@ import { createCoreMemory, loadCore } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { EventRing } from './events.ts';
 import { PuntRing } from './punts.ts';
-import { takeThread } from './spare-thread.ts';
 import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
 
+const MAIN = new URL('build/agent/datapath/dataplane/packet-thread/main.js', PROGRAM_ROOT);
 /** A packet thread that does not stop within this time is terminated. */
 const STOP_TIMEOUT_MS = 2000;
 const SEED_LIMIT = 2 ** 32;
@@ -91,8 +92,7 @@ export class PacketThread {
       ring: this.#ring,
       seed: randomInt(SEED_LIMIT),
     };
-    this.#thread = takeThread();
-    this.#thread.postMessage(options, []);
+    this.#thread = new Worker(MAIN, { name: 'dataplane', workerData: options });
     this.#exited = new Promise((resolve) => this.#thread.once('exit', () => resolve()));
     this.#listen(listener);
   }
