@@ -26,7 +26,7 @@ import type { ApiObjects } from '../runtimes/kubernetes/api-objects.ts';
 import { FailedStart } from '../runtimes/kubernetes/failed-start.ts';
 import { readOrigin } from './clones/origin-file.ts';
 import { startDaemon } from './daemon.ts';
-import { Handover } from './handover.ts';
+import { PodTurn } from './handover/pod-turn.ts';
 import { openKubernetes } from './layers/kubernetes.ts';
 import type { Daemon } from './report-schema.ts';
 
@@ -42,7 +42,7 @@ const WAITING = { heartbeatAgeMs: () => 0, notReady: () => 'start-failed' };
 export type PodOptions = Pick<OptionValues, 'nodeName' | 'socket' | 'kubernetesAccount' | 'metricsAddr'>;
 
 export class Pod {
-  readonly handover: Handover;
+  readonly turn: PodTurn;
   readonly #options: PodOptions;
   readonly #account: Account;
   readonly #log: Log;
@@ -56,12 +56,12 @@ export class Pod {
     this.#options = options;
     this.#account = readAccount(options.kubernetesAccount, environment);
     this.#log = log;
-    this.handover = new Handover(options.socket);
+    this.turn = new PodTurn(options.socket);
   }
 
-  /** See Handover.take. */
+  /** See PodTurn.take. */
   takeTurn(stop: Promise<void>): Promise<boolean> {
-    return this.handover.take(stop, this.#log, () => this.#watch().api.isSynced);
+    return this.turn.take(stop, this.#log, () => this.#watch().api.isSynced);
   }
 
   /** Like `startDaemon`. */
@@ -74,7 +74,7 @@ export class Pod {
     });
     await this.#endFailure();
     writeStartFailure(config.socket, undefined, log);
-    this.handover.started(() => daemon.isReady(), log);
+    this.turn.started(() => daemon.isReady(), log);
     return daemon;
   }
 
@@ -83,25 +83,25 @@ export class Pod {
     const { nodeName = hostname(), socket, metricsAddr } = this.#options;
     const log = this.#log;
     const failingMs = monotonicMs() - (this.#failure?.sinceMs ?? Infinity);
-    if (failingMs > RETRY_FOR_MS || !(await this.handover.takeIfAlone())) throw error;
+    if (failingMs > RETRY_FOR_MS || !(await this.turn.takeIfAlone())) throw error;
     this.#failure ??= new FailedStart({ account: this.#account, nodeName, socket, log });
     this.#failure.report(error);
-    this.handover.started(() => true, log, 0);
+    this.turn.started(() => true, log, 0);
     const options = { metrics: (this.#metrics ??= new Metrics()), health: () => WAITING, log };
     // The address may be the cause of the failure.
     const probes = metricsAddr && (await startMetrics(metricsAddr, options).catch(() => undefined));
     const pauseMs = Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, failingMs / 2));
-    const end = await Promise.race([stop, this.handover.asked, sleep(pauseMs, 'retry', { ref: false })]);
+    const end = await Promise.race([stop, this.turn.asked, sleep(pauseMs, 'retry', { ref: false })]);
     await probes?.close();
     if (end === 'handover') {
       await this.#endFailure();
-      this.handover.release();
+      this.turn.release();
     }
     return end === undefined ? 'stop' : 'retry';
   }
 
   async close(): Promise<void> {
-    this.handover.close();
+    this.turn.close();
     await Promise.all([this.#objects?.api.close(), this.#endFailure()]);
   }
 

@@ -31,6 +31,7 @@ import type { Daemon, StartupReport } from './report-schema.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import type { CliContext } from '../platform/cli/context.ts';
 import { dockerHelp, renderReport } from './report.ts';
+import { StopSignals } from './stop-signals.ts';
 
 /** Time to announce the leave. Peers that miss it detect it themselves. */
 const STOP_DEADLINE_MS = 15_000;
@@ -122,7 +123,7 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     manager.ready(`${config.nodeName} is up`);
     const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
-    const handover = pod?.handover;
+    const handover = pod?.turn;
     const failure = await Promise.race([signals.stop, daemon.failed, ...(handover ? [handover.asked] : [])]);
     const isRestart = failure instanceof RestartRequest || failure === 'handover';
     if (failure === undefined) log.info({}, 'stopping');
@@ -261,53 +262,4 @@ export function feedWatchdog(manager: Watched, heartbeatAgeMs: () => number): ()
     if (heartbeatAgeMs() < watchdogMs / 2) manager.alive();
   }, watchdogMs / FEEDS_PER_PERIOD);
   return () => clearInterval(timer);
-}
-
-// The signals of the daemon. The first SIGTERM or SIGINT asks it to stop, a second one ends the process at
-// once.
-//
-// The handlers are installed first, so that a signal during the start waits until the daemon can be stopped
-// cleanly.
-
-export class StopSignals {
-  /** Resolves at the first SIGTERM or SIGINT. */
-  readonly stop: Promise<void>;
-  #reload: (() => void) | undefined;
-  #isReloadWanted = false;
-  readonly #listeners: readonly (readonly [NodeJS.Signals, () => void])[];
-
-  constructor(print: (text: string) => void) {
-    let stopped: (() => void) | undefined;
-    this.stop = new Promise((resolve) => {
-      stopped = resolve;
-    });
-    const onStop = (): void => {
-      if (stopped === undefined) {
-        print('overlayd: stopped immediately; other hosts will detect that this host is down\n');
-        process.exit(EXIT.failed);
-      }
-      stopped();
-      stopped = undefined;
-    };
-    const onReload = (): void => {
-      if (this.#reload === undefined) this.#isReloadWanted = true;
-      else this.#reload();
-    };
-    this.#listeners = [
-      ['SIGTERM', onStop],
-      ['SIGINT', onStop],
-      ['SIGHUP', onReload],
-    ];
-    for (const [signal, listener] of this.#listeners) process.on(signal, listener);
-  }
-
-  /** An earlier SIGHUP is delivered now, because the file may have changed after the start had read it. */
-  onReload(listener: () => void): void {
-    this.#reload = listener;
-    if (this.#isReloadWanted) listener();
-  }
-
-  dispose(): void {
-    for (const [signal, listener] of this.#listeners) process.off(signal, listener);
-  }
 }

@@ -1,6 +1,6 @@
 /** Signals while the daemon starts. */
 import tap from 'tap';
-import { StopSignals } from '../../../agent/run/serve.ts';
+import { StopSignals } from '../../../agent/run/stop-signals.ts';
 
 void tap.test('a SIGHUP before there is anything to reload is kept', async (t) => {
   const signals = new StopSignals(() => undefined);

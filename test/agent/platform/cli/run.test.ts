@@ -205,7 +205,7 @@ void tap.test('the docker line has -d macvlan, always', async (t) => {
 });
 
 void tap.test('the first signal asks, the second ends', async (t) => {
-  const module = new URL('../../../../agent/run/serve.js', import.meta.url).href;
+  const module = new URL('../../../../agent/run/stop-signals.js', import.meta.url).href;
   const script = (afterwards: string): string => `
     import { StopSignals } from '${module}';
     const signals = new StopSignals((text) => process.stderr.write(text));

@@ -1,5 +1,5 @@
 /**
- * The handover between the daemons of two pods. Each Handover stands for one process; flock(2) separates them
+ * The handover between the daemons of two pods. Each PodTurn stands for one process; flock(2) separates them
  * all the same.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -7,21 +7,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
-import { sleep, until } from '../../../agent/demo/process.ts';
-import { createLog } from '../../../agent/platform/base/log.ts';
-import { Handover } from '../../../agent/run/handover.ts';
+import { sleep, until } from '../../../../agent/demo/process.ts';
+import { createLog } from '../../../../agent/platform/base/log.ts';
+import { PodTurn } from '../../../../agent/run/handover/pod-turn.ts';
 
 const log = createLog({ level: 'error', format: 'json' });
 const never = new Promise<void>(() => undefined);
 const TEMPORARY = tmpdir();
 
 /** Returns a function that starts one more process on the same node. */
-function nodeFor(t: Test): (recoveryMs?: number) => Handover {
+function nodeFor(t: Test): (recoveryMs?: number) => PodTurn {
   const directory = mkdtempSync(join(TEMPORARY, 'turn-'));
   process.env['TMPDIR'] = directory;
   t.teardown(() => rmSync(directory, { recursive: true }));
   return (recoveryMs) => {
-    const handover = new Handover(join(directory, 'overlayd.sock'), recoveryMs);
+    const handover = new PodTurn(join(directory, 'overlayd.sock'), recoveryMs);
     t.teardown(() => handover.close());
     return handover;
   };
@@ -89,7 +89,7 @@ void tap.test('of two new processes, each gets its turn', async (t) => {
   const turns = [start(), start()].map(async (each) => (await each.take(never, log)) && each);
   await old.asked;
   old.release();
-  const first = (await Promise.race(turns)) as Handover;
+  const first = (await Promise.race(turns)) as PodTurn;
   await first.asked;
   first.release();
   t.equal(new Set(await Promise.all(turns)).size, 2);
@@ -119,7 +119,7 @@ void tap.test('the startup probe of a successor succeeds only when its daemon is
 });
 
 void tap.test('a directory that cannot be created is a clear error', async (t) => {
-  await t.rejects(new Handover('/dev/null/overlayd.sock').take(never, log), {
+  await t.rejects(new PodTurn('/dev/null/overlayd.sock').take(never, log), {
     code: 'OVL_SOCKET_FAILED',
     message: /^cannot use \/dev\/null\/overlayd\.sock\.turn: /,
   });

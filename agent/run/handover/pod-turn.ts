@@ -14,15 +14,15 @@ import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { monotonicMs } from '../platform/base/clock.ts';
-import { OverlaydError } from '../platform/base/errors.ts';
-import type { Log } from '../platform/base/log.ts';
-import { reasonOf } from '../platform/base/reason.ts';
-import { setting } from '../platform/base/setting.ts';
-import { claimSocket } from '../platform/io/sockets/unix-socket.ts';
-import { lockDirectory } from '../platform/store/directory-lock.ts';
-import { makeDirectory } from '../platform/store/disk.ts';
-import { podDirectory } from '../platform/store/pod-files.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
+import type { Log } from '../../platform/base/log.ts';
+import { reasonOf } from '../../platform/base/reason.ts';
+import { setting } from '../../platform/base/setting.ts';
+import { claimSocket } from '../../platform/io/sockets/unix-socket.ts';
+import { lockDirectory } from '../../platform/store/directory-lock.ts';
+import { makeDirectory } from '../../platform/store/disk.ts';
+import { podDirectory } from '../../platform/store/pod-files.ts';
 
 const POLL_MS = 20;
 const READY_POLL_MS = 250;
@@ -46,7 +46,7 @@ interface Turn {
   readonly asked: Promise<'handover'>;
 }
 
-export class Handover {
+export class PodTurn {
   readonly #directory: string;
   readonly #recoveryMs: number;
   #turn: Turn | undefined;
