@@ -26,6 +26,8 @@ export interface TunnelContext<Peer = unknown> {
   /** The time by which a shortage of CPU may delay a response. */
   readonly delayMs: (now: number) => number;
   readonly peerCount: () => number;
+  /** True while the previous run of this host still uses its own sessions. */
+  readonly isStandby: () => boolean;
   /** Newest first. */
   readonly psks: () => readonly TunnelPsk[];
   /** The timestamp for an initiation, greater than all previous ones. */

@@ -61,6 +61,8 @@ export interface TunnelsOptions {
   readonly timing?: Partial<TunnelTiming>;
   /** Supported versions; all known ones by default. */
   readonly versions?: VersionRange;
+  /** If true, sessions are prepared but not used until `activate`. */
+  readonly isStandby?: boolean;
 }
 
 /** Maximum age of a session. It can exceed its interval while the other side is away or flooded. */

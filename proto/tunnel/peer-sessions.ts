@@ -14,6 +14,9 @@ import type { SessionOptions } from './session.ts';
  * something from the initiator arrives on it. superseded: replaced sessions, which still receive. Once the
  * other side has used the current session it sends nothing new on older ones, so these are removed after a
  * grace period.
+ *
+ * In standby, the initiator's new session is `next` too, and nothing is sent on it. The peer therefore keeps
+ * sending on the session of this host's previous run, whose packet thread still forwards.
  */
 const CONFIRM_FIRST_MS = 250;
 const CONFIRM_TRIES = 6;
@@ -62,6 +65,22 @@ export class PeerSessions {
     return (this.#current?.unanswered ?? 0) >= PROBE_TRIES;
   }
 
+  get isPrepared(): boolean {
+    return this.#next !== undefined;
+  }
+
+  /** Call at the end of the standby. */
+  activate(now: number): void {
+    const session = this.#next;
+    if (session === undefined) return;
+    // The initiator may be in standby too. It starts to use the session when it gets this keepalive.
+    if (session.role === 'responder') return this.#send(session, true);
+
+    this.#next = undefined;
+    this.#use(session);
+    this.#confirm(now, session);
+  }
+
   find(localIndex: number): Session | undefined {
     return this.#all().find((session) => session.localIndex === localIndex);
   }
@@ -72,7 +91,7 @@ export class PeerSessions {
     const { localIndex, remoteIndex, role, sendKey, receiveKey } = session;
     const { name: peer } = this.#peer;
     this.#context.emit({ type: 'install', peer, localIndex, remoteIndex, role, sendKey, receiveKey });
-    if (role === 'initiator') {
+    if (role === 'initiator' && !this.#context.isStandby()) {
       this.#use(session);
       this.#confirm(now, session);
       return;

@@ -330,6 +330,10 @@ export class PeerTunnel {
   #begin(now: number, from?: Address): void {
     this.#dropPending();
     const { psks, initiations, timing, rng, counters, starting, delayMs, peerCount } = this.#context;
+    if (this.#context.isStandby() && this.sessions.isPrepared) {
+      this.#schedule(now, timing.retryFirstMs);
+      return;
+    }
     const all = psks();
     if (all.length === 0) {
       this.#problem = 'no cluster key';

@@ -29,8 +29,13 @@ interface SilentPeer {
 export class SourcePortSearch {
   /** The peers that answer only on their uplink. */
   #silent = new Map<string, SilentPeer>();
-  #port: SourcePort = 'data';
+  #port: SourcePort;
   #ip: string | undefined;
+
+  /** A daemon that has inherited its sockets may begin with an alternate port. */
+  constructor(port: SourcePort = 'data') {
+    this.#port = port;
+  }
 
   /** Several ports have not helped. */
   get isProlonged(): boolean {
@@ -39,7 +44,7 @@ export class SourcePortSearch {
 
   /** Call before `tick`. At a new address, the host sends from its data port again. */
   noteAddress(ip: string): void {
-    if (ip !== this.#ip) this.#port = 'data';
+    if (this.#ip !== undefined && ip !== this.#ip) this.#port = 'data';
     this.#ip = ip;
   }
 

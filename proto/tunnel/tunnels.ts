@@ -73,8 +73,11 @@ export class Tunnels {
   readonly #timing: { -readonly [K in keyof TunnelTiming]: TunnelTiming[K] };
   #psks: readonly OwnPsk[] = [];
   #lastTimestamp = 0;
+  #isStandby: boolean;
 
-  constructor({ crypto, rng, staticKeys, wall, lag, timing, versions = TUNNEL_VERSIONS }: TunnelsOptions) {
+  constructor(options: TunnelsOptions) {
+    const { crypto, rng, staticKeys, wall, lag, timing, versions = TUNNEL_VERSIONS } = options;
+    this.#isStandby = options.isStandby ?? false;
     const counters = this.#counters;
     const own = countingDh(crypto, () => counters.add('dh'));
     this.#timing = { ...DEFAULT_TIMING, ...timing };
@@ -93,6 +96,7 @@ export class Tunnels {
       starting: new Set(),
       delayMs: (now) => lag?.waitMs(now, 'handshake') ?? 0,
       peerCount: () => this.#peers.size,
+      isStandby: () => this.#isStandby,
       psks: () => this.#psks.map(({ psk }) => psk),
       nextTimestamp: (now) => {
         const wanted = Math.min(Math.floor(wall(now) * 1_000), DATE_MAX_US);
@@ -102,6 +106,17 @@ export class Tunnels {
       emit: (event) => this.#events.push(event),
       transmit: (message) => this.#transmit(message),
     };
+  }
+
+  /** True if every peer has a session that `activate` would put into use. */
+  get isPrepared(): boolean {
+    return [...this.#peers.values()].every(({ sessions }) => sessions.isPrepared);
+  }
+
+  /** Ends the standby, and makes the peers switch to the prepared sessions. */
+  activate(now: number): void {
+    this.#isStandby = false;
+    for (const { sessions } of this.#peers.values()) sessions.activate(now);
   }
 
   /** Applies immediately. Older sessions are replaced at up to a hundred a second. */

@@ -26,6 +26,7 @@ export interface HostOptions {
   readonly crypto?: TunnelCrypto;
   readonly staticByte?: number;
   readonly lag?: Lag;
+  readonly isStandby?: boolean;
 }
 
 interface Installed {
@@ -65,6 +66,7 @@ export class TunnelHost {
     crypto,
     staticByte,
     lag,
+    isStandby = false,
   }: HostOptions) {
     this.name = name;
     this.addr = addr;
@@ -73,6 +75,7 @@ export class TunnelHost {
     this.tunnels = new Tunnels({
       crypto: crypto ?? tunnelCrypto,
       rng,
+      isStandby,
       staticKeys: this.staticKeys,
       wall: (now) => wallMs + now - nowMs + this.clockErrorMs,
       ...(timing === undefined ? {} : { timing }),

@@ -25,6 +25,12 @@ const open: Server = () => true;
 const closed: Server = () => false;
 const badMapping: Server = (port) => port !== 0;
 
+void t.test('an inherited alternate port is given up when the host becomes reachable', async (test) => {
+  const search = new SourcePortSearch('alternate');
+  search.noteAddress('192.168.1.10');
+  test.equal(search.reset(), 'data');
+});
+
 void t.test('the port stays during short silences, and while gossip fails too', async (t) => {
   t.same(changesWith([(_port, second) => second % 10 === 0]), []);
   t.same(changesWith([closed], false), []);
