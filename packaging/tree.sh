@@ -51,6 +51,8 @@ launcher overlayd main.js
 launcher names-helper overlay/names/helper.js
 launcher cleanup uninstall/main.js
 install -m 755 "$here/standby.sh" "$program/standby"
+install -m 755 "$here/launch.sh" "$program/launch"
+install -m 755 "$here/sweep.sh" "$program/sweep"
 install -m 755 "$here/reload.sh" "$program/reload"
 install -m 755 "$here/host.sh" "$program/host"
 cp -r "$here/network" "$here/firewall" "$program/"

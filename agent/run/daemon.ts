@@ -7,6 +7,7 @@
 import { startApi } from '../platform/api/server.ts';
 import type { Log } from '../platform/base/log.ts';
 import type { RunConfig } from '../platform/config/run-config.ts';
+import type { Feature } from '../platform/feature/feature.ts';
 import { FeatureStack } from '../platform/feature/stack.ts';
 import type { DescriptorStore } from '../platform/io/tap/descriptor-store.ts';
 import { openToGroup, socketGroup } from '../platform/io/sockets/socket-group.ts';
@@ -17,6 +18,9 @@ import { readUpgrade } from '../overlay/ports/upgrade-file.ts';
 import { Page } from '../inspect/page/page.ts';
 import { controlFastPath } from './fast-path-control.ts';
 import { waitForFirstSync } from './first-sync.ts';
+import { FrozenRun } from './handover/frozen-run.ts';
+import { Predecessor } from './handover/predecessor.ts';
+import { Takeover } from './handover/takeover.ts';
 import { openCluster, readCredentials } from './layers/cluster.ts';
 import { openDatapath } from './layers/datapath.ts';
 import { openInspect } from './layers/inspect.ts';
@@ -43,7 +47,9 @@ export async function startDaemon(
     const platform = openPlatform({ config, descriptors, features, log });
     const upgrade = await readUpgrade(config.stateDir, log);
     const credentials = await readCredentials(platform);
-    const datapath = await openDatapath(platform, credentials.keys.isClosed);
+    const predecessor = await Predecessor.find(config, descriptors, log);
+    if (predecessor !== undefined) features.add(releaseAtClose(predecessor, descriptors));
+    const datapath = await openDatapath(platform, credentials.keys.isClosed, predecessor !== undefined);
     beginStartPhase(datapath.dataplane);
     // The port is bound before other hosts learn of this one. A later conflict would look to them like a
     // crash.
@@ -52,11 +58,14 @@ export async function startDaemon(
     );
     const recovered = await recoverRuntimes(datapath);
     const cluster = await openCluster(datapath, credentials);
+    const takeover = predecessor && features.add(new Takeover(predecessor, cluster));
     const overlay = await openOverlay(cluster, recovered, upgrade);
+    takeover?.watch(overlay);
     const runtimes = await openRuntimes(overlay, recovered, openKubernetes);
     openInspect(runtimes, group?.id);
     features.add(await controlFastPath(overlay));
     features.add(endStartPhase(overlay));
+    const takenOver = takeover?.finish();
 
     const { names } = overlay;
     const hasDockerContainers = recovered.runtimes[0].hasContainers;
@@ -64,6 +73,8 @@ export async function startDaemon(
       const synced = waitForFirstSync(cluster.gossip, cluster.state, names).then(() => names.markSynced());
       if (hasDockerContainers) await synced;
     }
+    // A command must not be confirmed while the tables of the previous run are in use.
+    await takenOver;
     features.add(watchLateness(cluster.swim.lag, log));
     const daemon = daemonOf(runtimes);
     metrics.serve(features.metrics, {
@@ -81,6 +92,17 @@ export async function startDaemon(
     await features.close().catch(() => undefined);
     throw error;
   }
+}
+
+/** After a failed start, nothing of the previous run may keep the next attempt from its port and TAPs. */
+function releaseAtClose(predecessor: Predecessor, descriptors: DescriptorStore): Feature {
+  return {
+    async close() {
+      await predecessor.stop();
+      // Under a service manager, the next attempt is another process.
+      if (!descriptors.isKeeping) descriptors.dropRest(() => false);
+    },
+  };
 }
 
 function daemonOf(layers: RuntimesLayer): Daemon {
@@ -106,5 +128,9 @@ function daemonOf(layers: RuntimesLayer): Daemon {
         running.now = next;
       }),
     stop: (closing) => features.close(closing),
+    handover() {
+      const isMember = layers.swim.self.state !== 'left' && layers.identities.revokedSelf() === undefined;
+      return isMember && !layers.clone.isCopy ? new FrozenRun(layers) : undefined;
+    },
   };
 }

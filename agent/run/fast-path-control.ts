@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { everySeconds } from '../platform/base/beat.ts';
 import { unwatchAll } from '../platform/base/signal.ts';
 import type { Feature } from '../platform/feature/feature.ts';
-import { hasFirstSync, waitUntil } from './first-sync.ts';
+import { SETTLE_MS, hasFirstSync, waitUntil } from './first-sync.ts';
 import type { EgressHostsFeature } from '../overlay/egress-hosts/feature.ts';
 import type { PolicyFeature } from '../overlay/policy/feature.ts';
 import type { ClusterLayer } from './layers/cluster.ts';
@@ -16,15 +16,10 @@ import type { ClusterLayer } from './layers/cluster.ts';
  * use for long.
  */
 const SYNC_WAIT_MAX_MS = 10_000;
-/**
- * The time for the features to turn the records into rows, and for a host that restarted at the same time to
- * fill its tables.
- */
-const SETTLE_MS = 500;
 
 export type FastPathControlParts = Pick<
   ClusterLayer,
-  'fastPath' | 'gossip' | 'state' | 'swim' | 'keys' | 'identities'
+  'dataplane' | 'fastPath' | 'gossip' | 'state' | 'swim' | 'keys' | 'identities'
 > & {
   readonly policy: Pick<PolicyFeature, 'hasTightened' | 'tightened'>;
   readonly egressHosts: Pick<EgressHostsFeature, 'hasOptionChanged' | 'optionChanged'>;
@@ -62,10 +57,12 @@ export async function controlFastPath(parts: FastPathControlParts): Promise<Feat
 }
 
 async function takeOverAfterSync(
-  { fastPath, gossip, state }: FastPathControlParts,
+  { dataplane, fastPath, gossip, state }: FastPathControlParts,
   stopping: AbortSignal,
 ): Promise<void> {
   await waitUntil(() => stopping.aborted || hasFirstSync(gossip, state), SYNC_WAIT_MAX_MS);
+  // A core in standby would write no entries.
+  await waitUntil(() => stopping.aborted || !dataplane.isStandby, Infinity);
   await sleep(SETTLE_MS, undefined, { ref: false });
   if (!stopping.aborted) await fastPath.takeOver();
 }

@@ -13,6 +13,11 @@ import type { KeptRules } from '../overlay/policy/rule-store.ts';
 
 const WAIT_MAX_MS = 5_000;
 const POLL_MS = 20;
+/**
+ * The time for the features to turn the records into rows, and for a host that restarted at the same time to
+ * fill its tables.
+ */
+export const SETTLE_MS = 500;
 
 type Members = Pick<Gossip, 'isAlone' | 'otherAddresses'>;
 

@@ -46,6 +46,13 @@ export interface StartupReport {
   readonly warnings: readonly string[];
 }
 
+/** The steps of a daemon that hands over; see handover/frozen-run.ts. */
+export interface Handover {
+  readonly leaseSeconds: number;
+  freeze(): Promise<void>;
+  forward(cancelled?: Promise<unknown>): Promise<void>;
+}
+
 /** A started daemon. */
 export interface Daemon {
   report(): StartupReport;
@@ -60,6 +67,8 @@ export interface Daemon {
   /** Applies all reloadable settings or none. The caller has already refused changes of other settings. */
   reload(config: RunConfig): Promise<void>;
   stop(options: { readonly removeTaps: boolean }): Promise<void>;
+  /** The alternative to `stop`. Undefined if this host must not go on forwarding. */
+  handover(): Handover | undefined;
   /**
    * Resolves when the daemon can no longer do its work (a packet thread died, a socket failed), or with a
    * RestartRequest.

@@ -17,7 +17,6 @@ import type { NetworkConfig } from '../platform/config/run-config.ts';
 import { thisMachine } from '../platform/config/underlay.ts';
 import { StandbyFiles, standIn } from '../runtimes/docker/standby.ts';
 import { joinInstructions } from '../cluster/enrolment/cli/invite.ts';
-import { RestartRequest } from '../cluster/enrolment/forget.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { asInformation } from '../platform/base/journal-priority.ts';
 import { createLog } from '../platform/base/log.ts';
@@ -31,10 +30,9 @@ import type { Daemon, StartupReport } from './report-schema.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import type { CliContext } from '../platform/cli/context.ts';
 import { dockerHelp, renderReport } from './report.ts';
+import { hasLauncher } from './handover/launcher.ts';
+import { runUntilStop } from './stop.ts';
 import { StopSignals } from './stop-signals.ts';
-
-/** Time to announce the leave. Peers that miss it detect it themselves. */
-const STOP_DEADLINE_MS = 15_000;
 
 /** Resolves with the exit code when the daemon has ended. Throws OverlaydError when it cannot start. */
 export async function serve(given: Sources, context: CliContext): Promise<number> {
@@ -78,7 +76,7 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
   const sources = { ...given, configFile: file.path ?? '' };
   useSettingSources({ flags: Object.keys(given.flags), environment: given.environment, file: file.path });
   // A signal during the start must not leave the host half configured.
-  const signals = new StopSignals(context.err);
+  const signals = new StopSignals(context.err, hasLauncher(context.environment));
   const standby = new StandbyFiles(context.environment);
   const isManagedPlugin = context.environment['DOCKER_MANAGED_PLUGIN'] === 'overlayd';
   const endStandIn = isManagedPlugin ? standIn(DEFAULT_DOCKER_PLUGIN) : undefined;
@@ -121,25 +119,9 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     standby.up(daemon.report().dockerDriver?.path);
     writeReloadResult(sources.environment, 'started', log);
     manager.ready(`${config.nodeName} is up`);
-    const unwatch = feedWatchdog(manager, () => daemon.heartbeatAgeMs());
     signals.onReload(reloader(sources, daemon, log, manager));
-    const handover = pod?.turn;
-    const failure = await Promise.race([signals.stop, daemon.failed, ...(handover ? [handover.asked] : [])]);
-    const isRestart = failure instanceof RestartRequest || failure === 'handover';
-    if (failure === undefined) log.info({}, 'stopping');
-    else if (failure === 'handover') log.info({}, 'handing over to the daemon of a new pod, and standing by');
-    else if (isRestart) log.info({}, 'restarting without the cluster membership');
-    else log.error({ err: failure }, 'stopping after a fatal error');
-    manager.stopping();
-    const removeTaps =
-      failure instanceof RestartRequest
-        ? failure.removesTaps
-        : !isRestart && daemon.config().removeTapsOnExit;
-    const stopped = await stopInTime(daemon, removeTaps, log);
-    unwatch();
-    if (failure === 'handover' && stopped) handover?.release();
-    if (isRestart && stopped) return 'restart';
-    return failure === undefined && stopped ? EXIT.good : EXIT.failed;
+    const { environment } = context;
+    return await runUntilStop({ daemon, turn: pod?.turn, signals, manager, environment, log });
   } catch (error) {
     standby.failed(error);
     kept.pod ??= await openMisconfiguredPod(sources);
@@ -149,29 +131,6 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     endStandIn?.();
     signals.dispose();
   }
-}
-
-/** Returns true if the daemon stopped without an error. */
-async function stopInTime(daemon: Daemon, removeTaps: boolean, log: Log): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const deadline = new Promise<false>((resolve) => {
-    timer = setTimeout(() => {
-      log.warn({ durationMs: STOP_DEADLINE_MS }, 'stopping took too long');
-      resolve(false);
-    }, STOP_DEADLINE_MS);
-  });
-  const stop = async (): Promise<boolean> => {
-    try {
-      await daemon.stop({ removeTaps });
-      return true;
-    } catch (err) {
-      log.error({ err }, 'stopping failed');
-      return false;
-    }
-  };
-  const inTime = await Promise.race([stop(), deadline]);
-  clearTimeout(timer);
-  return inTime;
 }
 
 /** The status line for the service manager. */
@@ -241,25 +200,4 @@ function writeReloadResult(environment: Environment, result: string, log: Log): 
   } catch (err) {
     log.warn({ err, path }, 'cannot write the file from which "systemctl reload" reads the result');
   }
-}
-
-// Feeds the service manager's watchdog from the packet loop's heartbeat. If the loop hangs and replacing its
-// packet thread (agent/datapath/dataplane/supervisor/supervisor.ts, after ten seconds) does not help, the
-// notifications stop and the manager restarts the daemon.
-
-interface Watched {
-  readonly watchdogMs: number | undefined;
-  alive(): void;
-}
-
-const FEEDS_PER_PERIOD = 4;
-
-/** Returns a function that stops the notifications. */
-export function feedWatchdog(manager: Watched, heartbeatAgeMs: () => number): () => void {
-  const { watchdogMs } = manager;
-  if (watchdogMs === undefined) return () => undefined;
-  const timer = setInterval(() => {
-    if (heartbeatAgeMs() < watchdogMs / 2) manager.alive();
-  }, watchdogMs / FEEDS_PER_PERIOD);
-  return () => clearInterval(timer);
 }

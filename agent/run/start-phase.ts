@@ -12,7 +12,7 @@ import { CAPABILITY } from '../../proto/swim/meta.ts';
 import type { Dataplane } from '../datapath/dataplane/dataplane.ts';
 import { hasMeshRoute } from '../overlay/ports/mesh-targets.ts';
 import type { Feature } from '../platform/feature/feature.ts';
-import { hasFirstSync, waitUntil } from './first-sync.ts';
+import { SETTLE_MS, hasFirstSync, waitUntil } from './first-sync.ts';
 import type { OverlayLayer } from './layers/overlay.ts';
 
 /**
@@ -22,8 +22,6 @@ import type { OverlayLayer } from './layers/overlay.ts';
 const WAIT_MAX_MS = 30_000;
 /** On a busy host, the data path can need some seconds more than the main thread. */
 const ECHO_WAIT_MAX_MS = 15_000;
-/** The time for the features to turn the records into rows. */
-const SETTLE_MS = 500;
 
 type Parts = Pick<OverlayLayer, 'dataplane' | 'gossip' | 'state' | 'links' | 'endpoints' | 'namesCache'>;
 

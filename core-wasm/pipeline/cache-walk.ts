@@ -55,6 +55,7 @@ import {
   ENTRY_OPENINGS,
   HEADER_LEASE,
   HEADER_LEASE_ENDED,
+  HEADER_LEASE_FROZEN,
   KEY_ADDRESSES,
   KEY_ETHERNET,
   KEY_SCOPE,
@@ -113,6 +114,7 @@ export function tickCache(): bool {
  * after the renewal, so the lease stays cleared in any order of the two threads.
  */
 export function renewLease(): void {
+  if (atomic.load<u32>(CACHE_HEADER + HEADER_LEASE_FROZEN) != 0) return;
   const at: usize = CACHE_HEADER + HEADER_LEASE;
   const endMs = kernelMs() + LEASE_SECONDS * 1000;
   const lease = isSuspended() ? 0 : (endMs - (endMs % LEASE_STEP_MS)) * NANOSECONDS_PER_MS;

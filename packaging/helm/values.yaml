@@ -30,7 +30,7 @@ resources:
     memory: 200Mi
 
 # By default, a rollout stops a node's pod before it starts the new one, so it needs no spare room.
-# { maxSurge: 1, maxUnavailable: 0 } starts the new pod first, which shortens the pause. On a full node, the
+# { maxSurge: 1, maxUnavailable: 0 } starts the new pod first, which avoids the pause. On a full node, the
 # scheduler then evicts other pods for it, despite their disruption budgets.
 updateStrategy:
   type: RollingUpdate

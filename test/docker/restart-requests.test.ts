@@ -121,6 +121,7 @@ rootTest('restarts fail no request of an application', requestsProblem(), async 
     applications: [
       ['docker', 'plain'],
       ['attached', 'secret'],
+      ['docker', 'secret'],
     ],
     // The package runs the same script after it has replaced the files.
     install: (host) => host.must('sh', '-c', '"$0" && /opt/overlayd/host activate', INSTALL),
@@ -128,6 +129,7 @@ rootTest('restarts fail no request of an application', requestsProblem(), async 
     timeoutMs: 30_000 * PATIENCE,
   });
   for (const disturbance of DISTURBANCES) await scene.check(t, disturbance);
+  await t.test('traffic continues during an upgrade', (sub) => scene.checkHandover(sub, 'an upgrade'));
   await scene.stopApplications();
   await t.test('the sockets that systemd keeps', (sub) => checkKeptSockets(sub, scene));
 });

@@ -4,7 +4,7 @@
  * the encrypted network, under Docker or through `overlayd attach`. The hosts' own DNS servers answer every
  * query with a wrong address, so a leaked query fails its request.
  */
-import { writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
@@ -19,6 +19,7 @@ import { startDnsServer } from '../netns/gateway-dns.ts';
 import { missing } from '../netns/guard.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { tokenIn } from '../netns/tokens.ts';
+import { LOGGED } from '../netns/unit-hosts.ts';
 import { findProgram } from '../programs.ts';
 import { DOCKER, dockerUnit } from './docker-unit.ts';
 import { IMAGE, engineProblem } from './engine.ts';
@@ -39,7 +40,7 @@ export const requestsProblem = (): string | undefined =>
   testbedProblem()?.message ??
   engineProblem() ??
   systemdProblem() ??
-  missing(['findmnt', 'nft', 'dig', 'ss']);
+  missing(['findmnt', 'nft', 'dig', 'ss', 'ping']);
 
 /** An application's runtime and network. Its server has the name RUNTIME-NETWORK. */
 export type Setting = readonly [runtime: 'docker' | 'attached', network: keyof typeof NETWORKS];
@@ -241,6 +242,28 @@ export class RequestScene {
       // A report may show only the title of an assertion.
       t.strictSame(errors, [], `${what} (${[counts, ...errors].join('; ')})`);
     }
+  }
+
+  /** Asserts that the servers respond between the two daemons of their host. */
+  async checkHandover(t: Test, event: 'systemctl restart' | 'an upgrade'): Promise<void> {
+    const { servers } = this;
+    const hold = servers.systemd.path(HOLD_FILE);
+    writeFileSync(hold, '');
+    const checked = this.check(t, [event, 'servers']);
+    await until(
+      'the next daemon is held',
+      WAIT_MS,
+      async () => (await servers.property('SubState')) === 'start-pre',
+    );
+
+    for (const { name, netns, ip } of this.targets) {
+      const ping = await run(['nsenter', `--net=${netns}`, '--', 'ping', '-n', '-c1', '-w10', ip]);
+      t.equal(ping.status, 0, `${name} responds between the two daemons`);
+    }
+    rmSync(hold);
+    await checked;
+    const log = await servers.must('cat', join(servers.systemd.directory, 'overlayd.log'));
+    t.notMatch(log, LOGGED.trouble, 'no handover has ended early');
   }
 
   async stopApplications(): Promise<void> {

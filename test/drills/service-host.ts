@@ -12,7 +12,7 @@ import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { addNamespace, ipOf } from '../netns/attached.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { SystemdHost } from '../netns/systemd-host.ts';
-import { helperUnits } from '../netns/systemd-service.ts';
+import { commandsOfCheckout, helperUnits } from '../netns/systemd-service.ts';
 import { tokenIn } from '../netns/tokens.ts';
 import type { Fix } from './drill.ts';
 import { Terminal } from './terminal.ts';
@@ -21,10 +21,7 @@ const PACKAGING = fileURLToPath(new URL('../../../packaging/', import.meta.url))
 
 /** The program is in the checkout, which may be in a home directory or in /tmp. */
 const dropIn = (directory: string): string => `[Service]
-ExecStart=
-ExecStart=${process.execPath} ${MAIN} run --config ${DEFAULT_CONFIG}
-ExecReload=
-ExecReload=${PACKAGING}reload.sh $MAINPID
+${commandsOfCheckout(DEFAULT_CONFIG)}
 StandardOutput=append:${directory}/overlayd.log
 StandardError=inherit
 PrivateTmp=no

@@ -6,6 +6,7 @@ import type { Peer } from '../../agent/inspect/status/schemas.ts';
 import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
 import { imageArchive } from '../docker/engine.ts';
 import { soakOk } from '../soak.ts';
+import { LOGGED } from '../netns/unit-hosts.ts';
 import type { KubernetesCluster, KubernetesNode } from './cluster.ts';
 import { startApiServer } from './control-plane.ts';
 import { daemonIsReady, daemonPods, killDaemon, nodeIsReady, statusOf } from './daemon-set.ts';
@@ -92,6 +93,7 @@ export async function checkRollout(
     t.notOk(old.includes(metadata.name), `${metadata.name} is new`);
     t.equal(status.containerStatuses?.[0]?.restartCount, 0, 'it took over at its first attempt');
     const lines = (await logOf(cluster, metadata.name)).split('\n');
+    t.notMatch(lines.join('\n'), LOGGED.trouble, 'no handover has ended early');
     const timeOf = (text: string): number =>
       Date.parse((lines.find((line) => line.includes(text)) ?? lines[0]!).split(' ')[0]!);
     restarts.push({ from: timeOf('taking over'), to: timeOf(' is up') });

@@ -17,6 +17,15 @@ const HELPER = fileURLToPath(new URL('../../agent/overlay/names/helper.js', impo
 const UP_MS = 30_000;
 const SETS = ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb'] as const;
 
+/** The lines of a drop-in that make the shipped unit run the program and the scripts of this checkout. */
+export function commandsOfCheckout(configFile: string): string {
+  const commands = shipped(UNIT)[UNIT]!.match(/^Exec(Start|Reload|StopPost)=.*/gm)!;
+  return ['ExecStart=', 'ExecReload=', 'ExecStopPost=', ...commands]
+    .join('\n')
+    .replaceAll(/\/opt\/overlayd\/(\w+)/g, `${PACKAGING}$1.sh`)
+    .replace(/\/usr\/bin\/overlayd .*/, `${process.execPath} ${MAIN} run --config ${configFile}`);
+}
+
 /**
  * What is not as on a host where it is installed: where the program and its files are. And what differs among
  * hosts: whether ProtectSystem=strict leaves /run writable (it does where ProtectControlGroups= mounts it, as
@@ -24,10 +33,7 @@ const SETS = ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb'] as const;
  */
 function dropIn(directory: string): string {
   return `[Service]
-ExecStart=
-ExecStart=${process.execPath} ${MAIN} run --config ${directory}/overlayd.yaml
-ExecReload=
-ExecReload=${PACKAGING}reload.sh $MAINPID
+${commandsOfCheckout(`${directory}/overlayd.yaml`)}
 StandardOutput=append:${directory}/overlayd.log
 StandardError=inherit
 ReadWritePaths=${directory}
@@ -108,7 +114,7 @@ export class SystemdService {
 
   /** kill -9; systemd starts it again. `meanwhile` is called once it is dead. */
   async kill(meanwhile: () => void = () => undefined): Promise<void> {
-    await this.systemd.run('systemctl', 'kill', '-s', 'KILL', '--kill-whom=main', UNIT);
+    await this.systemd.run('kill', '-s', 'KILL', await this.#daemonPid());
     await until('it is dead', 10_000, () => !existsSync(this.systemd.path(`/proc/${this.#mainPid}`)));
     meanwhile();
     await this.#renewed();
@@ -125,8 +131,13 @@ export class SystemdService {
 
   /** Of the process, as the kernel has them. */
   async capabilities(): Promise<bigint[]> {
-    const status = await this.systemd.run('cat', `/proc/${this.#mainPid}/status`);
+    const status = await this.systemd.run('cat', `/proc/${await this.#daemonPid()}/status`);
     return SETS.map((set) => BigInt(`0x${new RegExp(`^${set}:\\s*(\\w+)`, 'm').exec(status)?.[1]}`));
+  }
+
+  /** The main process is the launcher, which ends with the daemon. */
+  async #daemonPid(): Promise<string> {
+    return (await this.systemd.run('pgrep', '-P', this.#mainPid)).trim();
   }
 
   async #renewed(): Promise<void> {

@@ -22,6 +22,7 @@ const QUICK_PACKAGES: Packages = {
   iptables: 'iptables',
   ping: 'iputils-ping',
   sysctl: 'procps',
+  pgrep: 'procps',
 };
 
 const ALL_PACKAGES: Packages = {

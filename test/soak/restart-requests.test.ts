@@ -43,6 +43,8 @@ rootTest(
         for (const host of ['clients', 'servers'] as const)
           for (const event of Object.keys(EVENTS) as (keyof typeof EVENTS)[])
             await scene.check(sub, [event, host]);
+        await scene.checkHandover(sub, 'systemctl restart');
+        await scene.checkHandover(sub, 'an upgrade');
       });
   },
 );

@@ -65,9 +65,12 @@ export class PeerLinks implements Feature {
   #tunnels: TunnelDriver | undefined;
   /** Opened when the fast path's mode becomes `on`. */
   #fastPath: FastPathDriver | undefined;
+  /** False in standby until `prepareSessions`, because a peer may use a new session at once. */
+  #mayHaveSessions: boolean;
 
   /** Throws OverlaydError. */
   constructor(given: PeerLinksOptions) {
+    this.#mayHaveSessions = !given.dataplane.isStandby;
     const addr = bindAddress(given.running.now, given.running.now.dataPathAddr);
     this.#probeSocket = new UnderlaySocket(addr, { neverFragments: true });
     // One socket sends handshakes and echoes, so an answered echo shows that handshakes pass.
@@ -94,6 +97,16 @@ export class PeerLinks implements Feature {
       }),
       punchHoles(options, this.echo),
     );
+  }
+
+  /** Starts the handshakes of a daemon that has begun in standby. */
+  prepareSessions(): void {
+    this.#mayHaveSessions = true;
+    this.#openTunnels();
+  }
+
+  get areSessionsPrepared(): boolean {
+    return this.#tunnels?.isPrepared ?? true;
   }
 
   sessions(): readonly TunnelStatus[] {
@@ -160,6 +173,7 @@ export class PeerLinks implements Feature {
    */
   #openTunnels(changed?: ReadonlySet<string>): void {
     const { encryption, reconciler, running, staticKeys, gossip } = this.#options;
+    if (!this.#mayHaveSessions) return;
     if (this.#tunnels !== undefined || encryption.mode === 'off' || running.now.workers > 1) return;
     const { view } = reconciler;
     const names = changed?.has(gossip.swim.self.name) === false ? changed : view.vteps().keys();

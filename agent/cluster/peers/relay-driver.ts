@@ -12,6 +12,7 @@ import type { RouteTransmit } from '../../../proto/relay/routes.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { vniOfKeyHex } from '../../../proto/state/values/interest.ts';
+import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta, hasCapability } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -85,6 +86,12 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     return peer && this.protocol.relayOf(peer.name);
   }
 
+  /** Probes the path to a host as if it had traffic, so that a relay is found if it needs one. */
+  probe(name: string): void {
+    this.protocol.noteTraffic(monotonicMs(), name);
+    this.settle();
+  }
+
   /** Wraps a datagram for the relay of its destination, if the destination has one. */
   route(datagram: Datagram): Datagram {
     const peer = this.#at(datagram.to.ip);
@@ -113,8 +120,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
   }
 
   /**
-   * The live hosts that support relayed datagrams. Hosts with the same address share a row and a route, so
-   * only the first counts.
+   * The hosts that support relayed datagrams. Hosts with the same address share a row and a route, so
+   * only one counts, and preferably one that is up.
    */
   protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { gossip, state, dataplane, reconciler } = this.parts;
@@ -128,9 +135,11 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
       if (vni === undefined || (!owners && claims.length === 0)) this.#interestKeys.delete(key);
       else for (const { owner } of claims) getOrInsert(vnis, owner, () => []).push(vni);
     }
-    for (const name of names) {
-      const member = gossip.swim.member(name);
-      const capabilities = member !== undefined && isUp(member) ? capabilitiesOf(member) : 0;
+    const members = names.flatMap((name) => gossip.swim.member(name) ?? []);
+    members.sort((a, b) => Number(isUp(b)) - Number(isUp(a)));
+    for (const member of members) {
+      const { name } = member;
+      const capabilities = this.#mayForward(member) ? capabilitiesOf(member) : 0;
       const row = (capabilities & CAPABILITY.relayed) === 0 ? undefined : this.rowOf(name);
       // All hosts must derive the same id, also those that reach this peer at its local address.
       const announcedIp = reconciler.view.vtep(name)?.announcedIp ?? '';
@@ -210,6 +219,15 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     }
     if (changed.length > 0) this.#writeRows(changed);
     for (const peer of changed) this.changed.emit(peer);
+  }
+
+  /**
+   * A host that has announced its stop may be handing over. And while a relay does so, the hosts that gossip
+   * only through it declare each other dead.
+   */
+  #mayForward(member: Member): boolean {
+    if (member.state !== 'dead') return isUp(member);
+    return member.hasStopped === true || this.protocol.relayOf(member.name) !== undefined;
   }
 
   #isRelayOnly(peer: Peer | undefined): boolean {

@@ -10,8 +10,6 @@ import { fromHex } from '../../../proto/bytes.ts';
 import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
-import type { Member } from '../../../proto/swim/interface.ts';
-import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
@@ -41,8 +39,8 @@ interface Peer extends PeerRow {
   readonly staticKey: Uint8Array;
   /** See TunnelPeer. */
   readonly keepsMapping: boolean;
-  /** The epoch of a peer that was declared dead. It may be running, so it keeps its session for now. */
-  readonly deadEpoch: bigint | undefined;
+  /** The peer counts as dead. It may be running or handing over, so it keeps its session for now. */
+  readonly isDead: boolean;
 }
 
 export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
@@ -67,6 +65,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       staticKeys,
       wall: wallMs,
       lag: gossip.swim.lag,
+      isStandby: parts.dataplane.isStandby,
       timing: { rekeyIntervalMs: running.now.rekeyMs },
       versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
     });
@@ -90,6 +89,11 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   /** Encrypts and decrypts path MTU probes with the keys of the sessions. */
   get probeEncryption(): ProbeEncryption {
     return this.protocol;
+  }
+
+  /** See Tunnels. */
+  get isPrepared(): boolean {
+    return this.protocol.isPrepared;
   }
 
   setRekeyInterval(intervalMs: number): void {
@@ -127,9 +131,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   }
 
   sessions(): readonly TunnelStatus[] {
-    return this.protocol
-      .sessions(monotonicMs())
-      .filter(({ peer }) => this.peers.get(peer)?.deadEpoch === undefined);
+    return this.protocol.sessions(monotonicMs()).filter(({ peer }) => this.peers.get(peer)?.isDead !== true);
   }
 
   /**
@@ -137,10 +139,12 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
    * known and not revoked.
    */
   protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
-    const { reconciler, state } = this.parts;
+    const { gossip, reconciler, state } = this.parts;
     const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
     const peers = new Map<string, Peer>();
     const users = new Set(names.length === 0 ? [] : networks.flatMap(({ own }) => state.interested(own.vni)));
+    const hasRecords = (name: string): boolean =>
+      networks.some(({ own, owners }) => owners.has(name) || reconciler.view.readersOf(own.vni).has(name));
     const { isBehindRouter } = this;
     for (const name of names) {
       const row = this.rowOf(name);
@@ -148,23 +152,21 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       if (row === undefined || identity === undefined) continue;
       const before = this.peers.get(name);
       const isWanted = users.has(name) || (isStandIn(row.ip) !== isBehindRouter && this.isAcrossRouter(row));
-      const isHeld = !isWanted && before !== undefined && networks.some(({ owners }) => owners.has(name));
-      const deadEpoch = isHeld ? (before.deadEpoch ?? this.#epochIfAccused(name)) : undefined;
-      if (!isWanted && deadEpoch === undefined) continue;
+      const isHeld = !isWanted && before !== undefined && hasRecords(name);
+      const isDead = isHeld && (before.isDead || gossip.swim.member(name)?.state === 'dead');
+      if (!isWanted && !isDead) continue;
       const staticKey =
         before?.identity === identity ? before.staticKey : tunnelKeyOfIdentity(fromHex(identity));
       const keepsMapping = isBehindRouter && !isStandIn(row.ip) && this.isAcrossRouter(row);
-      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey, keepsMapping, deadEpoch });
+      if (staticKey !== undefined) peers.set(name, { ...row, identity, staticKey, keepsMapping, isDead });
     }
     return peers;
   }
 
   protected override setPeer(now: number, name: string, peer: Peer, before: Peer | undefined): boolean {
-    const isBack = before?.deadEpoch !== undefined && peer.deadEpoch === undefined;
-    if (isBack && before.deadEpoch !== epochOf(this.parts.gossip.swim.member(name)))
-      this.protocol.removePeer(name);
-    else if (before !== undefined && isSameHost(before, peer) && before.keepsMapping === peer.keepsMapping) {
-      if (isBack) this.protocol.notePath(now, name);
+    if (before !== undefined && isSameHost(before, peer) && before.keepsMapping === peer.keepsMapping) {
+      // A host that has restarted replaces the session itself, when it is ready.
+      if (before.isDead && !peer.isDead) this.protocol.notePath(now, name);
       return true;
     }
     return this.protocol.setPeer(now, name, {
@@ -193,6 +195,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
         event.relay === undefined ? event : this.senderAt(event),
       );
     else if (event.type === 'session-received') this.protocol.noteReceived(now, event.localIndex);
+    else if (event.type === 'activated') this.protocol.activate(now);
     else if (event.type === 'sessions-lost') {
       this.parts.log.warn({}, 'encrypted sessions were lost with a packet thread; setting up new ones');
       for (const name of this.peers.keys()) this.forget(now, name);
@@ -234,18 +237,16 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
         );
     }
     for (let event = this.protocol.pollSession(); event !== undefined; event = this.protocol.pollSession()) {
-      if (event.type === 'use') dataplane.useSession(event.localIndex);
-      else if (event.type === 'remove') {
+      if (event.type === 'use') {
+        dataplane.useSession(event.localIndex);
+        // The peer has switched to this session, which the previous run cannot decrypt.
+        if (dataplane.isStandby) this.#soon(() => dataplane.activate());
+      } else if (event.type === 'remove') {
         this.#installed.delete(event.localIndex);
         this.#limits.remove(event.localIndex);
         dataplane.removeSession(event.localIndex);
       } else this.#install(event);
     }
-  }
-
-  #epochIfAccused(name: string): bigint | undefined {
-    const member = this.parts.gossip.swim.member(name);
-    return member?.state === 'dead' && member.hasStopped !== true ? epochOf(member) : undefined;
   }
 
   /** Compares all peers after a change of the valid keys. A new pin comes with a record of its host. */
@@ -257,7 +258,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     if (before !== this.#rulesVersion) this.#limits.update();
   }
 
-  /** The relay driver signals while this driver sends, so the protocol is not entered at once. */
+  /** For commands that arise while this driver takes the protocol's output, and so cannot run at once. */
   #soon(command: (now: number) => void): void {
     queueMicrotask(() => {
       command(monotonicMs());
@@ -298,8 +299,6 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
     this.settle();
   }
 }
-
-const epochOf = (member: Member | undefined): bigint | undefined => member && decodeMeta(member.meta)?.epoch;
 
 function isSameHost(a: Peer, b: Peer): boolean {
   return a.identity === b.identity && isSameAddress(a, b);

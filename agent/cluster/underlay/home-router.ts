@@ -37,13 +37,14 @@ const SEEK_SECONDS = 10;
 
 export class HomeRouter implements Feature {
   readonly #parts: HostAddressParts;
-  readonly #search = new SourcePortSearch();
+  readonly #search: SourcePortSearch;
   readonly #unwatch: Unwatch;
   readonly #reconnections = new Reconnections();
 
   constructor(parts: HostAddressParts) {
     const { cluster, gossip, links, log } = parts;
     this.#parts = parts;
+    this.#search = new SourcePortSearch(parts.dataplane.routerPort());
     this.#unwatch = unwatchAll(
       cluster.uplinkOpened.watch(({ host, sourceIp }) => {
         log.info({ peer: host, addr: sourceIp }, 'connected to this peer through the router');

@@ -33,6 +33,7 @@ import type { Gossip } from '../gossip/gossip.ts';
 import { otherMembers, watchAddresses } from '../gossip/members.ts';
 import type { EchoDriver } from '../peers/echo-driver.ts';
 import { dataPortRules, fastPathRules } from './path-rules.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { DataPortTable, fastPathTable } from './path-tables.ts';
 import { LOOPBACK, PeerPaths } from './peer-paths.ts';
 import type { PathPeer, PeerRoute } from './peer-paths.ts';
@@ -43,6 +44,7 @@ export interface PathGuardOptions {
   readonly known: Pick<KnownPeers, 'hosts'>;
   readonly fastPath: FastPath;
   readonly stored: StoredUnderlay | undefined;
+  readonly descriptors: Pick<DescriptorStore, 'take'>;
   readonly log: Log;
 }
 
@@ -54,6 +56,7 @@ type Echo = Pick<EchoDriver, 'ping'>;
  */
 const SETTLE_MS = 50;
 const ANSWER_MS = 3_000;
+const TABLE_SOCKET = 'nft/data-port';
 
 export class PathGuard implements Feature {
   /** Signals that `home` or `paths` may have changed. */
@@ -83,7 +86,7 @@ export class PathGuard implements Feature {
     this.#failure = new LastFailure(log, 'cannot keep the traffic between hosts on its interface');
     this.#ip = dataPathAddr;
     this.#formerIp = bindAddress(running.now, dataPathAddr);
-    this.#dataPortTable = new DataPortTable(dataPort);
+    this.#dataPortTable = new DataPortTable(dataPort, options.descriptors.take(TABLE_SOCKET)[0]);
     const home = interfaceWith(thisMachine, dataPathAddr) ?? stored?.dataPath.interfaceName ?? LOOPBACK;
     const isConfigured = !isAddrChosen.advertise || !isAddrChosen.dataPath;
     this.#paths = new PeerPaths({
@@ -169,7 +172,10 @@ export class PathGuard implements Feature {
   /** The data path closes after this feature, and sends frames until then. */
   closeLast(options?: CloseOptions): void {
     try {
-      this.#dataPortTable.close();
+      // The table must last for as long as a packet thread forwards. A persistent one just stays.
+      const { socket } = this.#dataPortTable;
+      if (socket !== undefined) options?.handOver?.(TABLE_SOCKET, [socket]);
+      if (socket !== undefined || options?.handOver === undefined) this.#dataPortTable.close();
       if (options?.removeTaps === true && this.#options.fastPath.mode === 'on') this.#fastPathTable.remove();
     } catch (err) {
       this.#options.log.warn({ err }, 'cannot remove an nftables table of overlayd');

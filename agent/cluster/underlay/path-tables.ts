@@ -15,8 +15,11 @@ export function fastPathTable(): TableKeeper {
 export class DataPortTable {
   readonly #name: string;
   #keeper: TableKeeper | undefined;
+  #inherited: number | undefined;
 
-  constructor(dataPort: number) {
+  /** `inherited` is the socket through which the previous run owns the table. */
+  constructor(dataPort: number, inherited?: number) {
+    this.#inherited = inherited;
     this.#name = `overlayd-data-${dataPort}`;
   }
 
@@ -24,6 +27,11 @@ export class DataPortTable {
   sync(content: TableContent): void {
     this.#keeper ??= this.#create(content);
     this.#keeper.sync(content);
+  }
+
+  /** The socket that owns the table. Undefined for a persistent table. */
+  get socket(): number | undefined {
+    return this.#keeper?.isOwned === true ? this.#keeper.socket : undefined;
   }
 
   /** Throws OverlaydError. */
@@ -35,7 +43,8 @@ export class DataPortTable {
   /** Another daemon may own the name, if it has the same port on another address. */
   #create(content: TableContent): TableKeeper {
     for (const table of [this.#name, `${this.#name}-${randomBytes(4).toString('hex')}`]) {
-      const keeper = new TableKeeper({ family: 'inet', table }, 'owned');
+      const keeper = new TableKeeper({ family: 'inet', table }, 'owned', this.#inherited);
+      this.#inherited = undefined;
       try {
         keeper.sync(content);
         return keeper;

@@ -147,6 +147,8 @@ export interface DataplaneOptions {
   readonly connectionFile?: string;
   /** Keeps the descriptors of containers' own persistent TAPs open across a restart of the daemon. */
   readonly descriptors?: DescriptorStore;
+  /** True if the previous run still forwards, and its TAPs and sockets are among the `descriptors`. */
+  readonly isStandby?: boolean;
 }
 
 /**
@@ -266,6 +268,18 @@ interface PortAddress {
   readonly ip: string;
 }
 
+/** A handshake message or probe that the core has passed to the main thread. */
+export interface Punt {
+  readonly ip: string;
+  readonly port: number;
+  /** The message. A path probe is truncated to its first bytes. */
+  readonly bytes: Uint8Array;
+  /** The full length of the datagram. */
+  readonly length: number;
+  /** The peer index of the relay that forwarded the message, or undefined if it came directly. */
+  readonly relay: number | undefined;
+}
+
 export type DataplaneEvent =
   /** A local MAC appeared. If it moved from another host, `from` is that peer's index. */
   | {
@@ -280,6 +294,8 @@ export type DataplaneEvent =
   | ({ readonly type: 'ip-learned'; readonly isSolicited: boolean } & PortAddress)
   /** A local MAC has replied to the router's ARP request or neighbour solicitation. */
   | ({ readonly type: 'ip-confirmed' } & PortAddress)
+  /** The standby has ended. */
+  | { readonly type: 'activated' }
   | { readonly type: 'command-failed'; readonly op: string }
   | RefusedFrame
   /**
@@ -548,6 +564,23 @@ export interface Dataplane {
   heartbeatAgeMs(): number;
   /** Milliseconds since a packet thread was last restarted, or Infinity if none was. */
   restartAgeMs(): number;
+  /** True while the packet threads only fill their tables, because the previous run still forwards. */
+  readonly isStandby: boolean;
+  /** Ends the standby, if there is one. */
+  activate(): void;
+  /** Handles a message that the previous run has received in place of this one. */
+  handlePunt(punt: Punt): void;
+  /**
+   * Ends everything but the packet threads, which forward with their present tables and sessions until
+   * `stop`. The only event after this call is `failed`.
+   */
+  freeze(): void;
+  /** After `freeze`, it signals the messages that the core has passed to the main thread. */
+  readonly frozenPunts: Watchable<Punt>;
+  /** The descriptors of all TAPs and sockets, by the names under which the next run takes them. */
+  descriptors(): ReadonlyMap<string, readonly number[]>;
+  /** The kind of port from which datagrams leave across a router. */
+  routerPort(): SourcePort;
   /**
    * Stops the packet threads and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is
    * true.

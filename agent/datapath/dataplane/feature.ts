@@ -41,7 +41,8 @@ export async function openDataplaneFeature(
       ...checkUring(dataplane.ioDescription),
       ...checkLoop(dataplane),
     ],
-    close: (closing?: CloseOptions): Promise<void> => {
+    close: async (closing?: CloseOptions): Promise<void> => {
+      if (closing?.handOver !== undefined) return dataplane.freeze();
       // After a failed start, new TAPs are removed and existing ones kept, because containers may use them.
       const isAllNew = [...dataplane.taps.values()].every((tap) => !tap.existed);
       return dataplane.stop(closing?.removeTaps ?? isAllNew);

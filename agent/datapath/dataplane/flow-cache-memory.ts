@@ -33,6 +33,11 @@ export function setLeaseEnded(core: Core, isEnded: boolean): void {
   if (isEnded) clearLease(core);
 }
 
+/** Stops the renewal of the lease for good. The current lease runs out as if the core had stopped. */
+export function freezeLease(core: Core): void {
+  Atomics.store(new Int32Array(core.memory.buffer), inHeader(core, 'HEADER_LEASE_FROZEN') / 4, 1);
+}
+
 /** Ends the current lease. The caller must first set a flag that stops the core from renewing it. */
 export function clearLease(core: Core): void {
   Atomics.store(new BigInt64Array(core.memory.buffer), inHeader(core, 'HEADER_LEASE') / 8, 0n);

@@ -22,6 +22,8 @@ export const HEADER_LAST_STAMP = 64;
  * u32: the main thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
  */
 export const HEADER_LEASE_ENDED = 72;
+/** u32: the main thread sets it to 1 to let the current lease run out. The programs do not read it. */
+export const HEADER_LEASE_FROZEN = 76;
 
 // ── Entry: key ─────────────────────────────────────────────────────────────────────────────────────────────
 /**

@@ -83,7 +83,8 @@ export async function checkDescriptorStore(store: DescriptorStore): Promise<Find
   if (!store.isKeeping || count() === 0 || !existsSync(SYSTEMD)) return [];
   const properties = 'MainPID,NFileDescriptorStore,FileDescriptorStoreMax';
   const shown = await output('systemctl', ['show', `--property=${properties}`, 'overlayd.service']);
-  return judgeDescriptorStore(shown, process.pid, count());
+  const mainPid = Number(process.env['LAUNCHER_PID'] ?? process.pid);
+  return judgeDescriptorStore(shown, mainPid, count());
 }
 
 /** Reports nothing if systemd has not answered, or if the process `pid` runs in another unit. */

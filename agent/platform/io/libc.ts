@@ -75,6 +75,9 @@ export const getsockname: Call<[fd: number, address: Bytes, length: Bytes]> = se
 export const connect: Call<[fd: number, address: Bytes, length: number]> = setUp(
   'int connect(int, void *, uint)',
 );
+export const listen: Call<[fd: number, backlog: number]> = setUp('int listen(int, int)');
+const accept4 = setUp('int accept4(int, uintptr_t, uintptr_t, int)');
+export const accept = (fd: number, flags: number): number => accept4(fd, 0, 0, flags);
 export const setsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: number]> =
   setUp('int setsockopt(int, int, int, void *, uint)');
 export const getsockopt: Call<[fd: number, level: number, name: number, value: Bytes, length: Bytes]> = setUp(
@@ -182,6 +185,25 @@ export function setUninheritedNice(thread: number, nice: number): number {
   return schedSetattr(SYS_SCHED_SETATTR, thread, attributes, 0);
 }
 
+const timerCreate = setUp('int64 syscall(int64, int, void *, void *)');
+const timerSettime = setUp('int64 syscall(int64, int, int, void *, uintptr_t)');
+/**
+ * Has the kernel send SIGKILL to this process later (timer_create(2)). Unlike any other signal, it also ends
+ * a process that is stopped.
+ */
+export function killSelfAfter(seconds: number): number {
+  // struct sigevent has 64 bytes, and the signal follows a value of 8 bytes.
+  const event = new Int32Array(16);
+  event[2] = constants.signals.SIGKILL;
+  const timer = new Int32Array(1);
+  if (timerCreate(SYS_TIMER_CREATE, CLOCK_MONOTONIC, event, timer) < 0) return -1;
+
+  // struct itimerspec has an interval and then the first expiry, of 16 bytes each.
+  const times = new Int32Array(8);
+  times[4] = seconds;
+  return timerSettime(SYS_TIMER_SETTIME, timer[0]!, 0, times, 0);
+}
+
 const memmove: (to: Bytes, from: Bytes, length: number) => number | bigint = library.func(
   'uintptr_t memmove(void *, void *, size_t)',
 );
@@ -265,10 +287,13 @@ export const {
 /** The error for a descriptor whose TAP was deleted. Node has no constant for it. */
 export const EBADFD = 77;
 
-// The C library has no wrappers for these system calls. Only the number of bpf differs between the supported
-// architectures. On other architectures, the number -1 makes the call fail with ENOSYS.
+// Some or all versions of the C library have no wrappers for these system calls. On other architectures, the
+// number -1 makes the call fail with ENOSYS.
 const SYS_BPF = process.arch === 'x64' ? 321 : process.arch === 'arm64' ? 280 : -1;
 const SYS_SCHED_SETATTR = process.arch === 'x64' ? 314 : process.arch === 'arm64' ? 274 : -1;
+const SYS_TIMER_CREATE = process.arch === 'x64' ? 222 : process.arch === 'arm64' ? 107 : -1;
+const SYS_TIMER_SETTIME = process.arch === 'x64' ? 223 : process.arch === 'arm64' ? 110 : -1;
+const CLOCK_MONOTONIC = 1;
 const SCHED_FLAG_RESET_ON_FORK = 1;
 const SYS_IO_URING_SETUP = 425;
 const SYS_IO_URING_ENTER = 426;

@@ -6,6 +6,9 @@
  * connecting to its socket, and keeps that connection open. The old process then stands by. It takes the lock
  * again if the connection closes, because its successor has crashed or was deleted. It never asks, so two
  * processes cannot take turns forever.
+ *
+ * The asking process writes one byte, to say that it can take over a running data path (messages.ts).
+ * Versions up to 0.6.0 write nothing, and need the port and the TAPs to be free.
  */
 import { writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
@@ -26,6 +29,8 @@ import { podDirectory } from '../../platform/store/pod-files.ts';
 
 const POLL_MS = 20;
 const READY_POLL_MS = 250;
+/** The time for the byte of the asking process to arrive. The daemon still runs meanwhile. */
+const GREETING_MS = 250;
 /**
  * A daemon that has resumed runs at least this long, although its successor is restarted at once. The fast
  * path needs one probe of each pod before it can carry the next ones through a handover, and the kubelet's
@@ -66,6 +71,16 @@ export class PodTurn {
   /** Resolves when another process wants to run the daemon. Read it after `take`. */
   get asked(): Promise<'handover'> {
     return this.#turn!.asked;
+  }
+
+  get canSuccessorTakeOver(): boolean {
+    return (this.#successor?.bytesRead ?? 0) > 0;
+  }
+
+  /** Resolves when the process that has asked is gone. */
+  async successorEnded(): Promise<void> {
+    const successor = this.#successor;
+    if (successor !== undefined) await new Promise((resolve) => successor.once('close', resolve));
   }
 
   /**
@@ -153,6 +168,7 @@ export class PodTurn {
       if (!this.#hasAsked) log.info({}, 'taking over from the daemon of another pod on this node');
       this.#hasAsked = true;
       this.#predecessor = held(connect(this.#socket), () => (this.#predecessor = undefined));
+      this.#predecessor.write('1');
     }
     await sleep(this.#successor === undefined ? POLL_MS : READY_POLL_MS);
   }
@@ -166,7 +182,7 @@ export class PodTurn {
           socket.destroy();
           return;
         }
-        const timer = setTimeout(resolve, Math.max(0, earliestMs - monotonicMs()), 'handover');
+        const timer = setTimeout(resolve, Math.max(GREETING_MS, earliestMs - monotonicMs()), 'handover');
         this.#successor = held(socket, () => {
           clearTimeout(timer);
           this.#successor = undefined;
@@ -188,7 +204,7 @@ export class PodTurn {
   }
 }
 
-/** The connection carries no data. Its end is the only message. */
+/** Keeps a connection open until the other side ends it. */
 function held(socket: Socket, onClose: () => void): Socket {
   return socket
     .on('error', () => undefined)

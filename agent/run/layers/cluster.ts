@@ -137,7 +137,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   );
   const underlayFile = new UnderlayFile(config.stateDir, log);
   const stored = underlayFile.read();
-  const guard = features.add(new PathGuard({ running, gossip, known, fastPath, stored, log }));
+  const guard = features.add(new PathGuard({ ...below, gossip, known, stored }));
   // Forwarding belongs to the datapath layer, but its rows come from the records that gossip delivers.
   const forwarding = features.add(
     new Forwarding({ config, state, records: gossip.changed.records, dataplane, notices, log }),

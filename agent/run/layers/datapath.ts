@@ -28,11 +28,15 @@ export interface DatapathLayer extends PlatformLayer {
   readonly tapMtus: TapMtus;
 }
 
-export async function openDatapath(below: PlatformLayer, isClosedCluster: boolean): Promise<DatapathLayer> {
+export async function openDatapath(
+  below: PlatformLayer,
+  isClosedCluster: boolean,
+  isStandby = false,
+): Promise<DatapathLayer> {
   const { config, descriptors, features, fail, log } = below;
   const tapFilter = features.add(new TapFilter(config.dataPort, log));
   const tapMtus = openTapMtus(config, log);
-  const options = { ...dataplaneOptions(config, tapMtus), descriptors };
+  const options = { ...dataplaneOptions(config, tapMtus), descriptors, isStandby };
   // The packet threads start during the trial, which never rejects. An error of theirs is thrown after it.
   const opening = openDataplaneFeature(config, options, fail, log);
   opening.catch(() => undefined);

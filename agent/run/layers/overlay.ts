@@ -376,7 +376,9 @@ export function announceDeparture(parts: DepartureParts): Feature {
   return {
     async close(closing) {
       if (closing === undefined) return;
-      const isInUse = !closing.removeTaps && !isCopy() && (joined.list().some(isUsed) || forwardsForOthers());
+      // A host without containers may still be a relay.
+      const isNeeded = closing.handOver !== undefined || joined.list().some(isUsed) || forwardsForOthers();
+      const isInUse = isNeeded && !closing.removeTaps && !isCopy();
       await (isInUse ? gossip.announceStop() : gossip.leave(isCopy()));
     },
   };

@@ -34,6 +34,8 @@ export const HEADER_LAST_STAMP: u32 = 64;
  * u32: the main thread sets it to 1 to stop the core from renewing the lease. The programs do not read it.
  */
 export const HEADER_LEASE_ENDED: u32 = 72;
+/** u32: the main thread sets it to 1 to let the current lease run out. The programs do not read it. */
+export const HEADER_LEASE_FROZEN: u32 = 76;
 
 // ── Entry: key ─────────────────────────────────────────────────────────────────────────────────────────────
 /**

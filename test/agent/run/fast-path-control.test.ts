@@ -21,6 +21,7 @@ for (const [isPolicy, isKnownAtStart] of [
       const policy = { hasTightened: isPolicy && isKnownAtStart, tightened: new Signal() };
       const egressHosts = { hasOptionChanged: !isPolicy && isKnownAtStart, optionChanged: new Signal() };
       const control = await controlFastPath({
+        dataplane: { isStandby: false },
         fastPath,
         policy,
         egressHosts,

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { readCounters } from '../../../agent/datapath/dataplane/shared/core.ts';
 import { readPeer } from '../../../agent/datapath/dataplane/supervisor/core-reader.ts';
-import { setLeaseEnded } from '../../../agent/datapath/dataplane/flow-cache-memory.ts';
+import { freezeLease, setLeaseEnded } from '../../../agent/datapath/dataplane/flow-cache-memory.ts';
 import { TO_TAP } from '../../../agent/datapath/fast-path/layout.ts';
 import { mac } from '../../model/bytes.ts';
 import { CachedCore, reversed, toNeighbour, toRemote, udpFrame } from '../../model/flow-cache.ts';
@@ -111,4 +111,6 @@ void t.test('the lease lasts 30 s, except during a capture and after it was ende
   sub.equal(leaseAfterTick(), 0);
   setLeaseEnded(core, false);
   sub.equal(leaseAfterTick(), 30_000);
+  freezeLease(core);
+  sub.equal(leaseAfterTick(), 28_950, 'a frozen core lets the lease run out');
 });

@@ -32,6 +32,7 @@ import {
   EAGAIN,
   EINTR,
   MSG_DONTWAIT,
+  POLLIN,
   POLLOUT,
   errno,
   poll,
@@ -235,6 +236,7 @@ export class BatchLoop {
 
   /** Runs the loop until a stop is requested. A WebAssembly trap in the core propagates as an exception. */
   run(): void {
+    this.#standBy();
     let idle = 0;
     let light = 0;
     let all = true;
@@ -256,6 +258,25 @@ export class BatchLoop {
     }
   }
 
+  /** Only fills the tables, while the packet thread of the previous run reads the same descriptors. */
+  #standBy(): void {
+    const wakeUp = Int32Array.of(this.#eventFd, POLLIN);
+    while (this.#control.isStandby && !this.#control.stopRequested) {
+      const now = monotonicMs();
+      this.#tick(now);
+      this.#handleControl(now);
+      if (!this.#hasCommands() && poll(wakeUp, 1, SLEEP_MS) > 0) read(this.#eventFd, this.#eventCount, 8);
+    }
+  }
+
+  #tick(now: number): void {
+    const tick = Math.floor(now);
+    if (tick === this.#lastTick) return;
+    this.#lastTick = tick;
+    if (this.#core.tick(tick) !== 0) this.#push();
+    this.#control.beat(tick);
+  }
+
   /**
    * Runs one iteration over all descriptors, or only over those that poll reported. Returns roughly the bytes
    * received.
@@ -264,12 +285,7 @@ export class BatchLoop {
     const now = monotonicMs();
     this.#control.noteGap((now - this.#awakeSince) * 1000);
     this.#awakeSince = now;
-    const tick = Math.floor(now);
-    if (tick !== this.#lastTick) {
-      this.#lastTick = tick;
-      if (this.#core.tick(tick) !== 0) this.#push();
-      this.#control.beat(tick);
-    }
+    this.#tick(now);
     this.#isDrained = true;
     this.#isLight = !all;
     this.#wasQuiet = this.#framesRead === 0;
@@ -522,9 +538,12 @@ export class BatchLoop {
     this.#deliver();
   }
 
+  #hasCommands(): boolean {
+    return Atomics.load(this.#words, this.#commandHead) !== Atomics.load(this.#words, this.#commandTail);
+  }
+
   #runCommands(): void {
-    const words = this.#words;
-    const hasCommands = Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail);
+    const hasCommands = this.#hasCommands();
     if (hasCommands) {
       this.#core.runCommands(COMMANDS_PER_ITERATION);
       this.#push();
@@ -560,7 +579,7 @@ export class BatchLoop {
 
   #sleep(): void {
     const words = this.#words;
-    if (Atomics.load(words, this.#commandHead) !== Atomics.load(words, this.#commandTail)) return;
+    if (this.#hasCommands()) return;
     const before = monotonicMs();
     this.#control.noteGap((before - this.#awakeSince) * 1000);
     const needsNotification = this.#hasPendingEvents() && words[this.#eventHead] !== this.#notifiedHead;

@@ -55,6 +55,7 @@ export class DgramLoop {
   #socket: Socket;
   #alternate: Socket | undefined;
   #rebinds = 0;
+  #isStandby: boolean;
   readonly #ports: PortFollower;
   /** Functions that stop watching a TAP, by port. */
   readonly #watches = new Map<number, () => void>();
@@ -78,6 +79,7 @@ export class DgramLoop {
     this.#core = core.exports;
     this.#cipher = cipher;
     this.#control = control;
+    this.#isStandby = control.isStandby;
     this.#base = base;
     this.#post = post;
     this.#failed = failed;
@@ -120,12 +122,15 @@ export class DgramLoop {
     const { addressFamily } = this.#options;
     const socket = numericSocket(addressFamily === 'udp4' ? 4 : 6);
     socket.on('error', (error) => this.#fail(error));
+    // Node.js cannot send from a socket without reading it, so the standby sends from a random port.
+    if (this.#isStandby) return socket;
     socket.on('message', (datagram, from) => this.#runGuarded(() => this.#receive(fd, datagram, from)));
     socket.bind({ fd: dup(fd) }); // A duplicate, because closing the socket closes its descriptor.
     return socket;
   }
 
   #watchTap(port: number, fd: number): void {
+    if (this.#isStandby) return;
     const unwatch = watchReadable(fd, () =>
       this.#runGuarded(() => {
         if (this.#pull(port, fd)) return;
@@ -251,14 +256,23 @@ export class DgramLoop {
       this.#close();
       return;
     }
-    if (this.#control.rebinds !== this.#rebinds) {
-      this.#rebinds = this.#control.rebinds;
-      this.#socket.close();
-      this.#alternate?.close();
-      [this.#socket, this.#alternate] = this.#openSockets();
-    }
+    if (this.#isStandby && !this.#control.isStandby) this.#activate();
+    if (this.#control.rebinds !== this.#rebinds) this.#reopenSockets();
     this.#runCommands();
     this.#notifyOfEvents();
+  }
+
+  #activate(): void {
+    this.#isStandby = false;
+    this.#reopenSockets();
+    for (const [port, fd] of this.#ports.fdOfPort.entries()) if (fd >= 0) this.#watchTap(port, fd);
+  }
+
+  #reopenSockets(): void {
+    this.#rebinds = this.#control.rebinds;
+    this.#socket.close();
+    this.#alternate?.close();
+    [this.#socket, this.#alternate] = this.#openSockets();
   }
 
   #notifyOfEvents(): void {

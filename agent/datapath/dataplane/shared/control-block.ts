@@ -9,6 +9,7 @@ const HEARTBEAT_MS = 1;
 const LONGEST_GAP_US = 2;
 const DOORBELL = 3;
 const REBINDS = 4;
+const STANDBY = 5;
 
 export class ControlBlock {
   readonly buffer: SharedArrayBuffer;
@@ -21,6 +22,15 @@ export class ControlBlock {
 
   static create(): ControlBlock {
     return new ControlBlock(new SharedArrayBuffer(CONTROL_WORDS * 4));
+  }
+
+  /** True while the packet thread runs commands, but reads no TAP and no socket. */
+  get isStandby(): boolean {
+    return Atomics.load(this.#words, STANDBY) !== 0;
+  }
+
+  set isStandby(isStandby: boolean) {
+    Atomics.store(this.#words, STANDBY, Number(isStandby));
   }
 
   requestStop(): void {

@@ -9,11 +9,13 @@ import type { Command } from '../command.ts';
 import type { Core } from '../shared/core.ts';
 import { mergeFdbs, readStableFdb } from './core-reader.ts';
 import type { FdbRow } from '../dataplane.ts';
+import { freezeLease } from '../flow-cache-memory.ts';
 import type { Log } from '../shared/log.ts';
 import type { PacketThread } from './thread-handle.ts';
 
 export interface PacketThreadsOptions {
   readonly count: number;
+  readonly isStandby?: boolean | undefined;
   readonly start: (slot: number) => Promise<PacketThread>;
   /** Returns the commands that bring a new packet thread's tables up to date. */
   readonly rows: (thread: PacketThread) => readonly Command[];
@@ -42,6 +44,8 @@ export class PacketThreads {
   readonly #liveness = new Liveness();
   /** Replacements that are still starting. */
   readonly #starting = new Set<Promise<void>>();
+  #isStandby: boolean;
+  #isFrozen = false;
   #rebinds = 0;
   #restarts = 0;
   /** The restarts in a row that came within STABLE_MS of the previous one. */
@@ -51,6 +55,26 @@ export class PacketThreads {
 
   constructor(options: PacketThreadsOptions) {
     this.#options = options;
+    this.#isStandby = options.isStandby ?? false;
+  }
+
+  get isStandby(): boolean {
+    return this.#isStandby;
+  }
+
+  get isFrozen(): boolean {
+    return this.#isFrozen;
+  }
+
+  activate(): void {
+    this.#isStandby = false;
+    for (const thread of this.live()) thread.activate();
+  }
+
+  /** Lets the threads run on with their present tables. They do not extend the life of the flow cache. */
+  freeze(): void {
+    this.#isFrozen = true;
+    for (const core of this.cores()) freezeLease(core);
   }
 
   get restartAgeMs(): number {
@@ -98,12 +122,13 @@ export class PacketThreads {
   }
 
   broadcast(commands: readonly Command[]): void {
+    if (this.#isFrozen) return;
     for (const thread of this.live()) thread.commands.push(commands);
   }
 
   /**
    * Resolves when the packet thread of every slot has applied the commands so far, or when the threads
-   * are stopped.
+   * are stopped. Commands have no effect on traffic before the standby has ended.
    */
   async applied(): Promise<void> {
     // A replacement gets the current tables as its first commands.
@@ -113,7 +138,7 @@ export class PacketThreads {
       const threads = this.live();
       for (const thread of threads) if (!last.has(thread)) last.set(thread, thread.commands.last);
       const done = threads.filter((thread) => thread.commands.hasTaken(last.get(thread)!));
-      if (done.length === this.#options.count) return;
+      if (done.length === this.#options.count && !this.#isStandby) return;
     }
   }
 
@@ -165,6 +190,7 @@ export class PacketThreads {
     if (this.#ended !== undefined) return thread.stop();
     if (rebinds !== this.#rebinds) thread.rebound();
     thread.commands.push(this.#options.rows(thread));
+    if (thread.control.isStandby && !this.#isStandby) thread.activate();
     this.#slots[slot] = thread;
     this.#liveness.restarted(slot);
   }

@@ -58,6 +58,7 @@ export class Ports {
   readonly childLimits = new Map<number, number>();
   readonly #io: DataplaneOptions['io'];
   readonly #descriptors: DescriptorStore;
+  readonly #isHandedOver: boolean;
   readonly limits: PortLimits;
   readonly #open = new Map<number, OpenPort>();
   readonly #closing = new Set<number>();
@@ -68,11 +69,17 @@ export class Ports {
   #withheld: Set<OpenPort> | undefined = new Set();
 
   constructor(
-    { io, threads, descriptors }: Pick<DataplaneOptions, 'io' | 'threads' | 'descriptors'>,
+    {
+      io,
+      threads,
+      descriptors,
+      isStandby,
+    }: Pick<DataplaneOptions, 'io' | 'threads' | 'descriptors' | 'isStandby'>,
     limits: PortLimits,
   ) {
     this.#io = io;
     this.#descriptors = descriptors ?? NO_DESCRIPTORS;
+    this.#isHandedOver = isStandby === true;
     this.limits = limits;
     this.boards = Array.from({ length: threads }, () => PortBoard.create(limits.ports + RESERVED_PORTS));
   }
@@ -138,7 +145,8 @@ export class Ports {
     const offload = this.#io !== 'dgram';
     const request = { name, mtu, queues: this.boards.length, offload, persist, keepsQueue };
     if (spec.reflect) {
-      const tap = openTap({ ...request, isHostLink: spec.port > this.limits.ports });
+      const inherited = this.#descriptors.take(name);
+      const tap = openTap({ ...request, inherited, isHostLink: spec.port > this.limits.ports });
       const isPuntTap = spec.port === this.limits.ports;
       return {
         tap,
@@ -146,7 +154,13 @@ export class Ports {
       };
     }
     if (veth === undefined) {
-      const tap = openStoredTap({ ...request, endpoint: endpointTap(spec) }, this.#descriptors);
+      // After a handover, no frame in the queue is outdated.
+      const stored = {
+        ...request,
+        keepsQueue: keepsQueue || this.#isHandedOver,
+        endpoint: endpointTap(spec),
+      };
+      const tap = openStoredTap(stored, this.#descriptors);
       return { tap, onHost: undefined };
     }
     const settings = { ...containerEnd(spec, mtu), mac: binding?.mac, isNew: veth.isNew };

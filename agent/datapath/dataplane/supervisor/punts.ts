@@ -8,18 +8,7 @@ import { isRelayMessage } from '../../../../proto/relay/messages.ts';
 import { constant } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { readSockaddr } from '../../../platform/io/sockaddr.ts';
-import type { DataplaneEvent } from '../dataplane.ts';
-
-export interface Punt {
-  readonly ip: string;
-  readonly port: number;
-  /** The message. A path probe is truncated to its first bytes. */
-  readonly bytes: Uint8Array;
-  /** The full length of the datagram. */
-  readonly length: number;
-  /** The peer index of the relay that forwarded the message, or undefined if it came directly. */
-  readonly relay: number | undefined;
-}
+import type { DataplaneEvent, Punt } from '../dataplane.ts';
 
 /** The last four bytes of a record contain the datagram's length and its relay. */
 const END_BYTES = 4;

@@ -15,7 +15,9 @@ import { AF_INET, errnoName } from '../../../platform/io/libc.ts';
 import { limitTapChildren } from '../../../platform/io/tap/tap-children.ts';
 import {
   closeUdp,
+  inheritUdp,
   localPort,
+  namedUdp,
   openUdp,
   rebindUdp,
   sendFrom,
@@ -39,6 +41,7 @@ import type {
   OpenedTap,
   PortBinding,
   PeerCounters,
+  Punt,
   ServiceConnections,
   TableChange,
   TapSpec,
@@ -102,7 +105,7 @@ export async function openDataplane(
       transmitters: options.io === 'dgram' ? 0 : constant(constants, 'DATA_PORT_TABLE'),
       gro: options.io !== 'dgram',
     };
-    sockets = openUdp(request);
+    sockets = inheritUdp(request, (name) => options.descriptors?.take(name) ?? []) ?? openUdp(request);
     for (const { tap } of ports.all()) warn(log, tap.notes);
     warn(log, sockets.notes);
     const supervisor = new Supervisor(options, uring, internals, log, constants, ports, sockets, request);
@@ -143,6 +146,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly #connections: ConnectionFile;
   readonly #policyConnections: ConnectionFile;
   readonly events = new Signal<DataplaneEvent>();
+  readonly frozenPunts = new Signal<Punt>();
   readonly #threads: PacketThreads;
   readonly #totals = new CounterTotals();
   readonly #serviceConnections = new ServiceConnectionsReader();
@@ -185,6 +189,7 @@ class Supervisor implements Dataplane, ThreadListener {
     const start = internals.startThread ?? ((spec, listener) => PacketThread.start(spec, listener));
     this.#threads = new PacketThreads({
       count: options.threads,
+      isStandby: options.isStandby,
       start: (slot) => start(this.#threadSpec(slot), this),
       rows: (thread) => [...this.#allRows(), ...this.flowCache.adopt(thread.core)],
       onReplaced: () => this.#learning.threadReplaced(),
@@ -274,6 +279,11 @@ class Supervisor implements Dataplane, ThreadListener {
     if (!this.#stopped) sendFrom(this.#sockets.router, bytes, to);
   }
 
+  routerPort(): SourcePort {
+    const { router, receive } = this.#sockets;
+    return localPort(router) === localPort(receive[0]!) ? 'data' : 'alternate';
+  }
+
   setRouterPort(choice: SourcePort): number {
     if (this.#stopped) return 0;
     const port = setRouterPort(this.#sockets, this.#request, choice);
@@ -354,6 +364,8 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   removeSession(localIndex: number): void {
+    // A frozen packet thread would go on using the freed keys.
+    if (this.#threads.isFrozen) return;
     this.#broadcastIfAny(this.#sessions.remove(localIndex));
   }
 
@@ -421,7 +433,31 @@ class Supervisor implements Dataplane, ThreadListener {
     return this.#threads.heartbeatAgeMs();
   }
 
-  async stop(removeTaps: boolean): Promise<void> {
+  get isStandby(): boolean {
+    return this.#threads.isStandby;
+  }
+
+  activate(): void {
+    if (!this.isStandby || this.#stopped) return;
+    this.#threads.activate();
+    this.events.emit({ type: 'activated' });
+  }
+
+  handlePunt(punt: Punt): void {
+    this.events.emit(eventOfPunt(punt));
+  }
+
+  descriptors(): ReadonlyMap<string, readonly number[]> {
+    const taps = Array.from(this.#ports.all(), ({ spec, tap }) => [spec.name, tap.fds] as const);
+    return new Map([...taps, ...namedUdp(this.#sockets)]);
+  }
+
+  freeze(): void {
+    this.#stopSupervising();
+    this.#threads.freeze();
+  }
+
+  #stopSupervising(): void {
     if (this.#stopped) return;
     this.#stopped = true;
     this.#stopChecks();
@@ -431,6 +467,11 @@ class Supervisor implements Dataplane, ThreadListener {
     this.#unwatchChildren();
     this.#portLifecycle.interfaces.close();
     this.#announcements.close();
+  }
+
+  async stop(removeTaps: boolean): Promise<void> {
+    if (this.#threads.ended !== undefined) return;
+    this.#stopSupervising();
     // Stop the packet threads first, because one that is still starting may use the descriptors that are
     // closed below.
     await this.#threads.stop();
@@ -445,8 +486,13 @@ class Supervisor implements Dataplane, ThreadListener {
   // ── ThreadListener ──
 
   onEvents(thread: PacketThread): void {
+    if (this.#threads.isFrozen) {
+      // A full ring of events would no longer signal the punts.
+      Array.from(thread.events.drain());
+      return thread.punts.handle((punt) => this.frozenPunts.emit(punt));
+    }
     for (const event of thread.events.drain()) this.#handleEvent(event, thread);
-    thread.punts.handle((punt) => this.events.emit(eventOfPunt(punt)));
+    thread.punts.handle((punt) => this.handlePunt(punt));
     this.policy.drain(thread.core);
     if (thread.events.takeLost()) {
       this.#log.warn({}, 'data plane events were lost; comparing tables');
@@ -455,7 +501,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   onTapGone(_thread: PacketThread, index: number): void {
-    this.#portLifecycle.handleDeletedTap(index);
+    if (!this.#threads.isFrozen) this.#portLifecycle.handleDeletedTap(index);
   }
 
   onGsoRefused(_thread: PacketThread, errno: number): void {
@@ -470,6 +516,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   onDeath(thread: PacketThread, error: Error): void {
+    if (this.#threads.isFrozen) return this.events.emit({ type: 'failed', error });
     const index = this.#threads.replace(thread);
     this.#ports.boards[index]?.releaseAll();
     this.#retire(thread);
@@ -501,6 +548,7 @@ class Supervisor implements Dataplane, ThreadListener {
     return {
       io: io === 'dgram' ? io : 'batch',
       withUring: this.#uring.isUsed,
+      isStandby: this.isStandby,
       board: board.buffer,
       receiveFd: this.#sockets.receive[slot] ?? -1,
       routerFd: this.#sockets.router,

@@ -49,6 +49,8 @@ export interface ThreadSpec extends Omit<
    * Use io_uring for TAPs. The packet thread falls back to plain reads and writes if the kernel refuses it.
    */
   readonly withUring: boolean;
+  /** If true, the packet thread reads nothing until `activate`. */
+  readonly isStandby: boolean;
 }
 
 export class PacketThread {
@@ -71,6 +73,7 @@ export class PacketThread {
     const memory = createCoreMemory();
     this.core = loadCore({ memory, attach: true });
     this.control = ControlBlock.create();
+    this.control.isStandby = spec.isStandby;
     this.#eventFd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (this.#eventFd < 0) throw systemError('OVL_SOCKET', 'cannot create an eventfd');
     this.#epollFd = epollCreate(EPOLL_CLOEXEC);
@@ -121,6 +124,11 @@ export class PacketThread {
    */
   rebound(): void {
     this.control.noteRebind();
+    this.wake();
+  }
+
+  activate(): void {
+    this.control.isStandby = false;
     this.wake();
   }
 

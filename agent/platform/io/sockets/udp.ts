@@ -94,6 +94,32 @@ export function openUdp(request: UdpRequest): UdpSockets {
   }
 }
 
+/** The names under which the next run inherits the sockets. */
+export function namedUdp({ receive, router, transmit }: UdpSockets): [string, readonly number[]][] {
+  return [
+    ['udp/receive', receive],
+    ['udp/router', [router]],
+    ...transmit.map((fds, thread): [string, readonly number[]] => [`udp/transmit${thread}`, fds]),
+  ];
+}
+
+/**
+ * Takes the sockets of `namedUdp`, so that routers and firewalls see the same ports as before. The previous
+ * run has opened them for an equal request. Returns undefined if it has passed none.
+ */
+export function inheritUdp(
+  request: UdpRequest,
+  take: (name: string) => readonly number[],
+): UdpSockets | undefined {
+  const [router] = take('udp/router');
+  if (router === undefined) return undefined;
+
+  const receive = take('udp/receive');
+  const transmit = range(request.receivers).map((thread) => take(`udp/transmit${thread}`));
+  const gro = request.gro && receive.every((fd) => setOption(fd, SOL_UDP, UDP_GRO, 1));
+  return { receive, transmit, router, gro, notes: [] };
+}
+
 /**
  * Rebinds all sockets to another address, or none of them. The descriptor numbers stay the same, so the
  * packet loops continue without a pause. Throws OverlaydError.

@@ -12,8 +12,11 @@
  *
  * The store also keeps the DNS sockets (agent/overlay/names/kept-sockets.ts). Their names contain a slash,
  * which the name of an interface cannot.
+ *
+ * In a handover (agent/run/handover/), the previous run passes further descriptors directly.
  */
-import { F_SETFD, FD_CLOEXEC, close, fcntl } from '../libc.ts';
+import { F_SETFD, FD_CLOEXEC, fcntl } from '../libc.ts';
+import { closeAll } from '../sockets/passed-descriptors.ts';
 import type { ServiceManager } from '../sockets/service-manager.ts';
 import { socketKind } from '../sockets/socket-kind.ts';
 import { isTun } from './tun.ts';
@@ -29,6 +32,13 @@ export interface DescriptorStore {
   keep(name: string, fds: readonly number[]): boolean;
   /** Takes ownership of descriptors that were opened elsewhere, and treats them as left by an earlier run. */
   add(name: string, fds: readonly number[]): void;
+  /**
+   * Takes ownership of descriptors that the previous run has passed directly. It closes them if the manager
+   * has passed the same.
+   */
+  inherit(name: string, fds: readonly number[]): void;
+  /** The DNS sockets that are in use, if no manager keeps them. They still belong to their holders. */
+  unkeptSockets(): ReadonlyMap<string, readonly number[]>;
   /** Removes the descriptors from the store. Their holder still has to close them. */
   drop(name: string): void;
   /** Closes and drops all descriptors that were not taken and are no longer wanted; returns their names. */
@@ -46,6 +56,8 @@ export const NO_DESCRIPTORS: DescriptorStore = {
   take: () => [],
   keep: () => true,
   add: () => undefined,
+  inherit: () => undefined,
+  unkeptSockets: () => new Map(),
   drop: () => undefined,
   dropRest: () => [],
   startCount: () => () => 0,
@@ -98,7 +110,7 @@ class ManagedDescriptors implements DescriptorStore {
   readonly #manager: Manager;
   /** The descriptors that have not been taken yet, by name. */
   readonly #untaken = new Map<string, number[]>();
-  /** The descriptors that came from the manager or were sent to it, by name. Only their number matters. */
+  /** The descriptors that came from the manager or were meant for it, by name. */
   readonly #stored: Map<string, readonly number[]>;
 
   constructor(manager: Manager, handed: readonly InheritedDescriptors[]) {
@@ -132,6 +144,16 @@ class ManagedDescriptors implements DescriptorStore {
     this.keep(name, fds);
   }
 
+  inherit(name: string, fds: readonly number[]): void {
+    if (this.holds(name)) closeAll(fds);
+    else if (isDnsName(name)) this.add(name, fds);
+    else this.#untaken.set(name, [...fds]);
+  }
+
+  unkeptSockets(): ReadonlyMap<string, readonly number[]> {
+    return new Map(this.isKeeping ? [] : [...this.#stored].filter(([name]) => isDnsName(name)));
+  }
+
   drop(name: string): void {
     this.#stored.delete(name);
     if (isStorableName(name)) this.#manager.discard(name);
@@ -141,7 +163,7 @@ class ManagedDescriptors implements DescriptorStore {
     const names = [...this.#untaken.keys()].filter((name) => !isWanted(name));
     for (const name of names) {
       this.drop(name);
-      for (const fd of this.take(name)) close(fd);
+      closeAll(this.take(name));
     }
     return names;
   }
@@ -152,6 +174,8 @@ class ManagedDescriptors implements DescriptorStore {
       before.reduce((sum, [name, fds]) => sum + (this.#stored.get(name) === fds ? fds.length : 0), 0);
   }
 }
+
+const isDnsName = (name: string): boolean => name.startsWith('dns/');
 
 /** Whether systemd accepts the name for FDNAME=. Some valid interface names are not accepted. */
 function isStorableName(name: string): boolean {

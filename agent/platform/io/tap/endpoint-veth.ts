@@ -105,7 +105,9 @@ export function openVethTap(request: VethRequest, store: DescriptorStore): VethT
   // of the TAP.
   const endpoint = { gsoMaxSegs: GSO_MAX_SEGS, ...(mac !== undefined && { mac }) };
   const wanted = { ...request, mtu, endpoint };
-  const tap = request.keepsQueue ? openStoredTap(wanted, store) : openTap(wanted);
+  const tap = request.keepsQueue
+    ? openStoredTap(wanted, store)
+    : openTap({ ...wanted, inherited: store.take(name) });
   try {
     const hostEnd = connect(request);
     return { tap: tap.mtu === request.mtu ? tap : withWantedMtu(tap, request), hostEnd };

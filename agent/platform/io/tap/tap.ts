@@ -50,6 +50,8 @@ export interface TapRequest {
   readonly endpoint?: EndpointTap;
   /** True for the TAP between the host and the packet core, whose addresses and routes overlayd sets. */
   readonly isHostLink?: boolean;
+  /** The descriptors that the previous run has passed, if any. `openTap` takes ownership of them. */
+  readonly inherited?: readonly number[];
 }
 
 export interface EndpointTap {
@@ -127,13 +129,22 @@ function open(request: TapRequest, existing: Link | undefined): Tap {
       },
     );
   }
-  const fds = attachQueues({ ...request, isEndpoint: request.endpoint !== undefined }, existing);
+  const fds =
+    inheritedQueues(request) ??
+    attachQueues({ ...request, isEndpoint: request.endpoint !== undefined }, existing);
   try {
     return configure(request, existing, fds);
   } catch (error) {
     closeQueues(fds, existing === undefined);
     throw error;
   }
+}
+
+/** Closes the inherited descriptors and returns undefined if their TAP was deleted or renamed. */
+function inheritedQueues({ name, queues, inherited = [] }: TapRequest): readonly number[] | undefined {
+  if (inherited.length === queues && tun.attachedTo(inherited[0]!)?.name === name) return inherited;
+  closeQueues(inherited, false);
+  return undefined;
 }
 
 /**

@@ -116,6 +116,19 @@ void t.test('a change of one host reads only that host, and the hosts at its add
   test.equal(echo.status().length, 50, 'the echo requests of a suspect are still answered');
 });
 
+void t.test('a stopped host stays a peer of the relays, until it has left', async (test) => {
+  const cluster = new Cluster();
+  cluster.set('h1', 1, 'dead');
+  Object.assign(cluster.members.get('h1')!, { hasStopped: true });
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+  test.ok(cluster.relayIds.get(1));
+
+  cluster.set('h1', 1, 'left');
+  await nextBeat();
+  test.equal(cluster.relayIds.get(1), 0);
+});
+
 void t.test('a late timer waits until the sockets have been read', async (test) => {
   const cluster = new Cluster();
   cluster.set('h1', 1);

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import tap from 'tap';
-import { feedWatchdog } from '../../../../../agent/run/serve.ts';
+import { feedWatchdog } from '../../../../../agent/run/watchdog.ts';
 import { ServiceManager } from '../../../../../agent/platform/io/sockets/service-manager.ts';
 import { scratchDirectory } from '../../api/fake-view.ts';
 import { UnixReceiver } from '../../../unix-receiver.ts';

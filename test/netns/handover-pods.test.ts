@@ -1,0 +1,70 @@
+/** The handover between the daemons of two pods on one Node. */
+import tap from 'tap';
+import type { Daemon } from '../../agent/demo/hosts.ts';
+import { until } from '../../agent/demo/process.ts';
+import { buildRelease } from '../released/build.ts';
+import { IS_SOAK, soakOk, withSoak } from '../soak.ts';
+import { WAIT_MS } from './closed-hosts.ts';
+import { nft } from './gateway-host.ts';
+import { netnsTest } from './guard.ts';
+import { KubernetesNodes, reaches } from './kubernetes-nodes.ts';
+import { SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';
+import { LOGGED } from './unit-hosts.ts';
+
+tap.setTimeout(600_000);
+
+const logs = (daemon: Daemon, text: string): Promise<unknown> =>
+  until(`the log has "${text}"`, WAIT_MS, () => daemon.log().includes(text));
+
+for (const fastPath of withSoak(['on'], ['off']))
+  netnsTest(
+    `a new pod takes over encrypted traffic, with the fast path ${fastPath}`,
+    ['ping', 'nft'],
+    async (t) => {
+      const nodes = await KubernetesNodes.open(t);
+      const args = ['--encrypted', '--fast-path', fastPath];
+      const peer = nodes.start(nodes.addNode(), ...args);
+      const host = nodes.addNode();
+      let daemon = nodes.start(host, ...args);
+      const [client, server] = [await nodes.addPod(peer), await nodes.addPod(daemon)];
+      await Promise.all([startEcho(server.namespace), reaches(client.namespace, server.ip)]);
+      t.match(await daemon.peers(), [{ sealed: true }]);
+      const connections = new SteadyConnections();
+      connections.start(client.namespace, connectionsTo('a pod', [server.ip]));
+      const dnsRedirect = (): Promise<string> => nft(host.namespace, 'list chain ip overlayd-dns queries');
+      const redirect = await dnsRedirect();
+
+      // The second round passes on what the first has inherited.
+      for (const round of [1, 2]) {
+        const next = nodes.start(host, ...args);
+        await logs(next, LOGGED.standby);
+        process.kill(next.process.pid, 'SIGSTOP');
+        t.strictSame(await connections.stalled(), [], `the old pod forwards in round ${round}`);
+        t.equal(await dnsRedirect(), redirect, "DNS queries do not reach the host's own port 53");
+
+        process.kill(next.process.pid, 'SIGCONT');
+        await logs(next, ' is up');
+        await daemon.stop();
+        daemon = next;
+        t.strictSame(await connections.stalled(), [], 'the new pod forwards');
+        t.equal(await dnsRedirect(), redirect, 'it has the same DNS sockets');
+        t.notMatch(next.log(), LOGGED.trouble);
+      }
+      const { silenceMs } = connections.takeLongestSilence();
+      soakOk(t, silenceMs < 700, `the longest silence is ${silenceMs} ms`);
+
+      const crashing = nodes.start(host, ...args);
+      await logs(crashing, LOGGED.standby);
+      await crashing.stop('SIGKILL');
+      await daemon.ready(1);
+      t.strictSame(await connections.stalled(), [], 'the old pod resumes if the new one crashes');
+
+      if (!IS_SOAK) return;
+      const released = nodes.startProgram(buildRelease('ee1ccfb'), host, ...args);
+      await logs(released, ' is up');
+      await daemon.stop();
+      t.strictSame(await connections.stalled(), [], 'a pod of 0.6.0 gets the port and the TAPs');
+      await logs(nodes.start(host, ...args), ' is up');
+      t.strictSame(await connections.stalled(), [], 'and a new pod replaces it');
+    },
+  );
