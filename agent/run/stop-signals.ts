@@ -33,6 +33,8 @@ export class StopSignals {
       process.exit(EXIT.failed);
     };
     const onReload = (): void => {
+      // A process that hands over would report the reload as that of the next daemon.
+      if (this.#isHandover) return;
       if (this.#reload === undefined) this.#isReloadWanted = true;
       else this.#reload();
     };

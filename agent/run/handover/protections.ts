@@ -9,6 +9,15 @@ import { digestOf } from './messages.ts';
 /** Digests by subject. */
 export type Protections = ReadonlyMap<string, string>;
 
+const digests = new WeakMap<object, string>();
+
+/** A host may have thousands of rules, and compares them many times a second. They are never modified. */
+function cachedDigest(rules: object): string {
+  const digest = digests.get(rules) ?? digestOf(rules);
+  digests.set(rules, digest);
+  return digest;
+}
+
 export function clusterProtections({ state }: Pick<ClusterLayer, 'state'>): Protections {
   const revocations = state.revocations
     .list()
@@ -24,12 +33,13 @@ export function allProtections(layers: OverlayLayer): Protections {
   const protections = new Map(clusterProtections(layers));
 
   for (const { id, name, encrypted, internal, labels } of layers.networks.open.definitions.all()) {
-    const rules = layers.rules.get(name)?.entries;
+    const rules = cachedDigest(layers.rules.get(name)?.entries ?? []);
     protections.set(`the network ${name} (${id})`, digestOf({ encrypted, internal, labels, rules }));
   }
 
-  for (const { id, policy } of layers.endpoints.list())
-    if (policy !== undefined) protections.set(`the rules of the endpoint ${id}`, digestOf(policy));
+  const hasPolicy = layers.policyNetworks.withMode().length > 0;
+  for (const { id, policy } of hasPolicy ? layers.endpoints.list() : [])
+    if (policy !== undefined) protections.set(`the rules of the endpoint ${id}`, cachedDigest(policy));
 
   return protections;
 }
