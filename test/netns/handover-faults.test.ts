@@ -1,4 +1,6 @@
 /** Stops, faults and changes during a handover, and what operators do with the unit. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
@@ -246,19 +248,23 @@ unitTest('a failed handover ends with one working daemon', async (t) => {
 
 unitTest('a change of the protections ends the old tables', async (t) => {
   const { first, unit, peer, client, server } = await startScene(t, 3);
+  const rules = join(first.service.systemd.directory, 'rules.yaml');
+  writeFileSync(rules, "services: { server: { labels: { overlayd.allow: 'client:80' } } }");
+  const setMode = (mode: string): string[] => ['networks', 'update', 'blue', '--policy', mode];
   const changes = [
-    ['the network blue', ['networks', 'update', 'blue', '--opt', 'policy=deny']],
+    ['the network blue', setMode('deny'), setMode('labels')],
+    ['the network blue', ['policy', 'apply', 'blue', rules], setMode('off')],
     ['the revocations', ['peers', 'rm', peer.host.name]],
   ] as const;
 
-  for (const [subject, command] of changes)
-    await t.test(`"overlayd ${command.join(' ')}" runs between the two daemons`, async (sub) => {
+  for (const [subject, command, reopening] of changes)
+    await t.test(`"overlayd ${command.slice(0, 2).join(' ')}" runs between the two daemons`, async (sub) => {
       await reaches(client.place, server.ip);
       await unit.beginRestart();
       await first.overlayd(...command);
       await unit.finishRestart();
       sub.match(unit.log(), `outdated by a change of ${subject}`);
       sub.notOk(await pings(client.place, server.ip));
-      await first.overlayd('networks', 'update', 'blue', '--opt', 'policy=off');
+      if (reopening !== undefined) await first.overlayd(...reopening);
     });
 });

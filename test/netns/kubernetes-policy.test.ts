@@ -21,6 +21,7 @@ import { WAIT_MS, apiOf } from './closed-hosts.ts';
 import { FAST_PATH_PROGRAMS } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { KubernetesNodes } from './kubernetes-nodes.ts';
+import { LOGGED } from './unit-hosts.ts';
 import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 
 tap.setTimeout(900_000);
@@ -319,6 +320,13 @@ async function check(t: Test, fastPath: string): Promise<void> {
 
   const viaService = await checkFailover(t, cluster, web, api);
   const running = await talk(api.probe, db.ip);
+  const oldPod = cluster.daemons[1]!;
+  await cluster.start(1, oldPod.host);
+  await until('the new pod is up', WAIT_MS, () => cluster.daemons[1]!.log().includes(' is up'));
+  await oldPod.stop();
+  t.match(cluster.daemons[1]!.log(), LOGGED.takenOver);
+  t.notMatch(cluster.daemons[1]!.log(), LOGGED.trouble, 'unchanged policies do not cut a handover short');
+
   await server.stop();
   for (const [index, daemon] of cluster.daemons.entries()) {
     await daemon.stop('SIGKILL');

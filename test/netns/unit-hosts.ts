@@ -19,6 +19,9 @@ const SOCKET = '/run/overlayd/overlayd.sock';
 /** A lost TCP segment is repeated after 200 ms, and the connections send every 80 ms. */
 const SILENCE_MAX_MS = 700;
 
+/** For `pgrep -f`. It does not match the launcher. */
+export const DAEMON_PATTERN = '^[^ ]*node [^ ]*main.js run ';
+
 export const LOGGED = {
   frozen: 'forwarding until the next daemon takes over',
   standby: 'the previous run forwards until this one is ready',
@@ -89,7 +92,7 @@ TimeoutStartSec=infinity
 
   /** The processes of all runs of the daemon, the oldest first. */
   async daemonPids(): Promise<string[]> {
-    const pids = await this.service.systemd.run('pgrep', '-f', '^[^ ]*node [^ ]*main.js run ');
+    const pids = await this.service.systemd.run('pgrep', '-f', DAEMON_PATTERN);
     return pids.split('\n').filter(Boolean);
   }
 

@@ -97,7 +97,13 @@ const RUNTIMES = [
     script: 'firewalld2.sh',
     args: [],
   },
-  { name: 'debian13', what: 'Debian 13', files: /^test\/soak\/readme\./, script: 'debian13.sh', args: [] },
+  {
+    name: 'debian13',
+    what: 'Debian 13',
+    files: /^test\/soak\/(handover-packages|readme)\./,
+    script: 'debian13.sh',
+    args: [],
+  },
   {
     name: 'npm-versions',
     what: 'npm 11 and 12',
