@@ -19,6 +19,7 @@ trap 'exit 0' USR2
 
 (
   export LAUNCHER_PID=$$ LISTEN_PID=$BASHPID WATCHDOG_PID=$BASHPID
+  [ "${SYSTEMD_EXEC_PID:-}" != $$ ] || SYSTEMD_EXEC_PID=$BASHPID
   # The daemon raises the CPU priority only of a session that it has to itself.
   exec setsid "$@"
 ) &

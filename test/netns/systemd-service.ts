@@ -135,8 +135,9 @@ export class SystemdService {
     return SETS.map((set) => BigInt(`0x${new RegExp(`^${set}:\\s*(\\w+)`, 'm').exec(status)?.[1]}`));
   }
 
-  /** The main process is the launcher, which ends with the daemon. */
+  /** The main process is the launcher, which ends with the daemon, unless a drop-in has replaced it. */
   async #daemonPid(): Promise<string> {
+    if (!(await this.#property('ExecStart')).includes('launch.sh')) return this.#mainPid;
     return (await this.systemd.run('pgrep', '-P', this.#mainPid)).trim();
   }
 

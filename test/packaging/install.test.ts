@@ -51,7 +51,10 @@ void tap.test('5.7 a host where it is installed', async (t) => {
 
   const unit = enabled('multi-user', 'overlayd.service');
   t.notOk(existsSync(join(root, 'etc/systemd/system/overlayd.service')));
-  const [, program = '', config = ''] = /^ExecStart=(\S+) run --config (\S+)$/m.exec(unit) ?? [];
+  const [, launcher = '', program = '', config = ''] =
+    /^ExecStart=(\S+) (\S+) run --config (\S+)$/m.exec(unit) ?? [];
+  accessSync(join(root, launcher), constants.X_OK);
+  accessSync(join(root, 'opt/overlayd/sweep'), constants.X_OK);
   accessSync(join(root, program), constants.X_OK);
   const standby = enabled('sockets', 'overlayd-standby.socket');
   const needed = /^ConditionPathExists=(\S+)$/m.exec(standby)?.[1] ?? '';

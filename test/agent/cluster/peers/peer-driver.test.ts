@@ -26,7 +26,12 @@ const ignore = (): undefined => undefined;
 
 function nextBeat(): Promise<void> {
   return new Promise((resolve) => {
-    const stop = everySeconds(1, () => resolve(stop()));
+    // The beat itself does not keep the process alive.
+    const alive = setInterval(ignore, 1_000);
+    const stop = everySeconds(1, () => {
+      clearInterval(alive);
+      resolve(stop());
+    });
   });
 }
 
