@@ -23,6 +23,8 @@ import { MAIN } from './peers/overlayd.ts';
 
 const ARGS = ['--fast-path', 'on', '--podman-socket', 'none'];
 const NETWORK = ['blue', '--encrypted', '--subnet', '10.60.0.0/16', '--subnet', 'fd60::/64'];
+/** The daemons raise their priority. A `ping` that waited behind them would send nothing, and see a silence. */
+const PING = ['nice', '-n', '-20', 'ping', '-n', '-D', '-i', '0.01'];
 /** An interruption within this time after the start is counted too. */
 const SETTLE_MS = 2_000;
 
@@ -78,7 +80,7 @@ async function prepare(program: string): Promise<() => Promise<Sample>> {
   const server = await attach(last, 'server', 'blue');
 
   return async () => {
-    const pings = clients.map(({ place }) => place.spawn(['ping', '-n', '-D', '-i', '0.01', server.ips[0]!]));
+    const pings = clients.map(({ place }) => place.spawn([...PING, server.ips[0]!]));
     await untilSettled(pings);
 
     const signalMs = Date.now();
