@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { soakOk } from '../soak.ts';
 import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
@@ -55,6 +56,31 @@ export async function floatingHosts(t: Test): Promise<FloatingHosts> {
       await ready();
     },
   };
+}
+
+const withPrefix = (ip: string): string => `${ip}/${ip.includes(':') ? 64 : 16}`;
+const MACS = new Map<Container, string>();
+export const macOf = (container: Container): string =>
+  getOrInsert(MACS, container, () => /ether (\S+)/.exec(container.ip('link', 'show', 'eth0'))![1]!);
+
+/** The kernel announces all addresses of an interface whenever its MAC is set. */
+export function announce(container: Container): void {
+  container.ip('link', 'set', 'eth0', 'address', macOf(container));
+}
+
+export async function take(container: Container, ips: readonly string[]): Promise<void> {
+  for (const ip of ips) container.ip('addr', 'add', withPrefix(ip), 'dev', 'eth0', 'nodad');
+  await container.exec([
+    'sysctl',
+    '-w',
+    'net.ipv4.conf.eth0.arp_notify=1',
+    'net.ipv6.conf.eth0.ndisc_notify=1',
+  ]);
+  announce(container);
+}
+
+export function drop(container: Container, ips: readonly string[]): void {
+  for (const ip of ips) container.ip('addr', 'del', withPrefix(ip), 'dev', 'eth0');
 }
 
 /** Waits until all clients get a response from all addresses. */

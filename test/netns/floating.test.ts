@@ -9,11 +9,19 @@ import { ENDPOINT_FILE } from '../../agent/datapath/forwarding/feature.ts';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { StateFile } from '../../agent/platform/store/state-file.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { parseMac } from '../../proto/state/values/mac.ts';
 import { keepNeighbours } from './answers.ts';
 import { FAST_PATH_PROGRAMS, attach } from './fast-path-hosts.ts';
-import { NETWORKS, checkHealing, floatingHosts, reachAll } from './floating-hosts.ts';
+import {
+  NETWORKS,
+  announce,
+  checkHealing,
+  drop,
+  floatingHosts,
+  macOf,
+  reachAll,
+  take,
+} from './floating-hosts.ts';
 import type { FloatingHosts, NetworkName } from './floating-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { WAIT_MS } from './tokens.ts';
@@ -29,31 +37,6 @@ interface Pair {
 
 /** Stays with no container when the split ends. */
 const ABANDONED = '10.81.9.9';
-
-const withPrefix = (ip: string): string => `${ip}/${ip.includes(':') ? 64 : 16}`;
-const MACS = new Map<Container, string>();
-const macOf = (container: Container): string =>
-  getOrInsert(MACS, container, () => /ether (\S+)/.exec(container.ip('link', 'show', 'eth0'))![1]!);
-
-/** The kernel announces all addresses of an interface whenever its MAC is set. */
-function announce(container: Container): void {
-  container.ip('link', 'set', 'eth0', 'address', macOf(container));
-}
-
-async function take(container: Container, ips: readonly string[]): Promise<void> {
-  for (const ip of ips) container.ip('addr', 'add', withPrefix(ip), 'dev', 'eth0', 'nodad');
-  await container.exec([
-    'sysctl',
-    '-w',
-    'net.ipv4.conf.eth0.arp_notify=1',
-    'net.ipv6.conf.eth0.ndisc_notify=1',
-  ]);
-  announce(container);
-}
-
-function drop(container: Container, ips: readonly string[]): void {
-  for (const ip of ips) container.ip('addr', 'del', withPrefix(ip), 'dev', 'eth0');
-}
 
 /** Whether both hosts list the addresses with this container only, or with none. */
 async function isListed(bed: FloatingHosts, ips: readonly string[], holder?: Container): Promise<boolean> {

@@ -11,9 +11,11 @@ import type { Testbed } from '../../agent/demo/testbed.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { FakeApiServer, conditionsOf } from '../agent/runtimes/kubernetes/fake-api-server.ts';
 import { nodeObject, putSecret, secretOf } from '../agent/runtimes/kubernetes/objects.ts';
+import { uidOf } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import { AttachClient, addNamespace, ipOf } from './attached.ts';
 import { WAIT_MS, stateOf } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';
+import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 
 const API_PORT = 6443;
 
@@ -126,6 +128,21 @@ export class KubernetesNodes {
     );
     return { namespace, ip: ipOf(attachment), remove: () => client.detach(attachment) };
   }
+}
+
+/** Calls CNI ADD, and repeats it as the kubelet does. Resolves to the pod's address. */
+export function attachPod(
+  daemon: Daemon,
+  place: Container,
+  pod: Parameters<typeof uidOf>[0],
+): Promise<string> {
+  const { namespace, name } = pod;
+  const CNI_ARGS = `IgnoreUnknown=1;K8S_POD_NAMESPACE=${namespace};K8S_POD_NAME=${name};K8S_POD_UID=${uidOf(pod)}`;
+  const call = withEnv(cniCall('ADD', name, `/run/netns/${place.namespace}`, { name: 'pods' }), { CNI_ARGS });
+  return until(`pod ${name} is attached`, WAIT_MS, async () => {
+    const { output } = await callPlugin(call, { socket: daemon.socket });
+    return (output as { ips?: { address: string }[] }).ips?.[0]?.address.split('/')[0];
+  });
 }
 
 /** Binds a port at the host's address for TCP and UDP, as MetalLB's speaker does, as soon as it is free. */

@@ -20,9 +20,8 @@ import { AttachClient, addNamespace, ipOf, resolve } from './attached.ts';
 import { WAIT_MS, apiOf } from './closed-hosts.ts';
 import { FAST_PATH_PROGRAMS } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
-import { KubernetesNodes } from './kubernetes-nodes.ts';
+import { KubernetesNodes, attachPod } from './kubernetes-nodes.ts';
 import { LOGGED } from './unit-hosts.ts';
-import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 
 tap.setTimeout(900_000);
 
@@ -89,17 +88,8 @@ class Cluster {
     };
   }
 
-  /** Calls CNI ADD, and repeats it as the kubelet does. */
   async add(pod: Omit<Pod, 'ip' | 'ips'>): Promise<Pod> {
-    const { namespace, name, place } = pod;
-    const CNI_ARGS = `IgnoreUnknown=1;K8S_POD_NAMESPACE=${namespace};K8S_POD_NAME=${name};K8S_POD_UID=${uidOf(pod)}`;
-    const call = withEnv(cniCall('ADD', name, `/run/netns/${place.namespace}`, { name: 'pods' }), {
-      CNI_ARGS,
-    });
-    const ip = await until(`pod ${name} is attached`, WAIT_MS, async () => {
-      const { output } = await callPlugin(call, { socket: this.daemons[pod.daemon]!.socket });
-      return (output as { ips?: { address: string }[] }).ips?.[0]?.address.split('/')[0];
-    });
+    const ip = await attachPod(this.daemons[pod.daemon]!, pod.place, pod);
     return { ...pod, ip, ips: [ip] };
   }
 

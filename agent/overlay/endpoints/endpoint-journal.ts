@@ -148,8 +148,8 @@ export class EndpointJournal {
   put(endpoint: Endpoint, before?: Endpoint): void {
     const [row, old] = [rowOf(endpoint), before && rowOf(before)];
     if (isDeepStrictEqual(row, old)) return;
-    const { workload, description, policy } = row;
-    const isSameLink = isDeepStrictEqual(row, { ...old, workload, description, policy });
+    const { workload, description, policy, floating } = row;
+    const isSameLink = isDeepStrictEqual(row, { ...old, workload, description, policy, floating });
     this.#write(endpoint, isSameLink, row);
   }
 
@@ -163,9 +163,10 @@ export class EndpointJournal {
   }
 
   /**
-   * A container runtime reports workloads, changed rules and macvlan containers again after a restart, so a
-   * full or slow disk must not keep their changes from taking effect. Nothing reports a machine again, and
-   * it may outlive a power failure of this host, so its row is synced.
+   * A container runtime reports workloads, changed rules and macvlan containers again after a restart, and a
+   * container claims a floating address again by using it. So a full or slow disk must not keep these changes
+   * from taking effect. Nothing reports a machine again, and it may outlive a power failure of this host, so
+   * its row is synced.
    */
   #write({ id, runtime, link }: Endpoint, isOnlyWorkload: boolean, row: Row | null): void {
     const isReportedAgain = runtime !== 'manual' && (isOnlyWorkload || link === 'shared');

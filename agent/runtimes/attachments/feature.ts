@@ -79,14 +79,26 @@ export class AttachmentsFeature implements Attachments, Feature {
   }
 
   describe(id: string, description: Description): Promise<Attachment> {
-    const { runtime, endpoints, addresses } = this.#options;
+    return this.#describe(id, description, (record) => this.#options.runtime.records.put(record));
+  }
+
+  report(id: string, description: Description): Promise<Attachment> {
+    return this.#describe(id, description, (record) => this.#options.runtime.records.putLater(record));
+  }
+
+  #describe(
+    id: string,
+    description: Description,
+    store: (record: AttachmentRecord) => void,
+  ): Promise<Attachment> {
+    const { endpoints, addresses } = this.#options;
     return this.#queue.run(id, async () => {
       const before = this.#known(id, `there is no attachment ${JSON.stringify(id)}`);
       const given = validDescription(description);
       const { name = before.name, aliases = before.aliases } = given;
       const { service = before.service, health = before.health } = given;
       const record = { ...before, name, aliases, service, health };
-      runtime.records.put(record);
+      store(record);
       const { network, ips, policy } = endpoints.known(id);
       const isRenamed = name !== before.name || service !== before.service;
       await endpoints.update(id, {

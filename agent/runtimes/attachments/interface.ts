@@ -43,6 +43,11 @@ export interface Attachments {
   list(): Attachment[];
   /** Changes names, service or health. Rejects for an unknown ID. */
   describe(id: string, description: Description): Promise<Attachment>;
+  /**
+   * Like `describe`, for a watcher that reports the same again after a restart. It stores the change in the
+   * background, because health checks often fail just while the disk stalls.
+   */
+  report(id: string, description: Description): Promise<Attachment>;
   /** Waits for an `add` of the same key that is in progress. Does nothing if there is no such attachment. */
   remove(key: AttachmentKey): Promise<void>;
   /**

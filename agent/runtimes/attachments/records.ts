@@ -77,6 +77,12 @@ export class AttachmentRecords {
     this.#records.set(record.id, record);
   }
 
+  /** Replaces a record without waiting for the disk. */
+  putLater(record: AttachmentRecord): void {
+    this.#journal.putLater('attachment', record.id, record);
+    this.#records.set(record.id, record);
+  }
+
   /** Throws OverlaydError, and then changes nothing. */
   delete(id: string): void {
     this.#journal.delete('attachment', id);

@@ -22,7 +22,7 @@ import type { EndpointSlice } from './policy/objects.ts';
 export interface ServiceAliasesOptions {
   readonly slices: Collection<EndpointSlice | null>;
   readonly endpoints: Pick<EndpointSource, 'get' | 'watch'>;
-  readonly attachments: Pick<Attachments, 'list' | 'describe'>;
+  readonly attachments: Pick<Attachments, 'list' | 'report'>;
   readonly log: Log;
 }
 
@@ -71,7 +71,7 @@ export class ServiceAliases implements Feature {
       const others = before.filter((alias) => !alias.endsWith(SUFFIX));
       const aliases = [...others, ...[...services].sort()].slice(0, ALIASES_MAX);
       if (isDeepStrictEqual(aliases, before)) continue;
-      await attachments.describe(id, { aliases }).catch((err: unknown) => {
+      await attachments.report(id, { aliases }).catch((err: unknown) => {
         if (endpoints.get(id) === undefined) return;
         log.warn({ err, container: name }, "cannot change the aliases of a pod's Services; retrying");
         this.#task.schedule(RETRY_MS);

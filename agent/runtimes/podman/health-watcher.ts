@@ -55,7 +55,7 @@ const UPDATE_FAILED = "cannot update the state of Podman's container";
 export interface HealthWatcherOptions {
   /** Podman's API socket; undefined if health checks are ignored. */
   readonly socket: string | undefined;
-  readonly attachments: Pick<Attachments, 'list' | 'describe'>;
+  readonly attachments: Pick<Attachments, 'list' | 'report'>;
   readonly endpoints: Pick<EndpointSource, 'get' | 'update'>;
   readonly log: Log;
 }
@@ -207,7 +207,7 @@ export class HealthWatcher implements Feature {
     if (this.#inspecting.has(container)) this.#restarted.add(container);
     for (const { id } of this.#watchedOf(container).filter(({ health }) => health === 'healthy')) {
       this.#attachments
-        .describe(id, { health: 'starting' })
+        .report(id, { health: 'starting' })
         .catch((err: unknown) => this.#log.debug({ err, container }, UPDATE_FAILED));
     }
   }
@@ -234,7 +234,7 @@ export class HealthWatcher implements Feature {
       if (this.#isClosed) return;
       for (const attachment of this.#watchedOf(container))
         if (health !== undefined && attachment.health !== health && !this.#restarted.has(container))
-          await this.#attachments.describe(attachment.id, { health });
+          await this.#attachments.report(attachment.id, { health });
       if (inspected !== undefined) await this.#describe(container, inspected);
     } catch (err) {
       this.#log.debug({ err, container }, UPDATE_FAILED);
@@ -258,7 +258,7 @@ export class HealthWatcher implements Feature {
   async #rename(container: string, name: string): Promise<void> {
     const renamed = this.#watchedOf(container).filter((attachment) => attachment.name !== name);
     if (renamed.length === 0 || (await this.#api?.isInfra(container))) return;
-    for (const { id } of renamed) await this.#attachments.describe(id, { name });
+    for (const { id } of renamed) await this.#attachments.report(id, { name });
   }
 
   /** Rejects if the request is worth repeating, because Podman is busy or restarts. */

@@ -69,7 +69,7 @@ export class PolicyNode {
     };
     const attachments = {
       list: () => [...this.aliases].map(([id, aliases]) => ({ id, aliases }) as Attachment),
-      describe: async (id: string, { aliases = [] }: { aliases?: string[] | undefined }) => {
+      report: async (id: string, { aliases = [] }: { aliases?: string[] | undefined }) => {
         this.aliases.set(id, aliases);
         return { id } as Attachment;
       },

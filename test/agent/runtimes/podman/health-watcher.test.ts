@@ -13,7 +13,7 @@ function scene(t: Test) {
   const list: Attachment[] = [];
   const attachments = {
     list: () => list,
-    describe: async (id: string, description: Description) =>
+    report: async (id: string, description: Description) =>
       Object.assign(
         list.find((each) => each.id === id)!,
         description,
