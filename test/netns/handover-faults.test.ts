@@ -85,6 +85,20 @@ unitTest('a stop leaves nothing, and the unit takes commands and signals', async
     await checkStop(sub, scene);
     await startAgain(sub, scene);
   });
+  await t.test('a stop ends the old daemon while the start waits for another unit', async (sub) => {
+    await unit.must('systemd-run', '--no-block', '--unit=slow', '-p', 'Type=oneshot', 'sleep', '600');
+    await unit.addDropIn('[Unit]\nAfter=slow.service');
+    unit.forgetLog();
+    await unit.systemctl('restart', '--no-block');
+    await unit.untilState('dead');
+    sub.ok(await pings(scene.client.place, scene.server.ip), 'the old daemon forwards meanwhile');
+
+    await unit.systemctl('stop');
+    await untilPids(unit, 0);
+    sub.notMatch(unit.log(), 'no daemon has taken over in time', 'the stop has ended it before its lease');
+    await unit.must('systemctl', 'stop', 'slow');
+    await startAgain(sub, scene);
+  });
   await t.test('a stop during the standby ends both', async (sub) => {
     await unit.beginRestart();
     await unit.inStandby(() => checkStop(sub, scene));

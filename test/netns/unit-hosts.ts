@@ -114,7 +114,7 @@ TimeoutStartSec=infinity
     this.forgetLog();
     writeFileSync(this.#file('hold'), '');
     await this.systemctl('restart', '--no-block');
-    await this.#untilState('start-pre');
+    await this.untilState('start-pre');
   }
 
   release(): void {
@@ -137,7 +137,7 @@ TimeoutStartSec=infinity
   async finishRestart(): Promise<void> {
     this.release();
     await this.untilLogged(' is up');
-    await this.#untilState('running');
+    await this.untilState('running');
     await until('one daemon is left', WAIT_MS, async () => (await this.daemonPids()).length === 1);
   }
 
@@ -146,7 +146,7 @@ TimeoutStartSec=infinity
     await this.must('systemctl', 'daemon-reload');
   }
 
-  async #untilState(state: string): Promise<void> {
+  async untilState(state: string): Promise<void> {
     await until(`the unit is in the state ${state}`, WAIT_MS, async () => {
       return (await this.systemctl('show', '--value', '-p', 'SubState')).trim() === state;
     });
