@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# launch COMMAND...: the main process of the unit. It runs the daemon, passes signals on, and ends like it.
+# launch COMMAND...: the main process of the unit. It runs the daemon, forwards signals, and ends like it.
 #
 # systemd starts the next daemon only when the main process has ended. In a restart, this script therefore
 # ends early, and the old daemon forwards until the next one takes over (agent/run/handover/launcher.ts).

@@ -27,7 +27,7 @@ export class StopSignals {
         this.#isHandover = signal === 'SIGUSR2';
         return stopped?.();
       }
-      // A signal for the whole unit arrives twice, because the launcher passes its own on.
+      // A signal for the whole unit arrives twice, because the launcher forwards its own.
       if (hasLauncher && !this.#isHandover) return;
       print('overlayd: stopped immediately; other hosts will detect that this host is down\n');
       process.exit(EXIT.failed);

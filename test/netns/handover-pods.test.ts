@@ -34,7 +34,7 @@ for (const fastPath of withSoak(['on'], ['off']))
       const dnsRedirect = (): Promise<string> => nft(host.namespace, 'list chain ip overlayd-dns queries');
       const redirect = await dnsRedirect();
 
-      // The second round passes on what the first has inherited.
+      // The second round hands over the descriptors that the first has inherited.
       for (const round of [1, 2]) {
         const next = nodes.start(host, ...args);
         await logs(next, LOGGED.standby);

@@ -17,7 +17,7 @@ async function endOf(traps: string, signal: NodeJS.Signals): Promise<unknown[]> 
   return once(launcher, 'exit');
 }
 
-void t.test('the launcher passes signals on, and ends like the daemon', async (test) => {
+void t.test('the launcher forwards signals, and ends like the daemon', async (test) => {
   test.strictSame(await endOf('trap "exit 0" TERM', 'SIGTERM'), [0, null]);
   test.strictSame(await endOf('trap "exit 3" HUP', 'SIGHUP'), [3, null]);
   test.strictSame(await endOf('true', 'SIGTERM'), [null, 'SIGTERM']);
