@@ -23,7 +23,7 @@ import { MAIN } from './peers/overlayd.ts';
 
 const ARGS = ['--fast-path', 'on', '--podman-socket', 'none'];
 const NETWORK = ['blue', '--encrypted', '--subnet', '10.60.0.0/16', '--subnet', 'fd60::/64'];
-/** The daemons raise their priority. A `ping` that waited behind them would send nothing, and see a silence. */
+/** The daemons raise their priority. A `ping` that waited behind them would report a false silence. */
 const PING = ['nice', '-n', '-20', 'ping', '-n', '-D', '-i', '0.01'];
 /** An interruption within this time after the start is counted too. */
 const SETTLE_MS = 2_000;

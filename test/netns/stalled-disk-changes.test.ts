@@ -1,4 +1,4 @@
-/** Running containers change while the disk of their host stalls. stalled-disk.test.ts has the other cases. */
+/** Running containers change while the disk of their host stalls. See also stalled-disk.test.ts. */
 import { isIPv4 } from 'node:net';
 import { until } from '../../agent/demo/process.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
