@@ -70,7 +70,8 @@ const RUNTIMES = [
   {
     name: 'podman5',
     what: 'Podman 5',
-    files: /^test\/(docker\/podman|soak\/podman-(parity|first-query))\./,
+    files:
+      /^test\/(docker\/podman|soak\/(podman-(parity|first-query)|docker-(egress-hosts|stalled-disk)|encrypt-runtimes))\./,
     script: 'podman5.sh',
     args: [],
     newestFile: 'bin/aardvark-dns',
