@@ -20,6 +20,8 @@ export interface Job {
   readonly variant?: Variant;
   /** Numbers the runs of --repeat, from 1. */
   readonly round?: number;
+  /** True for the jobs of the soak suite. */
+  readonly isSoak?: boolean;
 }
 
 const UNIT = /^test\/(agent|bench|core-wasm|model|property|proto|runner)\//;
@@ -57,6 +59,8 @@ const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-star
  */
 const RUNS_ALONE =
   /^test\/soak\/(docker-first-packets|encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
+/** These files can gate a change, and bound the silence of a restart only in the soak suite. */
+const SOAKS_ALONE = /^test\/netns\/handover(-pods)?\./;
 const RELEASE_MODULE = 'test/released/build.ts';
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
@@ -93,8 +97,8 @@ export function shardOf(job: Job, count: number): number {
   return (createHash('sha256').update(jobName(job)).digest().readUInt32BE() % count) + 1;
 }
 
-export function runsAlone({ file }: Job): boolean {
-  return RUNS_ALONE.test(file);
+export function runsAlone({ file, isSoak = false }: Job): boolean {
+  return RUNS_ALONE.test(file) || (isSoak && SOAKS_ALONE.test(file));
 }
 
 /** Whether the soak suite adds its longer cases to the job. On another Node.js, a portable file has none. */
@@ -119,13 +123,14 @@ export function testFiles(root: string): string[] {
 export function jobsOf(suite: 'full' | 'soak', root: string): Job[] {
   const all = testFiles(root).flatMap(variantsOf);
   if (suite === 'full') return all.filter(isGating);
-  return all.filter(
+  const soaking = all.filter(
     (job) =>
       !isGating(job) ||
       job.variant === 'node24' ||
       DOCKER.test(job.file) ||
       imports(root, job.file).has(SOAK_MODULE),
   );
+  return soaking.map((job) => ({ ...job, isSoak: true }));
 }
 
 /** Whether the job may run npm against its registry. */
