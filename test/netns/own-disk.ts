@@ -9,14 +9,14 @@ import { startHost } from './attached.ts';
 
 export const DISK_PROGRAMS = ['mkfs.ext4', 'fsfreeze'];
 
-/** It runs in a mount namespace of the daemon's own, so the file system ends with the daemon. */
+/** It runs in the daemon's mount namespace, so the file system ends with the daemon. */
 const MOUNT = `cd "$0"; mkdir state; mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init=0 disk.img 256M
   mount -o loop disk.img state; chmod 700 state; exec "$@" >>state/log`;
 /** Its input also ends if the test is killed. A process that waits for a frozen disk cannot be killed. */
 const FREEZE = 'exec 3<"$0"; fsfreeze -f /dev/fd/3; echo frozen; read _ || true; fsfreeze -u /dev/fd/3';
 
 export function ownDiskWrapper(host: Host): string[] {
-  return ['unshare', '--mount', '--propagation', 'slave', 'sh', '-ec', MOUNT, host.scratch];
+  return ['sh', '-ec', MOUNT, host.scratch];
 }
 
 export function startOnOwnDisk(host: Host, options: DaemonOptions): Promise<Daemon> {

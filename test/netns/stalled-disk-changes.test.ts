@@ -94,7 +94,7 @@ rootTest('a Node with a stalled disk follows pods, policies and Services', probl
   const args = ['--pod-subnet', '10.244.0.0/16'];
   const a = nodes.start(nodes.addNode(), ...args);
   const host = nodes.addNode();
-  nodes.wrapper = ownDiskWrapper(host);
+  nodes.wrapper = ['unshare', '--mount', '--propagation', 'slave', ...ownDiskWrapper(host)];
   const b = nodes.start(host, ...args);
   for (const daemon of [a, b]) await daemon.ready(1);
 
