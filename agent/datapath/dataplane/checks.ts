@@ -135,7 +135,8 @@ function textOf(path: string): string {
   }
 }
 
-const STALL_MS = 1_000;
+/** An idle packet thread wakes only once a second, so only an older heartbeat shows a stall. */
+export const STALL_MS = 2_000;
 
 export function checkLoop(
   dataplane: Pick<Dataplane, 'heartbeatAgeMs' | 'restartAgeMs' | 'counters'>,

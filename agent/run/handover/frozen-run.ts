@@ -1,5 +1,6 @@
 /** The old side of a handover (messages.ts): a stopped daemon whose packet threads still forward. */
 import { toHex } from '../../../proto/bytes.ts';
+import { STALL_MS } from '../../datapath/dataplane/checks.ts';
 import type { Punt } from '../../datapath/dataplane/dataplane.ts';
 import { Signal } from '../../platform/base/signal.ts';
 import { F_DUPFD_CLOEXEC, fcntl } from '../../platform/io/libc.ts';
@@ -15,8 +16,6 @@ import { allProtections } from './protections.ts';
 /** The longest time for which frozen tables stay in use. The flow cache has the same lease. */
 export const LEASE_SECONDS = 30;
 const HEARTBEAT_MS = 250;
-/** An idle packet thread wakes once a second. */
-const HUNG_MS = 2_000;
 
 export class FrozenRun implements Handover {
   readonly leaseSeconds = LEASE_SECONDS;
@@ -92,7 +91,7 @@ export class FrozenRun implements Handover {
 
     dataplane.frozenPunts.watch((punt) => socket.trySend(this.#messageOf(punt)));
     const heartbeats = setInterval(() => {
-      if (dataplane.heartbeatAgeMs() < HUNG_MS) socket.trySend({ type: 'heartbeat' } satisfies Message);
+      if (dataplane.heartbeatAgeMs() < STALL_MS) socket.trySend({ type: 'heartbeat' } satisfies Message);
     }, HEARTBEAT_MS);
     await socket.closed;
     clearInterval(heartbeats);

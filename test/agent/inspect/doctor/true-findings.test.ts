@@ -56,6 +56,17 @@ void tap.test('conflicts over a name or an address end when a host changes it', 
   t.ok(isAddressConflictOver(table({ a: 1, b: 2 }), ['a', 'b'], at(1)));
 });
 
+void tap.test('an idle packet thread that wakes a little late is not stalled', async (t) => {
+  const after = (ageMs: number): Finding[] =>
+    checkLoop({
+      heartbeatAgeMs: () => ageMs,
+      restartAgeMs: () => Infinity,
+      counters: () => ({ counters: {}, drops: {} }),
+    });
+  t.strictSame(after(1_100), []);
+  t.match(after(3_000), [{ severity: 'error', what: 'the packet loop has not run for 3 s' }]);
+});
+
 void tap.test('a restarted worker is not a problem for ever', async (t) => {
   const after = (ageMs: number): Finding[] =>
     checkLoop({
