@@ -5,6 +5,7 @@
  */
 import * as fc from 'fast-check';
 import t from 'tap';
+import { ControlBlock } from '../../agent/datapath/dataplane/shared/control-block.ts';
 import { CommandEncoder, CommandRing } from '../../agent/datapath/dataplane/supervisor/commands.ts';
 import { readFdb } from '../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import type { Dataplane, DataplaneEvent, TableChange } from '../../agent/datapath/dataplane/dataplane.ts';
@@ -55,7 +56,8 @@ function stateOf(node: string, other: string): State {
 async function openPath(count: number) {
   const cores = Array.from({ length: count }, () => new Harness('debug'));
   const threads = cores.map(({ core }) => {
-    return { core, commands: new CommandRing(core, () => {}), events: new EventRing(core) } as PacketThread;
+    const commands = new CommandRing(core, () => {});
+    return { core, commands, events: new EventRing(core), control: ControlBlock.create() } as PacketThread;
   });
   const group = new PacketThreads({
     count,
