@@ -168,8 +168,8 @@ export class EndpointJournal {
    * from taking effect. Nothing reports a machine again, and it may outlive a power failure of this host, so
    * its row is synced.
    */
-  #write({ id, runtime, link }: Endpoint, isOnlyWorkload: boolean, row: Row | null): void {
-    const isReportedAgain = runtime !== 'manual' && (isOnlyWorkload || link === 'shared');
+  #write({ id, runtime, link }: Endpoint, isSameLink: boolean, row: Row | null): void {
+    const isReportedAgain = runtime !== 'manual' && (isSameLink || link === 'shared');
     if (isReportedAgain) return this.journal.putLater('endpoint', id, row);
 
     if (row === null) this.journal.delete('endpoint', id);
