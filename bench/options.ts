@@ -111,7 +111,7 @@ function regex(text: string): RegExp {
   }
 }
 
-function atLeastOne(text: string): number {
+export function atLeastOne(text: string): number {
   const value = Number(text);
   if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('A whole number from 1 up.');
   return value;

@@ -57,6 +57,22 @@ export function ratioToReference(
   return { median: ratio, min: Math.min(...paired), max: Math.max(...paired) };
 }
 
+/**
+ * The quartiles of the ratios of single rounds. `values[i]` and `reference[i]` belong to round i, so a drift
+ * of the machine's speed cancels out.
+ */
+export function pairedRatio(
+  values: readonly number[],
+  reference: readonly number[],
+): { lower: number; median: number; upper: number } {
+  const ratios = values.map((value, round) => value / reference[round]!).sort((a, b) => a - b);
+  return {
+    lower: quantileOfSorted(ratios, 0.25),
+    median: median(ratios),
+    upper: quantileOfSorted(ratios, 0.75),
+  };
+}
+
 function isNumber(value: number | undefined): value is number {
   return value !== undefined;
 }

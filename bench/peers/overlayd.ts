@@ -31,6 +31,10 @@ interface Setting {
   readonly node?: (bed: HostPair) => Promise<string>;
   /** The agent/main.js of another build. */
   readonly main?: string;
+  /** Flags for Node.js, such as those of a profiler. */
+  readonly nodeFlags?: readonly string[];
+  /** The value of `--workers`. Absent: the default. */
+  readonly threads?: number;
   /** The daemons must run in this mode. Absent: their default. */
   readonly fastPath?: FastPathMode;
   /** The socket of each host's Docker driver. Absent: the driver is off. */
@@ -87,15 +91,21 @@ async function fetchNode(bed: HostPair, version: string): Promise<string> {
 
 export async function upOverlayd(bed: HostPair, setting: Setting): Promise<RunningOverlayd> {
   const { io, isEncrypted = false, isBehindRouter = false, main = MAIN, fastPath, dockerPlugin } = setting;
+  const { nodeFlags = [], threads } = setting;
   if (!existsSync(main)) throw new PeerUnavailable('overlayd is not built (npm run build)');
   const node = (await setting.node?.(bed)) ?? process.execPath;
   const scratch = bed.scratch();
   const daemons: Service[] = [];
   const encryption = isEncrypted && !isBehindRouter ? encryptionOptions(scratch) : {};
-  const shared = { '--io': io, ...encryption, ...(fastPath && { '--fast-path': fastPath }) };
+  const shared = {
+    '--io': io,
+    ...encryption,
+    ...(fastPath && { '--fast-path': fastPath }),
+    ...(threads !== undefined && { '--workers': String(threads) }),
+  };
   for (const side of SIDES) {
     const options = { ...shared, '--docker-plugin': dockerPlugin?.(side) ?? 'none' };
-    daemons.push(startDaemon(bed, [node, main], side, scratch, options, setting));
+    daemons.push(startDaemon(bed, [node, ...nodeFlags, main], side, scratch, options, setting));
   }
   await waitForCluster(bed, daemons, scratch, setting);
   return {
@@ -166,7 +176,7 @@ export function encryptionOptions(scratch: string): Record<string, string> {
 
 function startDaemon(
   bed: HostPair,
-  program: readonly [node: string, main: string],
+  program: readonly string[],
   side: Side,
   scratch: string,
   more: Record<string, string>,

@@ -1,5 +1,11 @@
 import t from 'tap';
-import { median, quantileOfSorted, ratioToReference, summarize } from '../../bench/harness/statistics.ts';
+import {
+  median,
+  pairedRatio,
+  quantileOfSorted,
+  ratioToReference,
+  summarize,
+} from '../../bench/harness/statistics.ts';
 
 void t.test('median is the middle value, or the mean of the two in the middle', async (test) => {
   test.equal(median([7]), 7);
@@ -52,4 +58,9 @@ void t.test('no ratio without figures or to nothing', async (test) => {
   test.equal(ratioToReference([1], [undefined]), undefined);
   test.equal(ratioToReference([1], []), undefined);
   test.equal(ratioToReference([1, 1, 1], [0, 0, 0]), undefined, 'a reference of zero');
+});
+
+void t.test('a paired ratio compares each round with the reference of the same round', async (test) => {
+  // The ratio of the medians would be 3.
+  test.same(pairedRatio([20, 60, 60, 10, 400], [10, 30, 20, 10, 100]), { lower: 2, median: 2, upper: 3 });
 });
