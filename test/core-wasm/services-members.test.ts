@@ -116,7 +116,7 @@ void t.test('draining members keep their connections and get no new ones', async
 void t.test('how many connections a service has', async (sub) => {
   const h = served(4);
   const reader = new ServiceConnectionsReader();
-  const count = (now: number) => reader.read([h.core], now).get(0);
+  const count = (now: number) => reader.read(h.core, now).get(0);
   for (const sourcePort of [5000, 5001, 5002])
     answered(h, askedOf(h, { sourcePort }), { destinationPort: sourcePort });
   askedOf(h, {}, udp);

@@ -37,11 +37,6 @@ for (const io of withSoak(['batch'], ['dgram'])) {
     await t.rejects(second.open({ io }), { code: 'OVL_TAP_BUSY', message: holder });
     await t.rejects(second.open({ io, taps: [SPARE_TAP] }), { code: 'OVL_PORT_TAKEN', message: holder });
     t.strictSame(links(host), ['lo', 'eth0', 'tap0'], 'the TAP made on the way is gone again');
-    await t.rejects(second.open({ io, threads: 2, taps: [] }), { code: 'OVL_PORT_TAKEN' });
-    await t.rejects(second.open({ io, threads: 2 }), {
-      code: 'OVL_TAP_MODE',
-      message: /tap0 exists with one queue/,
-    });
     t.equal(await first.stop(true), 0, 'the first was not disturbed and ends by itself');
     t.match(
       (await second.open({ io })).taps,
@@ -141,7 +136,7 @@ netnsTest('without /dev/net/tun', [], async (t) => {
 netnsTest('a TAP that stayed is taken over with another MTU', [], async (t) => {
   const host = newHost(t);
   const first = new DataplaneHost(host);
-  t.match((await first.open({ threads: 2 })).taps, [{ existed: false, mtu: 1450 }]);
+  t.match((await first.open({ threads: 1 })).taps, [{ existed: false, mtu: 1450 }]);
   await first.stop();
   const second = new DataplaneHost(host);
   const opened = await second.open({ threads: 2, mtu: 1400 });

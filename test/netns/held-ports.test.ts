@@ -51,17 +51,13 @@ async function ping(from: Container, to: Container): Promise<string> {
 }
 
 for (const setting of SETTINGS) {
-  const name = `${setting.io}, ${setting.threads} packet thread(s)`;
+  const name = `${setting.io}, ${setting.threads} thread(s)`;
   netnsTest(`kill -9 with CAP_NET_ADMIN alone: ${name}`, ['ping', 'setpriv'], async (t) => {
     const { host, manager } = begin(t);
     const first = await open(host, manager, setting);
     const [a, b] = [await addEndpoint(host, first, 1), await addEndpoint(host, first, 2)];
     t.match(await ping(a, b), THREE_ANSWERS);
-    const queues = Array.from({ length: setting.threads });
-    t.strictSame(
-      manager.stored,
-      ['ov1', 'ov2'].flatMap((tap) => queues.map(() => tap)),
-    );
+    t.strictSame(manager.stored, ['ov1', 'ov2']);
     await t.rejects(
       first.call({ call: 'mtu', port: 2, mtu: 1399 }),
       { code: 'OVL_CAPABILITY', message: /CAP_SYS_ADMIN/ },
@@ -89,10 +85,10 @@ for (const setting of SETTINGS) {
     t.notMatch(host.ip('link'), /ov[12]/, 'nothing was made on the host');
 
     await next.closePort(1);
-    t.strictSame([...new Set(manager.stored)], ['ov2'], 'a TAP that goes is not held');
+    t.strictSame(manager.stored, ['ov2'], 'a TAP that goes is not held');
     t.throws(() => a.ip('link', 'show', 'eth0'), 'nor is it there');
     t.equal(await next.stop(false), 0);
-    t.strictSame([...new Set(manager.stored)], ['ov2'], 'one that stays is');
+    t.strictSame(manager.stored, ['ov2'], 'one that stays is');
     const last = await open(host, manager, setting);
     await last.openPort(2);
     t.equal(await last.stop(true), 0);
@@ -114,8 +110,8 @@ netnsTest('what is held and of no use is let go', ['setpriv'], async (t) => {
   const next = await open(host, manager, { io: 'batch', threads: 2 });
   const made = await next.openPort(2);
   t.match(made, { name: 'ov2', existed: false }, 'its interface is gone: made anew, on the host');
-  await t.rejects(next.openPort(3), { code: 'OVL_TAP_MODE' }, 'it has one queue');
-  t.strictSame(manager.stored, ['ov1', 'ov2', 'ov2']);
+  t.match(await next.openPort(3), { existed: true }, 'the number of threads does not matter');
+  t.strictSame(manager.stored, ['ov1', 'ov3', 'ov2']);
   t.equal(await next.stop(true), 0);
   t.strictSame(manager.stored, ['ov1'], 'nobody has asked for it');
 });

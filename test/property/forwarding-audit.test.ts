@@ -1,6 +1,6 @@
 /**
  * The audit finds nothing to correct while pods with reused MACs come and go (seeded). The reconciler, the
- * rings and the cores are real. The test decides when a core runs its commands, when the main thread reads
+ * rings and the core are real. The test decides when the core runs its commands, when the main thread reads
  * events, and when records arrive.
  */
 import * as fc from 'fast-check';
@@ -13,7 +13,7 @@ import { EventRing } from '../../agent/datapath/dataplane/supervisor/events.ts';
 import { Learning } from '../../agent/datapath/dataplane/supervisor/learning.ts';
 import type { Ports } from '../../agent/datapath/dataplane/supervisor/ports.ts';
 import type { PacketThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
-import { PacketThreads } from '../../agent/datapath/dataplane/supervisor/packet-threads.ts';
+import { ThreadKeeper } from '../../agent/datapath/dataplane/supervisor/thread-keeper.ts';
 import { Reconciler } from '../../agent/datapath/forwarding/reconciler.ts';
 import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';
@@ -52,47 +52,50 @@ function stateOf(node: string, other: string): State {
   return state;
 }
 
-/** A data path whose packet threads are simulated. The port of a pod has the pod's number. */
-async function openPath(count: number) {
-  const cores = Array.from({ length: count }, () => new Harness('debug'));
-  const threads = cores.map(({ core }) => {
-    const commands = new CommandRing(core, () => {});
-    return { core, commands, events: new EventRing(core), control: ControlBlock.create() } as PacketThread;
-  });
-  const group = new PacketThreads({
-    count,
-    start: async (slot) => threads[slot]!,
+/** A data path whose packet thread is simulated. The port of a pod has the pod's number. */
+async function openPath() {
+  const harness = new Harness('debug');
+  const { core } = harness;
+  const commands = new CommandRing(core, () => {});
+  const thread = {
+    core,
+    commands,
+    events: new EventRing(core),
+    control: ControlBlock.create(),
+  } as PacketThread;
+  const keeper = new ThreadKeeper({
+    start: async () => thread,
     rows: () => [],
     onReplaced: () => {},
     onFailure: () => {},
     log: recordingLog().log,
   });
-  await group.start();
-  const encoder = new CommandEncoder(cores[0]!.core.constants);
+  await keeper.start();
+  const encoder = new CommandEncoder(core.constants);
   const events = new Signal<DataplaneEvent>();
   const openPorts = new Set<number>();
   const learning = new Learning({
     ports: { isIn: (port: number) => openPorts.has(port) } as unknown as Ports,
     encoder,
-    threads: () => threads,
-    rows: () => group.settledFdb(),
+    send: (command) => keeper.send([command]),
+    rows: () => keeper.settledFdb(),
     emit: (event) => events.emit(event),
   });
   const dataplane = {
     events,
-    settledFdb: () => group.settledFdb(),
+    settledFdb: () => keeper.settledFdb(),
     forgetMac: (network: number, mac: number) => learning.forget(network, mac),
     apply(changes: readonly TableChange[]): void {
       for (const change of changes) learning.follow(change);
-      group.broadcast(changes.map((change) => encoder.change(change)));
+      keeper.send(changes.map((change) => encoder.change(change)));
     },
   } as unknown as Dataplane;
-  return { cores, threads, group, encoder, openPorts, learning, dataplane };
+  return { harness, thread, keeper, encoder, openPorts, learning, dataplane };
 }
 
 /** Returns the steps that the property chooses from. Each takes a small number, such as that of a pod. */
-async function openHost(count: number) {
-  const { cores, threads, group, encoder, openPorts, learning, dataplane } = await openPath(count);
+async function openHost() {
+  const { harness, thread, keeper, encoder, openPorts, learning, dataplane } = await openPath();
   const [here, there] = [stateOf('here', 'there'), stateOf('there', 'here')];
   const { log, lines } = recordingLog();
   const networks = [{ network: 0, vni: VNI, suppress: true, encrypted: false }];
@@ -113,21 +116,21 @@ async function openHost(count: number) {
         reflect: false,
       };
       openPorts.add(pod);
-      group.broadcast([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true })]);
+      keeper.send([encoder.port(spec, { mtu: 0, offload: true, udpOffload: true })]);
       reconciler.announce(VNI, macOf(pod), { ips: ipsOf(pod), name: '' });
     },
     stop(pod: number): void {
       reconciler.withdraw(VNI, macOf(pod));
       openPorts.delete(pod);
-      group.broadcast([encoder.portGone(pod)]);
+      keeper.send([encoder.portGone(pod)]);
       learning.portGone(0, pod);
     },
     forget: (pod: number) => reconciler.remove(0, macOf(pod)),
     send(pod: number): void {
       const frame = ethernet(BROADCAST, macText(macOf(pod)), LOCAL_ETHERTYPE, pattern(46));
-      cores[pod % count]!.tap(pod, vnet(), frame);
+      harness.tap(pod, vnet(), frame);
     },
-    age: (slot: number) => cores[slot % count]!.pass(400_000, 400_000),
+    age: () => harness.pass(400_000, 400_000),
     startThere(pod: number): void {
       const value = encodeEndpoint({ mobility: mobility++, ips: ipsOf(pod), flags: 0, name: '' });
       there.put(now, VNI, TABLE.endpoint, macKey(macOf(pod)), value);
@@ -147,61 +150,58 @@ async function openHost(count: number) {
       for (let change = here.pollChange(); change !== undefined; change = here.pollChange())
         reconciler.handleChanges([change]);
     },
-    runCommand: (slot: number) => cores[slot % count]!.core.exports.runCommands(1),
-    runCommands: () => cores.forEach(({ core }) => core.exports.runCommands(10_000)),
-    readEvents(slot: number): void {
-      const thread = threads[slot % count]!;
+    runCommand: () => harness.core.exports.runCommands(1),
+    runCommands: () => harness.core.exports.runCommands(10_000),
+    readEvents(): void {
       for (const event of thread.events.drain())
         if ((event.type === 'mac-learned' || event.type === 'mac-expired') && openPorts.has(event.port))
-          learning.take(event, thread);
+          learning.take(event);
     },
-    loseEvents(slot: number): void {
-      threads[slot % count]!.events.drain();
+    loseEvents(): void {
+      thread.events.drain();
       learning.compare();
     },
   };
-  /** Runs the audit, and checks each core that has no command left. Returns the number of checked rows. */
+  /** Runs the audit, and checks the core if it has no command left. Returns the number of checked rows. */
   const check = (): number => {
     reconciler.audit();
     must(reconciler.repairs === 0, JSON.stringify(lines.at(-1)));
     const wanted = [...reconciler.view.wanted()].filter((row) => row.op === 'fdb-put');
-    const idle = threads.filter(({ commands }) => commands.hasTaken(commands.last));
-    for (const rows of idle.map(({ core }) => readFdb(core)))
-      for (const { mac, peer } of wanted)
-        must(
-          rows.some((row) => row.mac === mac && (row.local || row.destination === peer)),
-          'a core has lost the row of a remote MAC',
-        );
-    return idle.length * wanted.length;
+    if (!thread.commands.hasTaken(thread.commands.last)) return 0;
+    const rows = readFdb(harness.core);
+    for (const { mac, peer } of wanted)
+      must(
+        rows.some((row) => row.mac === mac && (row.local || row.destination === peer)),
+        'the core has lost the row of a remote MAC',
+      );
+    return wanted.length;
   };
   const close = (): void => {
     reconciler.close();
     learning.stop();
   };
   steps.moveThere(0);
-  return { steps, check, close, cores };
+  return { steps, check, close, harness };
 }
 
-for (const count of [1, 2]) {
-  void t.test(`the audit corrects nothing under pod churn with --workers ${count}`, async (sub) => {
-    let [checkedRows, moves] = [0, 0];
-    const choices = fc.array(fc.tuple(fc.nat(), fc.nat(1)), { minLength: 1_000, maxLength: 1_000 });
-    const property = fc.asyncProperty(fc.noBias(choices), async (chosen) => {
-      const { steps, check, close, cores } = await openHost(count);
-      const all = Object.values(steps);
-      try {
-        for (const [step, argument] of chosen) {
-          all[step % all.length]!(argument);
-          checkedRows += check();
-        }
-        moves += cores[0]!.counter('macs-moved');
-      } finally {
-        close();
+void t.test('the audit corrects nothing under pod churn', async (sub) => {
+  let [checkedRows, moves] = [0, 0];
+  const choices = fc.array(fc.tuple(fc.nat(), fc.nat(1)), { minLength: 1_000, maxLength: 1_000 });
+  const property = fc.asyncProperty(fc.noBias(choices), async (chosen) => {
+    const { steps, check, close, harness } = await openHost();
+    const all = Object.values(steps);
+    try {
+      for (const [step, argument] of chosen) {
+        all[step % all.length]!(argument);
+        checkedRows += check();
       }
-    });
-    const numRuns = IS_SOAK ? 150 : 6;
-    await fc.assert(property, { seed: testSeed(), numRuns, endOnFailure: true, includeErrorInReport: true });
-    sub.ok(checkedRows > 1_000, `${checkedRows} remote rows were checked`);
-    sub.ok(moves > 0, `a local pod took over a remote row ${moves} times`);
+      moves += harness.counter('macs-moved');
+    } finally {
+      close();
+    }
   });
-}
+  const numRuns = IS_SOAK ? 150 : 6;
+  await fc.assert(property, { seed: testSeed(), numRuns, endOnFailure: true, includeErrorInReport: true });
+  sub.ok(checkedRows > 1_000, `${checkedRows} remote rows were checked`);
+  sub.ok(moves > 0, `a local pod took over a remote row ${moves} times`);
+});

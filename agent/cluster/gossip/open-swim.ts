@@ -47,12 +47,9 @@ function takesUserData(meta: Uint8Array): boolean {
   return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
 }
 
-/** Traffic through a router needs encrypted sessions, which need a single packet thread, and relays. */
-export function supportsUplinks({
-  workers,
-  wireVersion,
-}: Pick<RunConfig, 'workers' | 'wireVersion'>): boolean {
-  return workers === 1 && wireVersion > TUNNEL_VERSIONS.min;
+/** Traffic through a router needs relays, which the oldest wire version lacks. */
+export function supportsUplinks({ wireVersion }: Pick<RunConfig, 'wireVersion'>): boolean {
+  return wireVersion > TUNNEL_VERSIONS.min;
 }
 
 export function openSwim(parts: SwimParts): OpenedSwim {

@@ -168,13 +168,11 @@ export class PeerLinks implements Feature {
     return [this.#options.socket, this.#probeSocket];
   }
 
-  /**
-   * Sessions need the gossip keys, and a single packet thread. Without them, encrypted networks send nothing.
-   */
+  /** Sessions need the gossip keys. Without them, encrypted networks send nothing. */
   #openTunnels(changed?: ReadonlySet<string>): void {
     const { encryption, reconciler, running, staticKeys, gossip } = this.#options;
     if (!this.#mayHaveSessions) return;
-    if (this.#tunnels !== undefined || encryption.mode === 'off' || running.now.workers > 1) return;
+    if (this.#tunnels !== undefined || encryption.mode === 'off') return;
     const { view } = reconciler;
     const names = changed?.has(gossip.swim.self.name) === false ? changed : view.vteps().keys();
     const rows = Array.from(names, (name) => view.peerRow(view.vtep(name)?.peer ?? 0));

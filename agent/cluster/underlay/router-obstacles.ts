@@ -18,7 +18,7 @@ export type Peer = Pick<Member, 'name' | 'addr' | 'meta' | 'state'>;
 
 export type RouterConfig = Pick<
   RunConfig,
-  'advertiseAddr' | 'advertiseOption' | 'dataPathAddr' | 'gossipPort' | 'dataPort' | 'workers' | 'wireVersion'
+  'advertiseAddr' | 'advertiseOption' | 'dataPathAddr' | 'gossipPort' | 'dataPort' | 'wireVersion'
 >;
 
 export const NAMED_MAX = 10;
@@ -57,8 +57,7 @@ function ownObstacle(config: RouterConfig): string | undefined {
   if (isAnnouncedFixed(config))
     return `Set ${setting('advertise-addr')} to the name of the interface instead and restart overlayd, so that this host can work behind its router.`;
   if (config.dataPathAddr !== config.advertiseAddr) return omit('data-path-addr');
-  if (supportsUplinks(config)) return undefined;
-  return omit(config.workers > 1 ? 'workers' : 'wire-version');
+  return supportsUplinks(config) ? undefined : omit('wire-version');
 }
 
 /** The members that are up, and cannot connect with a host behind a router. */

@@ -1,5 +1,5 @@
 /**
- * Starts and stops packet capture in the packet threads, and reads their capture rings (layout:
+ * Starts and stops packet capture in the packet thread, and reads its capture ring (layout:
  * core-wasm/rings/capture.ts).
  */
 import { constant } from './shared/core.ts';
@@ -26,7 +26,7 @@ const FIRST_NETWORK = 2;
 
 export interface Captured {
   readonly frames: readonly CapturedFrame[];
-  /** The number of frames that were missed since the capture began, because a ring was full. */
+  /** The number of frames that were missed since the capture began, because the ring was full. */
   readonly lost: number;
 }
 
@@ -37,13 +37,13 @@ const LEASE_MS = 3_000;
 
 /** Only one client (the watcher) can capture at a time. */
 export class Captures {
-  readonly #cores: () => readonly Core[];
+  readonly #core: () => Core | undefined;
   #watcher: string | undefined;
   #lostBefore = 0;
   #lease: NodeJS.Timeout | undefined;
 
-  constructor(cores: () => readonly Core[]) {
-    this.#cores = cores;
+  constructor(core: () => Core | undefined) {
+    this.#core = core;
   }
 
   /**
@@ -53,25 +53,26 @@ export class Captures {
   read(watcher: string, network: number | undefined): Captured | undefined {
     this.#watcher ??= watcher;
     if (this.#watcher !== watcher) return undefined;
-    const cores = this.#cores();
+    const core = this.#core();
     if (this.#lease === undefined) {
-      for (const core of cores) drain(core);
-      this.#lostBefore = lostBy(cores);
+      if (core !== undefined) drain(core);
+      this.#lostBefore = core === undefined ? 0 : lostBy(core);
     }
     clearTimeout(this.#lease);
     this.#lease = setTimeout(() => this.stop(), LEASE_MS);
     this.#lease.unref();
-    // Set the filter on every call, so that it also reaches packet threads that were restarted.
-    for (const core of cores) watch(core, network === undefined ? ALL : network + FIRST_NETWORK);
-    const frames = cores.flatMap(drain).sort((a, b) => (a.atMs - b.atMs) | 0);
-    return { frames, lost: lostBy(cores) - this.#lostBefore };
+    if (core === undefined) return { frames: [], lost: 0 };
+    // Set the filter on every call, so that it also reaches a packet thread that was restarted.
+    watch(core, network === undefined ? ALL : network + FIRST_NETWORK);
+    return { frames: drain(core), lost: lostBy(core) - this.#lostBefore };
   }
 
   stop(): void {
     clearTimeout(this.#lease);
     this.#lease = undefined;
     this.#watcher = undefined;
-    for (const core of this.#cores()) watch(core, NOTHING);
+    const core = this.#core();
+    if (core !== undefined) watch(core, NOTHING);
   }
 }
 
@@ -82,11 +83,8 @@ function watch(core: Core, wanted: number): void {
   if (wanted !== NOTHING) clearLease(core);
 }
 
-function lostBy(cores: readonly Core[]): number {
-  return cores.reduce(
-    (sum, { constants, view }) => sum + view.getUint32(constant(constants, 'CAPTURE_LOST'), true),
-    0,
-  );
+function lostBy({ constants, view }: Core): number {
+  return view.getUint32(constant(constants, 'CAPTURE_LOST'), true);
 }
 
 /** Takes all frames from a core's capture ring, oldest first. */

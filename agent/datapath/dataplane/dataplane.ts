@@ -134,6 +134,7 @@ export interface DataplaneOptions {
    * io_uring if possible.
    */
   readonly io: 'batch' | 'uring' | 'read' | 'dgram';
+  /** The number of threads that forward frames: the packet thread and its assistants. */
   readonly threads: number;
   /** The IPv4 or IPv6 underlay address to bind the data port to. */
   readonly dataPathAddr: string;
@@ -391,10 +392,7 @@ export interface ServiceConnections {
    * The connections that are open. A UDP connection counts as open for a few minutes after its last packet.
    */
   readonly open: number;
-  /**
-   * All connections since the service was added on this host. A packet thread's restart resets that packet
-   * thread's share.
-   */
+  /** All connections since the service was added on this host, or since the packet thread's restart. */
   readonly total: number;
 }
 
@@ -456,7 +454,7 @@ export interface Dataplane {
   readonly hasUring: boolean;
   /** Describes the encryption implementation for the user. */
   readonly cipherDescription: string;
-  /** Queues table changes for every packet thread. They are applied in order. */
+  /** Queues table changes for the packet thread. They are applied in order. */
   apply(changes: readonly TableChange[]): void;
   /**
    * Tells this host's containers, by gratuitous ARP or neighbour advertisement, that an address has a new
@@ -464,13 +462,13 @@ export interface Dataplane {
    */
   announce(network: number, ip: string, mac: number): void;
   /**
-   * Opens a TAP and adds its port to every packet thread. The port starts without learnt MACs. On failure it
+   * Opens a TAP and adds its port to the packet thread. The port starts without learnt MACs. On failure it
    * undoes everything and throws OverlaydError.
    */
   openPort(spec: TapSpec): OpenedTap;
   /**
-   * Lets the packet threads use the ports with `keepsQueue`, after the table changes so far. Resolves when
-   * they do. Ports that are opened later do not wait.
+   * Lets the packet thread use the ports with `keepsQueue`, after the table changes so far. Resolves when
+   * it does. Ports that are opened later do not wait.
    */
   releaseQueues(): Promise<void>;
   /**
@@ -486,7 +484,7 @@ export interface Dataplane {
   /** Removes an address that was learnt on a local port, unless another MAC has it by now. */
   forgetIp(network: number, ip: string, mac: number): void;
   /**
-   * Removes a port from every packet thread, and closes its descriptors once no thread uses them. The
+   * Removes a port from the packet thread, and closes its descriptor once the thread has released it. The
    * TAP is deleted if it is not persistent or if `removeTap` is true. Its local MACs are reported as expired.
    * The frame and drop totals keep the port's share.
    */
@@ -536,7 +534,7 @@ export interface Dataplane {
   /** Reads the forwarding table. Changes that are still queued are missing. */
   fdb(): FdbRow[];
   /**
-   * Reads the forwarding table for a comparison with the control plane. Returns undefined while a packet
+   * Reads the forwarding table for a comparison with the control plane. Returns undefined while the packet
    * thread has queued commands, is changing the table, or is being restarted.
    */
   settledFdb(): FdbRow[] | undefined;
@@ -560,18 +558,18 @@ export interface Dataplane {
   peerCounters(peer: number): PeerCounters;
   /** Returns the longest gap between two loop iterations since the last call, in seconds. */
   takeStallSeconds(): number;
-  /** Milliseconds since the last heartbeat of the slowest packet thread. */
+  /** Milliseconds since the last heartbeat of the packet thread. */
   heartbeatAgeMs(): number;
   /** Milliseconds since a packet thread was last restarted, or Infinity if none was. */
   restartAgeMs(): number;
-  /** True while the packet threads only fill their tables, because the previous run still forwards. */
+  /** True while the packet thread only fills its tables, because the previous run still forwards. */
   readonly isStandby: boolean;
   /** Ends the standby, if there is one. */
   activate(): void;
   /** Handles a message that the previous run has received in place of this one. */
   handlePunt(punt: Punt): void;
   /**
-   * Ends everything but the packet threads, which forward with their present tables and sessions until
+   * Ends everything but the packet thread, which forwards with its present tables and sessions until
    * `stop`. The only event after this call is `failed`.
    */
   freeze(): void;
@@ -582,7 +580,7 @@ export interface Dataplane {
   /** The kind of port from which datagrams leave across a router. */
   routerPort(): SourcePort;
   /**
-   * Stops the packet threads and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is
+   * Stops the packet thread and closes all descriptors. Persistent TAPs are kept unless `removeTaps` is
    * true.
    */
   stop(removeTaps: boolean): Promise<void>;

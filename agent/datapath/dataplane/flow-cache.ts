@@ -39,7 +39,7 @@ export interface FlowCacheCounters {
 export interface FlowCache {
   /**
    * Maps the arrays into the core's memory and starts caching. The caller keeps the descriptors open until
-   * the data path has stopped. Throws OverlaydError, for example if there are several packet threads.
+   * the data path has stopped. Throws OverlaydError, for example if the I/O mode is dgram.
    */
   attach(maps: FlowCacheMaps): void;
   /**

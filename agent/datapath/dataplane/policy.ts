@@ -58,10 +58,7 @@ export interface VerdictRecord {
 export type LostVerdicts = Pick<VerdictRecord, 'port' | 'direction' | 'verdict' | 'count' | 'answers'>;
 
 export interface VerdictBatch {
-  /**
-   * Each packet thread's records are in order. With several threads, an `answered` record may precede
-   * its `new` record.
-   */
+  /** The oldest record comes first. */
   readonly records: readonly VerdictRecord[];
   readonly lost: readonly LostVerdicts[];
 }
@@ -74,7 +71,7 @@ export type PolicyProblem =
   | { readonly set: string; readonly cause: 'invalid' | 'host-full'; readonly missing: number };
 
 /**
- * The setters replace the previous value as a whole, and send only the difference to the packet threads. They
+ * The setters replace the previous value as a whole, and send only the difference to the packet thread. They
  * do not throw for bad or oversized input, but close the port or shrink the set, and list it in `problems`. A
  * restarted thread gets the same state before it gets any port.
  */

@@ -43,17 +43,12 @@ export function chooseMode(
 }
 
 export function knownRefusal(
-  { workers, io }: Pick<RunConfig, 'workers' | 'io'>,
+  { io }: Pick<RunConfig, 'io'>,
   { arch, kernelVersion }: Machine,
 ): Refusal | undefined {
   if (arch !== 'x64' && arch !== 'arm64') return { reason: `${arch} is not supported` };
   // The programs keep their variables in a per-CPU map, so one run must not preempt another.
   if (/\bPREEMPT_RT\b/.test(kernelVersion)) return { reason: 'kernels with PREEMPT_RT are not supported' };
-  if (workers > 1)
-    return {
-      reason: `it needs a single packet thread, and there are ${workers}`,
-      fix: `Remove ${setting('workers')}, and restart overlayd.`,
-    };
   if (io === 'dgram')
     return {
       reason: 'it does not work while the setting "io" is dgram',

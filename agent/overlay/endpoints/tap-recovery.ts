@@ -14,7 +14,6 @@ import type { Endpoint } from './endpoint.ts';
 
 export interface TapRecoveryOptions {
   readonly descriptors: Pick<DescriptorStore, 'holds' | 'add' | 'dropRest'>;
-  readonly threads: number;
   readonly log: Log;
 }
 
@@ -46,10 +45,10 @@ export class TapRecovery {
 
   /** Returns true if the helper was needed and has opened the TAP. Throws OverlaydError. */
   async recover({ link, hasVeth, mac, netns }: Endpoint): Promise<boolean> {
-    const { descriptors, threads } = this.#options;
+    const { descriptors } = this.#options;
     if (link === 'shared' || hasVeth === true || netns === undefined) return false;
     if (descriptors.holds(link.tap) || !isClosedToUs(netns)) return false;
-    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, threads));
+    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, 1));
     return true;
   }
 

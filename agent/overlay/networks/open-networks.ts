@@ -222,16 +222,7 @@ function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHos
 }
 
 /** Without encryption an encrypted network must not run at all. */
-function prepareEncryption(network: string, { config, keys }: NetworkParts): void {
-  if (config.workers > 1) {
-    throw new OverlaydError(
-      'OVL_WORKERS_SEALED',
-      `network "${network}" is encrypted, but there are ${config.workers} packet threads`,
-      {
-        hint: `Encrypted networks need a single packet thread: remove ${setting('workers')}.`,
-      },
-    );
-  }
+function prepareEncryption(network: string, { keys }: NetworkParts): void {
   if (keys.isEncrypted) return;
   throw new OverlaydError(
     'OVL_KEYRING_MISSING',

@@ -87,7 +87,6 @@ const CONFLICTS = new Set([
   'OVL_TAP_BUSY',
   'OVL_TOKEN_OPEN',
   'OVL_VNI_TAKEN',
-  'OVL_WORKERS_SEALED',
 ]);
 
 export function problemOf(error: unknown): Problem {

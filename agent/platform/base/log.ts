@@ -57,8 +57,6 @@ export interface LogFields {
   /** A table operation, and the number of rows. */
   readonly op?: string;
   readonly rows?: number;
-  /** The slot of a packet thread. */
-  readonly worker?: number;
   /** Node name of the host that sent the record. */
   readonly by?: string;
   /** Fingerprint of a gossip key or of a host's identity key. Secret keys are never logged. */

@@ -160,16 +160,6 @@ function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof 
       `Create a closed cluster with "overlayd init", or set ${setting('keyring')} to a file with a key that all hosts have.`,
     );
   }
-  if ((raw.workers ?? 1) > 1) {
-    // Each packet thread would have its own replay window, so a datagram accepted by one could be replayed to
-    // another.
-    refuse(
-      'OVL_WORKERS_SEALED',
-      first,
-      `but there are ${raw.workers} packet threads`,
-      `Encrypted networks need a single packet thread: remove ${setting('workers')}.`,
-    );
-  }
   for (const { ip, network } of raw['static-peers'] ?? []) {
     if (!encrypted.has(network)) continue;
     const hint = 'Static peers support plain VXLAN only: put them on a separate network.';

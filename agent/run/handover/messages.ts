@@ -1,10 +1,10 @@
 /**
- * The messages of a handover, in which the packet threads of a stopped daemon forward until the next daemon
+ * The messages of a handover, in which the packet thread of a stopped daemon forwards until the next daemon
  * has its tables and sessions. The new process connects to a socket beside the admin socket.
  *
  *   old → new   `descriptors`, `protection`, `relayed` and `mapping`, any number of each, and then `offer`
  *   old → new   `punt`, for each handshake message and probe that arrives at the data port
- *   old → new   `heartbeat`, while its packet threads run
+ *   old → new   `heartbeat`, while its packet thread runs
  *   new → old   `stop`; closing the connection means the same
  *   old → new   closes the connection when it holds no descriptor and no session any more
  *
@@ -17,7 +17,7 @@ import type { RunConfig } from '../../platform/config/run-config.ts';
 import { besideSocket } from '../layers/datapath.ts';
 
 /** Raise it when the names, numbers or options of the passed descriptors change. */
-const VERSION = 1;
+const VERSION = 2;
 
 export const messageSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('descriptors'), name: z.string() }),
@@ -58,7 +58,7 @@ export function settingsDigest(config: RunConfig): string {
   return digestOf([
     VERSION,
     [config.nodeName, config.stateDir, config.gossipEncryption],
-    [config.dataPathAddr, config.missingAddrs ?? [], config.dataPort, config.io, config.workers],
+    [config.dataPathAddr, config.missingAddrs ?? [], config.dataPort, config.io],
     [config.fastPath, config.fastPathPort, config.hasHostLink],
     config.networks.map(({ vni, tap, encrypted }) => [vni, tap, encrypted]),
   ]);

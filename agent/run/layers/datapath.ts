@@ -1,5 +1,5 @@
 /**
- * Opens the datapath layer: the TAPs, the data port, the packet threads that run the packet core, and the
+ * Opens the datapath layer: the TAPs, the data port, the packet thread that runs the packet core, and the
  * kernel fast path.
  */
 import type { Dataplane, DataplaneOptions } from '../../datapath/dataplane/dataplane.ts';
@@ -16,6 +16,7 @@ import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
+import { threadCount } from '../../platform/config/threads.ts';
 import { ENCRYPTION_BYTES } from '../../platform/config/underlay.ts';
 import type { PlatformLayer } from './platform.ts';
 
@@ -37,7 +38,7 @@ export async function openDatapath(
   const tapFilter = features.add(new TapFilter(config.dataPort, log));
   const tapMtus = openTapMtus(config, log);
   const options = { ...dataplaneOptions(config, tapMtus), descriptors, isStandby };
-  // The packet threads start during the trial, which never rejects. An error of theirs is thrown after it.
+  // The packet thread starts during the trial, which never rejects. An error of its start is thrown after it.
   const opening = openDataplaneFeature(config, options, fail, log);
   opening.catch(() => undefined);
   const trial = features.add(await tryFastPath(config));
@@ -62,7 +63,7 @@ export function besideSocket({ socket }: RunConfig, extension: string): string {
 function dataplaneOptions(config: RunConfig, tapMtus: TapMtus): DataplaneOptions {
   return {
     io: config.io ?? 'batch',
-    threads: config.workers,
+    threads: threadCount(config),
     dataPathAddr: bindAddress(config, config.dataPathAddr),
     dataPort: config.dataPort,
     connectionFile: besideSocket(config, 'flows'),

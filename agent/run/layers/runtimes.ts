@@ -52,7 +52,7 @@ export async function recoverRuntimes(below: DatapathLayer): Promise<RecoveredRu
   const docker = features.add(openDockerRuntime(config, journal, log));
   adoptReleasedMachines(config.stateDir, journal, log);
   const attachments = features.add(openAttachmentsRuntime(config.stateDir, journal, log));
-  const tapRecovery = features.add(new TapRecovery({ descriptors, threads: config.workers, log }));
+  const tapRecovery = features.add(new TapRecovery({ descriptors, log }));
   await tapRecovery.recoverAll(journal.restored);
   return { journal, tapRecovery, runtimes: [docker, attachments], runtimeNetworks: docker.store };
 }

@@ -76,16 +76,10 @@ export class CommandEncoder {
     return { op: constant(this.#constants, 'OP_PORT_DEL'), a: port };
   }
 
-  /** The command that adds a MAC which another packet thread has learnt on a local port. */
+  /** The command that copies a MAC of a local port into the core of a dry run. */
   localMac(network: number, mac: number, port: number): Command {
     const flags = constant(this.#constants, 'FDB_LOCAL');
     return { op: constant(this.#constants, 'OP_FDB_PUT'), flags, a: network, b: port, mac };
-  }
-
-  /** The command that adds an IP address which another packet thread has learnt on a local port. */
-  localIp(network: number, ip: string, mac: number, port: number): Command {
-    const flags = constant(this.#constants, 'NEIGHBOUR_LOCAL');
-    return { op: constant(this.#constants, 'OP_NEIGHBOUR_PUT'), flags, a: network, b: port, ip, mac };
   }
 
   localIpGone(network: number, ip: string, mac: number): Command {
@@ -105,7 +99,7 @@ const RETRY_MS = 1;
 /** The parts of a core that the command and event rings need. */
 export type RingCore = Pick<Core, 'constants'> & { readonly memory: Pick<Core['memory'], 'buffer'> };
 
-/** The producer's end of one packet thread's command ring. */
+/** The producer's end of the packet thread's command ring. */
 export class CommandRing {
   readonly #view: DataView;
   readonly #words: Int32Array;

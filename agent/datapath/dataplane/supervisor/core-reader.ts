@@ -33,33 +33,12 @@ export function readSession({ constants, view }: Core, slot: number): { encrypte
   };
 }
 
-/**
- * Merges the forwarding tables of all packet threads. For a local MAC, the row of the thread that
- * learnt it takes precedence.
- */
-export function mergeFdbs(tables: readonly (readonly FdbRow[])[]): FdbRow[] {
-  const rows = new Map<string, FdbRow>();
-  for (const table of tables) {
-    for (const row of table) {
-      const key = `${row.network} ${row.mac}`;
-      if (rows.get(key)?.learned !== true) rows.set(key, row);
-    }
-  }
-  return [...rows.values()];
-}
-
-/**
- * Reads one packet thread's forwarding table. If the thread keeps changing it, a row may be missed or
- * seen twice.
- */
+/** Reads the forwarding table. If the packet thread keeps changing it, a row may be missed or seen twice. */
 export function readFdb(core: Core): FdbRow[] {
   return readStableFdb(core) ?? fdbRowsIn(core, fdbWords(core));
 }
 
-/**
- * Reads one packet thread's forwarding table as it was at one moment. Returns undefined if the thread
- * is changing it.
- */
+/** Reads the forwarding table as it was at one moment. Returns undefined while the table is changing. */
 export function readStableFdb(core: Core): FdbRow[] | undefined {
   const version = new Int32Array(core.memory.buffer, constant(core.constants, 'STATE_FDB_VERSION'), 1);
   for (let attempt = 0; attempt < COPY_ATTEMPTS; attempt++) {
@@ -101,11 +80,8 @@ function fdbRowsIn({ constants }: Core, words: Uint32Array): FdbRow[] {
 /** Byte offsets in a row of the connection tables (core-wasm/tables/balanced.ts, policy-connection.ts). */
 const ROW = { remote: 16, vni: 36, backend: 40, endpoint: 40, state: 60 } as const;
 
-/**
- * Counts the established connections to each backend, keyed by "VNI ADDRESS". All packet threads share one
- * connection table.
- */
-export function readBackendConnections([core]: readonly Core[]): Map<string, number> {
+/** Counts the established connections to each backend, keyed by "VNI ADDRESS". */
+export function readBackendConnections(core: Core | undefined): Map<string, number> {
   const counts = new Map<string, number>();
   if (core === undefined) return counts;
   const { constants, exports, memory, view } = core;

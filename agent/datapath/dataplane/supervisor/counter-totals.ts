@@ -1,4 +1,4 @@
-/** Sums counters over all packet threads, including dead ones, so that totals never decrease. */
+/** Adds the counters of dead packet threads to those of the running one, so that totals never decrease. */
 import { readCount, readCounters, readDrops } from '../shared/core.ts';
 import type { Core } from '../shared/core.ts';
 import { readPeer } from './core-reader.ts';
@@ -31,24 +31,24 @@ export class CounterTotals {
     this.#peers.delete(peer);
   }
 
-  counters(liveCores: readonly Core[]): { counters: Record<string, number>; drops: Record<string, number> } {
+  counters(core: Core | undefined): { counters: Record<string, number>; drops: Record<string, number> } {
     const counters = { ...this.#counters };
     const drops = { ...this.#drops };
-    for (const core of liveCores) {
+    if (core !== undefined) {
       addAll(counters, readCounters(core));
       addAll(drops, readDrops(core));
     }
     return { counters, drops };
   }
 
-  count(name: string, liveCores: readonly Core[]): number {
+  count(name: string, core: Core | undefined): number {
     const retired = this.#drops[name] ?? this.#counters[name] ?? 0;
-    return liveCores.reduce((sum, core) => sum + readCount(core, name), retired);
+    return retired + (core === undefined ? 0 : readCount(core, name));
   }
 
-  peer(peer: number, liveCores: readonly Core[]): PeerCounters {
+  peer(peer: number, core: Core | undefined): PeerCounters {
     const sum = { ...(this.#peers.get(peer) ?? NO_TRAFFIC) };
-    for (const core of liveCores) addPeer(sum, readPeer(core, peer));
+    if (core !== undefined) addPeer(sum, readPeer(core, peer));
     return sum;
   }
 }

@@ -13,11 +13,11 @@ import type { TableChange } from '../dataplane.ts';
 import type { FlowCache, FlowCacheCounters, FlowCacheMaps, PortInterface } from '../flow-cache.ts';
 import { mapFlowCache, setLeaseEnded } from '../flow-cache-memory.ts';
 import type { Log } from '../shared/log.ts';
-import type { PacketThreads } from './packet-threads.ts';
+import type { ThreadKeeper } from './thread-keeper.ts';
 
 export interface FlowCacheControlOptions {
   readonly constants: CoreConstants;
-  readonly threads: PacketThreads;
+  readonly keeper: ThreadKeeper;
   readonly isSupported: boolean;
   /** The data path's counters by name, including those of dead packet threads. */
   readonly counters: () => Readonly<Record<string, number>>;
@@ -48,20 +48,19 @@ export class FlowCacheControl implements FlowCache {
   }
 
   attach(maps: FlowCacheMaps): void {
-    const { threads, isSupported } = this.#options;
-    if (!isSupported)
-      throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs a single packet thread with batched I/O');
+    const { keeper, isSupported } = this.#options;
+    if (!isSupported) throw new OverlaydError('OVL_INTERNAL', 'the flow cache needs batched I/O');
     if (this.#maps !== undefined)
       throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
-    for (const core of threads.cores()) this.#map(core, maps);
+    if (keeper.core !== undefined) this.#map(keeper.core, maps);
     this.#maps = maps;
-    threads.broadcast([{ op: this.#code('OP_CACHE_START') }]);
+    keeper.send([{ op: this.#code('OP_CACHE_START') }]);
   }
 
   setInterface(port: number, link: PortInterface | undefined): void {
     if (link !== undefined) this.#interfaces.set(port, link);
     else if (!this.#interfaces.delete(port)) return;
-    this.#options.threads.broadcast([this.#portCommand(port, link)]);
+    this.#options.keeper.send([this.#portCommand(port, link)]);
   }
 
   setPeerAnnounced(peer: number, isAnnounced: boolean): void {
@@ -81,12 +80,12 @@ export class FlowCacheControl implements FlowCache {
   }
 
   invalidateAll(): void {
-    this.#options.threads.broadcast([{ op: this.#code('OP_CACHE_FLUSH') }]);
+    this.#options.keeper.send([{ op: this.#code('OP_CACHE_FLUSH') }]);
   }
 
   counters(): FlowCacheCounters {
     const counters = this.#options.counters();
-    const [core] = this.#options.threads.cores();
+    const { core } = this.#options.keeper;
     return {
       entries: core?.view.getUint32(this.#code('STATE_CACHE_COUNT'), true) ?? 0,
       frames: counters['fast-path'] ?? 0,
@@ -156,7 +155,7 @@ export class FlowCacheControl implements FlowCache {
     const flags = this.#peers.get(peer);
     if (flags === undefined || isDeepStrictEqual(flags, { ...flags, ...change })) return;
     Object.assign(flags, change);
-    this.#options.threads.broadcast([this.#peerCommand(peer, flags)]);
+    this.#options.keeper.send([this.#peerCommand(peer, flags)]);
   }
 
   #peerCommand(peer: number, { isAnnounced, isUsable, limitBytes }: PeerFlags): Command {

@@ -1,14 +1,12 @@
 /**
- * Distributes the MACs and IP addresses that one packet thread learns on a local port to the other packet
- * threads and to the control plane, without duplicates. If events were lost, it reconstructs them by
- * comparing tables.
+ * Reports the MACs and IP addresses that the packet thread learns on a local port to the control plane,
+ * without duplicates. If events were lost, it reconstructs them by comparing tables.
  */
 import type { Command } from '../command.ts';
 import type { CommandEncoder } from './commands.ts';
 import type { DataplaneEvent, FdbRow, TableChange } from '../dataplane.ts';
 import { LocalMacs } from './local-macs.ts';
 import type { Ports } from './ports.ts';
-import type { PacketThread } from './thread-handle.ts';
 
 /** The core's ageing time plus the duration of one ageing scan. */
 const RELEARN_MS = 360_000;
@@ -19,7 +17,7 @@ type LearningEvent = Extract<DataplaneEvent, { type: 'mac-learned' | 'mac-expire
 export interface LearningOptions {
   readonly ports: Ports;
   readonly encoder: CommandEncoder;
-  readonly threads: () => readonly PacketThread[];
+  readonly send: (command: Command) => void;
   /** Returns undefined while the forwarding table is changing. */
   readonly rows: () => readonly FdbRow[] | undefined;
   readonly emit: (event: DataplaneEvent) => void;
@@ -35,32 +33,27 @@ export class Learning {
     this.#options = options;
   }
 
-  /** Handles a learning event that a packet thread reported for an open port. */
-  take(event: LearningEvent, from: PacketThread): void {
-    const { encoder, emit } = this.#options;
+  /** Handles a learning event that the packet thread reported for an open port. */
+  take(event: LearningEvent): void {
     if (event.type === 'mac-learned') {
-      // The MAC is known if another packet thread saw it at the same time, or if a thread was restarted.
+      // A restarted packet thread learns known MACs again.
       if (this.#macs.port(event.network, event.mac) === event.port) return;
       this.#macs.set(event.network, event.mac, event.port);
-      this.#broadcast(encoder.localMac(event.network, event.mac, event.port), from);
-    } else if (event.type === 'mac-expired') {
-      this.#macs.delete(event.network, event.mac);
-      this.#broadcast(encoder.localMacGone(event.network, event.mac), from);
-    } else this.#broadcast(encoder.localIp(event.network, event.ip, event.mac, event.port), from);
-    emit(event);
+    } else if (event.type === 'mac-expired') this.#macs.delete(event.network, event.mac);
+    this.#options.emit(event);
   }
 
-  /** Removes a local MAC from all packet threads and reports it as expired. */
+  /** Removes a local MAC from the core and reports it as expired. */
   forget(network: number, mac: number): void {
     const port = this.#macs.port(network, mac);
     if (port === undefined) return;
     this.#macs.delete(network, mac);
-    this.#broadcast(this.#options.encoder.localMacGone(network, mac));
+    this.#options.send(this.#options.encoder.localMacGone(network, mac));
     this.#options.emit({ type: 'mac-expired', network, port, mac });
   }
 
   forgetIp(network: number, ip: string, mac: number): void {
-    this.#broadcast(this.#options.encoder.localIpGone(network, ip, mac));
+    this.#options.send(this.#options.encoder.localIpGone(network, ip, mac));
   }
 
   portGone(network: number, port: number): void {
@@ -102,9 +95,5 @@ export class Learning {
   stop(): void {
     this.#isStopped = true;
     clearTimeout(this.#compareSoon);
-  }
-
-  #broadcast(command: Command, from?: PacketThread): void {
-    for (const thread of this.#options.threads()) if (thread !== from) thread.commands.push([command]);
   }
 }

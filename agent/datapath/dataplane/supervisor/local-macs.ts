@@ -1,9 +1,5 @@
 /**
  * Remembers the local MACs that were reported to the control plane, so that lost events can be reconstructed.
- *
- * With several packet threads, one of them learns a MAC and the others get a copy of its row. When that
- * thread has not seen the MAC for the ageing time, the row is removed from all threads. A
- * thread that still sees the MAC learns it again at once.
  */
 import type { DataplaneEvent, FdbRow } from '../dataplane.ts';
 

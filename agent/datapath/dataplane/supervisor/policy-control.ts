@@ -1,6 +1,6 @@
 /**
- * Implements `Policy` (policy.ts): sends the commands of policy-tables.ts to the packet threads, and collects
- * their verdicts.
+ * Implements `Policy` (policy.ts): sends the commands of policy-tables.ts to the packet thread, and collects
+ * its verdicts.
  */
 import { randomInt } from 'node:crypto';
 import type { PortPolicy, SetMember } from '../../../../proto/policy/rows.ts';
@@ -14,39 +14,39 @@ import { PolicyTables, endpointNumber } from './policy-tables.ts';
 import type { Policy, PolicyProblem, VerdictBatch, VerdictRecord } from '../policy.ts';
 import type { Ports } from './ports.ts';
 import { drainVerdicts } from './verdicts.ts';
-import type { PacketThreads } from './packet-threads.ts';
+import type { ThreadKeeper } from './thread-keeper.ts';
 
 export class PolicyControl implements Policy {
   readonly verdicts = new Signal<VerdictBatch>();
   readonly #tables: PolicyTables;
   readonly #ports: Ports;
-  readonly #threads: PacketThreads;
+  readonly #keeper: ThreadKeeper;
   /** The latest policies of the ports whose TAP is being recreated. */
   readonly #interrupted = new Map<number, PortPolicy | undefined>();
 
-  constructor(constants: CoreConstants, ports: Ports, threads: PacketThreads) {
+  constructor(constants: CoreConstants, ports: Ports, keeper: ThreadKeeper) {
     this.#tables = new PolicyTables(constants, randomInt(2 ** 32));
     this.#ports = ports;
-    this.#threads = threads;
+    this.#keeper = keeper;
     for (const { spec } of ports.all()) this.portOpening(spec);
   }
 
   setPort(port: number, policy: PortPolicy | undefined): void {
     const spec = this.#ports.get(port)?.spec;
     if (this.#interrupted.has(port)) this.#interrupted.set(port, policy);
-    if (spec !== undefined) this.#threads.broadcast(this.#tables.setPort(port, policy, endpointOf(spec)));
+    if (spec !== undefined) this.#keeper.send(this.#tables.setPort(port, policy, endpointOf(spec)));
   }
 
   setMembers(set: string, members: readonly SetMember[]): void {
-    this.#threads.broadcast(this.#tables.setMembers(set, members));
+    this.#keeper.send(this.#tables.setMembers(set, members));
   }
 
   addMembers(set: string, addresses: readonly string[]): void {
-    this.#threads.broadcast(this.#tables.addMembers(set, addresses));
+    this.#keeper.send(this.#tables.addMembers(set, addresses));
   }
 
   remoteAddresses(ports: readonly number[]): ReadonlyMap<number, readonly string[]> | undefined {
-    const [core] = this.#threads.cores();
+    const { core } = this.#keeper;
     const specs = ports.flatMap((port) => this.#ports.get(port)?.spec ?? []);
     // A port whose TAP is being recreated keeps its connections.
     if (core === undefined || ports.some((port) => this.#interrupted.has(port))) return undefined;
@@ -56,11 +56,11 @@ export class PolicyControl implements Policy {
   }
 
   setOldHosts(peers: readonly number[]): void {
-    this.#threads.broadcast(this.#tables.setOldHosts(peers));
+    this.#keeper.send(this.#tables.setOldHosts(peers));
   }
 
   applied(): Promise<void> {
-    return this.#threads.applied();
+    return this.#keeper.applied();
   }
 
   problems(): readonly PolicyProblem[] {
@@ -68,11 +68,12 @@ export class PolicyControl implements Policy {
   }
 
   flushVerdicts(): void {
-    for (const core of this.#threads.cores()) this.drain(core);
+    const { core } = this.#keeper;
+    if (core !== undefined) this.drain(core);
   }
 
   retry(record: VerdictRecord): void {
-    this.#threads.broadcast([this.#tables.retry(record)]);
+    this.#keeper.send([this.#tables.retry(record)]);
   }
 
   drain(core: Core): void {
@@ -80,7 +81,7 @@ export class PolicyControl implements Policy {
     if (batch.records.length + batch.lost.length > 0) this.verdicts.emit(batch);
   }
 
-  /** Call before the packet threads get the port. */
+  /** Call before the packet thread gets the port. */
   portOpening(spec: TapSpec): void {
     this.setPort(spec.port, spec.policy);
   }
@@ -99,10 +100,10 @@ export class PolicyControl implements Policy {
   }
 
   /**
-   * Call after the packet threads were told to remove the port, so that the port is never without its policy.
+   * Call after the packet thread was told to remove the port, so that the port is never without its policy.
    */
   portRemoved(spec: TapSpec): void {
-    this.#threads.broadcast(this.#tables.setPort(spec.port, undefined, endpointOf(spec)));
+    this.#keeper.send(this.#tables.setPort(spec.port, undefined, endpointOf(spec)));
   }
 
   /**

@@ -2,7 +2,7 @@
  * Keeps the address sets of network policy, and computes the commands that keep the core's copy equal
  * (core-wasm/tables/address-set.ts). A set is in the core only while a rule names it.
  *
- * Packet threads handle frames between two commands. A change therefore first takes addresses away and then
+ * The core handles frames between two commands. A change therefore first takes addresses away and then
  * adds others, so that a set never contains an address which is in neither its old nor its new version.
  * The sets of egress hosts change in the other order, so that no packet leaves through this host in between.
  */

@@ -1,6 +1,6 @@
 /**
- * Opens and closes ports while packet threads run: a TAP is closed only when no thread can use its
- * descriptor any more.
+ * Opens and closes ports while the packet thread runs: a TAP is closed only when the thread has released its
+ * descriptor.
  */
 import { release } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,11 +28,11 @@ import type { Log } from '../shared/log.ts';
 import type { PolicyControl } from './policy-control.ts';
 import type { OpenPort, Ports } from './ports.ts';
 import type { PacketThread } from './thread-handle.ts';
-import type { PacketThreads } from './packet-threads.ts';
+import type { ThreadKeeper } from './thread-keeper.ts';
 
 export interface PortLifecycleOptions {
   readonly ports: Ports;
-  readonly threads: PacketThreads;
+  readonly keeper: ThreadKeeper;
   readonly encoder: CommandEncoder;
   readonly learning: Learning;
   readonly policy: Pick<PolicyControl, 'portOpening' | 'portInterrupted' | 'portRemoved' | 'flushVerdicts'>;
@@ -60,37 +60,37 @@ export class PortLifecycle {
   }
 
   open(spec: TapSpec): OpenedTap {
-    const { ports, threads, log } = this.#options;
-    if (threads.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
+    const { ports, keeper, log } = this.#options;
+    if (keeper.ended !== undefined) throw new OverlaydError('OVL_PORT', 'the data path has been stopped');
     if (spec.veth !== undefined) this.interfaces.watchVeths();
     const port = ports.open(spec, spec.isNeeded === true);
     warn(log, port.tap.notes);
     this.#options.policy.portOpening(spec);
-    threads.broadcast(this.#rowsOf(port, !spec.reflect && !port.opened.existed));
+    keeper.send(this.#rowsOf(port, !spec.reflect && !port.opened.existed));
     this.interfaces.set(spec.port, port.onHost);
     return port.opened;
   }
 
   bind(port: number, binding: PortBinding | undefined): void {
-    const { ports, threads, encoder } = this.#options;
+    const { ports, keeper, encoder } = this.#options;
     ports.bind(port, binding);
-    threads.broadcast(encoder.binding(port, binding));
+    keeper.send(encoder.binding(port, binding));
   }
 
   setMtu(index: number, mtu: number): void {
-    const { ports, threads } = this.#options;
+    const { ports, keeper } = this.#options;
     ports.setMtu(index, mtu);
     const port = ports.get(index);
-    if (port !== undefined) threads.broadcast(this.#rowsOf(port, false));
+    if (port !== undefined) keeper.send(this.#rowsOf(port, false));
   }
 
   async releaseQueues(): Promise<void> {
-    const { ports, threads } = this.#options;
-    if (ports.hasWithheld) await this.#waitForThreads();
+    const { ports, keeper } = this.#options;
+    if (ports.hasWithheld) await this.#waitForThread();
     const released = ports.offerWithheld();
     if (released.length === 0) return;
-    for (const thread of threads.live()) thread.wake();
-    await this.#waitForThreads(() => released.every((port) => ports.isSettled(port)));
+    keeper.thread?.wake();
+    await this.#waitForThread(() => released.every((port) => ports.isSettled(port)));
   }
 
   async close(port: number, removeTap: boolean): Promise<void> {
@@ -103,10 +103,10 @@ export class PortLifecycle {
     await closing.finally(() => this.#closing.delete(closing));
   }
 
-  /** Handles a packet thread's report that the TAP of a port was deleted. */
+  /** Handles the packet thread's report that the TAP of a port was deleted. */
   handleDeletedTap(index: number): void {
     const port = this.#options.ports.get(index);
-    if (port === undefined || port.isGone) return; // The port is being closed, or another thread reported it.
+    if (port === undefined || port.isGone) return; // The port is being closed, or was reported before.
     port.isGone = true;
     if (port.networkTapMac === undefined) this.#reportLoss(port);
     else this.#recreate(port, port.networkTapMac).catch((error: unknown) => this.#reportLoss(port, error));
@@ -117,21 +117,21 @@ export class PortLifecycle {
    * port closes it meanwhile.
    */
   async #recreate({ spec, opened, isFixed }: OpenPort, mac: number): Promise<void> {
-    const { ports, threads, emit } = this.#options;
+    const { ports, keeper, emit } = this.#options;
     const { mtu, name } = ports.opened.get(spec.port) ?? opened;
     const takePolicy = this.#options.policy.portInterrupted(spec.port);
     const closing = this.close(spec.port, false);
     this.#interrupted.set(spec.port, closing);
     await closing;
     const policy = takePolicy();
-    if (!this.#interrupted.has(spec.port) || threads.ended !== undefined) return;
+    if (!this.#interrupted.has(spec.port) || keeper.ended !== undefined) return;
     this.open({ ...spec, mtu, policy, isNeeded: isFixed });
     this.#interrupted.delete(spec.port);
     ports.get(spec.port)!.networkTapMac = mac;
     try {
       setInterfaceMac(name, mac);
     } catch {
-      return; // The TAP was deleted again, and a packet thread reports that.
+      return; // The TAP was deleted again, and the packet thread reports that.
     }
     emit({ type: 'tap-recreated', name });
   }
@@ -158,30 +158,31 @@ export class PortLifecycle {
   }
 
   async #close(port: OpenPort, removeTap: boolean): Promise<void> {
-    const { ports, threads, encoder, learning, drainEvents } = this.#options;
+    const { ports, keeper, encoder, learning, drainEvents } = this.#options;
     const { spec } = port;
-    threads.broadcast([encoder.portGone(spec.port)]);
+    keeper.send([encoder.portGone(spec.port)]);
     this.#options.policy.portRemoved(spec);
-    const live = threads.live();
+    const { thread } = keeper;
     learning.portGone(spec.network, spec.port);
-    await this.#waitForThreads(() => !ports.isHeld(spec.port));
-    await threads.ended;
+    await this.#waitForThread(() => !ports.board.isHeld(spec.port));
+    await keeper.ended;
     // Drain the closed port's remaining events, so that they are not attributed to the next port with this
     // index.
-    for (const thread of live) if (threads.has(thread)) drainEvents(thread);
+    if (thread !== undefined && thread === keeper.thread) drainEvents(thread);
     await ports.close(port, removeTap);
   }
 
   /**
-   * Resolves when the packet threads have taken the commands so far and the condition holds, or when they are
+   * Resolves when the packet thread has taken the commands so far and the condition holds, or when it is
    * being stopped.
    */
-  async #waitForThreads(condition = (): boolean => true): Promise<void> {
-    const { threads } = this.#options;
-    const pending = threads.live().map((thread) => ({ thread, sequence: thread.commands.last }));
-    const isDone = ({ thread, sequence }: (typeof pending)[number]): boolean =>
-      !threads.has(thread) || thread.commands.hasTaken(sequence);
-    while (threads.ended === undefined && !(condition() && pending.every(isDone))) await sleep(CHECK_MS);
+  async #waitForThread(condition = (): boolean => true): Promise<void> {
+    const { keeper } = this.#options;
+    const { thread } = keeper;
+    const sequence = thread?.commands.last ?? 0;
+    const isPending = (): boolean =>
+      thread === keeper.thread && thread?.commands.hasTaken(sequence) === false;
+    while (keeper.ended === undefined && (!condition() || isPending())) await sleep(CHECK_MS);
   }
 
   #reportDeletedVeth(index: number): void {

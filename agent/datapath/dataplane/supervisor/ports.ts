@@ -1,7 +1,7 @@
 /**
- * Keeps the open TAPs by port index, and offers their descriptors to the packet threads through port boards.
- * The index of a closing port stays reserved until no thread uses its descriptors. port-lifecycle.ts
- * sends the commands and waits for the threads.
+ * Keeps the open TAPs by port index, and offers their descriptors to the packet thread through the port
+ * board. The index of a closing port stays reserved until the thread has released its descriptor.
+ * port-lifecycle.ts sends the commands and waits for the thread.
  */
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { addressFamily } from '../../../platform/io/sockaddr.ts';
@@ -51,8 +51,7 @@ export interface OpenPort {
 }
 
 export class Ports {
-  /** One port board for each packet thread slot. */
-  readonly boards: readonly PortBoard[];
+  readonly board: PortBoard;
   readonly opened = new Map<number, OpenedTap>();
   /** The gso_max_segs to set on each TAP's macvlan children, by the TAP's interface index. */
   readonly childLimits = new Map<number, number>();
@@ -63,25 +62,20 @@ export class Ports {
   readonly #open = new Map<number, OpenPort>();
   readonly #closing = new Set<number>();
   /**
-   * The ports with `keepsQueue` that have not been offered to the packet threads. Undefined after
+   * The ports with `keepsQueue` that have not been offered to the packet thread. Undefined after
    * `offerWithheld`.
    */
   #withheld: Set<OpenPort> | undefined = new Set();
 
   constructor(
-    {
-      io,
-      threads,
-      descriptors,
-      isStandby,
-    }: Pick<DataplaneOptions, 'io' | 'threads' | 'descriptors' | 'isStandby'>,
+    { io, descriptors, isStandby }: Pick<DataplaneOptions, 'io' | 'descriptors' | 'isStandby'>,
     limits: PortLimits,
   ) {
     this.#io = io;
     this.#descriptors = descriptors ?? NO_DESCRIPTORS;
     this.#isHandedOver = isStandby === true;
     this.limits = limits;
-    this.boards = Array.from({ length: threads }, () => PortBoard.create(limits.ports + RESERVED_PORTS));
+    this.board = PortBoard.create(limits.ports + RESERVED_PORTS);
   }
 
   get(port: number): OpenPort | undefined {
@@ -98,7 +92,7 @@ export class Ports {
   }
 
   /**
-   * Opens a TAP and offers it to every packet thread. A thread starts reading it once its core knows
+   * Opens a TAP and offers it to the packet thread. The thread starts reading it once its core knows
    * the port.
    */
   open(spec: TapSpec, isFixed: boolean): OpenPort {
@@ -122,7 +116,7 @@ export class Ports {
     return (this.#withheld?.size ?? 0) > 0;
   }
 
-  /** Offers the ports with `keepsQueue` to every packet thread, and returns them. */
+  /** Offers the ports with `keepsQueue` to the packet thread, and returns them. */
   offerWithheld(): OpenPort[] {
     const ports = [...(this.#withheld ?? [])];
     this.#withheld = undefined;
@@ -130,20 +124,20 @@ export class Ports {
     return ports;
   }
 
-  /** True if every packet thread uses the port's descriptor, or the port has been withdrawn. */
+  /** True if the packet thread uses the port's descriptor, or the port has been withdrawn. */
   isSettled(port: OpenPort): boolean {
     const index = port.spec.port;
-    return this.#open.get(index) !== port || this.boards.every((board) => board.isHeld(index));
+    return this.#open.get(index) !== port || this.board.isHeld(index);
   }
 
   #offer({ spec, tap }: OpenPort): void {
-    this.boards.forEach((board, index) => board.want(spec.port, tap.fds[index] ?? -1));
+    this.board.want(spec.port, tap.fds[0]!);
   }
 
   #openTap(spec: TapSpec): Pick<OpenPort, 'tap' | 'onHost'> {
     const { name, mtu, persist, veth, binding, keepsQueue = false } = spec;
     const offload = this.#io !== 'dgram';
-    const request = { name, mtu, queues: this.boards.length, offload, persist, keepsQueue };
+    const request = { name, mtu, queues: 1, offload, persist, keepsQueue };
     if (spec.reflect) {
       const inherited = this.#descriptors.take(name);
       const tap = openTap({ ...request, inherited, isHostLink: spec.port > this.limits.ports });
@@ -194,7 +188,7 @@ export class Ports {
   }
 
   /**
-   * The first step of closing a port: asks all packet threads to release it. Throws if the port is not open.
+   * The first step of closing a port: asks the packet thread to release it. Throws if the port is not open.
    */
   withdraw(port: number): OpenPort {
     const open = this.#mustGet(port);
@@ -205,24 +199,18 @@ export class Ports {
     // A container's own TAP is in another namespace, where its interface index may equal that of a shared
     // TAP.
     if (open.spec.reflect) this.childLimits.delete(open.tap.index);
-    for (const board of this.boards) board.want(port, -1);
+    this.board.want(port, -1);
     return open;
   }
 
-  isHeld(port: number): boolean {
-    return this.boards.some((board) => board.isHeld(port));
-  }
-
-  /**
-   * The second step of closing a port. Call it when no packet thread uses the port's descriptors any more.
-   */
+  /** The second step of closing a port. Call it when the packet thread has released the descriptor. */
   async close(port: OpenPort, removeTap: boolean): Promise<void> {
     if (!port.spec.reflect) this.#descriptors.drop(port.spec.name);
     await this.#close(port, removeTap);
   }
 
   /**
-   * Closes all TAPs after the packet threads have exited. TAPs for which `remove` is true are deleted, and
+   * Closes all TAPs after the packet thread has exited. TAPs for which `remove` is true are deleted, and
    * the others are kept for the next run.
    */
   async closeAll(remove: (port: OpenPort) => boolean): Promise<void> {

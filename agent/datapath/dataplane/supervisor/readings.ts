@@ -1,5 +1,5 @@
 /**
- * Reports what the packet threads do, from their shared memory and their sockets: the kind of I/O,
+ * Reports what the packet thread does, from its shared memory and its sockets: the kind of I/O,
  * connections and traffic.
  */
 import { monotonicMs } from '../../../platform/base/clock.ts';
@@ -33,8 +33,7 @@ export function describeIo(io: DataplaneOptions['io'], facts: IoFacts): string {
   return `batch (${parts.join(', ')})`;
 }
 
-// Reads the connection counts of services. Open connections come from the shared connection table, and totals
-// are summed over packet threads.
+// Reads the connection counts of services.
 
 /** Results are cached for this long, because counting many connections takes several milliseconds. */
 const CACHE_MS = 1000;
@@ -44,30 +43,28 @@ export class ServiceConnectionsReader {
   #connections: ReadonlyMap<number, ServiceConnections> = new Map();
   #readAt = -Infinity;
 
-  read(cores: readonly Core[], now = monotonicMs()): ReadonlyMap<number, ServiceConnections> {
+  read(core: Core | undefined, now = monotonicMs()): ReadonlyMap<number, ServiceConnections> {
     if (now - this.#readAt < CACHE_MS) return this.#connections;
     this.#readAt = now;
-    const connections = new Map<number, ServiceConnections>();
-    for (const [thread, { exports, constants, view }] of cores.entries()) {
-      const at = (name: string): number => constant(constants, name);
-      if (thread === 0) exports.countConnections();
-      const services = view.getUint32(at('STATE_SERVICES'), true);
-      for (let service = 0; service < services; service++) {
-        const row = at('SERVICE_BASE') + service * at('SERVICE_SIZE');
-        if (view.getUint32(row + NETWORK_AT, true) === 0) continue;
-        const before = connections.get(service) ?? {
-          open: view.getUint32(row + at('SERVICE_OPEN'), true),
-          total: 0,
-        };
-        connections.set(service, {
-          ...before,
-          total: before.total + readU64(view, row + at('SERVICE_CONNECTIONS')),
-        });
-      }
-    }
-    this.#connections = connections;
-    return connections;
+    this.#connections = core === undefined ? new Map() : countConnections(core);
+    return this.#connections;
   }
+}
+
+function countConnections({ exports, constants, view }: Core): Map<number, ServiceConnections> {
+  const at = (name: string): number => constant(constants, name);
+  const connections = new Map<number, ServiceConnections>();
+  exports.countConnections();
+  const services = view.getUint32(at('STATE_SERVICES'), true);
+  for (let service = 0; service < services; service++) {
+    const row = at('SERVICE_BASE') + service * at('SERVICE_SIZE');
+    if (view.getUint32(row + NETWORK_AT, true) === 0) continue;
+    connections.set(service, {
+      open: view.getUint32(row + at('SERVICE_OPEN'), true),
+      total: readU64(view, row + at('SERVICE_CONNECTIONS')),
+    });
+  }
+  return connections;
 }
 
 // Notifies listeners periodically while this host sends frames to other hosts, so that an idle host need not
@@ -83,15 +80,15 @@ const QUIET_MS = 2_000;
 const LAST_NOTIFIED_POLL = 3;
 
 export class TrafficNotifier {
-  readonly #cores: () => readonly Core[];
+  readonly #core: () => Core | undefined;
   readonly active = new Signal();
   #timer: NodeJS.Timeout | undefined;
   #lastSentCount = 0;
   #lastSentMs = 0;
   #quietPolls = 0;
 
-  constructor(cores: () => readonly Core[]) {
-    this.#cores = cores;
+  constructor(core: () => Core | undefined) {
+    this.#core = core;
   }
 
   /** Starts the notifications. Call this when the core reports traffic after an idle period. */
@@ -105,7 +102,8 @@ export class TrafficNotifier {
   }
 
   #poll(isFirst = false): void {
-    const sent = this.#cores().reduce((sum, core) => sum + readCounter(core, 'COUNTER_TO_TUNNEL'), 0);
+    const core = this.#core();
+    const sent = core === undefined ? 0 : readCounter(core, 'COUNTER_TO_TUNNEL');
     const now = monotonicMs();
     if (isFirst || sent !== this.#lastSentCount) [this.#lastSentMs, this.#quietPolls] = [now, 0];
     else this.#quietPolls++;

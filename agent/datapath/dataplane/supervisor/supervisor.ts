@@ -1,9 +1,8 @@
 /**
- * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, packet threads and tables.
+ * Implements `Dataplane` (dataplane.ts). The supervisor owns the TAPs, sockets, packet thread and tables.
  *
- * A thread that crashes is replaced without closing any TAP or socket, and the new thread gets
- * the same tables and ports. Local MACs that one thread learns are passed to the others. Counters are
- * summed over all threads (counter-totals.ts).
+ * A packet thread that crashes is replaced without closing any TAP or socket. The new thread gets the same
+ * tables and ports, and its counters continue those of the dead one (counter-totals.ts).
  */
 import type { Address } from '../../../../proto/env.ts';
 import type { SourcePort } from '../../../../proto/tunnel/source-port.ts';
@@ -31,7 +30,7 @@ import { CommandEncoder } from './commands.ts';
 import type { Command } from '../command.ts';
 import { constant, loadCore, readCounter } from '../shared/core.ts';
 import type { CoreConstants } from '../shared/core-exports.ts';
-import { hostLinkInfo, mergeFdbs, readFdb, readBackendConnections, readSession } from './core-reader.ts';
+import { hostLinkInfo, readFdb, readBackendConnections, readSession } from './core-reader.ts';
 import type {
   Dataplane,
   DataplaneCounters,
@@ -70,7 +69,7 @@ import type { LoopTuning } from '../shared/thread-options.ts';
 import { PortLifecycle } from './port-lifecycle.ts';
 import { PacketThread } from './thread-handle.ts';
 import type { ThreadSpec, ThreadListener } from './thread-handle.ts';
-import { PacketThreads } from './packet-threads.ts';
+import { ThreadKeeper } from './thread-keeper.ts';
 
 /** Overrides for benchmarks and tests. */
 export interface Internals {
@@ -80,7 +79,7 @@ export interface Internals {
 }
 
 /**
- * Opens the TAPs and sockets and starts the packet threads. On failure it closes everything again and throws
+ * Opens the TAPs and sockets and starts the packet thread. On failure it closes everything again and throws
  * OverlaydError.
  */
 export async function openDataplane(
@@ -101,7 +100,6 @@ export async function openDataplane(
     const request = {
       addr: options.dataPathAddr,
       port: options.dataPort,
-      receivers: options.threads,
       transmitters: options.io === 'dgram' ? 0 : constant(constants, 'DATA_PORT_TABLE'),
       gro: options.io !== 'dgram',
     };
@@ -125,7 +123,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly limits: Dataplane['limits'];
   readonly hostLink: Dataplane['hostLink'];
   readonly cipherDescription: string;
-  readonly captures = new Captures(() => this.#threads.cores());
+  readonly captures = new Captures(() => this.#keeper.core);
   readonly flowCache: FlowCacheControl;
   readonly policy: PolicyControl;
   readonly #options: DataplaneOptions;
@@ -135,7 +133,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly #encoder: CommandEncoder;
   readonly #ports: Ports;
   readonly #announcements: Announcements;
-  readonly #traffic = new TrafficNotifier(() => this.#threads.cores());
+  readonly #traffic = new TrafficNotifier(() => this.#keeper.core);
   readonly #portLifecycle: PortLifecycle;
   readonly #sockets: UdpSockets;
   #request: UdpRequest;
@@ -147,7 +145,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly #policyConnections: ConnectionFile;
   readonly events = new Signal<DataplaneEvent>();
   readonly frozenPunts = new Signal<Punt>();
-  readonly #threads: PacketThreads;
+  readonly #keeper: ThreadKeeper;
   readonly #totals = new CounterTotals();
   readonly #serviceConnections = new ServiceConnectionsReader();
   #stopChecks: () => void = () => undefined;
@@ -187,10 +185,9 @@ class Supervisor implements Dataplane, ThreadListener {
     this.limits = ports.limits;
     this.hostLink = hostLinkInfo(constants);
     const start = internals.startThread ?? ((spec, listener) => PacketThread.start(spec, listener));
-    this.#threads = new PacketThreads({
-      count: options.threads,
+    this.#keeper = new ThreadKeeper({
       isStandby: options.isStandby,
-      start: (slot) => start(this.#threadSpec(slot), this),
+      start: () => start(this.#threadSpec(), this),
       rows: (thread) => [...this.#allRows(), ...this.flowCache.adopt(thread.core)],
       onReplaced: () => this.#learning.threadReplaced(),
       onFailure: (error) => this.events.emit({ type: 'failed', error }),
@@ -198,22 +195,22 @@ class Supervisor implements Dataplane, ThreadListener {
     });
     this.flowCache = new FlowCacheControl({
       constants,
-      threads: this.#threads,
-      isSupported: options.threads === 1 && options.io !== 'dgram',
+      keeper: this.#keeper,
+      isSupported: options.io !== 'dgram',
       counters: () => this.counters().counters,
       log,
     });
-    this.policy = new PolicyControl(constants, ports, this.#threads);
+    this.policy = new PolicyControl(constants, ports, this.#keeper);
     this.#learning = new Learning({
       ports,
       encoder: this.#encoder,
-      threads: () => this.#threads.live(),
+      send: (command) => this.#keeper.send([command]),
       rows: () => this.settledFdb(),
       emit: (event) => this.events.emit(event),
     });
     this.#portLifecycle = new PortLifecycle({
       ports,
-      threads: this.#threads,
+      keeper: this.#keeper,
       encoder: this.#encoder,
       learning: this.#learning,
       policy: this.policy,
@@ -228,7 +225,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   async start(): Promise<void> {
     try {
-      await this.#threads.start();
+      await this.#keeper.start();
     } catch (error) {
       this.#connections.close();
       this.#policyConnections.close();
@@ -249,7 +246,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   get hasUring(): boolean {
-    return this.#uring.isUsed && this.#threads.live().every((thread) => thread.hasRing);
+    return this.#uring.isUsed && this.#keeper.thread?.hasRing !== false;
   }
 
   setAddress(addr: string): void {
@@ -257,7 +254,7 @@ class Supervisor implements Dataplane, ThreadListener {
     const request = { ...this.#request, addr };
     rebindUdp(this.#sockets, request);
     this.#request = request;
-    this.#threads.rebound();
+    this.#keeper.rebound();
   }
 
   sourcePorts(): readonly number[] {
@@ -272,7 +269,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   sendFromDataPort(bytes: Uint8Array, to: Address): void {
-    if (!this.#stopped) sendFrom(this.#sockets.receive[0]!, bytes, to);
+    if (!this.#stopped) sendFrom(this.#sockets.receive, bytes, to);
   }
 
   sendAcrossRouter(bytes: Uint8Array, to: Address): void {
@@ -281,13 +278,13 @@ class Supervisor implements Dataplane, ThreadListener {
 
   routerPort(): SourcePort {
     const { router, receive } = this.#sockets;
-    return localPort(router) === localPort(receive[0]!) ? 'data' : 'alternate';
+    return localPort(router) === localPort(receive) ? 'data' : 'alternate';
   }
 
   setRouterPort(choice: SourcePort): number {
     if (this.#stopped) return 0;
     const port = setRouterPort(this.#sockets, this.#request, choice);
-    this.#threads.rebound();
+    this.#keeper.rebound();
     return port;
   }
 
@@ -308,12 +305,11 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   announceFrom(port: number, ip: string, mac: number): void {
-    // One packet thread is enough to send the frame. Its ring already contains the port's binding.
-    this.#threads.live()[0]?.commands.push([this.#encoder.announce(port, ip, mac)]);
+    this.#keeper.send([this.#encoder.announce(port, ip, mac)]);
   }
 
   solicit(network: number, ip: string, mac: number): void {
-    this.#threads.live()[0]?.commands.push([this.#encoder.solicit(network, ip, mac)]);
+    this.#keeper.send([this.#encoder.solicit(network, ip, mac)]);
   }
 
   forgetIp(network: number, ip: string, mac: number): void {
@@ -338,7 +334,7 @@ class Supervisor implements Dataplane, ThreadListener {
       this.flowCache.follow(change);
       if (change.op === 'peer-del') this.#totals.forgetPeer(change.peer);
     }
-    this.#threads.broadcast(commands);
+    this.#keeper.send(commands);
   }
 
   announce(network: number, ip: string, mac: number): void {
@@ -351,38 +347,38 @@ class Supervisor implements Dataplane, ThreadListener {
 
   addSession(session: NewSession): boolean {
     const commands = this.#sessions.add(session);
-    this.#threads.broadcast(commands);
+    this.#keeper.send(commands);
     return commands.length > 0;
   }
 
   limitSession(localIndex: number, vnis: SessionLimit): void {
-    this.#threads.broadcast(this.#sessions.limit(localIndex, vnis));
+    this.#keeper.send(this.#sessions.limit(localIndex, vnis));
   }
 
   useSession(localIndex: number): void {
-    this.#broadcastIfAny(this.#sessions.use(localIndex));
+    this.#sendIfAny(this.#sessions.use(localIndex));
   }
 
   removeSession(localIndex: number): void {
     // A frozen packet thread would go on using the freed keys.
-    if (this.#threads.isFrozen) return;
-    this.#broadcastIfAny(this.#sessions.remove(localIndex));
+    if (this.#keeper.isFrozen) return;
+    this.#sendIfAny(this.#sessions.remove(localIndex));
   }
 
   sessionCounters(localIndex: number): { encrypted: number; highest: number } {
     const slot = this.#sessions.slot(localIndex);
-    const [thread] = this.#threads.live(); // Encryption requires a single packet thread.
-    if (slot === undefined || thread === undefined) return { encrypted: 0, highest: 0 };
-    return readSession(thread.core, slot);
+    const { core } = this.#keeper;
+    if (slot === undefined || core === undefined) return { encrypted: 0, highest: 0 };
+    return readSession(core, slot);
   }
 
   encryptedDatagrams(): number {
-    const [core] = this.#threads.cores();
+    const { core } = this.#keeper;
     return core === undefined ? 0 : readCounter(core, 'COUNTER_SEALED') + readCounter(core, 'COUNTER_OPENED');
   }
 
-  #broadcastIfAny(command: Command | undefined): void {
-    if (command !== undefined) this.#threads.broadcast([command]);
+  #sendIfAny(command: Command | undefined): void {
+    if (command !== undefined) this.#keeper.send([command]);
   }
 
   setTapMtu(port: number, mtu: number): void {
@@ -390,56 +386,59 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   restartAgeMs(): number {
-    return this.#threads.restartAgeMs;
+    return this.#keeper.restartAgeMs;
   }
 
   counters(): DataplaneCounters {
-    const { counters, drops } = this.#totals.counters(this.#threads.cores());
-    return { counters: { ...counters, 'worker-restarts': this.#threads.restarts }, drops };
+    const { counters, drops } = this.#totals.counters(this.#keeper.core);
+    return { counters: { ...counters, 'worker-restarts': this.#keeper.restarts }, drops };
   }
 
   count(name: string): number {
-    return this.#totals.count(name, this.#threads.cores());
+    return this.#totals.count(name, this.#keeper.core);
   }
 
   fdb(): FdbRow[] {
-    return mergeFdbs(this.#threads.cores().map(readFdb));
+    const { core } = this.#keeper;
+    return core === undefined ? [] : readFdb(core);
   }
 
   settledFdb(): FdbRow[] | undefined {
-    return this.#threads.settledFdb();
+    return this.#keeper.settledFdb();
   }
 
   serviceConnections(): ReadonlyMap<number, ServiceConnections> {
-    return this.#serviceConnections.read(this.#threads.cores());
+    return this.#serviceConnections.read(this.#keeper.core);
   }
 
   dryRun(sessionPeers: readonly number[]): DryRunCore {
-    return new DryRunCore(this.#allRows(), sessionPeers);
+    const learntMacs = this.fdb()
+      .filter((row) => row.local && row.learned && this.#ports.isIn(row.destination, row.network))
+      .map(({ network, mac, destination }) => this.#encoder.localMac(network, mac, destination));
+    return new DryRunCore([...this.#allRows(), ...learntMacs], sessionPeers);
   }
 
-  readonly backendConnections = (): ReadonlyMap<string, number> =>
-    readBackendConnections(this.#threads.cores());
+  readonly backendConnections = (): ReadonlyMap<string, number> => readBackendConnections(this.#keeper.core);
 
   peerCounters(peer: number): PeerCounters {
-    return this.#totals.peer(peer, this.#threads.cores());
+    return this.#totals.peer(peer, this.#keeper.core);
   }
 
   takeStallSeconds(): number {
-    return Math.max(0, ...this.#threads.live().map((thread) => thread.control.takeLongestGapUs())) / 1e6;
+    return (this.#keeper.thread?.control.takeLongestGapUs() ?? 0) / 1e6;
   }
 
   heartbeatAgeMs(): number {
-    return this.#threads.heartbeatAgeMs();
+    return this.#keeper.heartbeatAgeMs();
   }
 
   get isStandby(): boolean {
-    return this.#threads.isStandby;
+    return this.#keeper.isStandby;
   }
 
   activate(): void {
     if (!this.isStandby || this.#stopped) return;
-    this.#threads.activate();
+    this.#keeper.activate();
     this.events.emit({ type: 'activated' });
   }
 
@@ -454,7 +453,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   freeze(): void {
     this.#stopSupervising();
-    this.#threads.freeze();
+    this.#keeper.freeze();
   }
 
   #stopSupervising(): void {
@@ -470,11 +469,11 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   async stop(removeTaps: boolean): Promise<void> {
-    if (this.#threads.ended !== undefined) return;
+    if (this.#keeper.ended !== undefined) return;
     this.#stopSupervising();
-    // Stop the packet threads first, because one that is still starting may use the descriptors that are
+    // Stop the packet thread first, because one that is still starting may use the descriptors that are
     // closed below.
-    await this.#threads.stop();
+    await this.#keeper.stop();
     await this.#portLifecycle.settled();
     closeUdp(this.#sockets);
     await this.#ports.closeAll(() => removeTaps);
@@ -486,12 +485,12 @@ class Supervisor implements Dataplane, ThreadListener {
   // ── ThreadListener ──
 
   onEvents(thread: PacketThread): void {
-    if (this.#threads.isFrozen) {
+    if (this.#keeper.isFrozen) {
       // A full ring of events would no longer signal the punts.
       Array.from(thread.events.drain());
       return thread.punts.handle((punt) => this.frozenPunts.emit(punt));
     }
-    for (const event of thread.events.drain()) this.#handleEvent(event, thread);
+    for (const event of thread.events.drain()) this.#handleEvent(event);
     thread.punts.handle((punt) => this.handlePunt(punt));
     this.policy.drain(thread.core);
     if (thread.events.takeLost()) {
@@ -501,7 +500,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   onTapGone(_thread: PacketThread, index: number): void {
-    if (!this.#threads.isFrozen) this.#portLifecycle.handleDeletedTap(index);
+    if (!this.#keeper.isFrozen) this.#portLifecycle.handleDeletedTap(index);
   }
 
   onGsoRefused(_thread: PacketThread, errno: number): void {
@@ -516,43 +515,39 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   onDeath(thread: PacketThread, error: Error): void {
-    if (this.#threads.isFrozen) return this.events.emit({ type: 'failed', error });
-    const index = this.#threads.replace(thread);
-    this.#ports.boards[index]?.releaseAll();
+    if (this.#keeper.isFrozen) return this.events.emit({ type: 'failed', error });
+    this.#keeper.replace();
+    this.#ports.board.releaseAll();
     this.#retire(thread);
     // The replay windows died with the packet thread, so its session keys must never be used for decryption
     // again.
     const localIndexes = this.#sessions.drop();
     if (localIndexes.length > 0) this.events.emit({ type: 'sessions-lost', localIndexes });
-    this.#log.error({ err: error, worker: index }, 'packet thread died; restarting it');
+    this.#log.error({ err: error }, 'packet thread died; restarting it');
   }
 
-  // ── Packet threads ──
+  // ── The packet thread ──
 
-  /**
-   * Runs once per second: picks up events that were not signalled, and terminates packet threads that hang.
-   */
+  /** Runs once per second: picks up events that were not signalled, and terminates a thread that hangs. */
   #check(): void {
-    for (const thread of this.#threads.live()) {
-      this.#connections.reserve(thread.core);
-      this.#policyConnections.reserve(thread.core);
-      this.onEvents(thread);
-    }
-    this.#threads.endHung();
+    const { thread } = this.#keeper;
+    if (thread === undefined) return;
+    this.#connections.reserve(thread.core);
+    this.#policyConnections.reserve(thread.core);
+    this.onEvents(thread);
+    this.#keeper.endIfHung();
   }
 
-  #threadSpec(slot: number): ThreadSpec {
+  #threadSpec(): ThreadSpec {
     const { io, dataPathAddr } = this.#options;
-    const board = this.#ports.boards[slot];
-    if (board === undefined) throw new RangeError(`no packet thread has slot ${slot}`);
     return {
       io: io === 'dgram' ? io : 'batch',
       withUring: this.#uring.isUsed,
       isStandby: this.isStandby,
-      board: board.buffer,
-      receiveFd: this.#sockets.receive[slot] ?? -1,
+      board: this.#ports.board.buffer,
+      receiveFd: this.#sockets.receive,
       routerFd: this.#sockets.router,
-      transmitFds: this.#sockets.transmit[slot] ?? [],
+      transmitFds: this.#sockets.transmit,
       addressFamily: addressFamily(dataPathAddr) === AF_INET ? 'udp4' : 'udp6',
       tuning: this.#tuning,
       cipher: this.#keys.name,
@@ -562,26 +557,18 @@ class Supervisor implements Dataplane, ThreadListener {
     };
   }
 
-  /** The commands that bring a new core up to date: policies, ports, table rows and learnt local MACs. */
+  /** The commands that bring a new core up to date: policies, ports and table rows. */
   #allRows(): Command[] {
     return [
       ...this.policy.rows(),
       ...this.#portLifecycle.rows(),
       ...[...this.#mirror.rows()].map((row) => this.#encoder.change(row)),
-      ...this.#threads
-        .live()
-        .flatMap(({ core }) =>
-          readFdb(core).filter(
-            (row) => row.local && row.learned && this.#ports.isIn(row.destination, row.network),
-          ),
-        )
-        .map(({ network, mac, destination }) => this.#encoder.localMac(network, mac, destination)),
     ];
   }
 
   /** Saves a dead packet thread's counters and remaining events. */
   #retire(thread: PacketThread): void {
-    for (const event of thread.events.drain()) this.#handleEvent(event, thread);
+    for (const event of thread.events.drain()) this.#handleEvent(event);
     this.policy.drain(thread.core);
     const peers = [...this.#mirror.rows()].flatMap((row) => (row.op === 'peer-put' ? [row.peer] : []));
     this.#totals.retire(thread.core, peers);
@@ -590,7 +577,7 @@ class Supervisor implements Dataplane, ThreadListener {
 
   // ── Events ──
 
-  #handleEvent(event: CoreEvent, from: PacketThread): void {
+  #handleEvent(event: CoreEvent): void {
     if (event.type === 'session-received') {
       const localIndex = this.#sessions.localIndex(event.slot);
       if (localIndex !== undefined) this.events.emit({ type: 'session-received', localIndex });
@@ -601,7 +588,7 @@ class Supervisor implements Dataplane, ThreadListener {
     // Ignore late events from a port that is being closed.
     if (event.type !== 'command-failed' && !this.#ports.isIn(event.port, event.network)) return;
     if (event.type === 'mac-learned' || event.type === 'mac-expired' || event.type === 'ip-learned')
-      this.#learning.take(event, from);
+      this.#learning.take(event);
     else this.events.emit(event);
   }
 }

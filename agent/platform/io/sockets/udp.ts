@@ -23,7 +23,6 @@ import { holdsCapability, missingCapability, systemError } from '../system-error
 const SOL_SOCKET = 1;
 const SO_SNDBUF = 7;
 const SO_RCVBUF = 8;
-const SO_REUSEPORT = 15;
 const SO_SNDBUFFORCE = 32;
 const SO_RCVBUFFORCE = 33;
 const IPPROTO_IP = 0;
@@ -49,20 +48,16 @@ export interface UdpRequest {
   /** The underlay address to bind, as text. */
   readonly addr: string;
   readonly port: number;
-  /** The number of packet threads that read the port. More than one sets SO_REUSEPORT. */
-  readonly receivers: number;
-  /** The number of transmit sockets of each packet thread. */
+  /** The number of transmit sockets. */
   readonly transmitters: number;
   /** Request coalesced datagrams (UDP_GRO). */
   readonly gro: boolean;
 }
 
 export interface UdpSockets {
-  /** One receive socket for each packet thread. */
-  readonly receive: readonly number[];
-  /** The transmit sockets of each packet thread. */
-  readonly transmit: readonly (readonly number[])[];
-  /** The socket of the alternate port, or a duplicate of the first one in `receive`. */
+  readonly receive: number;
+  readonly transmit: readonly number[];
+  /** The socket of the alternate port, or a duplicate of `receive`. */
   readonly router: number;
   readonly gro: boolean;
   readonly notes: readonly string[];
@@ -77,17 +72,13 @@ export function openUdp(request: UdpRequest): UdpSockets {
     return fd;
   };
   try {
-    // SO_REUSEPORT would let a second daemon share the port
-    if (request.receivers > 1) assertPortFree(request);
-    const receive = range(request.receivers).map(() => track(receiveSocket(request, notes)));
-    const gro = request.gro && receive.every((fd) => setOption(fd, SOL_UDP, UDP_GRO, 1));
+    const receive = track(receiveSocket(request, notes));
+    const gro = request.gro && setOption(receive, SOL_UDP, UDP_GRO, 1);
     if (request.gro && !gro) notes.push('UDP_GRO is not available; receiving one datagram at a time');
-    const transmit = range(request.receivers).map(() =>
-      range(request.transmitters).map(() => track(transmitSocket(request.addr))),
-    );
-    const router = libc.fcntl(receive[0]!, libc.F_DUPFD_CLOEXEC, 0);
+    const transmit = Array.from({ length: request.transmitters }, () => track(transmitSocket(request.addr)));
+    const router = libc.fcntl(receive, libc.F_DUPFD_CLOEXEC, 0);
     if (router < 0) throw systemError('OVL_SOCKET', 'cannot duplicate a UDP socket');
-    return { receive, transmit, router, gro, notes: [...new Set(notes)] };
+    return { receive, transmit, router, gro, notes };
   } catch (error) {
     for (const fd of opened) libc.close(fd);
     throw error;
@@ -97,9 +88,9 @@ export function openUdp(request: UdpRequest): UdpSockets {
 /** The names under which the next run inherits the sockets. */
 export function namedUdp({ receive, router, transmit }: UdpSockets): [string, readonly number[]][] {
   return [
-    ['udp/receive', receive],
+    ['udp/receive', [receive]],
     ['udp/router', [router]],
-    ...transmit.map((fds, thread): [string, readonly number[]] => [`udp/transmit${thread}`, fds]),
+    ['udp/transmit', transmit],
   ];
 }
 
@@ -112,26 +103,21 @@ export function inheritUdp(
   take: (name: string) => readonly number[],
 ): UdpSockets | undefined {
   const [router] = take('udp/router');
-  if (router === undefined) return undefined;
+  const [receive] = take('udp/receive');
+  if (router === undefined || receive === undefined) return undefined;
 
-  const receive = take('udp/receive');
-  const transmit = range(request.receivers).map((thread) => take(`udp/transmit${thread}`));
-  const gro = request.gro && receive.every((fd) => setOption(fd, SOL_UDP, UDP_GRO, 1));
-  return { receive, transmit, router, gro, notes: [] };
+  const gro = request.gro && setOption(receive, SOL_UDP, UDP_GRO, 1);
+  return { receive, transmit: take('udp/transmit'), router, gro, notes: [] };
 }
 
 /**
  * Rebinds all sockets to another address, or none of them. The descriptor numbers stay the same, so the
- * packet loops continue without a pause. Throws OverlaydError.
+ * packet loop continues without a pause. Throws OverlaydError.
  */
 export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
-  const next = openUdp(request);
-  const pairs = [
-    [next.router, sockets.router] as const,
-    ...next.receive.map((fd, i) => [fd, sockets.receive[i]] as const),
-    ...next.transmit.flat().map((fd, i) => [fd, sockets.transmit.flat()[i]] as const),
-  ];
-  for (const [from, to] of pairs) {
+  const targets = allOf(sockets);
+  for (const [index, from] of allOf(openUdp(request)).entries()) {
+    const to = targets[index];
     if (to !== undefined) libc.dup3(from, to, libc.O_CLOEXEC);
     libc.close(from);
   }
@@ -139,9 +125,9 @@ export function rebindUdp(sockets: UdpSockets, request: UdpRequest): void {
 
 /** Replaces the socket behind `router`, and returns its port. Throws OverlaydError. */
 export function setRouterPort(sockets: UdpSockets, request: UdpRequest, choice: SourcePort): number {
-  if (choice === 'data') libc.dup3(sockets.receive[0]!, sockets.router, libc.O_CLOEXEC);
+  if (choice === 'data') libc.dup3(sockets.receive, sockets.router, libc.O_CLOEXEC);
   else {
-    const fd = receiveSocket({ ...request, port: 0, receivers: 1 }, []);
+    const fd = receiveSocket({ ...request, port: 0 }, []);
     if (sockets.gro) setOption(fd, SOL_UDP, UDP_GRO, 1);
     libc.dup3(fd, sockets.router, libc.O_CLOEXEC);
     libc.close(fd);
@@ -149,10 +135,9 @@ export function setRouterPort(sockets: UdpSockets, request: UdpRequest, choice: 
   return localPort(sockets.router) ?? 0;
 }
 
-/** The sockets from which frames leave, for all packet threads. */
-export function sendingSockets({ receive, transmit }: UdpSockets): number[] {
-  const sending = transmit.flat();
-  return sending.length > 0 ? sending : receive.slice(0, 1);
+/** The sockets from which frames leave. */
+export function sendingSockets({ receive, transmit }: UdpSockets): readonly number[] {
+  return transmit.length > 0 ? transmit : [receive];
 }
 
 export function localPort(fd: number): number | undefined {
@@ -168,13 +153,16 @@ export function sendFrom(fd: number, bytes: Uint8Array, { ip, port }: Address): 
 }
 
 export function closeUdp(sockets: UdpSockets): void {
-  for (const fd of [sockets.router, ...sockets.receive, ...sockets.transmit.flat()]) libc.close(fd);
+  for (const fd of allOf(sockets)) libc.close(fd);
+}
+
+function allOf({ router, receive, transmit }: UdpSockets): number[] {
+  return [router, receive, ...transmit];
 }
 
 function receiveSocket(request: UdpRequest, notes: string[]): number {
   const fd = newSocket(request.addr);
   try {
-    if (request.receivers > 1) setOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     // The core copies congestion marks from the outer header (RFC 6040).
     if (addressFamily(request.addr) === libc.AF_INET6) {
       setOption(fd, IPPROTO_IPV6, IPV6_RECVTCLASS, 1);
@@ -247,16 +235,6 @@ function bindOrExplain(fd: number, addr: string, port: number): void {
   throw systemError('OVL_SOCKET', `cannot bind UDP ${addr}:${port}`, undefined, number);
 }
 
-/** Binds the port once without SO_REUSEPORT, which fails if another socket uses it. */
-function assertPortFree(request: UdpRequest): void {
-  const fd = newSocket(request.addr);
-  try {
-    bindOrExplain(fd, request.addr, request.port);
-  } finally {
-    libc.close(fd);
-  }
-}
-
 /** Error for a UDP port that another socket uses. The port is never shared or taken over. */
 export function portTaken(addr: string, port: number): OverlaydError {
   const holder = describeHolders(udpPortHolders(port));
@@ -270,8 +248,4 @@ export function portTaken(addr: string, port: number): OverlaydError {
 function setOption(fd: number, level: number, name: number, value: number): boolean {
   const bytes = new Uint8Array(Int32Array.of(value).buffer);
   return libc.setsockopt(fd, level, name, bytes, bytes.length) === 0;
-}
-
-function range(count: number): number[] {
-  return Array.from({ length: count }, (_, index) => index);
 }

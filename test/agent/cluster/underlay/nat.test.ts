@@ -92,7 +92,6 @@ function publicBench(
     dataPathAddr: OWN_LOCAL,
     gossipPort: 7946,
     dataPort: 4789,
-    workers: 1,
     wireVersion: 2,
     ...more,
   };
@@ -174,7 +173,7 @@ void tap.test('a host that no witness reaches takes a stand-in, unless an obstac
   for (const [fix, config, others] of [
     [/^Set advertise-addr in \S+ to the name of the interface/, { advertiseOption: OWN_LOCAL }],
     [/^Remove data-path-addr in /, { dataPathAddr: '10.0.0.1' }],
-    [/^Remove workers in /, { workers: 2 }],
+    [/^Remove wire-version in /, { wireVersion: 1 }],
     [/^Upgrade old /, {}, [member('old', '203.0.113.1')]],
     [/at most 64 reachable members, and this cluster has 65/, {}, crowd],
   ] as const)

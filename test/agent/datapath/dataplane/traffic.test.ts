@@ -20,7 +20,7 @@ void t.test('begins with the first frame, and ends after a pause', (test) => {
   const send = (frames: number): void => view.setUint32(8, frames, true);
   const core = { view, constants: { COUNTER_BASE: 0, COUNTER_TO_TUNNEL: 1 } } as unknown as Core;
   let looks = 0;
-  const traffic = new TrafficNotifier(() => [core]);
+  const traffic = new TrafficNotifier(() => core);
   traffic.active.watch(() => looks++);
   pass(1_000);
   test.equal(looks, 0, 'silence');

@@ -2,7 +2,7 @@ import tap from 'tap';
 import { chooseMode, knownRefusal } from '../../../../agent/datapath/fast-path/mode.ts';
 
 const MACHINE = { arch: 'x64', kernelVersion: '#1 SMP PREEMPT_DYNAMIC Debian 6.1.158-1' };
-const CONFIG = { workers: 1, io: undefined };
+const CONFIG = { io: undefined };
 
 void tap.test('a configured mode wins over the default of the cluster', async (t) => {
   t.equal(chooseMode(undefined, false).mode, 'local');
@@ -18,9 +18,5 @@ void tap.test('machines and options that rule the fast path out are named', asyn
   t.equal(knownRefusal(CONFIG, { ...MACHINE, arch: 'arm64' }), undefined);
   t.match(knownRefusal(CONFIG, { ...MACHINE, arch: 'riscv64' }), { reason: /riscv64/ });
   t.match(knownRefusal(CONFIG, { ...MACHINE, kernelVersion: '#1 SMP PREEMPT_RT' }), { reason: /PREEMPT_RT/ });
-  t.match(knownRefusal({ ...CONFIG, workers: 2 }, MACHINE), {
-    reason: /single packet thread/,
-    fix: /Remove workers in /,
-  });
   t.match(knownRefusal({ ...CONFIG, io: 'dgram' }, MACHINE), { reason: /"io" is dgram/ });
 });

@@ -146,7 +146,7 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   const keyring = '/etc/overlayd/keyring';
   const refused = { message: /network "b" is marked encrypted/, hint: /overlayd did not start/, exitCode: 2 };
   await t.rejects(load({ networks }), { ...refused, code: 'OVL_KEYRING_MISSING' });
-  await t.rejects(load({ networks, keyring, workers: '2' }), { ...refused, code: 'OVL_WORKERS_SEALED' });
+  t.match(await load({ networks, keyring, workers: '2' }), { workers: 2 });
   const peer = { networks, keyring, 'static-peers': ['192.0.2.9,network=b'] };
   await t.rejects(load(peer), { ...refused, code: 'OVL_STATIC_PEER_SEALED' });
   const plain = { networks, keyring, 'static-peers': ['192.0.2.9,network=a'] };

@@ -92,21 +92,18 @@ void tap.test('holders of a port', async (t) => {
     socket.bind(PORT, '127.0.0.1', resolve);
   });
   t.ok(udpPortHolders(PORT).some((holder) => holder.pid === process.pid));
-  for (const receivers of [1, 2]) {
-    const request = { addr: '127.0.0.1', port: PORT, receivers, transmitters: 1, gro: true };
-    t.throws(() => openUdp(request), {
-      code: 'OVL_PORT_TAKEN',
-      message: new RegExp(`UDP port ${PORT} on 127.0.0.1 is in use by .*pid ${process.pid}`),
-    });
-  }
+  const request = { addr: '127.0.0.1', port: PORT, transmitters: 1, gro: true };
+  t.throws(() => openUdp(request), {
+    code: 'OVL_PORT_TAKEN',
+    message: new RegExp(`UDP port ${PORT} on 127.0.0.1 is in use by .*pid ${process.pid}`),
+  });
   socket.close();
 });
 
 void tap.test('UDP sockets on loopback', async (t) => {
-  const request = { addr: '127.0.0.1', port: PORT + 1, receivers: 1, transmitters: 8, gro: true };
+  const request = { addr: '127.0.0.1', port: PORT + 1, transmitters: 8, gro: true };
   const sockets = openUdp(request);
-  t.equal(sockets.receive.length, 1);
-  t.equal(sockets.transmit[0]?.length, 8);
+  t.equal(sockets.transmit.length, 8);
   t.equal(
     code(() => openUdp(request)),
     'OVL_PORT_TAKEN',
