@@ -24,7 +24,11 @@ export function parseOptions(parts: readonly string[]): BurstOptions {
       (text) => text.split(',').map(atLeastOne),
       [1, 2],
     )
-    .option('--build <source[:threads]...>', 'also measure these built checkouts or commits', [])
+    .option(
+      '--build <source...>',
+      'also measure these built checkouts or commits; SOURCE:2 has two threads',
+      [],
+    )
     .option('--wireguard', 'also measure wireguard-go', false)
     .addOption(
       new Option('--only <part...>', 'bursts of full or 64-byte datagrams, the round trip, or sustained TCP')

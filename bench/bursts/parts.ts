@@ -102,7 +102,7 @@ function totalCpuNs({ cpuNs }: Phase): number {
   return [...cpuNs.values()].reduce((sum, ns) => sum + ns, 0);
 }
 
-/** Describes the threads in the order of their creation, so the packet thread precedes its assistants. */
+/** The threads have no names of their own, but the packet thread has a lower ID than its assistants. */
 function busyThreads(pid: number, phases: readonly Phase[]): string[] {
   const thresholdNs = median(phases.map(totalCpuNs)) * BUSY_SHARE;
   return [...phases.at(-1)!.cpuNs.keys()].flatMap((thread) => {

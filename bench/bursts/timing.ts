@@ -7,12 +7,13 @@
  *
  * A phase lasts from the SIGCONT to the kernel's timestamp of the burst's last datagram.
  */
-import { closeSync, readFileSync, readdirSync } from 'node:fs';
+import { closeSync } from 'node:fs';
 import { sleep } from '../../agent/demo/process.ts';
 import { Arena } from '../generator/sockets.ts';
 import { BenchError } from '../harness/errors.ts';
 import { snapshot } from '../idle/threads.ts';
 import { Payload } from './payload.ts';
+import { resume, suspend } from './signals.ts';
 import { nowNs, openCapture, openSink, openSource, queuedBytes, queuedPackets, sendAll } from './sockets.ts';
 import type { Subject } from './subjects.ts';
 import { countTunnelDatagrams } from './underlay.ts';
@@ -67,7 +68,7 @@ export class BurstTimer {
     const [sender, receiver] = daemonPids;
     const payload = new Payload(this.#memory.bytes, datagramBytes);
     try {
-      await Promise.all(daemonPids.map(suspend));
+      for (const pid of daemonPids) await suspend(pid);
       sendAll(this.#source, this.#memory, datagramBytes * datagramsPerFrame);
 
       const sending = await this.#runAlone(sender, this.#capture, (frame) =>
@@ -83,7 +84,7 @@ export class BurstTimer {
         sending ? {} : { hint: 'The capture on the underlay has not seen all of them.' },
       );
     } finally {
-      for (const pid of daemonPids) process.kill(pid, 'SIGCONT');
+      for (const pid of daemonPids) resume(pid);
     }
   }
 
@@ -100,7 +101,7 @@ export class BurstTimer {
     // The kernel updates a thread's CPU time when it leaves the CPU, so a suspended daemon's is exact.
     const before = snapshot(pid);
     const startNs = nowNs();
-    process.kill(pid, 'SIGCONT');
+    resume(pid);
     const endNs = await this.#lastArrival(recorder, startNs, countDatagrams);
     await suspend(pid);
     if (endNs === undefined) return undefined;
@@ -132,28 +133,11 @@ export class BurstTimer {
   }
 }
 
-/** Waits until a socket's queue stops growing, because reading it earlier would take a core from the daemon. */
+/** Waits until a socket's queue stops growing, because an earlier read would compete with the daemon. */
 async function waitUntilQuiet(fd: number): Promise<void> {
   let before: number;
   do {
     before = queuedBytes(fd);
     await sleep(POLL_MS);
   } while (queuedBytes(fd) !== before);
-}
-
-/** Resolves when all threads of the process have stopped. */
-async function suspend(pid: number): Promise<void> {
-  const deadlineMs = performance.now() + PHASE_LIMIT_MS;
-  process.kill(pid, 'SIGSTOP');
-  do {
-    if (performance.now() > deadlineMs) throw new BenchError(`process ${pid} does not stop`);
-    await sleep(1);
-  } while (!isStopped(pid));
-}
-
-function isStopped(pid: number): boolean {
-  const directory = `/proc/${pid}/task`;
-  return readdirSync(directory).every((thread) =>
-    readFileSync(`${directory}/${thread}/stat`, 'utf8').includes(') T '),
-  );
 }
