@@ -41,9 +41,10 @@ async function measure(options: BurstOptions): Promise<void> {
       process.stdout.write(renderResult(titles, await PARTS[part]!(subjects, options, cpu)));
     }
     const footnotes = [
-      `Figures are medians. Brackets contain the median and the quartiles of the rounds' ratios to ${titles[0]}.`,
+      `Figures are medians. In brackets are the median and quartiles of the rounds' ratios to ${titles[0]}.`,
       `${machine.cpu}, ${machine.cores} cores, Linux ${machine.kernel}, Node.js ${machine.node}.`,
-      `Load at the start: ${machine.loadAtStart}. Weighted cgroup: ${cpu.isWeighted}. CPUs kept awake: ${isAwake}.`,
+      `The load average at the start was ${machine.loadAtStart}.`,
+      `Weighted cgroup: ${cpu.isWeighted}. CPUs kept awake: ${isAwake}.`,
     ];
     process.stdout.write(`${footnotes.join('\n')}\n`);
   } finally {

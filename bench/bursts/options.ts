@@ -40,7 +40,7 @@ export function parseOptions(parts: readonly string[]): BurstOptions {
     .option('--seconds <n>', 'the length of such a run', atLeastOne, 1)
     .option(
       '--node-flags <flags>',
-      "flags for the daemons' Node.js, such as '--perf-basic-prof --no-logfile-per-isolate --logfile=/dev/null'",
+      "flags for Node.js; for perf, use '--perf-basic-prof --no-logfile-per-isolate --logfile=/dev/null'",
       (text) => text.split(' ').filter(Boolean),
       [] as string[],
     )

@@ -1,5 +1,4 @@
 /** The parts of `npm run bench:bursts`. Each measures all subjects in alternating rounds. */
-import { readFileSync } from 'node:fs';
 import type { CpuGroup } from '../harness/cpu-group.ts';
 import { pinEnds } from '../harness/pinning.ts';
 import { median } from '../harness/statistics.ts';
@@ -11,7 +10,7 @@ import type { BurstOptions } from './options.ts';
 import type { Result, Row } from './report.ts';
 import type { Subject } from './subjects.ts';
 import { BurstTimer } from './timing.ts';
-import type { Burst, Load, Phase } from './timing.ts';
+import type { Burst, Load, Phase, ThreadTimes } from './timing.ts';
 
 type Part = (subjects: readonly Subject[], options: BurstOptions, cpu: CpuGroup) => Promise<Result>;
 
@@ -74,7 +73,10 @@ async function measureBursts(subjects: readonly Subject[], load: Load, rounds: n
 function burstResult(subjects: readonly Subject[], load: Load, bursts: readonly Burst[][]): Result {
   const { datagramBytes, datagramsPerFrame, frames } = load;
   const rows: Row[] = [];
-  const notes = ['No datagram was lost, reordered or changed.', 'CPU time of the busy threads, ns/datagram:'];
+  const notes = [
+    'No datagram was lost, reordered or changed.',
+    'Busy threads, as CPU time + time waiting for a CPU, in ns/datagram:',
+  ];
   for (const [side, name] of (['sending', 'receiving'] as const).entries()) {
     const phases = bursts.map((rounds) => rounds.map((burst) => burst[name]));
     const row = (unit: string, digits: number, valueOf: (phase: Phase) => number): Row => ({
@@ -98,17 +100,20 @@ function burstResult(subjects: readonly Subject[], load: Load, bursts: readonly 
   };
 }
 
-function totalCpuNs({ cpuNs }: Phase): number {
-  return [...cpuNs.values()].reduce((sum, ns) => sum + ns, 0);
+function totalCpuNs({ threads }: Phase): number {
+  return [...threads.values()].reduce((sum, { cpuNs }) => sum + cpuNs, 0);
 }
 
-/** The threads have no names of their own, but the packet thread has a lower ID than its assistants. */
+/** Lists the threads by their IDs, so the packet thread usually precedes its assistants. */
 function busyThreads(pid: number, phases: readonly Phase[]): string[] {
   const thresholdNs = median(phases.map(totalCpuNs)) * BUSY_SHARE;
-  return [...phases.at(-1)!.cpuNs.keys()].flatMap((thread) => {
-    const ns = median(phases.map(({ cpuNs }) => cpuNs.get(thread) ?? 0));
-    if (ns < thresholdNs) return [];
-    const name = readFileSync(`/proc/${pid}/task/${thread}/comm`, 'utf8').trim();
-    return [`${ns.toFixed(0)} (${thread === String(pid) ? 'main thread' : name} ${thread})`];
+  const medianOf = (thread: string, time: keyof ThreadTimes): number =>
+    Math.round(median(phases.map(({ threads }) => threads.get(thread)?.[time] ?? 0)));
+  const busy = [...phases.at(-1)!.threads.keys()].filter(
+    (thread) => medianOf(thread, 'cpuNs') >= thresholdNs,
+  );
+  return busy.map((thread) => {
+    const name = thread === String(pid) ? 'main thread' : `thread ${thread}`;
+    return `${medianOf(thread, 'cpuNs')} + ${medianOf(thread, 'waitNs')} (${name})`;
   });
 }

@@ -28,8 +28,14 @@ export interface Load {
 /** Times are in nanoseconds for one datagram. */
 export interface Phase {
   readonly elapsedNs: number;
-  /** The CPU time of each of the daemon's threads, by thread ID. */
-  readonly cpuNs: ReadonlyMap<string, number>;
+  /** The daemon's threads, by their IDs. */
+  readonly threads: ReadonlyMap<string, ThreadTimes>;
+}
+
+export interface ThreadTimes {
+  readonly cpuNs: number;
+  /** The thread has waited for a CPU, which another thread or program was using. */
+  readonly waitNs: number;
 }
 
 export interface Burst {
@@ -106,10 +112,16 @@ export class BurstTimer {
     await suspend(pid);
     if (endNs === undefined) return undefined;
 
-    const cpuNs = new Map<string, number>();
-    for (const [thread, { seconds }] of snapshot(pid))
-      cpuNs.set(thread, ((seconds - (before.get(thread)?.seconds ?? 0)) * 1e9) / this.#datagrams);
-    return { elapsedNs: Number(endNs - startNs) / this.#datagrams, cpuNs };
+    const perDatagramNs = (seconds: number): number => (seconds * 1e9) / this.#datagrams;
+    const threads = new Map<string, ThreadTimes>();
+    for (const [thread, after] of snapshot(pid)) {
+      const { seconds = 0, waitSeconds = 0 } = before.get(thread) ?? {};
+      threads.set(thread, {
+        cpuNs: perDatagramNs(after.seconds - seconds),
+        waitNs: perDatagramNs(after.waitSeconds - waitSeconds),
+      });
+    }
+    return { elapsedNs: Number(endNs - startNs) / this.#datagrams, threads };
   }
 
   async #lastArrival(

@@ -1,9 +1,10 @@
 /** CPU time and wake-ups of each thread of a process, and traffic of its network namespace, from /proc. */
 import { readFileSync, readdirSync } from 'node:fs';
-import { scheduledSeconds } from '../harness/cpu-group.ts';
 
 interface Usage {
   readonly seconds: number;
+  /** The time in which the thread was ready to run, but had no CPU. */
+  readonly waitSeconds: number;
   /** Voluntary context switches: each ends with a wake-up. */
   readonly wakes: number;
 }
@@ -23,7 +24,8 @@ export function snapshot(pid: number): Snapshot {
     readdirSync(directory).map((thread) => {
       const status = readFileSync(`${directory}/${thread}/status`, 'utf8');
       const wakes = Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status)?.[1]);
-      return [thread, { wakes, seconds: scheduledSeconds(`${directory}/${thread}/schedstat`) }];
+      const [runNs, waitNs] = readFileSync(`${directory}/${thread}/schedstat`, 'utf8').split(' ');
+      return [thread, { wakes, seconds: Number(runNs) / 1e9, waitSeconds: Number(waitNs) / 1e9 }];
     }),
   );
 }
