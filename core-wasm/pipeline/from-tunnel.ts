@@ -16,10 +16,11 @@
 import { ETHERNET_SIZE } from '../formats/ethernet';
 import { FROM_RELAY, RELAY_MASK, RELAY_MESSAGE, TO_RELAY, TYPE_MASK, WRAPPER_SIZE } from '../formats/relay';
 import { VXLAN_SIZE, vxlanHasVni, vxlanVni } from '../formats/vxlan';
+import { inBatch } from '../memory/batch';
 import { load32 } from '../memory/bytes';
 import { count, drop, dropMany } from '../memory/count';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
-import { RX_VLEN } from '../memory/layout';
+import { BATCH_IS_ALTERNATE_PORT, RX_VLEN } from '../memory/layout';
 import {
   REASON_BAD_VXLAN,
   REASON_CLEAR_REFUSED,
@@ -115,18 +116,17 @@ let pausedDatagram: u32 = 0;
 /** The index of the cipher's job for the next encrypted datagram of this batch. */
 let nextJob: u32 = 0;
 
-let isAlternatePort: bool = false;
-
 /**
- * Tells whether the next messages have arrived at the alternate port. No firewall keeps containers away from
- * that port, so it serves only peers across a router, whose frames must be encrypted.
+ * Tells whether the messages of this batch have arrived at the alternate port. No firewall keeps containers
+ * away from that port, so it serves only peers across a router, whose frames must be encrypted.
  */
 export function setAlternatePort(isAlternate: u32): void {
-  isAlternatePort = isAlternate != 0;
+  store<bool>(inBatch(BATCH_IS_ALTERNATE_PORT), isAlternate != 0);
 }
 
 export function senderOf(message: u32): u32 {
   const peer = findSender(messageName(message), messageNameLength(message));
+  const isAlternatePort = load<bool>(inBatch(BATCH_IS_ALTERNATE_PORT));
   return isAlternatePort && peer != NO_PEER && !peerIsAcrossRouter(peer) ? NO_PEER : peer;
 }
 

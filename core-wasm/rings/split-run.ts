@@ -6,16 +6,14 @@
  * SINGLE_TABLE holds struct mmsghdr[64] for one run at a time, followed by their iovecs. The payload stays in
  * the arena.
  */
-import { count, drop } from '../memory/count';
-import { COUNTER_SENT, COUNTER_TO_TUNNEL, COUNTER_TO_TUNNEL_BYTES } from '../memory/counters';
+import { inBatch } from '../memory/batch';
 import { SINGLE_IOVECS, SINGLE_TABLE, STATE_ADDRESS, TX_SOCKETS } from '../memory/layout';
-import { PEER_TX_FRAMES, peerCount } from '../tables/peer';
 import {
   RECORD_BYTES,
   RECORD_DATAGRAMS,
   RECORD_PEER,
   RECORD_SEGMENT,
-  RECORD_VERDICTS,
+  noteLoss,
   recordAt,
   txCount,
   txTable,
@@ -36,8 +34,8 @@ export function splitRun(table: u32, index: u32): u32 {
   const start = load<u64>(record);
   const from: usize = txTable(table) + (index << 6);
   for (let i: u32 = 0; i < datagrams; i++) {
-    const header: usize = SINGLE_TABLE + (i << 6);
-    const iovec: usize = SINGLE_IOVECS + (i << 4);
+    const header: usize = inBatch(SINGLE_TABLE) + (i << 6);
+    const iovec: usize = inBatch(SINGLE_IOVECS) + (i << 4);
     store<u64>(iovec, start + ((i * load<u32>(record, RECORD_SEGMENT)) as u64));
     store<u64>(iovec, sizeOf(record, i) as u64, 8);
     memory.copy(header, from, 64);
@@ -50,22 +48,11 @@ export function splitRun(table: u32, index: u32): u32 {
   return datagrams;
 }
 
-/**
- * Call when datagram `place` of a run failed while others were sent. Reverts that datagram's counters. A
- * segmented frame still counts as sent, because some of its segments were.
- */
+/** Like `txFailed`, for datagram `place` of a run whose other datagrams may have been sent. */
 export function singleFailed(table: u32, index: u32, place: u32, reason: u32): void {
   if (runPeer(table, index) < 0) return;
   const record = recordAt(table, index);
-  const datagrams = load<u32>(record, RECORD_DATAGRAMS);
-  if (place >= datagrams) return;
-  const bytes = sizeOf(record, place);
-  count(COUNTER_TO_TUNNEL, -1);
-  count(COUNTER_TO_TUNNEL_BYTES, -bytes);
-  peerCount(load<u32>(record, RECORD_PEER), PEER_TX_FRAMES, -1, -bytes);
-  if (load<u32>(record, RECORD_VERDICTS) != datagrams) return;
-  count(COUNTER_SENT, -1);
-  drop(reason);
+  if (place < load<u32>(record, RECORD_DATAGRAMS)) noteLoss(record, 1, sizeOf(record, place), reason);
 }
 
 /**

@@ -1,10 +1,9 @@
 /**
- * The session table: the state of the encrypted sessions with other hosts. The keys are not stored here. They
- * stay in OpenSSL, and the table refers to them by handle.
+ * The session table: the state of the encrypted sessions with other hosts. The keys are not stored here. The
+ * cipher finds them by the session's position in this table.
  *
- *   f64 decryption handle @0 · f64 encryption handle @8 · u32 local index @16 · u32 remote index,
- *   big-endian @20 u32 peer @24 · u32 flags @28 · u64 datagrams sent @32 · u64 highest counter received @40
- *   u32 limit @48 · u32[SESSION_VNIS] VNIs @64
+ *   u32 local index @16 · u32 remote index, big-endian @20 · u32 peer @24 · u32 flags @28 · u64 datagrams
+ *   sent @32 · u64 highest counter received @40 · u32 limit @48 · u32[SESSION_VNIS] VNIs @64
  *
  * A datagram identifies its session by the receiver's index. Each peer has one session for sending. During
  * rekeying, this host also receives on the peer's previous or next session.
@@ -89,14 +88,6 @@ export function sessionSetLimit(session: u32, limit: u32): bool {
   store<u32>(sessionAt(session), limit, LIMIT);
   memory.copy(sessionAt(session) + VNIS, STATE_STAGED_VNIS, SESSION_VNIS << 2);
   return true;
-}
-
-export function decryptHandle(session: u32): f64 {
-  return load<f64>(sessionAt(session));
-}
-
-export function encryptHandle(session: u32): f64 {
-  return load<f64>(sessionAt(session), 8);
 }
 
 export function remoteIndex(session: u32): u32 {
@@ -186,21 +177,12 @@ function enter(session: u32): void {
  * Adds a session, which can receive at once. Returns false if the slot or index is in use, or if an argument
  * is invalid.
  */
-export function sessionPut(
-  session: u32,
-  index: u32,
-  remote: u32,
-  peer: u32,
-  handles: usize,
-  limit: u32,
-): bool {
+export function sessionPut(session: u32, index: u32, remote: u32, peer: u32, limit: u32): bool {
   if (session >= SESSION_MAX || sessionExists(session) || !peerExists(peer)) return false;
   if (findSession(index) != NO_SESSION || limit > SESSION_VNIS + 1) return false;
   const at = sessionAt(session);
   memory.fill(at, 0, SESSION_SIZE);
   clearWindow(session);
-  store<f64>(at, load<f64>(handles));
-  store<f64>(at, load<f64>(handles, 8), 8);
   store<u32>(at, index, INDEX);
   store<u32>(at, bswap<u32>(remote), REMOTE);
   store<u32>(at, peer, PEER);

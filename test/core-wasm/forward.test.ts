@@ -352,6 +352,7 @@ for (const build of ['release', 'debug'] as const) {
       sub.equal(h.counter('sent'), 72);
       h.core.exports.txFailed(messages[1]?.table ?? 0, 1, h.constant('REASON_SEND_FAILED'));
       h.core.exports.txFailed(messages[1]?.table ?? 0, 1, h.constant('REASON_SEND_FAILED'));
+      h.reset();
       sub.equal(h.drops('send-failed'), 7, 'taken back once');
       sub.equal(h.counter('sent'), 65);
       sub.equal(h.counter('to-tunnel'), 65);
@@ -392,6 +393,7 @@ for (const build of ['release', 'debug'] as const) {
       sub.equal(h.counter('delivered'), 2);
       h.core.exports.outFailed(0, h.constant('REASON_WRITE_FAILED'));
       h.core.exports.outFailed(1, h.constant('REASON_WRITE_FAILED'));
+      h.reset();
       sub.equal(h.drops('write-failed'), 1, 'the verdict rides on the first record');
       sub.equal(h.imbalance(), 0);
     },

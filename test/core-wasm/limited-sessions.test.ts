@@ -70,9 +70,8 @@ class Receiver {
   }
 
   addSession(session: number, vnis: readonly number[] | undefined): void {
-    const handles = new Uint8Array(new Float64Array([1, 1]).buffer);
     const flags = this.stage(vnis);
-    this.h.command('SESSION_PUT', { a: session, b: session + 1, c: 1, d: PEER, ip: handles, flags });
+    this.h.command('SESSION_PUT', { a: session, b: session + 1, c: 1, d: PEER, flags });
   }
 
   limit(vnis: readonly number[] | undefined): boolean {

@@ -129,7 +129,7 @@ for (const family of FAMILIES) {
     h.tap(0, vnet(), packet());
     sub.equal(h.drops('no-session'), 1, 'both encrypted: it would go, but never in clear');
     sub.equal(h.messages().length, 0);
-    h.session(0, 0x01020304, 0x0a0b0c0d, PEER, 1);
+    h.session(0, 0x01020304, 0x0a0b0c0d, PEER);
     h.command('SESSION_USE', { a: 0 });
     h.tap(0, vnet(), packet());
     sub.equal(h.counter('sealed'), 1);

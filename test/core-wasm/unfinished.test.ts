@@ -94,6 +94,7 @@ for (const build of ['release', 'debug'] as const) {
       pieces,
     );
     h.core.exports.outFailed(2, h.constant('REASON_WRITE_FAILED'));
+    h.reset();
     sub.equal(h.counter('delivered'), 4);
     sub.equal(h.imbalance(), 0);
   });

@@ -23,7 +23,11 @@ export class EncryptedHost {
   constructor(build: 'release' | 'debug', cipher: CipherName) {
     this.h = new Harness(build);
     this.#keys = new SessionKeys(cipher, this.h.constant('SESSION_MAX'));
-    this.#cipher = openCipher(cipher, this.h.core, addressOf(this.h.core.bytes), this.#keys.shared);
+    this.#cipher = openCipher(
+      { cipher, sessionKeys: this.#keys.shared, thread: 0 },
+      this.h.core,
+      addressOf(this.h.core.bytes),
+    );
     this.h.encryptedNetwork(ENCRYPTED_NET, ENCRYPTED_VNI);
     this.h.port(0, ENCRYPTED_NET);
   }
@@ -36,9 +40,8 @@ export class EncryptedHost {
     encryptKey: Uint8Array,
     decryptKey: Uint8Array,
   ): boolean {
-    const { encrypt, decrypt: open } = this.#keys.add(place, { encryptKey, decryptKey });
-    const raw = new Uint8Array(new Float64Array([open, encrypt]).buffer);
-    return this.h.command('SESSION_PUT', { a: place, b: local, c: remote, d: 7, ip: raw });
+    this.#keys.add(place, { encryptKey, decryptKey });
+    return this.h.command('SESSION_PUT', { a: place, b: local, c: remote, d: 7 });
   }
 
   /** What would be on the wire, and the tables empty again. */

@@ -137,10 +137,8 @@ export class Harness {
     return this.command('NETWORK_PUT', { a: network, b: vni, flags: this.constant('NETWORK_ENCRYPTED') });
   }
 
-  /** A session with a peer; `handle` is what the cipher knows its keys by. */
-  session(session: number, localIndex: number, remoteIndex: number, peer: number, handle: number): boolean {
-    const handles = new Uint8Array(new Float64Array([handle, handle]).buffer);
-    return this.command('SESSION_PUT', { a: session, b: localIndex, c: remoteIndex, d: peer, ip: handles });
+  session(session: number, localIndex: number, remoteIndex: number, peer: number): boolean {
+    return this.command('SESSION_PUT', { a: session, b: localIndex, c: remoteIndex, d: peer });
   }
 
   peer(peer: number, address: string, maxPayload = 1472, flags = 0): boolean {

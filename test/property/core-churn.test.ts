@@ -196,7 +196,7 @@ class Churn {
     const session = this.#roll(SESSIONS);
     if (this.#roll(3) === 0) this.h.command('SESSION_DEL', { a: session });
     else if (this.#roll(2) === 0) this.h.command('SESSION_USE', { a: session });
-    else this.h.session(session, 1 + this.#roll(SESSIONS * 2), 77, peer, 1);
+    else this.h.session(session, 1 + this.#roll(SESSIONS * 2), 77, peer);
   }
 
   #frame(): void {

@@ -132,8 +132,8 @@ function bench(build: 'release' | 'debug'): Harness {
   h.flood(2, 1);
   h.flood(2, 2);
   h.fdb(2, mac(MAC_B), 1);
-  h.session(0, 0x01020304, 0x0a0b0c0d, 1, 1);
-  h.session(1, 0x01020305, 0x0a0b0c0e, 2, 2);
+  h.session(0, 0x01020304, 0x0a0b0c0d, 1);
+  h.session(1, 0x01020305, 0x0a0b0c0e, 2);
   h.command('SESSION_USE', { a: 0 });
   return h;
 }
@@ -207,6 +207,7 @@ function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): vo
   must(h.imbalance() === 0, 'a frame without a verdict');
   checkPointers(h);
   fail(h, dice);
+  h.reset();
   must(h.imbalance() === 0, 'a frame without a verdict after a failure');
 }
 
@@ -214,7 +215,8 @@ function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): vo
 function open(h: Harness, dice: Dice, jobs: number): void {
   for (let i = 0; i < jobs; i++) {
     const at = h.constant('DECRYPT_TABLE') + i * h.constant('JOB_SIZE');
-    if (h.core.view.getFloat64(at, true) === 0 || dice.roll(4) === 0) continue;
+    const isRejected = h.core.view.getUint32(at + h.constant('DECRYPT_STATUS'), true) !== 0;
+    if (isRejected || dice.roll(4) === 0) continue;
     h.core.view.setUint32(at + h.constant('DECRYPT_STATUS'), h.constant('DECRYPT_OK'), true);
   }
 }

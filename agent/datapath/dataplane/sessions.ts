@@ -8,7 +8,7 @@
 import type { Command } from './command.ts';
 import { constant } from './shared/core.ts';
 import type { CoreConstants } from './shared/core-exports.ts';
-import type { Handles, SessionKeyPair, SessionKeys } from './shared/session-keys.ts';
+import type { SessionKeyPair, SessionKeys } from './shared/session-keys.ts';
 
 /** The only VNIs that a session carries, in both directions. Undefined stands for all. */
 export type SessionLimit = readonly number[] | undefined;
@@ -27,7 +27,6 @@ export interface NewSession extends SessionKeyPair {
  * and is terminated if it hangs for five seconds.
  */
 const RETIRE_MS = 15_000;
-const HANDLES_BYTES = 16;
 
 export class Sessions {
   readonly #constants: CoreConstants;
@@ -52,15 +51,11 @@ export class Sessions {
     if (this.#slots.has(session.localIndex)) return [];
     const slot = this.#take();
     if (slot === undefined) return [];
-    const handles = this.#handles(slot, session);
+    this.#storeKeys(slot, session);
     this.#slots.set(session.localIndex, slot);
     this.#indexes.set(slot, session.localIndex);
-    const raw = new Uint8Array(HANDLES_BYTES);
-    const view = new DataView(raw.buffer);
-    view.setFloat64(0, handles.decrypt, true);
-    view.setFloat64(8, handles.encrypt, true);
     const { localIndex, remoteIndex, peer } = session;
-    const put = { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer, raw };
+    const put = { op: this.#op('OP_SESSION_PUT'), a: slot, b: localIndex, c: remoteIndex, d: peer };
     return this.#withLimit(put, session.vnis);
   }
 
@@ -75,9 +70,9 @@ export class Sessions {
     return [...staged, { ...command, flags: vnis.length + 1 }];
   }
 
-  #handles(slot: number, session: NewSession): Handles {
+  #storeKeys(slot: number, session: NewSession): void {
     try {
-      return this.#keys.add(slot, session);
+      this.#keys.add(slot, session);
     } catch (error) {
       this.#free.push(slot);
       throw error;

@@ -163,6 +163,21 @@ export function ringEnter(ring: number, submit: number, complete: number): numbe
   return noted(ringEnterNative(SYS_IO_URING_ENTER, ring, submit, complete, IORING_ENTER_GETEVENTS, 0, 0));
 }
 
+const eventfdWrite = native('int eventfd_write(int, uint64)');
+/** Makes an eventfd readable. A failure is harmless, because a full counter is readable too. */
+export function signalEvent(fd: number): void {
+  eventfdWrite(fd, 1);
+}
+
+/** sched_getcpu(3), and sched_getaffinity(2) and sched_setaffinity(2), where thread 0 is the calling one. */
+export const currentCpu: Call<[]> = native('int sched_getcpu()');
+export const getAffinity: Call<[thread: number, length: number, mask: Bytes]> = native(
+  'int sched_getaffinity(int, size_t, void *)',
+);
+export const setAffinity: Call<[thread: number, length: number, mask: Bytes]> = native(
+  'int sched_setaffinity(int, size_t, void *)',
+);
+
 const bpfNative = native('int64 syscall(int64, int, void *, uint)');
 /** bpf(2); `attributes` is union bpf_attr. */
 export function bpf(command: number, attributes: Bytes): number {

@@ -139,7 +139,7 @@ for (const { version, outside, otherRemote, otherLocal } of FAMILIES) {
 const FORBIDDEN: Record<string, (h: Harness) => unknown> = {
   'an encrypted network': (h) => [
     h.encryptedNetwork(NET, VNI),
-    h.session(0, 1, 1, PEER, 1),
+    h.session(0, 1, 1, PEER),
     h.command('SESSION_USE'),
   ],
   'a static peer': (h) => h.peer(PEER, OTHER_HOST, 1472, h.constant('PEER_LEARN')),

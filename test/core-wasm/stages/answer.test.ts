@@ -45,6 +45,7 @@ for (const build of ['release', 'debug'] as const) {
       sub.equal(h.messages().length, 0);
       sub.equal(h.counter('answered'), 1);
       h.core.exports.outFailed(0, h.constant('REASON_WRITE_FAILED'));
+      h.reset();
       sub.equal(h.counter('answered'), 0);
       sub.equal(h.imbalance(), 0);
     },

@@ -30,9 +30,9 @@ import type { Core } from '../shared/core.ts';
 import type { CoreExports } from '../shared/core-exports.ts';
 import { injectDatagram } from '../shared/inject-datagram.ts';
 import { MessageReader } from '../shared/message-reader.ts';
-import type { PortBoard } from '../shared/port-board.ts';
 import { PortFollower } from '../shared/port-board.ts';
 import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
+import type { ThreadParts } from './thread-parts.ts';
 
 const BEAT_MS = 250;
 const COMMANDS_PER_TURN = 256;
@@ -57,6 +57,7 @@ export class DgramLoop {
   #rebinds = 0;
   #isStandby: boolean;
   readonly #ports: PortFollower;
+  readonly #fdOfPort: Int32Array;
   /** Functions that stop watching a TAP, by port. */
   readonly #watches = new Map<number, () => void>();
   readonly #closers: (() => void)[] = [];
@@ -64,16 +65,8 @@ export class DgramLoop {
   #closed = false;
 
   /** `failed` is called once if the core traps, after everything was closed. */
-  constructor(
-    options: ThreadOptions,
-    core: Core,
-    cipher: Cipher,
-    control: ControlBlock,
-    board: PortBoard,
-    base: number,
-    post: (message: ThreadMessage) => void,
-    failed: (error: unknown) => void,
-  ) {
+  constructor(parts: ThreadParts, failed: (error: unknown) => void) {
+    const { options, core, cipher, control, board, base, post } = parts;
     this.#options = options;
     this.#loaded = core;
     this.#core = core.exports;
@@ -87,7 +80,8 @@ export class DgramLoop {
     this.#view = core.view;
     this.#words = new Int32Array(options.memory.buffer);
     this.#messages = new MessageReader(options.memory.buffer, base);
-    this.#ports = new PortFollower(board, this.#constant('PORT_MAX'), {
+    this.#fdOfPort = board.held;
+    this.#ports = new PortFollower(board, {
       exists: (port) => this.#core.portExists(port) !== 0,
       take: (port, fd) => this.#watchTap(port, fd),
       release: (port) => this.#unwatchTap(port),
@@ -224,7 +218,7 @@ export class DgramLoop {
     const count = core.outCount();
     for (let i = 0; i < count; i++) {
       const record = this.#constant('OUT_TABLE') + i * this.#constant('OUT_RECORD_SIZE');
-      const fd = this.#ports.fdOfPort[this.#view.getUint32(record, true)] ?? -1;
+      const fd = this.#fdOfPort[this.#view.getUint32(record, true)] ?? -1;
       if (writevAt(fd, this.#base + this.#view.getUint32(record + 12, true), OUT_IOVECS) < 0) {
         const busy = errno() === EAGAIN;
         core.outFailed(i, this.#constant(busy ? 'REASON_WRITE_BUSY' : 'REASON_WRITE_FAILED'));
@@ -265,7 +259,7 @@ export class DgramLoop {
   #activate(): void {
     this.#isStandby = false;
     this.#reopenSockets();
-    for (const [port, fd] of this.#ports.fdOfPort.entries()) if (fd >= 0) this.#watchTap(port, fd);
+    for (const [port, fd] of this.#fdOfPort.entries()) if (fd >= 0) this.#watchTap(port, fd);
   }
 
   #reopenSockets(): void {

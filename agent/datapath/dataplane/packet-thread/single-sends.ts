@@ -32,6 +32,8 @@ export class SingleSends {
   readonly #core: CoreExports;
   readonly #parts: SingleSendsParts;
   readonly #table: number;
+  /** The offset of the batch that the core has selected. */
+  offset = 0;
   readonly #sendFailed: number;
   readonly #sendBusy: number;
   /** For each peer, the time in milliseconds until which its datagrams are sent one by one. */
@@ -86,7 +88,7 @@ export class SingleSends {
 
   /**
    * Sends a run's datagrams one by one and returns how many were sent. Unless that is 0, the failures have
-   * been counted.
+   * been reported.
    */
   #sendRun(fd: number, socket: number, index: number): number {
     const { send, errno, waitWritable } = this.#parts;
@@ -94,7 +96,7 @@ export class SingleSends {
     let sent = 0;
     let done = 0;
     while (done < count) {
-      const now = send(fd, this.#table + done * MMSGHDR_SIZE, count - done);
+      const now = send(fd, this.#table + this.offset + done * MMSGHDR_SIZE, count - done);
       if (now > 0) {
         this.#reasons.fill(0, done, done + now);
         sent += now;

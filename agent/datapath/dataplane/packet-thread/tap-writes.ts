@@ -8,8 +8,7 @@ import type { Ring } from '../../../platform/io/tap/uring.ts';
 
 export interface OutRecords {
   readonly words: Int32Array;
-  /** The offset of the first record and the size of each record, both in 32-bit words. */
-  readonly at: number;
+  /** The size of each record in 32-bit words. */
   readonly size: number;
   /** The process address of the core's memory. */
   readonly address: number;
@@ -30,36 +29,41 @@ export class TapWrites {
     this.#records = records;
   }
 
-  /** Writes up to `count` records starting at `first`. Returns the number of records attempted. */
+  /**
+   * Writes up to `count` records, starting with the one at word `first` of the core's memory. Returns the
+   * number of records attempted.
+   */
   write(first: number, _count: number): number {
     this.errors[0] = writevAt(this.fdOf(first), this.iovecsOf(first), IOVEC_COUNT) < 0 ? errno() : 0;
     return 1;
   }
 
   protected fdOf(record: number): number {
-    const { words, at, size, fdOfPort } = this.#records;
-    return fdOfPort[words[at + record * size + PORT] as number] as number;
+    const { words, fdOfPort } = this.#records;
+    return fdOfPort[words[record + PORT] as number] as number;
   }
 
   protected iovecsOf(record: number): number {
-    const { words, at, size, address } = this.#records;
-    return address + ((words[at + record * size + IOVECS] as number) >>> 0);
+    const { words, address } = this.#records;
+    return address + ((words[record + IOVECS] as number) >>> 0);
   }
 }
 
 export class RingWrites extends TapWrites {
   readonly #ring: Ring;
+  readonly #size: number;
 
   constructor(records: OutRecords, ring: Ring) {
     super(records);
     this.#ring = ring;
+    this.#size = records.size;
   }
 
   override write(first: number, count: number): number {
     if (count === 1) return super.write(first, count); // A plain writev is cheaper for one frame.
     const ring = this.#ring;
     const batch = Math.min(count, RING_ENTRIES);
-    for (let record = first; record < first + batch; record++)
+    for (let record = first; record < first + batch * this.#size; record += this.#size)
       ring.queueWritev(this.fdOf(record), this.iovecsOf(record), IOVEC_COUNT);
     const done = ring.submit();
     for (let i = 0; i < done; i++) this.errors[i] = Math.max(0, -(ring.results[i] as number));

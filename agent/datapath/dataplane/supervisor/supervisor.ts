@@ -169,7 +169,11 @@ class Supervisor implements Dataplane, ThreadListener {
     this.#tuning = { ...DEFAULT_TUNING, ...internals.tuning };
     this.#log = log;
     this.#encoder = new CommandEncoder(constants);
-    this.#keys = new SessionKeys(internals.cipher ?? bestCipher(), constant(constants, 'SESSION_MAX'));
+    this.#keys = new SessionKeys(
+      internals.cipher ?? bestCipher(),
+      constant(constants, 'SESSION_MAX'),
+      options.threads,
+    );
     this.#sessions = new Sessions(constants, this.#keys);
     this.#connections = ConnectionFile.open(options.connectionFile, constants, log);
     this.#policyConnections = ConnectionFile.open(
@@ -542,6 +546,7 @@ class Supervisor implements Dataplane, ThreadListener {
     const { io, dataPathAddr } = this.#options;
     return {
       io: io === 'dgram' ? io : 'batch',
+      threads: this.#options.threads,
       withUring: this.#uring.isUsed,
       isStandby: this.isStandby,
       board: this.#ports.board.buffer,

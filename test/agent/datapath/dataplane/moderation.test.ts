@@ -1,5 +1,5 @@
 import t from 'tap';
-import { InterruptModeration } from '../../../../agent/datapath/dataplane/packet-thread/loop-batch.ts';
+import { InterruptModeration } from '../../../../agent/datapath/dataplane/packet-thread/moderation.ts';
 
 const SMALL = 118;
 

@@ -141,6 +141,7 @@ void t.test('what is refused for another reason is left to the caller', async (s
   queue([100, 100, 30]);
   sub.ok(singles.retrySingly(0, FD, tableOf(h), 0, EINVAL), 'what passes is sent');
   sub.equal(kernel.sent.length, 1);
+  h.reset();
   sub.equal(h.drops('send-failed'), 2);
   sub.notOk(singles.isNeeded(0), 'and nothing is concluded from it');
   sub.strictSame(refused, []);
@@ -155,6 +156,7 @@ void t.test('of a run that was sent in part the rest is accounted for', async (s
   queue(sizes);
   sub.ok(singles.retrySingly(0, FD, tableOf(h), 0, EIO));
   sub.equal(kernel.sent.length, 8);
+  h.reset();
   sub.equal(h.counter('sent'), 8);
   sub.equal(h.counter('to-tunnel'), 8);
   sub.equal(h.drops('send-busy'), 2);
@@ -162,11 +164,15 @@ void t.test('of a run that was sent in part the rest is accounted for', async (s
   queue(sizes);
   kernel.failOf = () => EAGAIN;
   sub.ok(singles.sendIfFallback(1, FD, tableOf(h), 0));
+  h.reset();
   sub.equal(h.drops('send-busy'), 12, 'or all of it');
   sub.equal(h.counter('to-tunnel-bytes'), 8 * (60 + HEADERS));
   sub.equal(h.imbalance(), 0);
   sub.equal(h.core.exports.splitRun(9, 0), 0);
+  queue(sizes);
   h.core.exports.singleFailed(9, 0, 0, 1);
   h.core.exports.singleFailed(tableOf(h), 0, 99, 1);
+  h.reset();
+  sub.equal(h.counter('sent'), 18);
   sub.equal(h.imbalance(), 0);
 });

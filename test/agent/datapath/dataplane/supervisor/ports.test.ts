@@ -22,7 +22,7 @@ void tap.test(
     const board = PortBoard.create(PORTS);
     const rows = new Set<number>();
     const calls: string[] = [];
-    const follower = new PortFollower(new PortBoard(board.buffer), PORTS, {
+    const follower = new PortFollower(new PortBoard(board.buffer), {
       exists: (port) => rows.has(port),
       take: (port, fd) => calls.push(`take ${port} ${fd}`),
       release: (port, fd) => calls.push(`let go ${port} ${fd} ${board.isHeld(port)}`),
@@ -45,7 +45,7 @@ void tap.test(
     follower.follow(false);
     t.strictSame(calls.splice(0), ['let go 7 31 true']);
     t.equal(board.isHeld(7), false);
-    t.equal(follower.fdOfPort[7], -1);
+    t.equal(board.held[7], -1);
     board.want(5, 44);
     follower.follow(false);
     t.strictSame(calls.splice(0), ['let go 5 0 true', 'take 5 44'], 'another descriptor at once');
@@ -53,7 +53,7 @@ void tap.test(
     t.equal(board.isHeld(5), false, 'the packet thread has ended');
     const next: number[] = [];
     const revived = { exists: () => true, take: (port: number) => next.push(port), release: () => undefined };
-    new PortFollower(board, PORTS, revived).follow(false);
+    new PortFollower(board, revived).follow(false);
     t.strictSame(next, [5], 'its successor sees what is wanted');
   },
 );

@@ -1,0 +1,47 @@
+/** Opens what the packet thread and each assistant need: the core, the cipher and the shared memory. */
+import { addressOf } from '../../../platform/io/libc.ts';
+import { Ring } from '../../../platform/io/tap/uring.ts';
+import { PACKET_THREAD } from '../shared/batch-queues.ts';
+import { POLICY_CONNECTIONS, mapConnections } from '../shared/connection-file.ts';
+import { ControlBlock } from '../shared/control-block.ts';
+import { loadCore } from '../shared/core.ts';
+import type { Core } from '../shared/core.ts';
+import { PortBoard } from '../shared/port-board.ts';
+import type { ThreadMessage, ThreadOptions } from '../shared/thread-options.ts';
+import { openCipher } from './cipher.ts';
+import type { Cipher } from './cipher.ts';
+
+export interface ThreadParts {
+  readonly options: ThreadOptions;
+  readonly core: Core;
+  /** The process address of the core's memory. */
+  readonly base: number;
+  readonly cipher: Cipher;
+  readonly control: ControlBlock;
+  readonly board: PortBoard;
+  readonly ring: Ring | undefined;
+  /** Sends a message to the main thread. */
+  readonly post: (message: ThreadMessage) => void;
+}
+
+export function openThreadParts(options: ThreadOptions, post: ThreadParts['post']): ThreadParts {
+  const { memory, seed } = options;
+  const isAssistant = options.thread !== PACKET_THREAD;
+  const base = addressOf(new Uint8Array(memory.buffer));
+  const core = loadCore({ memory, seed, addressOf: () => base, attach: isAssistant });
+  if (!isAssistant) {
+    mapConnections(core, base, options.connectionFd);
+    mapConnections(core, base, options.policyConnectionFd, POLICY_CONNECTIONS);
+  }
+
+  return {
+    options,
+    core,
+    base,
+    cipher: openCipher(options, core, base),
+    control: new ControlBlock(options.control),
+    board: new PortBoard(options.board),
+    ring: options.ring === undefined ? undefined : new Ring(options.ring),
+    post,
+  };
+}
