@@ -24,20 +24,8 @@ export const sys = {
     address: number,
     length: number,
   ) => number,
-  setsockopt: libc.func('int setsockopt(int, int, int, int64_t, unsigned int)') as (
-    fd: number,
-    level: number,
-    name: number,
-    value: number,
-    length: number,
-  ) => number,
-  getsockopt: libc.func('int getsockopt(int, int, int, int64_t, int64_t)') as (
-    fd: number,
-    level: number,
-    name: number,
-    value: number,
-    length: number,
-  ) => number,
+  setsockopt: libc.func('int setsockopt(int, int, int, int64_t, unsigned int)') as OptionCall,
+  getsockopt: libc.func('int getsockopt(int, int, int, int64_t, int64_t)') as OptionCall,
   ioctl: libc.func('int ioctl(int, unsigned long, int64_t)') as (
     fd: number,
     request: number,
@@ -62,6 +50,7 @@ export const sys = {
 };
 
 type AddressCall = (fd: number, address: number, length: number) => number;
+type OptionCall = (fd: number, level: number, name: number, value: number, length: number) => number;
 type TransferCall = (fd: number, buffer: number, count: number, flags: number) => number;
 type DatagramCall = (...args: [...Parameters<TransferCall>, address: number, length: number]) => number;
 
