@@ -202,11 +202,12 @@ const guarded = (argv: readonly string[]): string[] => [
   ...argv,
 ];
 
-const isInherited = (name: string): boolean => !name.startsWith('OVERLAYD_') || name === 'OVERLAYD_FAST_PATH';
+const INHERITED_SETTINGS = new Set(['OVERLAYD_FAST_PATH', 'OVERLAYD_WORKERS']);
+const isInherited = (name: string): boolean => !name.startsWith('OVERLAYD_') || INHERITED_SETTINGS.has(name);
 
 /**
- * Without the caller's settings for overlayd, except the mode of the fast path, and without this machine's
- * configuration file.
+ * Without the caller's settings for overlayd, except the mode of the fast path and the number of threads, and
+ * without this machine's configuration file.
  */
 export const cleanEnvironment = (): NodeJS.ProcessEnv => ({
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => isInherited(name))),

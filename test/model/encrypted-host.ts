@@ -15,6 +15,8 @@ import { Harness } from './harness.ts';
 export const ENCRYPTED_NET = 3;
 export const ENCRYPTED_VNI = 0xabcdef;
 
+export const KEYS_OF_A = { encryptKey: new Uint8Array(32).fill(1), decryptKey: new Uint8Array(32).fill(2) };
+
 export class EncryptedHost {
   readonly h: Harness;
   readonly #cipher: Cipher;
@@ -72,7 +74,7 @@ export function encryptedPair(
 ): { a: EncryptedHost; b: EncryptedHost } {
   const a = new EncryptedHost(build, ciphers[0]);
   const b = new EncryptedHost(build, ciphers[1]);
-  const [there, back] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)];
+  const { encryptKey: there, decryptKey: back } = KEYS_OF_A;
   a.h.peer(7, '192.0.2.2');
   b.h.peer(7, '192.0.2.1');
   a.session(0, 0x0a0a0a0a, 0x0b0b0b0b, there, back);

@@ -54,6 +54,7 @@ export class Harness {
   readonly core: Core;
   #nowMs = 1_000_000;
   #slot = 0;
+  #batchOffset = 0;
   trafficReports = 0;
   readonly #written: Written[] = [];
 
@@ -64,6 +65,14 @@ export class Harness {
 
   constant(name: string): number {
     return constant(this.core.constants, name);
+  }
+
+  selectBatch(batch: number): void {
+    this.#batchOffset = this.core.exports.selectBatch(batch);
+  }
+
+  #inBatch(name: string): number {
+    return this.#batchOffset + this.constant(name);
   }
 
   get nowMs(): number {
@@ -172,7 +181,7 @@ export class Harness {
   /** One TAP read: virtio header and frame. Returns what fromTap said. */
   tap(port: number, header: Uint8Array, frame: Uint8Array): number {
     const slot =
-      this.constant('TAP_SLOT_BASE') +
+      this.#inBatch('TAP_SLOT_BASE') +
       (this.#slot++ % this.constant('TAP_SLOTS')) * this.constant('TAP_SLOT_SIZE');
     this.core.bytes.set(header, slot);
     this.core.bytes.set(frame, slot + header.length);
@@ -185,10 +194,10 @@ export class Harness {
    */
   receive(index: number, from: string, data: Uint8Array, segment?: number, tos?: number): void {
     const { view, bytes } = this.core;
-    const header = this.constant('RX_TABLE') + index * 64;
+    const header = this.#inBatch('RX_TABLE') + index * 64;
     const [host = '', port = 50000] = from.includes('.') ? from.split(':') : [from];
     const address = ip(host);
-    const name = this.constant('RX_NAME_BASE') + index * this.constant('RX_NAME_SIZE');
+    const name = this.#inBatch('RX_NAME_BASE') + index * this.constant('RX_NAME_SIZE');
     if (from.includes('.')) {
       bytes.set(
         concat(Uint8Array.of(2, 0), u16(Number(port)), address.subarray(12), new Uint8Array(8)),
@@ -199,9 +208,9 @@ export class Harness {
       bytes.set(concat(Uint8Array.of(10, 0), u16(50000), u32(0), address, u32(0)), name);
       view.setUint32(header + 8, 28, true);
     }
-    bytes.set(data, this.constant('RX_DATA_BASE') + index * this.constant('RX_DATA_SIZE'));
+    bytes.set(data, this.#inBatch('RX_DATA_BASE') + index * this.constant('RX_DATA_SIZE'));
     view.setUint32(header + 56, data.length, true);
-    const control = this.constant('RX_CONTROL_BASE') + index * this.constant('RX_CONTROL_SIZE');
+    const control = this.#inBatch('RX_CONTROL_BASE') + index * this.constant('RX_CONTROL_SIZE');
     let size = 0;
     const addControl = (level: number, type: number, length: number, value: number): void => {
       view.setBigUint64(control + size, BigInt(16 + length), true);
@@ -270,7 +279,7 @@ export class Harness {
   #outs(): Written[] {
     const { exports, view, bytes } = this.core;
     return Array.from({ length: exports.outCount() }, (_, i) => {
-      const at = this.constant('OUT_TABLE') + i * this.constant('OUT_RECORD_SIZE');
+      const at = this.#inBatch('OUT_TABLE') + i * this.constant('OUT_RECORD_SIZE');
       const iov = view.getUint32(at + 12, true);
       const part = (which: number): Uint8Array => {
         const start = Number(view.getBigUint64(iov + which * 16, true));

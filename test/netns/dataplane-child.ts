@@ -3,6 +3,7 @@
  * channel, it opens what it is asked to and answers calls. Nothing here is a test.
  */
 import { readdirSync, readlinkSync } from 'node:fs';
+import type { Worker } from 'node:worker_threads';
 import { constant } from '../../agent/datapath/dataplane/shared/core.ts';
 import { openDataplane } from '../../agent/datapath/dataplane/supervisor/supervisor.ts';
 import { PacketThread } from '../../agent/datapath/dataplane/supervisor/thread-handle.ts';
@@ -33,6 +34,9 @@ export type Request =
   | { readonly call: 'refuse-uring' }
   | { readonly call: 'apply'; readonly changes: readonly TableChange[] }
   | { readonly call: 'counters' | 'fdb' | 'events' | 'health' | 'namespaces' | 'notes' | 'poison' }
+  /** The kernel's IDs of the first packet thread and its assistants. */
+  | { readonly call: 'thread-ids' }
+  | { readonly call: 'end-thread'; readonly thread: number }
   | { readonly call: 'peer'; readonly peer: number }
   | { readonly call: 'open-port'; readonly spec: TapSpec }
   /** Many at once; answers how long that took, and what it cost this process. */
@@ -62,6 +66,9 @@ export interface Reply {
 
 let dataplane: Dataplane | undefined;
 let thread: PacketThread | undefined;
+let threadIds: number[] = [];
+const workers: Worker[] = [];
+process.on('worker', (worker) => workers.push(worker));
 const events: DataplaneEvent[] = [];
 const verdicts: VerdictRecord[] = [];
 const notes: string[] = [];
@@ -86,6 +93,17 @@ function threadNamespaces(): string[] {
   const links = readdirSync('/proc/self/task').map((id) => readlinkSync(`/proc/self/task/${id}/ns/net`));
   return [...new Set(links)];
 }
+
+const tasks = (): number[] => readdirSync('/proc/self/task').map(Number);
+
+/** Node.js creates the kernel's threads at once, in the order of the workers. */
+const startThread: typeof PacketThread.start = async (spec, listener) => {
+  const before = tasks();
+  const starting = PacketThread.start(spec, listener);
+  if (thread === undefined) threadIds = tasks().filter((id) => !before.includes(id));
+  thread = await starting;
+  return thread;
+};
 
 export interface OpenedPorts {
   readonly seconds: number;
@@ -114,7 +132,7 @@ async function answer(request: Request): Promise<unknown> {
     dataplane = await openDataplane({ ...request.options, descriptors }, log, {
       tuning: request.tuning ?? {},
       ...(request.cipher !== undefined && { cipher: request.cipher }),
-      startThread: async (birth, listener) => (thread = await PacketThread.start(birth, listener)),
+      startThread,
     });
     dataplane.events.watch((event) => events.push(event));
     dataplane.policy.verdicts.watch(({ records }) => verdicts.push(...records));
@@ -156,6 +174,10 @@ async function answer(request: Request): Promise<unknown> {
       return dataplane.closePort(request.port, request.removeTap);
     case 'poison':
       return poison();
+    case 'thread-ids':
+      return threadIds;
+    case 'end-thread':
+      return workers[request.thread]?.terminate();
     case 'peer':
       return dataplane.peerCounters(request.peer);
     case 'session': {

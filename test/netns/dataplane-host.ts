@@ -13,12 +13,15 @@ import type {
 } from '../../agent/datapath/dataplane/dataplane.ts';
 import { spawnGuarded, until } from '../../agent/demo/process.ts';
 import type { CipherName } from '../../agent/datapath/dataplane/shared/session-keys.ts';
+import { threadCount } from '../../agent/platform/config/threads.ts';
 import type { FakeManager } from '../agent/fake-manager.ts';
 import type { Reply, Request } from './dataplane-child.ts';
 
 const CHILD = fileURLToPath(new URL('dataplane-child.js', import.meta.url));
 /** systemd says whom the descriptors are for. */
 const REPORT_PID = ['sh', '-c', 'LISTEN_PID=$$ exec "$@"', 'sh'];
+/** The test runner's variant "assistants" sets this variable. */
+const LEAST_THREADS = Number(process.env['OVERLAYD_WORKERS'] ?? 1);
 const NETWORK = 0;
 const PORT = 0;
 export const VNI = 4096;
@@ -102,7 +105,9 @@ export class DataplaneHost {
       dataPort: DATA_PORT,
       taps: [tap],
     } as const;
-    const request = { call: 'open', options: { ...defaults, ...rest }, tuning } as const;
+    const wanted = { ...defaults, ...rest };
+    const threads = threadCount({ io: wanted.io, workers: Math.max(wanted.threads, LEAST_THREADS) });
+    const request = { call: 'open', options: { ...wanted, threads }, tuning } as const;
     return this.call(cipher === undefined ? request : { ...request, cipher }) as Promise<Opened>;
   }
 

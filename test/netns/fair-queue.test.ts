@@ -13,6 +13,7 @@ import { sockaddr } from '../../agent/platform/io/sockaddr.ts';
 import { PING_DEADLINE } from './answers.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
+import { setOption } from './socket-option.ts';
 import { withStalledThread } from './stall-thread.ts';
 
 const RECEIVER = sockaddr('10.42.9.9', 9000);
@@ -85,10 +86,6 @@ function send(fd: number, first: number, count: number): void {
   }
   if (libc.sendTo(fd, packets, packets.length, 0, RECEIVER, RECEIVER.length) < 0)
     throw new Error(`errno ${libc.errno()}`);
-}
-
-function setOption(fd: number, level: number, name: number, value: number): void {
-  libc.setsockopt(fd, level, name, new Uint8Array(Int32Array.of(value).buffer), 4);
 }
 
 /** The first host has two containers, and the second is itself the receiver. */

@@ -11,8 +11,12 @@ import { dirname, join } from 'node:path';
 
 export type Suite = 'quick' | 'gate' | 'full' | 'soak';
 
-/** Programs that replace this machine's own for one job, or the data path without the kernel's fast path. */
-export type Variant = 'docker-newest' | 'docker-debian' | 'node22' | 'node24' | 'node26' | 'fast-path-off';
+/**
+ * Programs that replace this machine's own for one job, the data path without the kernel's fast path, or the
+ * data path with every batch handed to assistant threads.
+ */
+export type Variant =
+  'docker-newest' | 'docker-debian' | 'node22' | 'node24' | 'node26' | 'fast-path-off' | 'assistants';
 
 export interface Job {
   /** The source file, relative to the checkout. */
@@ -45,10 +49,14 @@ const REAL_DAEMONS = /^test\/(docker|kubernetes|netns|soak)\//;
 /** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
 const ALSO_WITHOUT_FAST_PATH =
   /^test\/(docker\/(dns-rules|driver|driver-restart|guard|names|services)|netns\/(attach-(leaks|systemd)|dns-rules|egress-hosts|endpoints|floating|host-link|mesh|node|policy-readme|published-ports)|soak\/docker-egress-hosts)\./;
+/** The tests of the data plane run again with assistants, which their light traffic would never reach. */
+const ALSO_WITH_ASSISTANTS =
+  /^test\/netns\/(dataplane-\w+|backpressure|encrypted|fair-queue|fast-path-(differential|hosts)|handover|held-ports|home-router|hostile|kernel-vxlan|path-mtu|ports|relay|uring)\./;
 /** The repeats in the full suite, besides those on Node.js 24. */
 const GATING_REPEATS = [
   /^test\/docker\/names\..*\(docker-debian\)$/,
   /^test\/(docker\/services|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
+  /\(assistants\)$/,
 ];
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
@@ -87,7 +95,7 @@ export function mayUseUserNamespace({ file }: Job): boolean {
   return WITHOUT_ROOT.test(file);
 }
 
-/** Whether the job runs its file a further time, with other programs or without the fast path. */
+/** Whether the job runs its file a further time, with other programs or another data path. */
 export function isRepeat({ variant }: Job): boolean {
   return variant !== undefined && variant !== 'docker-newest';
 }
@@ -163,6 +171,7 @@ function variantsOf(file: string): Job[] {
     : [undefined];
   if (isPortable({ file }) || ALSO_ON_OTHER_NODE.test(file)) variants.push('node22', 'node24', 'node26');
   if (ALSO_WITHOUT_FAST_PATH.test(file)) variants.push('fast-path-off');
+  if (ALSO_WITH_ASSISTANTS.test(file)) variants.push('assistants');
   return variants.map((variant) => (variant === undefined ? { file } : { file, variant }));
 }
 

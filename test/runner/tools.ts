@@ -296,6 +296,8 @@ async function provideRuntimes(jobs: readonly Job[], cache: string): Promise<voi
 async function toolchainOf(variant: Variant | undefined, cache: string): Promise<Toolchain | undefined> {
   if (variant === undefined || variant === 'docker-debian' || variant === 'fast-path-off')
     return { node: process.execPath, env: {} };
+  if (variant === 'assistants')
+    return { node: process.execPath, env: { OVERLAYD_WORKERS: '3', OVD_HAND_OVER: 'all' } };
   const directory = join(cache, variant);
   const inFront = (...paths: string[]): string => [...paths, process.env['PATH']].join(delimiter);
   if (variant === 'docker-newest') {
