@@ -21,7 +21,7 @@ export function threadStatus(pid: number, thread: number): Record<string, string
   return Object.fromEntries(lines.map((line) => line.split(':\t')));
 }
 
-async function findPacketThread(pid: number): Promise<number> {
+export async function findPacketThread(pid: number): Promise<number> {
   let thread = 0;
   await until('the packet thread sleeps', 5_000, () => {
     const threads = readdirSync(`/proc/${pid}/task`).map(Number);

@@ -562,6 +562,8 @@ export interface Dataplane {
   heartbeatAgeMs(): number;
   /** Milliseconds since a packet thread was last restarted, or Infinity if none was. */
   restartAgeMs(): number;
+  /** The packet thread's ID in procfs. Undefined while no packet thread runs, or if its ID is unknown. */
+  packetThreadId(): number | undefined;
   /** True while the packet thread only fills its tables, because the previous run still forwards. */
   readonly isStandby: boolean;
   /** Ends the standby, if there is one. */

@@ -1,5 +1,7 @@
 /** Opens the data path as a feature of the daemon, with its metrics and doctor checks. */
 import { release } from 'node:os';
+import { everySeconds } from '../../platform/base/beat.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { limitFinding } from '../../platform/base/findings/limits.ts';
 import type { LimitCounter } from '../../platform/base/findings/limits.ts';
@@ -9,6 +11,7 @@ import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import { checkLimits, checkLoop, checkOffloads, checkRights, checkTun, checkUring } from './checks.ts';
 import type { Dataplane, DataplaneOptions } from './dataplane.ts';
 import { dataplaneMetrics } from './metrics.ts';
+import { SAMPLE_SECONDS, SaturationWatch, cpuReadings } from './saturation.ts';
 import { openDataplane } from './supervisor/supervisor.ts';
 
 export interface DataplaneFeature extends Feature {
@@ -29,6 +32,8 @@ export async function openDataplaneFeature(
   dataplane.events.watch((event) => {
     if (event.type === 'failed') onFailure(event.error);
   });
+  const saturation = new SaturationWatch(options, cpuReadings(dataplane, '/proc'));
+  const stopSampling = everySeconds(SAMPLE_SECONDS, () => saturation.sample(monotonicMs()));
   return {
     dataplane,
     metrics: dataplaneMetrics(dataplane),
@@ -40,8 +45,10 @@ export async function openDataplaneFeature(
       ...checkOffloads(dataplane.ioDescription, release()),
       ...checkUring(dataplane.ioDescription),
       ...checkLoop(dataplane),
+      ...saturation.findings(monotonicMs()),
     ],
     close: async (closing?: CloseOptions): Promise<void> => {
+      stopSampling();
       if (closing?.handOver !== undefined) return dataplane.freeze();
       // After a failed start, new TAPs are removed and existing ones kept, because containers may use them.
       const isAllNew = [...dataplane.taps.values()].every((tap) => !tap.existed);

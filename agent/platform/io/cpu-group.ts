@@ -15,7 +15,7 @@ const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
 const POD_GROUP = /(^|-)pod[0-9a-f_-]{32,36}(\.slice)?$/;
 
 /** Returns an empty text if the file cannot be read. */
-function read(...path: readonly string[]): string {
+export function readOrEmpty(...path: readonly string[]): string {
   try {
     return readFileSync(join(...path), 'utf8').trim();
   } catch {
@@ -39,12 +39,12 @@ export class CpuCgroup {
 
   /** Undefined if no mount shows the cgroup. Of several mounts, the one that shows most parents is used. */
   static ofThisProcess(proc: string): CpuCgroup | undefined {
-    const memberships = read(proc, 'self/cgroup');
+    const memberships = readOrEmpty(proc, 'self/cgroup');
     const version1 = /^\d+:(?:\w+,)*cpu(?:,\w+)*:(.*)$/m.exec(memberships)?.[1];
     const path = version1 ?? /^0::(.*)$/m.exec(memberships)?.[1];
     if (path === undefined || path.startsWith('/..')) return undefined;
     const type = version1 === undefined ? / - cgroup2 / : / - cgroup \S+ \S*\bcpu\b/;
-    const [mount] = read(proc, 'self/mountinfo')
+    const [mount] = readOrEmpty(proc, 'self/mountinfo')
       .split('\n')
       .filter((line) => type.test(line))
       .map((line) => line.split(' '))
@@ -56,7 +56,7 @@ export class CpuCgroup {
 
   /** On the scale of cpu.weight, also in version 1. Undefined without the CPU controller. */
   weight(): number | undefined {
-    const text = read(this.#file);
+    const text = readOrEmpty(this.#file);
     if (text === '') return undefined;
     return this.#isVersion1 ? (Number(text) * DEFAULT_WEIGHT) / DEFAULT_SHARES : Number(text);
   }
@@ -67,9 +67,17 @@ export class CpuCgroup {
     writeFileSync(this.#file, `${Math.round(value)}`);
   }
 
+  /** The smallest CPU quota of this cgroup and its visible ancestors in cores, or Infinity. */
+  quotaCores(): number {
+    const parent = dirname(this.#directory);
+    const hasParent = parent !== this.#directory && existsSync(join(parent, 'cgroup.procs'));
+    const inherited = hasParent ? new CpuCgroup(parent, this.#proc).quotaCores() : Infinity;
+    return Math.min(this.#ownQuotaCores(), inherited);
+  }
+
   hasOnly(pid: number): boolean {
     if (this.#isVersion1 && !seesAllProcesses(this.#proc)) return false;
-    return read(this.#directory, 'cgroup.procs') === `${pid}` && this.#children().length === 0;
+    return readOrEmpty(this.#directory, 'cgroup.procs') === `${pid}` && this.#children().length === 0;
   }
 
   /** The cgroup of this container's pod, if it is visible. */
@@ -90,25 +98,40 @@ export class CpuCgroup {
     return join(this.#directory, this.#isVersion1 ? 'cpu.shares' : 'cpu.weight');
   }
 
+  #ownQuotaCores(): number {
+    const [quotaUs, periodUs] = this.#isVersion1
+      ? ['cpu.cfs_quota_us', 'cpu.cfs_period_us'].map((file) => readOrEmpty(this.#directory, file))
+      : readOrEmpty(this.#directory, 'cpu.max').split(' ');
+    // Without a limit, the quota is "-1" in version 1 and "max" in version 2.
+    const cores = Number(quotaUs) / Number(periodUs);
+    return cores > 0 ? cores : Infinity;
+  }
+
   #children(): string[] {
     const entries = readdirSync(this.#directory, { withFileTypes: true });
     return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
   }
 }
 
-/** The numbers of the fields in proc_pid_stat(5). The second field is a name, which may contain spaces. */
+/** Reads a file in the format of proc_pid_stat(5), and returns a lookup of its fields by their numbers. */
+export function statFields(path: string): (field: number) => string | undefined {
+  // The second field is a name, which may contain spaces.
+  const afterName = readOrEmpty(path).split(') ').at(-1)?.split(' ');
+  return (field) => afterName?.[field - 3];
+}
+
 const STAT = { session: 6, policy: 41 } as const;
 const statField = (proc: string, field: number): string | undefined =>
-  read(proc, 'self/stat').split(') ').at(-1)?.split(' ')[field - 3];
+  statFields(join(proc, 'self/stat'))(field);
 
 export const hasNormalPolicy = (proc: string): boolean => statField(proc, STAT.policy) === '0';
 
 /** True if the process leads a session whose autogroup has the default nice value and no other process. */
 export function hasOwnAutogroup(proc: string, pid: number): boolean {
-  const own = read(proc, 'self/autogroup');
+  const own = readOrEmpty(proc, 'self/autogroup');
   if (statField(proc, STAT.session) !== `${pid}` || !own.endsWith(' nice 0')) return false;
   const others = readdirSync(proc).filter((name) => /^\d+$/.test(name) && name !== `${pid}`);
-  return others.every((other) => read(proc, other, 'autogroup') !== own);
+  return others.every((other) => readOrEmpty(proc, other, 'autogroup') !== own);
 }
 
 /** The nice value of the calling thread, and the weight of this process's pod or cgroup. */

@@ -1,4 +1,5 @@
 /** Opens what the packet thread and each assistant need: the core, the cipher and the shared memory. */
+import { ownThreadId } from '../../../platform/io/cpu-time.ts';
 import { addressOf } from '../../../platform/io/libc.ts';
 import { Ring } from '../../../platform/io/tap/uring.ts';
 import { PACKET_THREAD } from '../shared/batch-queues.ts';
@@ -29,7 +30,9 @@ export function openThreadParts(options: ThreadOptions, post: ThreadParts['post'
   const isAssistant = options.thread !== PACKET_THREAD;
   const base = addressOf(new Uint8Array(memory.buffer));
   const core = loadCore({ memory, seed, addressOf: () => base, attach: isAssistant });
+  const control = new ControlBlock(options.control);
   if (!isAssistant) {
+    control.threadId = ownThreadId('/proc');
     mapConnections(core, base, options.connectionFd);
     mapConnections(core, base, options.policyConnectionFd, POLICY_CONNECTIONS);
   }
@@ -39,7 +42,7 @@ export function openThreadParts(options: ThreadOptions, post: ThreadParts['post'
     core,
     base,
     cipher: openCipher(options, core, base),
-    control: new ControlBlock(options.control),
+    control,
     board: new PortBoard(options.board),
     ring: options.ring === undefined ? undefined : new Ring(options.ring),
     post,

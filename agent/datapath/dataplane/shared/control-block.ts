@@ -10,6 +10,7 @@ const LONGEST_GAP_US = 2;
 const DOORBELL = 3;
 const REBINDS = 4;
 const STANDBY = 5;
+const THREAD_ID = 6;
 
 export class ControlBlock {
   readonly buffer: SharedArrayBuffer;
@@ -31,6 +32,15 @@ export class ControlBlock {
 
   set isStandby(isStandby: boolean) {
     Atomics.store(this.#words, STANDBY, Number(isStandby));
+  }
+
+  /** The packet thread's ID in procfs, or 0 if it is unknown. */
+  get threadId(): number {
+    return Atomics.load(this.#words, THREAD_ID);
+  }
+
+  set threadId(id: number) {
+    Atomics.store(this.#words, THREAD_ID, id);
   }
 
   requestStop(): void {

@@ -393,6 +393,10 @@ class Supervisor implements Dataplane, ThreadListener {
     return this.#keeper.restartAgeMs;
   }
 
+  packetThreadId(): number | undefined {
+    return this.#keeper.thread?.control.threadId || undefined;
+  }
+
   counters(): DataplaneCounters {
     const { counters, drops } = this.#totals.counters(this.#keeper.core);
     return { counters: { ...counters, 'worker-restarts': this.#keeper.restarts }, drops };

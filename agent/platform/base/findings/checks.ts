@@ -140,7 +140,10 @@ export const CHECKS = {
     'podman.md#encrypted-networks',
   ],
   version: ['Another host runs an incompatible version of overlayd.', 'versions.md'],
-  workers: ['A packet thread is stalled, or was restarted.', 'limits.md#packet-threads'],
+  workers: [
+    'The packet thread is stalled, was restarted, or is saturated while another core is idle.',
+    'limits.md#packet-threads',
+  ],
 } as const satisfies Record<string, readonly [meaning: string, link?: string]>;
 
 export type Check = keyof typeof CHECKS;

@@ -33,7 +33,6 @@ const WITHOUT_DRILL: Partial<Record<Check, string>> = {
   tun: 'Its command loads a kernel module, which a test bed shares with the machine.',
   unchecked: 'Its fix is to run the doctor on another host, which repairs nothing.',
   version: 'Its fix is an upgrade, and no two released versions are incompatible.',
-  workers: 'The daemon repairs the fault itself, and the finding has no command.',
 };
 
 /** The checks that the calls of `runDrill` name. */
