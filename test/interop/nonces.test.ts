@@ -75,6 +75,9 @@ rootTest('no nonce is used twice across rekeys, a killed thread and restarts', p
     await exchange(`after ${signal}`);
   }
 
+  // tcpdump writes its frames up to a second late, so this exchange pushes out those of the last one.
+  await exchange('at the end');
+
   const nonces = (await capture.payloads()).flatMap(noncesIn);
   t.ok(nonces.length >= 8 * PINGS, `the capture has ${nonces.length} encrypted datagrams`);
   t.equal(nonces.length - new Set(nonces).size, 0, 'no nonce is repeated');
