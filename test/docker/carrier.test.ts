@@ -64,13 +64,13 @@ async function checkHelperLimits(
   await container.exec(['ip', 'tuntap', 'add', name, 'mode', 'tap']);
   await container.exec(['ip', 'link', 'set', name, 'address', mac]);
   await t.rejects(
-    helper.openTap(sandbox, name, mac, 1),
+    helper.openTap(sandbox, name, mac),
     /is not in the network namespace/,
     "the container's own TAP",
   );
-  await t.rejects(helper.openTap(sandbox, 'ovlffffffffffff', mac, 1), /is not in the network namespace/);
-  await t.rejects(helper.openTap(sandbox, 'eth0', container.mac, 1), /does not know this request/);
-  await t.rejects(helper.openTap('/run/docker/netns/default', name, mac, 1), /the helper does not enter/);
+  await t.rejects(helper.openTap(sandbox, 'ovlffffffffffff', mac), /is not in the network namespace/);
+  await t.rejects(helper.openTap(sandbox, 'eth0', container.mac), /does not know this request/);
+  await t.rejects(helper.openTap('/run/docker/netns/default', name, mac), /the helper does not enter/);
   helper.close();
 }
 

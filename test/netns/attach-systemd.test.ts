@@ -98,7 +98,7 @@ rootTest(
     for (const netns of ['/proc/1/ns/net', `/run/netns/${host.namespace}`]) {
       await t.rejects(client.attach(named, { netns, container: 'host' }), /network namespace of the host/);
       const helper = new SocketSource(systemd.path('/run/overlayd-names.sock'));
-      await t.rejects(helper.openTap(netns, 'ovl0123456789ab', first.mac, 1), /namespace of the host/);
+      await t.rejects(helper.openTap(netns, 'ovl0123456789ab', first.mac), /namespace of the host/);
       helper.close();
     }
     const elsewhere = client.attach(named, { netns: `/proc/${pid}/task/${pid}/ns/net`, container: 'other' });

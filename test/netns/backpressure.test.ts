@@ -23,8 +23,8 @@ async function flooded(t: Test) {
   t.teardown(() => testbed.close());
   const host = testbed.addHost();
   await host.exec(['sysctl', '-qw', 'net.ipv6.conf.default.disable_ipv6=1']);
-  const request = { name: 'tap7', mtu: 1450, queues: 1, offload: true, persist: true };
-  const [fd = -1] = inNamespace(`/run/netns/${host.namespace}`, () => openTap(request)).fds;
+  const request = { name: 'tap7', mtu: 1450, offload: true, persist: true };
+  const { fd } = inNamespace(`/run/netns/${host.namespace}`, () => openTap(request));
   // The machine's default may be one that drops what has waited.
   await host.exec(['tc', 'qdisc', 'replace', 'dev', 'tap7', 'root', 'pfifo_fast']);
   host.ip('addr', 'add', '10.9.0.1/24', 'dev', 'tap7');

@@ -14,7 +14,7 @@ import { Assembler } from '../../agent/platform/io/bpf/bpf-assembler.ts';
 import { loadProgram } from '../../agent/platform/io/bpf/bpf.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
-import { closeQueues, openTap } from '../../agent/platform/io/tap/tap.ts';
+import { openTap } from '../../agent/platform/io/tap/tap.ts';
 import type { Tap } from '../../agent/platform/io/tap/tap.ts';
 import { attachFilter } from '../../agent/platform/io/bpf/tc.ts';
 import { dropMember } from '../model/balanced.ts';
@@ -44,8 +44,7 @@ function openBench(test: Test, hook: Hook): Bench {
   const maps = createMaps();
   const namespace = testbedFor(test).testbed.addNamespace('offload');
   return inNamespace(`/run/netns/${namespace}`, () => {
-    const open = (name: string): Tap =>
-      openTap({ name, mtu: 1500, queues: 1, offload: true, persist: false });
+    const open = (name: string): Tap => openTap({ name, mtu: 1500, offload: true, persist: false });
     const [container, device] = [open('container'), open('device')];
     const sendBack = new Assembler();
     sendBack.call('redirect', container.index, 0);
@@ -57,7 +56,7 @@ function openBench(test: Test, hook: Hook): Bench {
     }
     setTunnel(maps, { deviceIfindex: device.index, puntIfindex: 0, localAddress: localAddressOf(4) });
     test.teardown(() => {
-      closeQueues([...container.fds, ...device.fds], false);
+      for (const { fd } of [container, device]) libc.close(fd);
       closeMaps(maps);
     });
     const core = new CorePath(4, maps);
@@ -108,8 +107,7 @@ interface Outcome {
 
 async function send({ container, device }: Bench, arrival: Arrival): Promise<Outcome> {
   const bytes = concat(arrival.vnet, arrival.frame);
-  if (libc.write(container.fds[0] ?? -1, bytes, bytes.length) < 0)
-    return { path: 'refused by the kernel', frames: [] };
+  if (libc.write(container.fd, bytes, bytes.length) < 0) return { path: 'refused by the kernel', frames: [] };
   return until('the frame has passed the filters', 5000, (): Outcome | undefined => {
     for (const tap of [device, container]) {
       const frames = readClientFrames(tap);
@@ -120,7 +118,7 @@ async function send({ container, device }: Bench, arrival: Arrival): Promise<Out
 }
 
 /** Skips the frames that the namespace's own kernel sends. */
-function readClientFrames({ fds: [fd = -1] }: Tap): Uint8Array[] {
+function readClientFrames({ fd }: Tap): Uint8Array[] {
   const frames: Uint8Array[] = [];
   for (;;) {
     const buffer = new Uint8Array(65_536);

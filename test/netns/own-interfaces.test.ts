@@ -13,7 +13,7 @@ const segments = (host: Host, name: string): number =>
   Number(/gso_max_segs (\d+)/.exec(details(host, name))?.[1]);
 const within = <T>({ namespace }: Host, work: () => T): T => inNamespace(`/run/netns/${namespace}`, work);
 const open = (host: Host, name: string, rest: Partial<TapRequest> = {}): Tap =>
-  within(host, () => openTap({ name, mtu: 1_400, queues: 1, offload: true, persist: true, ...rest }));
+  within(host, () => openTap({ name, mtu: 1_400, offload: true, persist: true, ...rest }));
 
 netnsTest("the daemon leaves other links alone, and does not delete an operator's TAP", [], async (t) => {
   const { testbed, daemons } = testbedFor(t);
@@ -59,7 +59,6 @@ netnsTest('a TAP of another program is refused and stays as it is', [], async (t
   const names = ['vm', 'queues', 'overlayd0'];
   const before = names.map((name) => details(host, name));
   t.throws(() => open(host, 'vm'), { code: 'OVL_TAP_BUSY', message: /belongs to user 65534/ });
-  t.throws(() => open(host, 'queues'), { code: 'OVL_TAP_MODE' });
   t.throws(() => open(host, 'overlayd0', { isHostLink: true }), { message: /overlayd did not create it/ });
   for (const name of names) await within(host, () => removeLeftoverTap(name));
   t.strictSame(
@@ -67,8 +66,9 @@ netnsTest('a TAP of another program is refused and stays as it is', [], async (t
     before,
   );
 
-  const inUse = open(host, 'queues', { queues: 2 });
-  t.throws(() => open(host, 'queues', { queues: 2 }), { code: 'OVL_TAP_BUSY' }, 'no queue is added');
+  const inUse = open(host, 'queues');
+  t.throws(() => open(host, 'queues'), { code: 'OVL_TAP_BUSY' }, 'no queue is added');
+  t.match(details(host, 'queues'), 'multi_queue numqueues 1 ');
   await closeTap(inUse, true);
   await within(host, () => removeLeftoverTap('queues'));
   t.match(host.ip('link'), 'queues', 'having been used by overlayd does not make it its own');

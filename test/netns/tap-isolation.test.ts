@@ -110,7 +110,7 @@ netnsTest('no link-local address returns with a larger MTU, or stays on an old h
   const host = testbedFor(t).testbed.addHost();
   addLeftover(host, 'overlayd0');
   const taps = inNamespace(`/run/netns/${host.namespace}`, () => {
-    const request = { mtu: 1_200, queues: 1, offload: true, persist: true };
+    const request = { mtu: 1_200, offload: true, persist: true };
     const tap = openTap({ ...request, name: 'tap0' });
     setTapMtu(tap, 1_400);
     return [tap, openTap({ ...request, name: 'overlayd0', mtu: 1_450, isHostLink: true })];

@@ -35,8 +35,8 @@ netnsTest('io_uring takes all frames in order, never waits, and holds no TAP', [
   const host = newHost(t);
   // Else its own announcements are among the frames.
   await host.exec(['sysctl', '-qw', 'net.ipv6.conf.default.disable_ipv6=1']);
-  const request = { name: 'tap7', mtu: 1450, queues: 1, offload: true, persist: false };
-  const [fd = -1] = inNamespace(`/run/netns/${host.namespace}`, () => openTap(request)).fds;
+  const request = { name: 'tap7', mtu: 1450, offload: true, persist: false };
+  const { fd } = inNamespace(`/run/netns/${host.namespace}`, () => openTap(request));
   host.ip('addr', 'add', '10.9.0.1/24', 'dev', 'tap7');
   host.ip('neigh', 'add', '10.9.0.2', 'lladdr', '02:00:00:00:00:02', 'dev', 'tap7');
 

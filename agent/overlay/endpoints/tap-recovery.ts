@@ -48,7 +48,7 @@ export class TapRecovery {
     const { descriptors } = this.#options;
     if (link === 'shared' || hasVeth === true || netns === undefined) return false;
     if (descriptors.holds(link.tap) || !isClosedToUs(netns)) return false;
-    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac, 1));
+    descriptors.add(link.tap, await this.#helper.openTap(netns, link.tap, mac));
     return true;
   }
 

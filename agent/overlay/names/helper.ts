@@ -9,10 +9,13 @@
  *   PATH tcp                    a socket for DNS over TCP
  *   PATH routes                 a netlink socket for routes
  *   PATH netfilter              a netlink socket for nftables
- *   PATH tap NAME MAC QUEUES    the queues of the existing TAP that overlayd created as NAME
+ *   PATH tap NAME MAC 1         a descriptor of the existing TAP that overlayd created as NAME
  *
  * The first two are served for Docker's namespaces only, and `netfilter` for Podman's only. No request is
  * served for the host's own namespace.
+ *
+ * The 1 is the number of queues, which helpers of 0.6.0 and earlier require. Each connection starts the
+ * installed helper, so the versions differ only between an upgrade or downgrade and the daemon's restart.
  *
  * Each response is "ok" with the descriptors, or the text of an error.
  */
@@ -34,7 +37,7 @@ import {
 
 /** The path may contain spaces. */
 const REQUEST = /^(.+?) (tcp|routes|netfilter|tap .*)$/;
-const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) ([1-9]|[1-5]\d|6[0-4])$/;
+const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) 1$/;
 const STDIN = 0;
 const REQUEST_MAX_BYTES = 4_096;
 
@@ -62,9 +65,9 @@ function acceptedPath(path: string, purpose: string): string {
 function openIn(path: string, purpose: string): readonly number[] {
   if (purpose === 'names' || purpose === 'tcp' || purpose === 'routes' || purpose === 'netfilter')
     return openSockets(path, purpose);
-  const [, name, mac, queues] = TAP_REQUEST.exec(purpose) ?? [];
+  const [, name, mac] = TAP_REQUEST.exec(purpose) ?? [];
   if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');
-  return attachEndpointTap(path, name, parseMac(mac), Number(queues));
+  return [attachEndpointTap(path, name, parseMac(mac))];
 }
 
 function respond(request: string): void {

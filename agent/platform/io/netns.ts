@@ -2,9 +2,9 @@
  * Runs code in another network namespace: setns(2), network_namespaces(7).
  *
  * CLONE_NEWNET moves only the calling thread. The code is synchronous, so no other work of this thread can
- * run in the wrong namespace, and no thread is created that would inherit it. Packet threads and Node's own
- * threads are not affected. A child process that opens descriptors and passes them back would cost one
- * process per call and gain nothing.
+ * run in the wrong namespace, and no thread is created that would inherit it. Other threads are not affected.
+ * A child process that opens descriptors and passes them back would cost one process per call and gain
+ * nothing.
  */
 import { fstatSync, readlinkSync, statSync } from 'node:fs';
 import { OverlaydError } from '../base/errors.ts';

@@ -51,7 +51,7 @@ export class Announcements {
     this.#timer = undefined;
     for (const { network, port, frame } of this.#waiting.splice(0, WRITES_PER_TURN)) {
       const open = this.#ports.get(port);
-      const fd = open?.spec.network === network && !open.isGone ? open.tap.fds[0] : undefined;
+      const fd = open?.spec.network === network && !open.isGone ? open.tap.fd : undefined;
       // Errors are ignored: a TAP that is down or full could not deliver the frame anyway.
       if (fd !== undefined) this.#write(fd, frame, frame.length);
     }

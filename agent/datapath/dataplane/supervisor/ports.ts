@@ -9,7 +9,7 @@ import { NO_DESCRIPTORS } from '../../../platform/io/tap/descriptor-store.ts';
 import type { DescriptorStore } from '../../../platform/io/tap/descriptor-store.ts';
 import { openVethTap, removeVeth, setVethMtu } from '../../../platform/io/tap/endpoint-veth.ts';
 import type { ContainerEndSettings } from '../../../platform/io/tap/endpoint-veth.ts';
-import { openStoredTap } from '../../../platform/io/tap/held-tap.ts';
+import { openStoredTap, takeTap } from '../../../platform/io/tap/held-tap.ts';
 import { interfaceMac } from '../../../platform/io/ifreq.ts';
 import { write } from '../../../platform/io/libc.ts';
 import { closeTap, gsoMaxSegments, openTap, setTapMtu } from '../../../platform/io/tap/tap.ts';
@@ -131,15 +131,15 @@ export class Ports {
   }
 
   #offer({ spec, tap }: OpenPort): void {
-    this.board.want(spec.port, tap.fds[0]!);
+    this.board.want(spec.port, tap.fd);
   }
 
   #openTap(spec: TapSpec): Pick<OpenPort, 'tap' | 'onHost'> {
     const { name, mtu, persist, veth, binding, keepsQueue = false } = spec;
     const offload = this.#io !== 'dgram';
-    const request = { name, mtu, queues: 1, offload, persist, keepsQueue };
+    const request = { name, mtu, offload, persist, keepsQueue };
     if (spec.reflect) {
-      const inherited = this.#descriptors.take(name);
+      const inherited = takeTap(this.#descriptors, name);
       const tap = openTap({ ...request, inherited, isHostLink: spec.port > this.limits.ports });
       const isPuntTap = spec.port === this.limits.ports;
       return {
@@ -173,7 +173,7 @@ export class Ports {
    * Writes a virtio-net header and a frame to the port's TAP. Errors are ignored, like the loss of a frame.
    */
   write(port: number, bytes: Uint8Array): void {
-    const fd = this.#open.get(port)?.tap.fds[0];
+    const fd = this.#open.get(port)?.tap.fd;
     if (fd !== undefined) write(fd, bytes, bytes.length);
   }
 

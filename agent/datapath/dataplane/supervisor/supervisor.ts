@@ -455,7 +455,7 @@ class Supervisor implements Dataplane, ThreadListener {
   }
 
   descriptors(): ReadonlyMap<string, readonly number[]> {
-    const taps = Array.from(this.#ports.all(), ({ spec, tap }) => [spec.name, tap.fds] as const);
+    const taps = Array.from(this.#ports.all(), ({ spec, tap }) => [spec.name, [tap.fd]] as const);
     return new Map([...taps, ...namedUdp(this.#sockets)]);
   }
 

@@ -6,7 +6,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { DescriptorStore } from '../../../platform/io/tap/descriptor-store.ts';
 import { findHostEnd } from '../../../platform/io/tap/endpoint-veth.ts';
 import { deleteLink } from '../../../platform/io/netlink/links.ts';
-import { closeQueues, removeLeftoverTap } from '../../../platform/io/tap/tap.ts';
+import { closeTapSync, removeLeftoverTap } from '../../../platform/io/tap/tap.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { isOutOfReach } from '../../../platform/io/netns.ts';
 import { IndexPool } from './index-pool.ts';
@@ -148,7 +148,7 @@ export class TapPorts {
     const { descriptors, log } = this.#options;
     const isHeld = descriptors.holds(name);
     if (isHeld) descriptors.drop(name);
-    closeQueues(descriptors.take(name), true);
+    for (const fd of descriptors.take(name)) closeTapSync(fd, true);
     try {
       const hostEnd = findHostEnd(name);
       if (!isHeld) await removeLeftoverTap(name);

@@ -76,10 +76,10 @@ export class SocketSource {
   }
 
   /**
-   * Asks the helper to attach to a container's TAP. The caller closes the descriptors. Throws OverlaydError.
+   * Asks the helper to attach to a container's TAP. The caller closes the descriptor. Throws OverlaydError.
    */
-  openTap(namespace: string, name: string, mac: string, queues: number): Promise<readonly number[]> {
-    return this.#requestInTurn(`${namespace} tap ${name} ${mac} ${queues}`, queues);
+  openTap(namespace: string, name: string, mac: string): Promise<readonly number[]> {
+    return this.#requestInTurn(`${namespace} tap ${name} ${mac} 1`, 1);
   }
 
   #requestInTurn(request: string, count: number): Promise<readonly number[]> {

@@ -14,13 +14,13 @@
 import { existsSync } from 'node:fs';
 import { OverlaydError } from '../../base/errors.ts';
 import type { DescriptorStore } from './descriptor-store.ts';
-import { openStoredTap } from './held-tap.ts';
+import { openStoredTap, takeTap } from './held-tap.ts';
 import type { StoredTapRequest } from './held-tap.ts';
 import { interfaceMtu, setInterfaceMtu, setInterfaceUp } from '../ifreq.ts';
 import { deleteLink, deleteLinkSync, readLink, setGsoMaxSegs } from '../netlink/links.ts';
 import type { Link } from '../netlink/links.ts';
 import { inNamespace } from '../netns.ts';
-import { GSO_MAX_SEGS, closeQueues, openTap, setTapMtu } from './tap.ts';
+import { GSO_MAX_SEGS, closeTapSync, openTap, setTapMtu } from './tap.ts';
 import type { Tap } from './tap.ts';
 import { ISOLATED_GROUP, isolateNewTap } from './tap-isolation.ts';
 import { isOwnTap, markVethEnd } from './tap-ownership.ts';
@@ -91,8 +91,8 @@ export async function removeVeth(tap: string): Promise<void> {
 }
 
 /**
- * Opens the TAP, and creates those interfaces and filters that are missing. With `keepsQueue` its descriptors
- * are stored, because a TAP without an open descriptor drops all frames. Throws OverlaydError and then leaves
+ * Opens the TAP, and creates those interfaces and filters that are missing. With `keepsQueue` its descriptor
+ * is stored, because a TAP without an open descriptor drops all frames. Throws OverlaydError and then leaves
  * nothing new behind.
  */
 export function openVethTap(request: VethRequest, store: DescriptorStore): VethTap {
@@ -107,13 +107,13 @@ export function openVethTap(request: VethRequest, store: DescriptorStore): VethT
   const wanted = { ...request, mtu, endpoint };
   const tap = request.keepsQueue
     ? openStoredTap(wanted, store)
-    : openTap({ ...wanted, inherited: store.take(name) });
+    : openTap({ ...wanted, inherited: takeTap(store, name) });
   try {
     const hostEnd = connect(request);
     return { tap: tap.mtu === request.mtu ? tap : withWantedMtu(tap, request), hostEnd };
   } catch (error) {
     if (request.keepsQueue) store.drop(name);
-    closeQueues(tap.fds, !tap.existed);
+    closeTapSync(tap.fd, !tap.existed);
     throw error;
   }
 }
@@ -122,7 +122,7 @@ export function openVethTap(request: VethRequest, store: DescriptorStore): VethT
  * Changes the container end and then the TAP. In the container this needs CAP_SYS_ADMIN. Throws
  * OverlaydError.
  */
-export function setVethMtu(tap: Pick<Tap, 'name' | 'fds'>, settings: ContainerEndSettings): void {
+export function setVethMtu(tap: Pick<Tap, 'name' | 'fd'>, settings: ContainerEndSettings): void {
   const { mtu, gsoMaxSegs, netns } = settings;
   const hostEnd = findHostEnd(tap.name);
   const notFound = (): OverlaydError =>

@@ -1,5 +1,5 @@
 /**
- * Reopens a TAP through descriptors that the service manager kept from an earlier run (descriptor-store.ts),
+ * Reopens a TAP through a descriptor that the service manager kept from an earlier run (descriptor-store.ts),
  * wherever its interface is now, without entering a namespace.
  *
  * Frames that queued up while no daemon ran are discarded: they are outdated, and with an empty forwarding
@@ -12,7 +12,7 @@ import { foreignLink } from '../netlink/foreign-link.ts';
 import { interfaceIndex, interfaceMtu } from '../ifreq.ts';
 import * as libc from '../libc.ts';
 import { isOwnNamespace } from '../netns.ts';
-import { closeQueues, openTap, prepareQueues, setTapMtu } from './tap.ts';
+import { openTap, prepareQueue, setTapMtu } from './tap.ts';
 import type { Tap, TapRequest } from './tap.ts';
 import { ENDPOINT_QUEUE_FRAMES } from './tap-ownership.ts';
 import * as tun from './tun.ts';
@@ -28,45 +28,62 @@ const DISCARD_BYTES = 64;
 const DISCARDS_MAX = 2 * ENDPOINT_QUEUE_FRAMES;
 
 /**
- * Opens a container's TAP through the descriptors of an earlier run, or else in its current namespace. The
- * descriptors of a persistent TAP are stored for the next run. Throws OverlaydError.
+ * Opens a container's TAP through the descriptor of an earlier run, or else in its current namespace. The
+ * descriptor of a persistent TAP is stored for the next run. Throws OverlaydError.
  */
 export function openStoredTap(request: StoredTapRequest, store: DescriptorStore): Tap {
-  const held = store.take(request.name);
+  const held = takeTap(store, request.name);
   let adopted: Tap | undefined;
   try {
-    adopted = adoptTap(request, held);
+    if (held !== undefined) adopted = adoptTap(request, held);
   } finally {
-    if (adopted === undefined && held.length > 0) {
+    if (adopted === undefined && held !== undefined) {
       store.drop(request.name);
-      closeQueues(held, false);
+      libc.close(held);
     }
   }
   if (adopted !== undefined) return adopted;
   const tap = openTap(request);
-  if (!request.persist || store.keep(request.name, tap.fds)) return tap;
+  if (!request.persist || store.keep(request.name, [tap.fd])) return tap;
   const note = `${tap.name}: the service manager could not store its descriptor for a restart`;
   return { ...tap, notes: [...tap.notes, note] };
 }
 
 /**
- * Returns undefined if the descriptors do not belong to a matching TAP, or if the interface is gone. Throws
- * OverlaydError.
+ * Takes the descriptor that an earlier run left for a TAP, if there is one.
+ *
+ * overlayd 0.6.0 and earlier stored one descriptor for each of their packet threads. The kernel divides the
+ * flows among all attached queues, so all but one are detached. Closing would not be enough, because the
+ * service manager has duplicates until it has handled the request to drop them.
  */
-function adoptTap(request: StoredTapRequest, fds: readonly number[]): Tap | undefined {
-  const name = sharedName(request, fds);
+export function takeTap(store: DescriptorStore, name: string): number | undefined {
+  const fds = store.take(name);
+  if (fds.length <= 1) return fds[0];
+  // A run that died in this function has left detached queues in the store.
+  const kept = fds.find((fd) => tun.attachedName(fd) !== undefined) ?? fds[0]!;
+  for (const fd of fds.filter((each) => each !== kept)) {
+    tun.detach(fd);
+    libc.close(fd);
+  }
+  store.drop(name);
+  store.keep(name, [kept]);
+  return kept;
+}
+
+/** Returns undefined if the descriptor belongs to no usable TAP any more. Throws OverlaydError. */
+function adoptTap(request: StoredTapRequest, fd: number): Tap | undefined {
+  const name = tun.attachedName(fd);
   if (name === undefined) return undefined;
-  const first = fds[0] as number;
   const notes: string[] = [];
-  const offloads = prepareQueues(request, name, fds, notes);
+  const offloads = prepareQueue(request, name, fd, notes);
   const { endpoint, mtu: wanted } = request;
-  if (endpoint?.mac !== undefined) tun.setMac(first, name, endpoint.mac);
-  if (!request.keepsQueue) for (const fd of fds) drain(fd);
-  const link = linkOf(first, name);
+  if (endpoint?.mac !== undefined) tun.setMac(fd, name, endpoint.mac);
+  if (!request.keepsQueue) drain(fd);
+  const link = linkOf(fd, name);
   let mtu = link?.mtu ?? wanted;
   if (mtu !== wanted) {
     try {
-      setTapMtu({ name, fds }, wanted);
+      setTapMtu({ name, fd }, wanted);
       notes.push(`${request.name}: MTU changed from ${mtu} to ${wanted}`);
       mtu = wanted;
     } catch (error) {
@@ -76,15 +93,7 @@ function adoptTap(request: StoredTapRequest, fds: readonly number[]): Tap | unde
       );
     }
   }
-  return { name, index: link?.index ?? 0, mtu, fds, ...offloads, existed: true, isOwn: true, notes };
-}
-
-/** Returns the TAP's name if the descriptors are all the queues of one TAP with the requested mode. */
-function sharedName({ queues }: TapRequest, fds: readonly number[]): string | undefined {
-  if (fds.length !== queues) return undefined;
-  const found = fds.map((fd) => tun.attachedTo(fd));
-  const name = found[0]?.name;
-  return found.every((each) => each?.name === name && each?.mode === tun.tapMode(queues)) ? name : undefined;
+  return { name, index: link?.index ?? 0, mtu, fd, ...offloads, existed: true, isOwn: true, notes };
 }
 
 function linkOf(fd: number, name: string): { index: number; mtu: number } | undefined {

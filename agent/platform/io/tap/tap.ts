@@ -5,9 +5,9 @@
  * Kernel: Documentation/networking/tuntap.rst, include/uapi/linux/if_tun.h, virtio_net_hdr (virtio 1.2
  * §5.1.6). Invariants: persistent, so that containers keep their interfaces when the daemon dies; every read
  * and write has a 12-byte virtio_net_hdr; descriptors are non-blocking; a failed open leaves nothing behind.
- * Frames are read and written by the packet loops.
- * The npm package tuntap2 is no alternative: it has no virtio-net header (so no segmentation offload), no
- * multi-queue and no persistent TAPs.
+ * Frames are read and written by the packet loop.
+ * The npm package tuntap2 is no alternative: it has no virtio-net header (so no segmentation offload) and no
+ * persistent TAPs.
  */
 import { close } from 'node:fs';
 import { promisify } from 'node:util';
@@ -19,7 +19,7 @@ import { readLink, setGsoMaxSegs, setQueueLength } from '../netlink/links.ts';
 import type { Link } from '../netlink/links.ts';
 import { inNamespace, inNamespaceOf } from '../netns.ts';
 import { systemError } from '../system-error.ts';
-import { attachQueues } from './tap-attach.ts';
+import { attachTap } from './tap-attach.ts';
 import { isolateExistingTap, isolateNewTap, keepIsolated, removeLinkLocal } from './tap-isolation.ts';
 import { ENDPOINT_QUEUE_FRAMES, QUEUE_FRAMES, findEndpointTap, isOwnTap, markTap } from './tap-ownership.ts';
 import * as tun from './tun.ts';
@@ -35,8 +35,6 @@ export const GSO_MAX_SEGS = 65_535;
 export interface TapRequest {
   readonly name: string;
   readonly mtu: number;
-  /** Descriptors to open; more than one makes a multi-queue TAP. */
-  readonly queues: number;
   /**
    * Accept super-frames and partial checksums. If false, the kernel delivers complete frames of at most MTU +
    * 14 bytes.
@@ -50,8 +48,8 @@ export interface TapRequest {
   readonly endpoint?: EndpointTap;
   /** True for the TAP between the host and the packet core, whose addresses and routes overlayd sets. */
   readonly isHostLink?: boolean;
-  /** The descriptors that the previous run has passed, if any. `openTap` takes ownership of them. */
-  readonly inherited?: readonly number[];
+  /** The descriptor that the previous run has passed, if any. `openTap` takes ownership of it. */
+  readonly inherited?: number | undefined;
 }
 
 export interface EndpointTap {
@@ -70,8 +68,7 @@ export interface Tap {
   readonly name: string;
   readonly index: number;
   readonly mtu: number;
-  /** One descriptor for each queue. */
-  readonly fds: readonly number[];
+  readonly fd: number;
   readonly offload: boolean;
   readonly udpOffload: boolean;
   readonly existed: boolean;
@@ -99,13 +96,13 @@ export function openTap(request: TapRequest): Tap {
 }
 
 /**
- * Attaches descriptors to the TAP that overlayd created as `name` and that is now in a container. It creates
+ * Attaches a descriptor to the TAP that overlayd created as `name` and that is now in a container. It creates
  * and configures nothing. Throws OverlaydError.
  */
-export function attachEndpointTap(netns: string, name: string, mac: number, queues: number): number[] {
+export function attachEndpointTap(netns: string, name: string, mac: number): number {
   return inNamespace(netns, () => {
     const link = endpointTapIn(netns, name, mac);
-    return attachQueues({ name: link.name, queues, isEndpoint: true }, link);
+    return attachTap({ name: link.name, isEndpoint: true }, link);
   });
 }
 
@@ -129,21 +126,20 @@ function open(request: TapRequest, existing: Link | undefined): Tap {
       },
     );
   }
-  const fds =
-    inheritedQueues(request) ??
-    attachQueues({ ...request, isEndpoint: request.endpoint !== undefined }, existing);
+  const fd =
+    inheritedTap(request) ?? attachTap({ ...request, isEndpoint: request.endpoint !== undefined }, existing);
   try {
-    return configure(request, existing, fds);
+    return configure(request, existing, fd);
   } catch (error) {
-    closeQueues(fds, existing === undefined);
+    closeTapSync(fd, existing === undefined);
     throw error;
   }
 }
 
-/** Closes the inherited descriptors and returns undefined if their TAP was deleted or renamed. */
-function inheritedQueues({ name, queues, inherited = [] }: TapRequest): readonly number[] | undefined {
-  if (inherited.length === queues && tun.attachedTo(inherited[0]!)?.name === name) return inherited;
-  closeQueues(inherited, false);
+/** Closes the inherited descriptor and returns undefined if its TAP was deleted or renamed. */
+function inheritedTap({ name, inherited }: TapRequest): number | undefined {
+  if (inherited === undefined || tun.attachedName(inherited) === name) return inherited;
+  libc.close(inherited);
   return undefined;
 }
 
@@ -154,17 +150,16 @@ function inheritedQueues({ name, queues, inherited = [] }: TapRequest): readonly
 export async function removeLeftoverTap(name: string): Promise<void> {
   const link = readLink(name);
   if (link === undefined || !isOwnTap(link)) return;
-  const queues = link.tap?.isMultiQueue === true ? 2 : 1;
-  await closeTap({ fds: attachQueues({ name, queues, isEndpoint: false }, link), isOwn: true }, true);
+  await closeTap({ fd: attachTap({ name, isEndpoint: false }, link), isOwn: true }, true);
 }
 
 /**
- * Closes all queues on Node's thread pool, because closing the last one takes the interface down, which takes
+ * Closes the descriptor on Node's thread pool, because closing it takes the interface down, which takes
  * 20 ms on a busy machine. A persistent TAP and its children remain, unless `remove` is set.
  */
-export async function closeTap({ fds, isOwn }: Pick<Tap, 'fds' | 'isOwn'>, remove: boolean): Promise<void> {
-  if (remove && isOwn && fds[0] !== undefined) tun.setPersistent(fds[0], false);
-  await Promise.all(fds.map((fd) => closeFd(fd)));
+export async function closeTap({ fd, isOwn }: Pick<Tap, 'fd' | 'isOwn'>, remove: boolean): Promise<void> {
+  if (remove && isOwn) tun.setPersistent(fd, false);
+  await closeFd(fd);
 }
 
 /**
@@ -172,21 +167,20 @@ export async function closeTap({ fds, isOwn }: Pick<Tap, 'fds' | 'isOwn'>, remov
  * rtnetlink can read interfaces of another namespace (IFLA_TARGET_NETNSID) but cannot change them, and a tun
  * descriptor has no ioctl for the MTU. Throws OverlaydError.
  */
-export function setTapMtu({ name, fds }: Pick<Tap, 'name' | 'fds'>, mtu: number): void {
-  const fd = fds[0] as number;
-  const there = tun.attachedTo(fd);
+export function setTapMtu({ name, fd }: Pick<Tap, 'name' | 'fd'>, mtu: number): void {
+  const there = tun.attachedName(fd);
   if (there === undefined) throw systemError('OVL_LINK', `cannot find TAP ${name}`);
   const namespace = tun.namespaceOf(fd);
   if (namespace === undefined) {
     // A container's TAP may have the name of one of the host's interfaces, such as eth0.
-    const link = readLink(there.name);
+    const link = readLink(there);
     if (link?.tap === undefined || link.mac !== tun.macOf(fd))
       throw new OverlaydError('OVL_NETNS_DENIED', `cannot find the network namespace of TAP ${name}`);
-    changeMtu(there.name, mtu);
+    changeMtu(there, mtu);
     return;
   }
   try {
-    inNamespaceOf(namespace, `of TAP ${name}`, () => changeMtu(there.name, mtu));
+    inNamespaceOf(namespace, `of TAP ${name}`, () => changeMtu(there, mtu));
   } finally {
     libc.close(namespace);
   }
@@ -213,13 +207,13 @@ export function gsoMaxSegments(mtu: number, encrypt = 0): number {
   );
 }
 
-/** Closes the queues synchronously. With `remove`, the TAP is deleted too. */
-export function closeQueues(fds: readonly number[], remove: boolean): void {
-  if (remove && fds[0] !== undefined) tun.setPersistent(fds[0], false);
-  for (const fd of fds) libc.close(fd);
+/** Closes the descriptor synchronously. With `remove`, the TAP is deleted too. */
+export function closeTapSync(fd: number, remove: boolean): void {
+  if (remove) tun.setPersistent(fd, false);
+  libc.close(fd);
 }
 
-function configure(request: TapRequest, existing: Link | undefined, fds: readonly number[]): Tap {
+function configure(request: TapRequest, existing: Link | undefined, fd: number): Tap {
   const { name, mtu } = request;
   const link = existing ?? readLink(name);
   if (link === undefined)
@@ -231,7 +225,7 @@ function configure(request: TapRequest, existing: Link | undefined, fds: readonl
   // Docker has renamed a TAP that is in a container, so its alias would get the wrong name.
   if (!isInContainer) markTap(link, isOwn);
   const notes: string[] = [];
-  const accepted = prepareQueues(request, name, fds, notes);
+  const accepted = prepareQueue(request, name, fd, notes);
 
   const previousMtu = changeMtu(name, mtu);
   if (existed && previousMtu !== mtu) notes.push(`${name}: MTU changed from ${previousMtu} to ${mtu}`);
@@ -254,27 +248,24 @@ function configure(request: TapRequest, existing: Link | undefined, fds: readonl
   if (queueError !== undefined)
     notes.push(`${name}: txqueuelen not set (${queueError}), so bursts may be lost`);
   if (request.endpoint === undefined) setInterfaceUp(name);
-  else if (request.endpoint.mac !== undefined) tun.setMac(fds[0] as number, name, request.endpoint.mac);
+  else if (request.endpoint.mac !== undefined) tun.setMac(fd, name, request.endpoint.mac);
 
   // This is the last step, so that a new TAP disappears again if an earlier step fails.
-  if (request.persist && !tun.setPersistent(fds[0] as number, true)) {
+  if (request.persist && !tun.setPersistent(fd, true)) {
     throw systemError('OVL_TAP_ATTACH', `cannot make ${name} persistent`);
   }
-  return { name, index, mtu, fds, ...accepted, existed, isOwn, notes };
+  return { name, index, mtu, fd, ...accepted, existed, isOwn, notes };
 }
 
-/** Applies the settings that every queue needs, whether it was opened in this run or inherited. */
-export function prepareQueues(
+/** Applies the settings that the descriptor needs, whether it was opened in this run or inherited. */
+export function prepareQueue(
   { offload: wanted }: Pick<TapRequest, 'offload'>,
   name: string,
-  fds: readonly number[],
+  fd: number,
   notes: string[],
 ): Pick<Tap, 'offload' | 'udpOffload'> {
-  let accepted = { offload: false, udpOffload: false };
-  for (const fd of fds) {
-    tun.setVnetHeader(fd, name);
-    accepted = tun.setOffload(fd, wanted);
-  }
+  tun.setVnetHeader(fd, name);
+  const accepted = tun.setOffload(fd, wanted);
   if (wanted && !accepted.offload)
     notes.push(`${name}: the kernel refuses segmentation offload, so throughput is lower`);
   return accepted;

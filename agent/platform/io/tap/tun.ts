@@ -21,6 +21,7 @@ const TUNSETIFF = 0x400454ca;
 const TUNSETPERSIST = 0x400454cb;
 const TUNSETOFFLOAD = 0x400454d0; // takes its argument by value
 const TUNSETVNETHDRSZ = 0x400454d8;
+const TUNSETQUEUE = 0x400454d9;
 const TUNGETFEATURES = 0x800454cf;
 const TUNGETIFF = 0x800454d2;
 const TUNGETDEVNETNS = 0x54e3;
@@ -31,13 +32,14 @@ const IFF_TAP = 0x0002;
  * ignore the bit.
  */
 export const IFF_BACKPRESSURE = 0x0080;
-const IFF_MULTI_QUEUE = 0x0100;
+export const IFF_MULTI_QUEUE = 0x0100;
 const IFF_DETACH_QUEUE = 0x0400;
 const IFF_NO_PI = 0x1000;
 const IFF_VNET_HDR = 0x4000;
 const TUN_F_CSUM_TSO = 0x01 | 0x02 | 0x04; // checksums, TCP segmentation over IPv4 and IPv6
 const TUN_F_USO = 0x20 | 0x40; // UDP segmentation, Linux 6.2 and newer
-const MODE = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | IFF_MULTI_QUEUE | IFF_DETACH_QUEUE;
+/** The TUNSETIFF flags that determine the frame format of overlayd's TAPs. */
+export const TAP_MODE = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR;
 
 /** virtio_net_hdr_v1. */
 const VNET_HEADER_SIZE = 12;
@@ -48,11 +50,6 @@ const VNET_HEADER_SIZE = 12;
  */
 export function isTun(fd: number): boolean {
   return libc.ioctl(fd, TUNGETFEATURES, new Uint8Array(4)) === 0;
-}
-
-/** The TUNSETIFF flags of an overlayd TAP with this number of queues. */
-export function tapMode(queues: number): number {
-  return IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | (queues > 1 ? IFF_MULTI_QUEUE : 0);
 }
 
 /**
@@ -66,13 +63,24 @@ export function attach(fd: number, name: string, mode: number): boolean {
 }
 
 /**
- * The interface that the descriptor is attached to. Undefined if the interface is gone, or if this is not a
- * tun descriptor.
+ * Stops the kernel from sending frames to this queue of a multi-queue TAP, and discards its waiting frames.
+ * Unlike closing, this also works while other processes have the descriptor. It needs no capability.
  */
-export function attachedTo(fd: number): { readonly name: string; readonly mode: number } | undefined {
+export function detach(fd: number): void {
+  const request = ifreq('');
+  ifreqValue(request).setUint16(0, IFF_DETACH_QUEUE, true);
+  libc.ioctl(fd, TUNSETQUEUE, request);
+}
+
+/**
+ * The name of the TAP that the descriptor is attached to. Undefined if the interface is gone, if its frame
+ * format is not overlayd's, or if the queue was detached.
+ */
+export function attachedName(fd: number): string | undefined {
   const request = ifreq('');
   if (libc.ioctl(fd, TUNGETIFF, request) < 0) return undefined;
-  return { name: ifreqName(request), mode: ifreqValue(request).getUint16(0, true) & MODE };
+  const mode = ifreqValue(request).getUint16(0, true) & (TAP_MODE | IFF_DETACH_QUEUE);
+  return mode === TAP_MODE ? ifreqName(request) : undefined;
 }
 
 /**

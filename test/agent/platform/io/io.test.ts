@@ -136,7 +136,7 @@ void tap.test('interfaces', async (t) => {
     'OVL_LINK',
   );
   t.equal(
-    code(() => openTap({ name: 'a/b', mtu: 1450, queues: 1, offload: true, persist: false })),
+    code(() => openTap({ name: 'a/b', mtu: 1450, offload: true, persist: false })),
     'OVL_TAP_NAME',
   );
 });

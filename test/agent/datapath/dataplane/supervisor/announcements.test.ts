@@ -22,7 +22,7 @@ void t.test('to every port of the network but the owner, at a pace, while it is 
   const open = new Map<number, unknown>();
   for (let port = 0; port < 500; port++) {
     const binding = port === 3 ? { mac: MAC } : undefined;
-    open.set(port, { spec: { port, network: port === 4 ? 9 : 0 }, tap: { fds: [1_000 + port] }, binding });
+    open.set(port, { spec: { port, network: port === 4 ? 9 : 0 }, tap: { fd: 1_000 + port }, binding });
   }
   const written: number[] = [];
   let wrote: () => void = () => undefined;
