@@ -13,7 +13,7 @@ for signal in TERM HUP ABRT QUIT USR1; do
   # shellcheck disable=SC2064
   trap "pass $signal" "$signal"
 done
-# SIGINT is the unit's RestartKillSignal. The daemon responds when only its packet threads are left.
+# SIGINT is the unit's RestartKillSignal. The daemon responds when only its packet thread is left.
 trap 'pass USR2' INT
 trap 'exit 0' USR2
 

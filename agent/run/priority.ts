@@ -5,7 +5,7 @@
  * daemon also raises the groups that it has to itself. All of these are shares of the CPU. With a real-time
  * policy, a flood of packets could take all of it.
  *
- * All threads are raised, because the packet threads and the main thread wait for V8's helper threads. Child
+ * All threads are raised, because the packet thread and the main thread wait for V8's helper threads. Child
  * programs start with the normal priority.
  */
 import { readdirSync, readlinkSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 /** The start-up report: configuration, networks, and how to attach containers. */
 import { formatHostPort } from '../platform/config/address.ts';
+import { threadsText } from '../platform/config/threads.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
 import { quoted } from '../platform/base/shell.ts';
 import { driverLine } from '../runtimes/docker/command-line.ts';
@@ -10,6 +11,7 @@ import { renderTable } from '../platform/cli/output.ts';
 export function renderReport(report: StartupReport): string {
   const { allowedNetworks: allowed = ['*'] } = report.cluster;
   const networks = report.networks.filter(({ name }) => allowed.includes('*') || allowed.includes(name));
+  const io = report.io.startsWith('dgram') ? 'dgram' : 'batch';
   const lines = [
     `overlayd ${report.version} is up`,
     `  node        ${report.node}`,
@@ -17,7 +19,7 @@ export function renderReport(report: StartupReport): string {
     `  gossip      ${formatHostPort(report.advertiseAddr, report.gossipPort)} (UDP and TCP)${report.behindRouter ? ', behind a router' : ''}`,
     `  encryption  ${encryptionText(report)}`,
     `  data        ${formatHostPort(report.dataPathAddr, report.dataPort)} (UDP, VXLAN)`,
-    `  io          ${report.io}, ${report.workers} packet ${report.workers === 1 ? 'thread' : 'threads'}`,
+    `  io          ${report.io}, ${threadsText({ workers: report.workers, io })}`,
     `  fast path   ${fastPathText(report.fastPath)}`,
     ...(report.encryption === undefined ? [] : [`  cipher      ${report.encryption}`]),
     `  seeds       ${report.seeds.length === 0 ? 'none configured' : report.seeds.join(', ')}`,

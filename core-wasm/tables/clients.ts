@@ -1,7 +1,7 @@
 /**
  * Marks the ports behind which the clients of tracked connections may be. Only the packets for such a port
- * are looked up in the connection tracking table. The marks are in the header of the connection file, so all
- * packet threads share them.
+ * are looked up in the connection tracking table. The marks are in the header of the connection file, so they
+ * outlive the packet thread.
  */
 import { CONNECTION_HAIRPINS, CONNECTION_PORTS, HOST_PORT } from '../memory/layout';
 import { balancedConnectionsExist } from './connection';

@@ -106,8 +106,7 @@ export function connectionHasRoom(set: usize, end: usize): bool {
 
 /**
  * Adds an ingress connection for the lookup key, which must not be in the table. The arguments are the halves
- * of the ingress host's address. Returns the row, or 0 if other packet threads won every attempt to claim
- * one.
+ * of the ingress host's address. Returns the row, or 0 if another run won every attempt to claim one.
  */
 export function connectionAdd(hostHigh: u64, hostLow: u64): usize {
   const set = connectionSetOfKey();
@@ -161,7 +160,7 @@ function evictionCandidate(set: usize, end: usize): usize {
   let most: u64 = 0;
   for (let row = set; row < end; row += CONNECTION_ROW_SIZE) {
     const connection = connectionInRow(row);
-    // Another packet thread is writing a row that is not in use.
+    // Another run is writing a row that is not in use.
     if (!connection || !connectionIsInUse(connection)) continue;
     const connectionClass = evictionClass(connection);
     if (evictionRank(connection, connectionClass, 0xffff) < most) continue;

@@ -81,6 +81,6 @@ export function shortenProbation(row: usize, seconds: i32): void {
   const state = load<u32>(row, CONNECTION_STATE);
   if (connectionIsTcp(row) || !(state & SECONDS_LEFT) || seconds <= 0) return;
   const left = state & TWO_SECONDS_LEFT && seconds == 1 ? ONE_SECOND_LEFT : 0;
-  // If another packet thread has changed the state, a later packet ends the probation.
+  // If another run has changed the state, a later packet ends the probation.
   atomic.cmpxchg<u32>(row + CONNECTION_STATE, state, (state & ~SECONDS_LEFT) | left);
 }

@@ -7,9 +7,9 @@
  *   client port @32 u32 VNI | protocol << 24 @36 · u8[16] underlay address of the ingress host @40 · u32 last
  *   seen @56 · u32 state @60
  *
- * The table outlives the process: all packet threads, and the next run of the daemon, map the same file.
+ * The table outlives the process: the next run of the daemon maps the same file, in a handover even at once.
  * Therefore rows contain no indexes into other tables, times are seconds since boot, the hash secret is
- * stored in the header, and a packet thread claims a row atomically before writing it.
+ * stored in the header, and a run claims a row atomically before writing it.
  *
  * The table is set-associative, with eight rows per set. A connection whose set is full may be in the other
  * set of its pair. One container can use only an eighth of the sets. connection-eviction.ts chooses a new
@@ -122,10 +122,7 @@ export function connectionInit(base: usize): void {
   store<u64>(secrets, load<u64>(STATE_SEED_B), 8);
 }
 
-/**
- * Seconds since `seen`. The result is signed, because the clocks of two packet threads may differ by a
- * second.
- */
+/** Seconds since `seen`. The result is signed, because the clocks of two runs may differ by a second. */
 function age(seen: u32): i32 {
   return (now() - seen) as i32;
 }
@@ -392,10 +389,7 @@ export function connectionSetHost(row: usize, host: usize): void {
   store<u64>(row, load<u64>(host, 8), HOST + 8);
 }
 
-/**
- * True if the row still matches the lookup key, that is, no other packet thread has replaced it since the
- * lookup.
- */
+/** True if the row still matches the lookup key, that is, no other run has replaced it since the lookup. */
 export function connectionIsSame(row: usize): bool {
   return inline.always(connectionMatches(row, STATE_CONNECTION_KEY));
 }
@@ -498,10 +492,7 @@ export function connectionStamp(row: usize): u64 {
   return load<u64>(row, SEEN);
 }
 
-/**
- * Claims a row for exclusive writing. Returns false if another packet thread has changed it since `stamp` was
- * read.
- */
+/** Claims a row for exclusive writing. Returns false if another run has changed it since `stamp` was read. */
 export function connectionTake(row: usize, stamp: u64): bool {
   connectionInvalidate(row);
   return atomic.cmpxchg<u64>(row + SEEN, stamp, (now() as u64) | ((CLAIMED as u64) << 32)) == stamp;

@@ -82,7 +82,7 @@ export function hairpinFindDefault(): usize {
   return row;
 }
 
-/** Adds a row for the lookup key. Returns 0 if other packet threads won every attempt to claim one. */
+/** Adds a row for the lookup key. Returns 0 if another run won every attempt to claim one. */
 export function hairpinAdd(way: u32): usize {
   const row = connectionAdd(0, way);
   if (row) hairpinMark(row);

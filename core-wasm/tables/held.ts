@@ -14,9 +14,7 @@ export const HELD_FRAME_MAX: u32 = HELD_SIZE - HEADER_SIZE;
 /** The header of a slot. The frame follows it. */
 @unmanaged
 export class Held {
-  /**
-   * The connection's other end. Each packet thread numbers its own tickets, so a ticket alone is ambiguous.
-   */
+  /** The connection's other end. A restarted packet thread reuses tickets, so a ticket alone is ambiguous. */
   remoteHigh: u64;
   remoteLow: u64;
   /** 0 if the slot is free. */

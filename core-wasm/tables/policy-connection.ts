@@ -111,7 +111,7 @@ export function policyConnectionFind(key: usize, endpoint: u32): usize {
   return 0;
 }
 
-/** Clears a flag. Returns true if it was set, which only one packet thread is told. */
+/** Clears a flag. Returns true if it was set, which only one run is told. */
 export function policyConnectionTakeFlag(row: usize, flag: u32): bool {
   return connectionHas(row, flag) && (atomic.and<u32>(row + CONNECTION_STATE, ~flag) & flag) != 0;
 }
@@ -135,7 +135,7 @@ export function policyConnectionUpdate(row: usize, outcome: u32, permit: u64): v
 }
 
 /**
- * Stores a connection for the key, in `row` unless that is 0. Returns its row, or 0 if other packet threads
+ * Stores a connection for the key, in `row` unless that is 0. Returns its row, or 0 if another run
  * won every attempt to claim one.
  */
 export function policyConnectionPut(
@@ -210,7 +210,7 @@ function claim(key: usize, isInbound: bool): usize {
     if (!row) return 0;
     const stamp = connectionStamp(row);
     const isEvicted = isLoss(row);
-    // A row that is alive but not in use has just been claimed by another packet thread.
+    // A row that is alive but not in use has just been claimed by another run.
     if ((isEvicted && !connectionIsInUse(row)) || !connectionTake(row, stamp)) continue;
     if (isEvicted) count(COUNTER_CONNECTIONS_EVICTED, 1);
     return (lastClaimed = row);
@@ -218,7 +218,7 @@ function claim(key: usize, isInbound: bool): usize {
   return 0;
 }
 
-/** Returns a free row, or else the row to reuse. Returns 0 if other packet threads are writing all rows. */
+/** Returns a free row, or else the row to reuse. Returns 0 if another run is writing all rows. */
 function evictionCandidate(start: usize, end: usize, key: usize, isInbound: bool): usize {
   for (let row = start; row < end; row += CONNECTION_ROW_SIZE) {
     if (!connectionIsRetained(row)) return row;

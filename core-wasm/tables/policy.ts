@@ -10,7 +10,7 @@
  * A policy is replaced atomically: its rules are staged one by one, and `policyPut` activates them together.
  *
  * The generation changes whenever a verdict may have become stricter. The main thread chooses it, so that
- * it is the same in all packet threads and differs from those of the daemon's earlier runs. The endpoint
+ * it survives a packet thread's restart and differs from those of the daemon's earlier runs. The endpoint
  * number tells a container from its predecessor.
  */
 import { fillBucket } from '../memory/bucket';

@@ -35,7 +35,7 @@ for (const { version, own } of FAMILIES) {
       sub.equal(core.outcome(origin, frame), 'policy-in');
       const [denial] = core.verdicts().records;
       core.setMembers('clients', [{ prefix: inbound.source, owner: PEER }]);
-      sub.equal(retry(core, { ...denial!, source: own }), '', "another packet thread's ticket finds nothing");
+      sub.equal(retry(core, { ...denial!, source: own }), '', "a dead packet thread's ticket finds nothing");
       sub.equal(retry(core, denial), 'port 1');
       sub.same(core.h.outs()[0]!.frame, frame);
       sub.match(core.verdicts().records, [{ event: 'new', verdict: 'allowed' }]);

@@ -218,7 +218,7 @@ void t.test('a connection ends, moves to another host, or to this one', async (s
   sub.equal(wayOf(sub, home, back), 'out');
 });
 
-void t.test('other packet threads and the next run know the connection', async (sub) => {
+void t.test('a restarted packet thread and the next run know the connection', async (sub) => {
   const [before, after] = [pair().home, pair().home];
   const file = ConnectionFile.open(join(sub.testdir(), 'connections'), before.core.constants, silentLog);
   for (const { core } of [before, after]) mapConnections(core, addressOf(core.bytes), file.fd);

@@ -15,10 +15,7 @@ import type { DriverParts } from './peer-driver.ts';
 
 /** Firewalls forget a flow without replies after about 30 s. */
 const REPEAT_MS = 10_000;
-/**
- * The most ports that a host can announce. A host with more than five packet threads has too many, and
- * announces none.
- */
+/** The most ports of a peer that are used. Hosts of 0.6.0 and earlier announce up to this many. */
 const PORTS_MAX = 48;
 const PRIVILEGED_PORTS = 1_024;
 const BYTE = new Uint8Array(1);
@@ -31,8 +28,7 @@ export function announceSourcePorts(
   { gossip, dataplane }: DriverParts,
   driverPorts: readonly number[],
 ): boolean {
-  const ports = [...dataplane.sourcePorts(), ...driverPorts];
-  return gossip.setSourcePorts(ports.length > PORTS_MAX ? [] : ports);
+  return gossip.setSourcePorts([...dataplane.sourcePorts(), ...driverPorts]);
 }
 
 export function punchHoles({ gossip, dataplane, reconciler }: DriverParts, echo: EchoDriver): Unwatch {

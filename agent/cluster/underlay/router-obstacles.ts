@@ -67,5 +67,5 @@ export function olderMembers(members: readonly Peer[]): Peer[] {
 
 export function upgradeFix(older: readonly Peer[]): string {
   const names = listed(older.map(({ name }) => name).sort(), NAMED_MAX);
-  return `Upgrade ${names} to 0.4.0 or newer, without the settings "workers" and "wire-version". Hosts behind a router then start to work within two minutes.`;
+  return `Upgrade ${names} to the version of this host, without the setting "wire-version". On 0.4.0 to 0.6.0, it is enough to remove the settings "workers" and "wire-version". Hosts behind a router then start to work within two minutes.`;
 }

@@ -97,7 +97,7 @@ export interface Policy {
   /** Sets the indexes of the peers that enforce no policy, for `PortPolicy.refusesOldHosts`. */
   setOldHosts(peers: readonly number[]): void;
   /**
-   * Resolves when every packet thread has applied all earlier changes, and the kernel's flow cache has no
+   * Resolves when the packet thread has applied all earlier changes, and the kernel's flow cache has no
    * entry that contradicts them. It waits for a thread that is being restarted, and also resolves when
    * the data path stops.
    */

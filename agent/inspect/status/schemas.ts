@@ -86,7 +86,7 @@ export const statusSchema = z.object({
   io: z.enum(['batch', 'dgram']),
   /** Containers' frames are read and written by io_uring; absent from older daemons. */
   ioUring: z.boolean().optional(),
-  workers: z.int().describe('The number of packet threads'),
+  workers: z.int().describe('The value of the setting "workers"'),
   /** Absent from older daemons. */
   fastPath: fastPathSchema.optional(),
   /**

@@ -66,7 +66,7 @@ export class EarlyVerdicts {
     const { dataplane, policy, now = monotonicMs } = options;
     this.#options = options;
     this.#now = now;
-    // The packet threads deny by the old rules until they have applied the change.
+    // The packet thread denies by the old rules until it has applied the change.
     this.#review = new CoalescedTask(() => dataplane.applied().then(() => this.flushVerdicts()));
     this.#unwatch = unwatchAll(
       dataplane.verdicts.watch((batch) => this.#handle(batch)),

@@ -59,7 +59,7 @@ export interface ModeChangeOptions {
 
 const requestSchema = z.object({ network: z.string() });
 /**
- * The mode, the digest of the stored rules and the encryption that the host's packet threads have applied.
+ * The mode, the digest of the stored rules and the encryption that the host's packet thread has applied.
  * All fields are absent if the host does not know the network.
  */
 const reportSchema = z
@@ -207,8 +207,8 @@ export class ModeChange implements ModeChanges {
     if (unable.length === 0) return;
     throw encryptionObstacle(
       name,
-      `overlayd on ${listedHosts(unable)} has no keyring, or has several packet threads`,
-      'Close the cluster with "overlayd init --adopt", or give all hosts the setting "keyring". Remove the setting "workers".',
+      `overlayd on ${listedHosts(unable)} has no keyring, or runs 0.6.0 or earlier with several packet threads`,
+      'Close the cluster with "overlayd init --adopt", or give all hosts the setting "keyring". Upgrade a host with several packet threads, or remove the setting "workers" there.',
     );
   }
 

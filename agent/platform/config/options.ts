@@ -22,6 +22,7 @@ import {
 import { parseInterval } from './interval.ts';
 import { parsePortRange } from './port-ranges.ts';
 import type { VALUE_SCHEMAS } from './schema.ts';
+import { THREADS_MAX } from './threads.ts';
 
 /** The name of a schema, or a list of choices. */
 type ValueType = keyof typeof VALUE_SCHEMAS | readonly string[];
@@ -271,8 +272,7 @@ const TABLE = {
     default: TUNNEL_VERSIONS.max,
   }),
   workers: option('workers', 'workers', {
-    description:
-      'number of packet threads; more than one excludes encryption, the fast path and hosts behind routers',
+    description: `number of threads that forward frames: one packet thread, and assistants for encryption and output; at most ${THREADS_MAX} are started, and one if "io" is dgram`,
     default: 1,
   }),
   io: option('io', ['batch', 'uring', 'read', 'dgram'], {

@@ -20,7 +20,7 @@ export interface CloseOptions {
   /** Also remove interfaces that containers may be attached to. */
   readonly removeTaps: boolean;
   /**
-   * Present if the packet threads keep forwarding until the next run takes over. It keeps duplicates of the
+   * Present if the packet thread keeps forwarding until the next run takes over. It keeps duplicates of the
    * descriptors, which that run finds in its descriptor store.
    */
   readonly handOver?: (name: string, fds: readonly number[]) => void;

@@ -1,4 +1,4 @@
-/** The old side of a handover (messages.ts): a stopped daemon whose packet threads still forward. */
+/** The old side of a handover (messages.ts): a stopped daemon whose packet thread still forwards. */
 import { toHex } from '../../../proto/bytes.ts';
 import { STALL_MS } from '../../datapath/dataplane/checks.ts';
 import type { Punt } from '../../datapath/dataplane/dataplane.ts';
@@ -32,7 +32,7 @@ export class FrozenRun implements Handover {
     this.#layers = layers;
   }
 
-  /** Stops the daemon except for its packet threads. If it throws, those have stopped too. */
+  /** Stops the daemon except for its packet thread. If it throws, that has stopped too. */
   async freeze(): Promise<void> {
     const { features, descriptors, config } = this.#layers;
     const handOver = (name: string, fds: readonly number[]): void => {

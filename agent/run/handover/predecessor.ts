@@ -1,4 +1,4 @@
-/** The new daemon's connection to the frozen run whose packet threads still forward (messages.ts). */
+/** The new daemon's connection to the frozen run whose packet thread still forwards (messages.ts). */
 import type { Address } from '../../../proto/env.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal } from '../../platform/base/signal.ts';

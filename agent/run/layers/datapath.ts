@@ -16,7 +16,7 @@ import { openTapMtus } from '../../cluster/peers/tap-mtus.ts';
 import type { TapMtus } from '../../cluster/peers/tap-mtus.ts';
 import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
-import { threadCount } from '../../platform/config/threads.ts';
+import { checkThreadCount, threadCount } from '../../platform/config/threads.ts';
 import { ENCRYPTION_BYTES } from '../../platform/config/underlay.ts';
 import type { PlatformLayer } from './platform.ts';
 
@@ -43,6 +43,7 @@ export async function openDatapath(
   opening.catch(() => undefined);
   const trial = features.add(await tryFastPath(config));
   const { dataplane } = features.add(await opening);
+  features.add({ findings: () => checkThreadCount(config) });
   const interfaces = features.add(new InterfaceWatch(log));
   features.add({ close: watchPorts(dataplane, interfaces) });
   features.add({ close: reportRecreatedTaps(dataplane, below.notices, log) });

@@ -4,7 +4,7 @@
  * stages/cache/ chooses what is cached.
  *
  * Each entry also has a CacheRecord, which the programs do not read. A list of all valid slots keeps the cost
- * of the periodic walk proportional to the number of entries. Only one packet thread may use the cache.
+ * of the periodic walk proportional to the number of entries.
  */
 import { VXLAN_SIZE } from '../../formats/vxlan';
 import { mix64 } from '../../memory/bytes';

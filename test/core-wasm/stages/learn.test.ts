@@ -223,15 +223,12 @@ for (const build of ['release', 'debug'] as const) {
     }
   });
 
-  void t.test(
-    `${build}: a MAC that another packet thread has learnt does not replace a pinned row`,
-    async (sub) => {
-      const h = bench(build);
-      h.fdb(NET, mac(MAC_A), 3, h.constant('FDB_STATIC'));
-      h.fdb(NET, mac(MAC_A), 0, h.constant('FDB_LOCAL'));
-      sub.same(h.destination(NET, mac(MAC_A)), { destination: 3, flags: h.constant('FDB_STATIC') });
-    },
-  );
+  void t.test(`${build}: a copied local MAC does not replace a pinned row`, async (sub) => {
+    const h = bench(build);
+    h.fdb(NET, mac(MAC_A), 3, h.constant('FDB_STATIC'));
+    h.fdb(NET, mac(MAC_A), 0, h.constant('FDB_LOCAL'));
+    sub.same(h.destination(NET, mac(MAC_A)), { destination: 3, flags: h.constant('FDB_STATIC') });
+  });
 
   void t.test(`${build}: a port states only so many IPs`, async (sub) => {
     const h = bench(build, 1);

@@ -82,7 +82,7 @@ for (const family of FAMILIES) {
     sub.same(questions(h), []);
   });
 
-  void t.test(`IPv${version}: what another packet thread has learnt`, async (sub) => {
+  void t.test(`IPv${version}: a local address that a command has added`, async (sub) => {
     const h = bench();
     const learnt = {
       a: NET,

@@ -4,6 +4,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { splitDrops } from '../../../platform/base/findings/harmless-drops.ts';
 import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { formatHostPort } from '../../../platform/config/address.ts';
+import { threadsText } from '../../../platform/config/threads.ts';
 import { fastPathText } from '../../../datapath/fast-path/summary.ts';
 import { copiedStateFix } from '../../../cluster/enrolment/refusals.ts';
 import { clusterText } from '../../../cluster/enrolment/summary.ts';
@@ -173,7 +174,6 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
   });
   const { fromTap, toTap, fromTunnel, toTunnel } = status.frames;
   const health = status.ready ? colour('green', 'ready') : colour('red', 'not ready');
-  const threads = `${status.workers} packet ${status.workers === 1 ? 'thread' : 'threads'}`;
   const summary = [
     `node       ${printable(status.node)} (overlayd ${status.version}), up ${humanDuration(status.uptimeSeconds)}, ${health}`,
     ...revokedLine(status),
@@ -183,7 +183,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
     `gossip     ${gossipText(status)}`,
     `encryption ${encryptionText(status.gossipEncryption)}`,
-    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${threads}`,
+    `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${threadsText(status)}`,
     ...fastPathLine(status),
     ...priorityLine(status),
     `peers      ${peers.join(', ')}`,

@@ -155,7 +155,7 @@ function unreadFinding({ name, encrypted, rival }: PortsFacts['unread'][number])
     severity: 'warn',
     what: `${closed}: ${encrypted ? 'the network is encrypted, and this host cannot use encryption' : 'this host has reached its limit of networks'}`,
     cure: encrypted
-      ? `Set ${setting('keyring')} and use one packet thread, or set ${setting('ingress', 'off')}. Then restart overlayd.`
+      ? `Set ${setting('keyring')}, or set ${setting('ingress', 'off')}. Then restart overlayd.`
       : `Remove unused networks, or set ${setting('ingress', 'off')} and restart overlayd.`,
   };
 }

@@ -146,7 +146,7 @@ void tap.test('the start-up report', async (t) => {
       ...IDLE,
       mode: 'off',
       wanted: 'on',
-      reason: 'it needs a single packet thread, and there are 2',
+      reason: 'kernels with PREEMPT_RT are not supported',
     } as const,
     encryption: 'AES-256-GCM by OpenSSL',
     socket: '/run/overlayd/overlayd.sock',
