@@ -43,7 +43,7 @@ export type Request =
   | { readonly call: 'open-ports'; readonly specs: readonly TapSpec[] }
   | { readonly call: 'mtu'; readonly port: number; readonly mtu: number }
   | { readonly call: 'bind'; readonly port: number; readonly binding?: PortBinding }
-  /** Answers with the verdicts since the last such call, once the packet threads have applied the members. */
+  /** Answers with the verdicts since the last such call, once the packet thread has applied the members. */
   | { readonly call: 'members'; readonly set: string; readonly members: readonly SetMember[] }
   | { readonly call: 'policy'; readonly port: number; readonly policy: PortPolicy }
   | { readonly call: 'close-port'; readonly port: number; readonly removeTap: boolean }

@@ -151,10 +151,8 @@ netnsTest('routed networks', ['ping'], async (t: Test) => {
 });
 
 for (const threads of [1, 2])
-  netnsTest(
-    `a container that has said nothing yet, on the same host, packet threads ${threads}`,
-    ['ping'],
-    (t) => reachSilent(t, threads),
+  netnsTest(`a container that has said nothing yet, on the same host, threads ${threads}`, ['ping'], (t) =>
+    reachSilent(t, threads),
   );
 
 async function reachSilent(t: Test, threads: number): Promise<void> {

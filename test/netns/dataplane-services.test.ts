@@ -67,9 +67,7 @@ async function carriesAll(t: Test, from: Host | Container, to: string): Promise<
 }
 
 for (const threads of [1, 2])
-  netnsTest(`a service with members on two hosts, packet threads ${threads}`, ['ping'], (t) =>
-    balance(t, threads),
-  );
+  netnsTest(`a service with members on two hosts, threads ${threads}`, ['ping'], (t) => balance(t, threads));
 
 async function balance(t: Test, threads: number): Promise<void> {
   const testbed = new Testbed();

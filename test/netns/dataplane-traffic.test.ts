@@ -51,7 +51,7 @@ const SETTINGS: readonly Setting[] = withSoak(
 for (const setting of SETTINGS) {
   const { io, underlay, threads, encrypted = 'clear' } = setting;
   netnsTest(
-    `traffic: ${io}, ${underlay} underlay, packet threads ${threads}, ${encrypted}`,
+    `traffic: ${io}, ${underlay} underlay, threads ${threads}, ${encrypted}`,
     ['ping', 'iperf3'],
     async (t) => {
       const pair = await startPair(t, setting);

@@ -161,7 +161,10 @@ unitTest('hosts at home and their relay restart without a pause', async (t) => {
   );
 });
 
-for (const config of withSoak([{ io: 'dgram' }], [{ 'fast-path': 'off' }, { workers: 2 }]))
+for (const config of withSoak(
+  [{ io: 'dgram' }],
+  [{ 'fast-path': 'off' }, { 'fast-path': 'off', workers: 2 }],
+))
   unitTest(
     `unencrypted traffic continues without the fast path, with ${JSON.stringify(config)}`,
     async (t) => {

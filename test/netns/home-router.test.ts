@@ -71,7 +71,10 @@ netnsTest('hosts behind routers are full members', [...HOME_PROGRAMS, 'dig'], as
     await first.addHost(11),
     await second.addHost(10),
   ];
-  const daemons = await Promise.all(hosts.map((host) => start({ host })));
+  // The server and host b have an assistant thread.
+  const daemons = await Promise.all(
+    hosts.map((host, i) => start({ host }, i % 2 === 0 ? ['--workers', '2'] : [])),
+  );
   const [server, a, b, c] = daemons as [Daemon, Daemon, Daemon, Daemon];
   await server.client('init');
   await createPoliced(server, 'plain', 87, 'off');

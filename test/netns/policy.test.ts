@@ -44,9 +44,9 @@ const VARIANTS = withSoak<Variant, Variant>(
   [
     { title: 'without the fast path', args: ['--fast-path', 'off'], networks: ['plain', 'encrypted'] },
     {
-      title: 'with several packet threads',
+      title: 'with assistant threads',
       args: ['--fast-path', 'off', '--workers', '3'],
-      networks: ['plain'],
+      networks: ['plain', 'encrypted'],
     },
   ],
 );

@@ -101,7 +101,9 @@ async function setUp(t: Test, flags: string) {
   await until('the hosts carry the traffic', WAIT_MS, async () => {
     const before = await framesInDaemons(daemons);
     const { answered } = await exchange(client.place, direct(83), 10, SILENCE_MS);
-    return answered === 40 && (flags !== '--fast-path on' || (await framesInDaemons(daemons)) - before < 20);
+    return (
+      answered === 40 && (!flags.includes('--fast-path on') || (await framesInDaemons(daemons)) - before < 20)
+    );
   });
   return { hosts, daemons, args, overlayd, client: client.place, backends, direct, viaService };
 }
@@ -165,7 +167,7 @@ netnsTest(
   },
 );
 
-for (const flags of withSoak(['--fast-path on'], ['--fast-path off', '--workers 2'])) {
+for (const flags of withSoak(['--fast-path on'], ['--fast-path off', '--fast-path on --workers 2'])) {
   netnsTest(
     `a closed connection does not hold up a new one, with ${flags}`,
     FAST_PATH_PROGRAMS,

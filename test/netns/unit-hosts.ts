@@ -54,10 +54,17 @@ export class UnitHost {
     this.#spares = spares;
   }
 
-  static async start(t: Test, host: Host, config: object = {}): Promise<UnitHost> {
+  /** `dropIn` returns settings of the service that hold until `addDropIn` replaces them. */
+  static async start(
+    t: Test,
+    host: Host,
+    config: object = {},
+    dropIn: (directory: string) => string = () => '',
+  ): Promise<UnitHost> {
     const spares = ['a', 'b', 'c'].map((name) => addNamespace(host, name));
     const units = (directory: string): Record<string, string> => ({
       ...helperUnits(),
+      'overlayd.service.d/user.conf': `[Service]\n${dropIn(directory)}\n`,
       'overlayd.service.d/hold.conf': `[Service]
 ExecStartPre=/bin/sh -c 'while [ -e ${directory}/hold ]; do sleep 0.05; done'
 TimeoutStartSec=infinity

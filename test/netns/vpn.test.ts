@@ -72,7 +72,7 @@ netnsTest('traffic stays on the VPN that the hosts joined through', VPN_PROGRAMS
   b.ip('route', 'add', '100.64.0.0/24', 'dev', 'wg0');
   await continues('the routes vanished while only the kernel forwarded');
 
-  // Broadcasts always pass through the daemon, whose packet threads stop after most of its other parts.
+  // Broadcasts always pass through the daemon, whose packet thread stops after most of its other parts.
   const { place } = await attach(second, 'broadcaster', 'blue');
   const ping = place.spawn(['ping', '-qb', '-c', '60000', '-i', '0.002', '255.255.255.255', '-I', 'eth0']);
   b.ip('route', 'del', '100.64.0.0/24');

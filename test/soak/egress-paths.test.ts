@@ -1,4 +1,4 @@
-/** Egress hosts beside policy, narrow and relayed paths, packet threads, and a missed update. */
+/** Egress hosts beside policy, narrow and relayed paths, assistants, and a missed update. */
 import tap from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -55,7 +55,7 @@ for (const encrypted of [false, true])
   );
 
 netnsTest(
-  "the sender's dns: rules apply, with several packet threads",
+  "the sender's dns: rules apply, with an assistant thread",
   [...EGRESS_PROGRAMS, 'dig'],
   async (t) => {
     const args = ['--workers', '2', '--fast-path', 'off'];

@@ -1,5 +1,6 @@
 /**
- * `networks update --encrypted` beside a real host of 0.4.0, and beside a host with several packet threads.
+ * `networks update --encrypted` beside a real host of 0.4.0, and beside a host of 0.6.0 with several packet
+ * threads.
  */
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -13,18 +14,21 @@ import { keyringOn, showsUnencrypted } from '../netns/encrypt-in-place.ts';
 import { FAST_PATH_PROGRAMS, attach } from '../netns/fast-path-hosts.ts';
 import { nft } from '../netns/gateway-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { reaches } from '../netns/kubernetes-nodes.ts';
 import { SteadyConnections, connectionsTo, startEcho } from '../netns/steady-connections.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
 const RELEASE = 'a1cfed7';
+const LAST_WITH_PACKET_THREADS = 'ee1ccfb';
 const CUT =
   'table inet cut { chain input { type filter hook input priority -300; iifname "eth0" drop; }; chain output { type filter hook output priority -300; oifname "eth0" drop; }; }';
 
 const problem =
   testbedProblem()?.message ??
   missing([...FAST_PATH_PROGRAMS, ...CAPTURE_PROGRAMS, 'nft']) ??
-  buildProblem(RELEASE);
+  buildProblem(RELEASE) ??
+  buildProblem(LAST_WITH_PACKET_THREADS);
 
 const create = (daemon: Daemon, name: string): Promise<NetworkDetail> =>
   daemon.json('networks', 'create', name, '--subnet', '10.81.0.0/16', '--subnet', 'fd81::/64');
@@ -100,19 +104,20 @@ rootTest('encryption beside a host of 0.4.0', problem, async (t) => {
   });
 });
 
-rootTest('encryption beside a host with several packet threads', problem, async (t) => {
+rootTest('encryption beside a host of 0.6.0 with several packet threads', problem, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const [host, busyHost] = [testbed.addHost(), testbed.addHost()];
   const single = await startHost(host, { args: keyringOn(host) });
-  const busy = await startHost(busyHost, { args: [...keyringOn(busyHost), '--workers', '2'] });
+  const args = [...keyringOn(busyHost), '--workers', '2'];
+  const busy = await startHost(busyHost, { args, program: buildRelease(LAST_WITH_PACKET_THREADS) });
   daemons.push(single, busy);
   await Promise.all([single.ready(1), busy.ready(1)]);
-  await create(busy, 'blue');
-  await attach(busy, 'user', 'blue');
+  const { vni } = await create(busy, 'blue');
+  const user = await attach(busy, 'user', 'blue');
   await untilShows(single, 'blue', (network) => network?.members.includes('h2'));
   t.match(await encrypt(single, 'blue'), {
     status: 1,
-    stderr: /on h2 has no keyring, or has several packet threads/,
+    stderr: /on h2 has no keyring, or runs 0.6.0 or earlier with several packet threads[^]*Upgrade /,
   });
 
   await nft(busyHost.namespace, CUT);
@@ -120,4 +125,17 @@ rootTest('encryption beside a host with several packet threads', problem, async 
   await nft(busyHost.namespace, 'delete table inet cut');
   await finding(busy, /"blue" is encrypted, but there are 2 packet threads, so its containers/);
   t.match(await encrypt(single, 'blue'), { stderr: /h2 did not confirm/ });
+
+  await busy.stop();
+  const upgraded = await startHost(busyHost, { args });
+  daemons.push(upgraded);
+  await upgraded.ready(1);
+  const server = await attach(single, 'server', 'blue');
+  await Promise.all([startEcho(server.place), reaches(user.place, server.ips[0]!)]);
+  const connections = new SteadyConnections();
+  const flows = Array.from({ length: 8 }, (_, flow) => connectionsTo(`flow ${flow}`, server.ips.slice(0, 1)));
+  connections.start(user.place, flows.flat());
+  t.same(await connections.stalled(), [], 'after the upgrade, its running container is connected again');
+  t.notOk(await showsUnencrypted(busyHost, vni));
+  await connections.stop();
 });

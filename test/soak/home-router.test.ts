@@ -250,25 +250,31 @@ netnsTest('join and the doctor report a line that drops large packets', HOME_PRO
 
 const problem = testbedProblem()?.message ?? missing(HOME_PROGRAMS) ?? buildProblem('762d6c3');
 
-for (const release of ['762d6c3', '23de7d0'] as const) {
-  rootTest(`join names a server of release ${release}, whose upgrade is enough`, problem, async (t) => {
-    const { testbed, start } = cloudTestbed(t);
-    const home = await Home.create(testbed);
-    const old = await start({ host: await addServer(testbed) }, [], { program: buildRelease(release) });
-    const a = await start({ host: await home.addHost(10) });
-    await old.client('init');
-    t.match(await joinThrough(old, a), {
-      status: 1,
-      stderr: `Upgrade ${old.host.name} to 0.4.0 or newer`,
-    });
-    // The host at home must not notice the restart, because it would then join again and see the new release.
-    const upgraded = await whileFrozen(a, async () => {
-      await old.stop();
-      return start(old);
-    });
-    t.match(await joinThrough(upgraded, a), { status: 0, stderr: /^$/ });
-    await untilPath(upgraded, a, 'direct');
-  });
+for (const [release, ...args] of [['762d6c3'], ['23de7d0'], ['ee1ccfb', '--workers', '2']] as const) {
+  rootTest(
+    `join names a server of release ${[release, ...args].join(' ')}, whose upgrade is enough`,
+    problem,
+    async (t) => {
+      const { testbed, start } = cloudTestbed(t);
+      const home = await Home.create(testbed);
+      const old = await start({ host: await addServer(testbed) }, [...args], {
+        program: buildRelease(release),
+      });
+      const a = await start({ host: await home.addHost(10) });
+      await old.client('init');
+      t.match(await joinThrough(old, a), {
+        status: 1,
+        stderr: `Upgrade ${old.host.name} to the version of this host`,
+      });
+      // The host at home must not notice the restart. It would then join again and see the new release.
+      const upgraded = await whileFrozen(a, async () => {
+        await old.stop();
+        return start(old, [...args]);
+      });
+      t.match(await joinThrough(upgraded, a), { status: 0, stderr: /^$/ });
+      await untilPath(upgraded, a, 'direct');
+    },
+  );
 }
 
 rootTest('a host of 0.3.0 that joins later keeps working', problem, async (t) => {
