@@ -64,6 +64,7 @@ import {
   messageNameLength,
   messageTos,
   messageTruncated,
+  prefetchHeaders,
 } from '../rings/receive';
 import { txPending } from '../rings/transmit';
 import { ACTION, Action } from '../stages/action';
@@ -146,6 +147,7 @@ export function queueEncrypted(messages: u32): u32 {
 }
 
 function queueMessage(peer: u32, message: u32): void {
+  prefetchHeaders(message);
   const size = datagramSize(message);
   let at = messageData(message);
   const end = at + messageLength(message);
