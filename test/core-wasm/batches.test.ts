@@ -92,7 +92,7 @@ void tap.test("an assistant's failures are counted only when the packet thread e
 /** Each lane reads one frame of a busy sender, and handles a turn of its queue. */
 const LANES = {
   datagrams: {
-    read(h: Harness, serial: number): void {
+    read: (h: Harness, serial: number): void => {
       h.receive(0, ADDRESS, vxlan(VNI, frameOf(serial, MAC_B, MAC_FAR)));
       h.core.exports.deferDatagrams(1, false);
       h.core.exports.fromTunnel(1);
@@ -100,7 +100,7 @@ const LANES = {
     takeTurn: (h: Harness) => h.core.exports.fromTunnel(h.core.exports.takeDatagramTurn(true)),
   },
   frames: {
-    read(h: Harness, serial: number): void {
+    read: (h: Harness, serial: number): void => {
       const bytes = concat(vnet(), frameOf(serial));
       h.core.bytes.set(bytes, h.constant('TAP_SLOT_BASE'));
       h.core.exports.fromTapOrDefer(0, h.constant('TAP_SLOT_BASE'), bytes.length);

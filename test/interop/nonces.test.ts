@@ -64,7 +64,7 @@ rootTest('no nonce is used twice across rekeys, a killed thread and restarts', p
 
   await exchange('at first');
   t.notMatch(sender.log(), /packet thread died/, 'the check of the counters has not stopped the threads');
-  await withStalledThread(sender.process.pid!, async () => {
+  await withStalledThread(sender.process.pid, async () => {
     await until('the supervisor kills the threads', 30_000, () => sender.log().includes('is hung'));
   });
   await exchange('with new threads');

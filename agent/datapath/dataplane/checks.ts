@@ -1,6 +1,6 @@
 /**
  * Doctor checks for the data path: capabilities, the TUN device, the open file limit, kernel features and the
- * packet threads.
+ * packet thread.
  */
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { holdsCapability } from '../../platform/io/system-error.ts';
@@ -9,6 +9,7 @@ import type { Finding } from '../../platform/base/findings/finding.ts';
 import { aged } from '../../platform/base/findings/notices.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { Dataplane } from './dataplane.ts';
+import { IDLE_WAKE_MS } from './shared/control-block.ts';
 import { uringFix } from './supervisor/uring-choice.ts';
 
 const TUN_DEVICE = '/dev/net/tun';
@@ -135,8 +136,8 @@ function textOf(path: string): string {
   }
 }
 
-/** An idle packet thread wakes only once a second, so only an older heartbeat shows a stall. */
-export const STALL_MS = 2_000;
+/** Only a heartbeat that is older than the sleep of an idle packet thread shows a stall. */
+export const STALL_MS = 2 * IDLE_WAKE_MS;
 
 export function checkLoop(
   dataplane: Pick<Dataplane, 'heartbeatAgeMs' | 'restartAgeMs' | 'counters'>,

@@ -3,7 +3,8 @@
  * SessionKeys.
  *
  * A session ends when its packet thread dies, because a new thread would lack its replay window. The
- * keys of a removed session are kept until the thread has certainly processed the removal.
+ * keys of a removed session are kept until the thread has processed the removal. It does that only while no
+ * assistant has a batch.
  */
 import type { Command } from './command.ts';
 import { constant } from './shared/core.ts';
@@ -22,15 +23,13 @@ export interface NewSession extends SessionKeyPair {
   readonly vnis: SessionLimit;
 }
 
-/**
- * How long the keys of a removed session are kept. A packet thread reads its commands within milliseconds,
- * and is terminated if it hangs for five seconds.
- */
+/** How long the slot and keys of a removed session are kept at least. Late events may still name the slot. */
 const RETIRE_MS = 15_000;
 
 export class Sessions {
   readonly #constants: CoreConstants;
   readonly #keys: SessionKeys;
+  readonly #hasPendingCommands: () => boolean;
   /** Maps a session's local index to its slot in the core's table. */
   readonly #slots = new Map<number, number>();
   readonly #indexes = new Map<number, number>();
@@ -38,9 +37,10 @@ export class Sessions {
   readonly #retiring = new Map<number, NodeJS.Timeout>();
   #used = 0;
 
-  constructor(constants: CoreConstants, keys: SessionKeys) {
+  constructor(constants: CoreConstants, keys: SessionKeys, hasPendingCommands: () => boolean) {
     this.#constants = constants;
     this.#keys = keys;
+    this.#hasPendingCommands = hasPendingCommands;
   }
 
   /**
@@ -88,14 +88,20 @@ export class Sessions {
     const slot = this.#slots.get(localIndex);
     if (slot === undefined) return undefined;
     this.#forget(slot);
+    this.#retireLater(slot);
+    return command;
+  }
+
+  #retireLater(slot: number): void {
     const timer = setTimeout(() => {
+      // A hung thread may still be using the keys.
+      if (this.#hasPendingCommands()) return this.#retireLater(slot);
       this.#retiring.delete(slot);
       this.#keys.remove(slot);
       this.#free.push(slot);
     }, RETIRE_MS);
     timer.unref();
     this.#retiring.set(slot, timer);
-    return command;
   }
 
   /** Removes all sessions after their packet thread has ended. Returns their local indexes. */

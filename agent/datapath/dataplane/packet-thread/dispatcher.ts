@@ -9,7 +9,8 @@
  * could overtake an earlier batch. Batches grow only when the packet thread falls behind. Without assistants
  * there is only one batch, and every stage runs at once.
  *
- * Between two calls, the core has the current batch selected, into which the loop reads. This is the hot path.
+ * Between two calls, the core has the current batch selected, and the loop reads into it. This file is on the
+ * hot path.
  */
 import { BATCHES_MAX, CipherTask } from '../shared/batch-queues.ts';
 import type { BatchQueues } from '../shared/batch-queues.ts';

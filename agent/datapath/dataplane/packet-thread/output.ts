@@ -110,8 +110,8 @@ export class Output {
   }
 
   /**
-   * Waits briefly for room in the socket's buffer, at most once per batch. Beyond its 8 MB, dropping is better
-   * than queueing.
+   * Waits briefly for room in the socket's buffer, at most once per batch. Beyond its 8 MB, dropping is
+   * better than queueing.
    */
   #waitWritable(fd: number): boolean {
     if (this.#hasWaited) return false;

@@ -1,8 +1,12 @@
 /**
- * Shared memory for signalling between a packet thread and the main thread. With the batched loop, the packet
- * thread never runs its event loop, so it cannot receive posted messages. The main thread sets a flag here
- * instead and writes to the packet thread's eventfd.
+ * Shared memory for signalling between the packet thread and the main thread. With the batched loop, the
+ * packet thread never runs its event loop, so it cannot receive posted messages. The main thread sets a flag
+ * here instead and writes to the packet thread's eventfd.
  */
+
+/** An idle packet thread wakes this often, for the heartbeat and for ageing. */
+export const IDLE_WAKE_MS = 1000;
+
 const CONTROL_WORDS = 16;
 const STOP = 0;
 const HEARTBEAT_MS = 1;

@@ -174,7 +174,7 @@ class Supervisor implements Dataplane, ThreadListener {
       constant(constants, 'SESSION_MAX'),
       options.threads,
     );
-    this.#sessions = new Sessions(constants, this.#keys);
+    this.#sessions = new Sessions(constants, this.#keys, () => this.#keeper.hasPendingCommands);
     this.#connections = ConnectionFile.open(options.connectionFile, constants, log);
     this.#policyConnections = ConnectionFile.open(
       options.connectionFile && `${options.connectionFile}.policy`,

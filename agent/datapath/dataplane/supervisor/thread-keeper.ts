@@ -132,11 +132,14 @@ export class ThreadKeeper {
     }
   }
 
+  get hasPendingCommands(): boolean {
+    const commands = this.#thread?.commands;
+    return commands !== undefined && !commands.hasTaken(commands.last);
+  }
+
   /** Returns undefined while the packet thread is missing, has pending commands, or is changing its table. */
   settledFdb(): FdbRow[] | undefined {
-    if (this.#thread === undefined) return undefined;
-    const { commands, core } = this.#thread;
-    return commands.hasTaken(commands.last) ? readStableFdb(core) : undefined;
+    return this.core === undefined || this.hasPendingCommands ? undefined : readStableFdb(this.core);
   }
 
   /** Call this when the packet thread has died. Its replacement starts after a backoff delay. */
@@ -153,7 +156,7 @@ export class ThreadKeeper {
 
   endIfHung(): void {
     if (this.#thread?.isHung(monotonicMs(), HANG_MS) !== true) return;
-    this.#options.log.error({}, 'a packet thread is hung; terminating it');
+    this.#options.log.error({}, 'the packet thread or an assistant is hung; terminating them');
     this.#thread.terminate();
   }
 

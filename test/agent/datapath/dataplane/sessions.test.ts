@@ -1,4 +1,5 @@
 /** Places of sessions: as many as there are, whatever was refused (agent/datapath/dataplane/sessions.ts). */
+import { mock } from 'node:test';
 import tap from 'tap';
 import type { CoreConstants } from '../../../../agent/datapath/dataplane/shared/core-exports.ts';
 import { SessionKeys, openSslDescription } from '../../../../agent/datapath/dataplane/shared/session-keys.ts';
@@ -9,8 +10,9 @@ const PLACES = 2;
 const CONSTANTS = {
   SESSION_MAX: PLACES,
   OP_SESSION_PUT: 1,
+  OP_SESSION_DEL: 2,
 } as unknown as CoreConstants;
-const key = new Uint8Array(32);
+const key = new Uint8Array(32).fill(1);
 const session = (localIndex: number) => ({
   localIndex,
   remoteIndex: 1,
@@ -21,7 +23,7 @@ const session = (localIndex: number) => ({
 });
 
 void tap.test('an index that is in use takes no place', (t) => {
-  const sessions = new Sessions(CONSTANTS, new SessionKeys('node', PLACES));
+  const sessions = new Sessions(CONSTANTS, new SessionKeys('node', PLACES), () => false);
   t.match(sessions.add(session(7)), [{ a: 0, b: 7 }]);
   for (let i = 0; i < PLACES; i++) t.same(sessions.add(session(7)), []);
   t.match(sessions.add(session(8)), [{ a: 1, b: 8 }]);
@@ -38,12 +40,33 @@ void tap.test('nor does one whose keys could not be had', (t) => {
     }
   }
   const keys = new Failing('node', PLACES);
-  const sessions = new Sessions(CONSTANTS, keys);
+  const sessions = new Sessions(CONSTANTS, keys, () => false);
   for (let i = 0; i <= PLACES; i++) t.throws(() => sessions.add(session(i)), /no memory/);
   keys.isBroken = false;
   for (let i = 0; i < PLACES; i++) t.equal(sessions.add(session(i)).length, 1);
   t.end();
 });
+
+void tap.test(
+  'the keys of a removed session are erased only after the threads have taken the removal',
+  (t) => {
+    mock.timers.enable({ apis: ['setTimeout'] });
+    const keys = new SessionKeys('node', PLACES);
+    const hasKeys = (): boolean => new Uint8Array(keys.shared).some(Boolean);
+    let isHung = true;
+    const sessions = new Sessions(CONSTANTS, keys, () => isHung);
+    sessions.add(session(7));
+    sessions.remove(7);
+
+    mock.timers.tick(60_000);
+    t.ok(hasKeys());
+    isHung = false;
+    mock.timers.tick(60_000);
+    t.notOk(hasKeys());
+    mock.timers.reset();
+    t.end();
+  },
+);
 
 void tap.test('an OpenSSL without the wide AES instructions is named, with the fix', (t) => {
   t.match(openSslDescription('3.0.19'), /OpenSSL 3\.0\.19, .* Node\.js 24$/);
