@@ -13,6 +13,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^agent\/inspect\/discovery\//, 'docker/discovery'],
   [/^agent\/inspect\/page\//, 'netns/page'],
   [/^agent\/overlay\/egress-hosts\//, 'netns/egress-hosts'],
+  [/^agent\/datapath\/dataplane\/|^core-wasm\/rings\//, 'netns/assistants'],
   [/^agent\/demo\/|^docs\/getting-started\/demo/, 'netns/demo'],
   [/^\.github\//, 'packaging/release'],
 ];
