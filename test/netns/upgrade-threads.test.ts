@@ -104,5 +104,13 @@ unitTest('containers keep their interfaces when the number of threads changes', 
       sub.has(await a.api.ask(statusApi.status), { workers });
       await checkOneQueue(sub, b, server);
     });
-  t.match(await a.overlayd('doctor'), '"workers" is 64, but at most 4 threads');
+
+  await t.test("the doctor's fix for a value without effect works", async (sub) => {
+    const report = (await a.overlayd('doctor')).replaceAll(/\s+/g, ' ');
+    const advised = /"workers" is 64, but at most 4 threads.*?(?:workers: |WORKERS=)(\d+)/.exec(report)?.[1];
+    sub.equal(advised, '4', report);
+    await a.addDropIn(`Environment=OVERLAYD_WORKERS=${advised}`);
+    await a.service.systemctl('restart');
+    sub.notMatch(await a.overlayd('doctor'), '"workers" is');
+  });
 });
