@@ -4,6 +4,7 @@
  */
 import { fstatSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
+import type { Worker } from 'node:worker_threads';
 import t from 'tap';
 import { readStableFdb } from '../../../../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import type { TableChange } from '../../../../../agent/datapath/dataplane/dataplane.ts';
@@ -100,3 +101,34 @@ void t.test(
     sub.equal(dataplane.settledFdb()?.length, 2 * ROWS);
   },
 );
+
+void t.test('if an assistant cannot be created, the start fails and leaves no thread', async (sub) => {
+  const workers: Worker[] = [];
+  process.on('worker', (worker) => workers.push(worker));
+  sub.teardown(() => Promise.all(workers.map((worker) => worker.terminate())));
+  // Node.js copies the options for each thread, so this getter makes the third constructor throw.
+  let copies = 0;
+  const failing = {
+    get tapBatch(): number {
+      if (++copies === 3) throw new Error('no more threads');
+      return 64;
+    },
+  };
+
+  const opening = openDataplane(
+    { io: 'batch', threads: 3, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
+    silentLog,
+    {
+      startThread: (spec, listener) => {
+        const tuning = Object.assign(failing, { spin: 0, handOverBytes: 0 });
+        return PacketThread.start({ ...spec, tuning }, listener);
+      },
+    },
+  );
+  await sub.rejects(opening, /no more threads/);
+  await setImmediate();
+  sub.strictSame(
+    workers.map(({ threadId }) => threadId),
+    [-1, -1],
+  );
+});
