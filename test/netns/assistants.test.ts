@@ -7,10 +7,10 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { sockaddr } from '../../agent/platform/io/sockaddr.ts';
+import { setOption } from '../../agent/platform/io/sockets/udp.ts';
 import { isAnswered, lostPings } from './answers.ts';
 import { DataplaneHost, settledBalance } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
-import { setOption } from './socket-option.ts';
 import { threadStatus, withStalledThread } from './stall-thread.ts';
 
 const ADDRESSES = ['10.42.0.1', '10.42.0.2'] as const;

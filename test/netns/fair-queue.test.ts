@@ -10,10 +10,10 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import * as libc from '../../agent/platform/io/libc.ts';
 import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { sockaddr } from '../../agent/platform/io/sockaddr.ts';
+import { setOption } from '../../agent/platform/io/sockets/udp.ts';
 import { PING_DEADLINE } from './answers.ts';
 import { DataplaneHost } from './dataplane-host.ts';
 import { netnsTest } from './guard.ts';
-import { setOption } from './socket-option.ts';
 import { withStalledThread } from './stall-thread.ts';
 
 const RECEIVER = sockaddr('10.42.9.9', 9000);

@@ -245,7 +245,8 @@ export function portTaken(addr: string, port: number): OverlaydError {
   });
 }
 
-function setOption(fd: number, level: number, name: number, value: number): boolean {
+/** Sets a socket option whose value is an int. Returns false if the kernel refuses. */
+export function setOption(fd: number, level: number, name: number, value: number): boolean {
   const bytes = new Uint8Array(Int32Array.of(value).buffer);
   return libc.setsockopt(fd, level, name, bytes, bytes.length) === 0;
 }
