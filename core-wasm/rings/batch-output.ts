@@ -7,8 +7,8 @@ import { outCount, outReset } from './out';
 import { noteSent, txClear, txPending } from './transmit';
 
 /** The kinds of output: datagrams to peers, and frames to TAPs. */
-export const OUTPUT_SENDS: u32 = 1;
-export const OUTPUT_WRITES: u32 = 2;
+const OUTPUT_SENDS: u32 = 1;
+const OUTPUT_WRITES: u32 = 2;
 
 export function outputKinds(): u32 {
   return (txPending() ? OUTPUT_SENDS : 0) | (outCount() ? OUTPUT_WRITES : 0);
