@@ -5,7 +5,7 @@
 import type { Route } from '../api/route.ts';
 import { everySeconds } from '../base/beat.ts';
 import { monotonicMs } from '../base/clock.ts';
-import { findingOf, limited, sorted } from '../base/findings/finding.ts';
+import { FindingLog, findingOf, limited, sorted } from '../base/findings/finding.ts';
 import type { Finding } from '../base/findings/finding.ts';
 import type { LimitCounter } from '../base/findings/limits.ts';
 import type { Log } from '../base/log.ts';
@@ -23,7 +23,7 @@ export class FeatureStack {
     this.#limits.update(monotonicMs(), this.#features),
   );
 
-  constructor(log: Pick<Log, 'info' | 'warn'>) {
+  constructor(log: Log) {
     this.#limits = new LimitReport(log);
   }
 
@@ -50,8 +50,10 @@ export class FeatureStack {
         return [findingOf('daemon', error)];
       }
     };
+
     const limits: Feature = { findings: () => this.#limits.update(monotonicMs(), this.#features) };
-    return sorted((await Promise.all([...this.#features, limits].map(examine))).flat());
+    const found = await Promise.all([...this.#features, limits].map(examine));
+    return sorted(found.flat());
   }
 
   /**
@@ -69,13 +71,16 @@ export class FeatureStack {
       for (const step of steps.toReversed()) await step.cancel?.();
       throw error;
     }
+
     onTaken();
-    for (const end of steps.map((step) => step.commit())) await end;
+    const commits = steps.map((step) => step.commit());
+    for (const commit of commits) await commit;
   }
 
   /** Closes all features even if some fail, then throws the first error. */
   async close(options?: CloseOptions): Promise<void> {
     this.#stopLimitChecks();
+
     const errors: unknown[] = [];
     const closed: Feature[] = [];
     const attempt = async (step: () => void | Promise<void>): Promise<void> => {
@@ -85,12 +90,14 @@ export class FeatureStack {
         errors.push(error);
       }
     };
+
     while (this.#features.length > 0) {
       const feature = this.#features.pop()!;
       closed.push(feature);
       await attempt(() => feature.close?.(options));
     }
     for (const feature of closed) await attempt(() => feature.closeLast?.(options));
+
     if (errors.length > 0) throw errors[0];
   }
 }
@@ -104,13 +111,11 @@ interface Rise {
 }
 
 export class LimitReport {
-  readonly #log: Pick<Log, 'info' | 'warn'>;
+  readonly #log: FindingLog;
   readonly #rises = new Map<LimitCounter, Rise>();
-  /** The texts of the findings that were logged and still hold. */
-  #logged: ReadonlySet<string> = new Set();
 
-  constructor(log: Pick<Log, 'info' | 'warn'>) {
-    this.#log = log;
+  constructor(log: Log) {
+    this.#log = new FindingLog(log);
   }
 
   /** Logs what is new, and returns all findings. */
@@ -118,18 +123,19 @@ export class LimitReport {
     const lasting = features.flatMap((feature) => limited(feature.limits?.() ?? []));
     const counters = features.flatMap(({ limitCounters = [] }) => limitCounters);
     const counted = counters.flatMap((counter) => this.#read(now, counter));
+
     // A counter that has stopped increasing leaves a note for the doctor, which is not logged.
     const current = [...lasting, ...counted.filter(({ severity }) => severity !== 'info')];
-    for (const { severity, what, cure } of current)
-      if (!this.#logged.has(what)) this.#log[severity === 'info' ? 'info' : 'warn']({}, `${what}. ${cure}`);
-    this.#logged = new Set(current.map(({ what }) => what));
+    this.#log.replace(current);
+
     return [...lasting, ...counted];
   }
 
   #read(now: number, counter: LimitCounter): Finding[] {
     const count = counter.count();
-    if (count > (this.#rises.get(counter)?.count ?? 0))
-      this.#rises.set(counter, { count, atMs: now, finding: counter.finding() });
+    const countBefore = this.#rises.get(counter)?.count ?? 0;
+    if (count > countBefore) this.#rises.set(counter, { count, atMs: now, finding: counter.finding() });
+
     const rise = this.#rises.get(counter);
     return rise === undefined ? [] : aged(rise.finding, now - rise.atMs);
   }

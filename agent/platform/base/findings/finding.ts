@@ -7,7 +7,7 @@
 import { z } from 'zod';
 import { OverlaydError } from '../errors.ts';
 import type { Check } from './checks.ts';
-import type { Log } from '../log.ts';
+import type { Log, LogFields } from '../log.ts';
 
 export const findingSchema = z.object({
   /** The check that reported the finding. A daemon of another version may have more checks. */
@@ -36,7 +36,10 @@ export const degraded = (findings: readonly Finding[]): boolean =>
 /** Sorts findings by check and then by text, for a stable order. */
 export function sorted(findings: readonly Finding[]): Finding[] {
   const key = ({ check, what }: Finding): string => `${check}\0${what}`;
-  return [...findings].sort((a, b) => (key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0));
+  return findings.toSorted((a, b) => {
+    if (key(a) === key(b)) return 0;
+    return key(a) < key(b) ? -1 : 1;
+  });
 }
 
 const SEVERITY_ORDER = { error: 0, warn: 1, info: 2 } as const;
@@ -53,11 +56,13 @@ export function limited(findings: readonly Finding[]): Finding[] {
   const shown = ordered.slice(0, SHOWN_MAX);
   const first = ordered[SHOWN_MAX];
   if (first === undefined) return shown;
+
   const { check, severity } = first;
   const rest = ordered.slice(SHOWN_MAX);
   const possibleCauses = first.possibleCauses?.filter((id) =>
     rest.every((each) => each.possibleCauses?.includes(id)),
   );
+
   return [
     ...shown,
     {
@@ -70,8 +75,8 @@ export function limited(findings: readonly Finding[]): Finding[] {
   ];
 }
 
-export function logFinding(log: Log, { severity, what, cure }: Finding): void {
-  log[severity]({}, `${what}. ${cure}`);
+export function logFinding(log: Log, { severity, what, cure }: Finding, fields: LogFields = {}): void {
+  log[severity](fields, cure === undefined ? what : `${what}. ${cure}`);
 }
 
 /** Bounds the memory of a `FindingLog` that only gets additions. */
@@ -86,10 +91,11 @@ export class FindingLog {
     this.#log = log;
   }
 
-  add(findings: readonly Finding[]): void {
+  add(findings: readonly Finding[], fields?: LogFields): void {
     if (this.#logged.size > LOGGED_MAX + findings.length) this.#logged.clear();
+
     for (const finding of findings) {
-      if (!this.#logged.has(finding.what)) logFinding(this.#log, finding);
+      if (!this.#logged.has(finding.what)) logFinding(this.#log, finding, fields);
       this.#logged.add(finding.what);
     }
   }

@@ -5,7 +5,7 @@
  * Only Docker networks with MANAGED_LABEL are ever removed. Networks that Docker or Compose created on
  * another host are not mirrored, because Compose refuses a network that lacks its own labels.
  */
-import { limited } from '../../../platform/base/findings/finding.ts';
+import { FindingLog, limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
@@ -41,6 +41,7 @@ export interface MirrorOptions {
 
 export class DockerMirror {
   readonly #options: MirrorOptions;
+  readonly #problemLog: FindingLog;
   readonly #queue = new SerialQueue();
   readonly #syncing = new CoalescedTask(() => this.#tryPass(), { queue: this.#queue });
   /** Docker's networks as last read. */
@@ -51,6 +52,7 @@ export class DockerMirror {
 
   constructor(options: MirrorOptions) {
     this.#options = options;
+    this.#problemLog = new FindingLog(options.log);
   }
 
   /** Call whenever Docker's networks were read. */
@@ -66,7 +68,9 @@ export class DockerMirror {
   sync(): Promise<void> {
     const { api, isEnabled } = this.#options;
     if (api !== undefined && !this.#isStopped && isEnabled()) return this.#syncing.run();
+
     this.#problems.clear();
+    this.#problemLog.replace([]);
     return Promise.resolve();
   }
 
@@ -83,13 +87,16 @@ export class DockerMirror {
   /** Whether `docker run --network NAME` works here. Undefined for a configured or denied network. */
   stateOf(network: NetworkDefinition): DockerState | undefined {
     if (network.createdBy === '' || !this.#options.mayUse(network.name)) return undefined;
+
     const exists = this.#found.some(({ Name, Driver }) => Name === network.name && this.#isOurs(Driver));
     const problem = this.#problems.get(network.name)?.what;
     const command = networkLine(this.#options.driver, network);
+
     const { api, isEnabled, isAttached } = this.#options;
     const isCreating = api !== undefined && !this.#isStopped && isEnabled();
     const pending =
       !exists && problem === undefined && isCreating && isMirrored(network) && !isAttached(network.id);
+
     return { exists, command, ...(problem !== undefined && { problem }), ...(pending && { pending }) };
   }
 
@@ -105,8 +112,12 @@ export class DockerMirror {
       const { api } = this.#options;
       const result = { removed: [] as string[], inUse: [] as string[] };
       if (api === undefined) return result;
-      for (const { Id, Name } of (await api.networks()).filter((each) => this.#isManaged(each)))
-        result[(await removeIfUnused(api, Id)) ? 'removed' : 'inUse'].push(Name);
+
+      const managed = (await api.networks()).filter((each) => this.#isManaged(each));
+      for (const { Id, Name } of managed) {
+        const isRemoved = await removeIfUnused(api, Id);
+        result[isRemoved ? 'removed' : 'inUse'].push(Name);
+      }
       return result;
     });
   }
@@ -120,20 +131,24 @@ export class DockerMirror {
   }
 
   async #pass(api: Api): Promise<void> {
-    const { networks, isAttached, mayUse, log } = this.#options;
+    const { networks, isAttached, mayUse } = this.#options;
     const problems = new Map<string, Finding>();
     let isChanged = false;
+
     const attempt = async (name: string, change: () => Promise<Finding | undefined>): Promise<void> => {
       if (this.#isStopped) return;
       const problem = await change();
       isChanged ||= problem === undefined;
       if (problem === undefined) return;
+
       problems.set(name, problem);
-      if (this.#problems.get(name)?.what !== problem.what) log.warn({ network: name }, problem.what);
+      this.#problemLog.add([problem], { network: name });
     };
+
     const listed = await api.networks();
     const obsolete = listed.filter((found) => this.#isObsolete(found));
     for (const found of obsolete) await attempt(found.Name, () => this.#remove(api, found));
+
     const remaining = obsolete.length === 0 ? listed : await api.networks();
     const byName = new Map(remaining.map((found) => [found.Name, found]));
     for (const network of networks.list()) {
@@ -143,8 +158,10 @@ export class DockerMirror {
       else if (!this.#isOurs(existing.Driver))
         await attempt(network.name, () => Promise.resolve(nameTaken(existing)));
     }
+
     this.#found = isChanged ? await api.networks() : [...byName.values()];
     this.#problems = problems;
+    this.#problemLog.replace([...problems.values()]);
   }
 
   /** A network that is merely unknown is kept, because this host may not have received its definition yet. */
@@ -152,6 +169,7 @@ export class DockerMirror {
     const { networks, overlayOf, isAttached, mayUse } = this.#options;
     const id = this.#isManaged(found) ? overlayOf(found.Id) : undefined;
     if (id === undefined) return false;
+
     const network = networks.find(id);
     const hasLostName = network !== undefined && networks.find(network.name)?.id !== network.id;
     return networks.isGone(id) || isAttached(id) || hasLostName || !mayUse(found.Name);
@@ -159,6 +177,7 @@ export class DockerMirror {
 
   async #remove(api: Api, { Id, Name }: DockerNetwork): Promise<Finding | undefined> {
     const { networks, overlayOf, log } = this.#options;
+
     try {
       // After `networks rm --force` the containers have lost their interfaces, but Docker still lists them.
       if (networks.isGone(overlayOf(Id) ?? '')) {
@@ -167,6 +186,7 @@ export class DockerMirror {
         // The network still exists in the cluster, so stopped containers count as users, too.
         return undefined;
       }
+
       if (await removeIfUnused(api, Id)) log.info({ network: Name }, 'removed a Docker network');
       return undefined;
     } catch (error) {
@@ -177,6 +197,7 @@ export class DockerMirror {
   async #create(api: Api, network: NetworkDefinition): Promise<Finding | undefined> {
     const { driver, log } = this.#options;
     const { name, subnet, subnet6, internal } = network;
+
     try {
       await api.createNetwork({
         Name: name,

@@ -23,6 +23,12 @@ void tap.test('a lasting limit is logged when it begins', async (t) => {
   );
 });
 
+void tap.test('a limit that stops traffic is logged as an error', async (t) => {
+  const { log, lines } = recordingLog();
+  new LimitReport(log).update(0, [{ limits: () => [limitFinding('a is closed', 'Fix a.', 'error')] }]);
+  t.match(lines, [{ level: 'error', message: 'a is closed. Fix a.' }]);
+});
+
 void tap.test('dropped frames are a warning, then a note, and are logged once', async (t) => {
   const { log, lines } = recordingLog();
   const report = new LimitReport(log);
