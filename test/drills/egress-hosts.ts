@@ -23,7 +23,7 @@ export async function egressDrills(t: Test, encrypted = true) {
   await bed.join(h2.host, { worker: true, allowedNetworks: ['blue', 'red'] }, ['--config', config]);
   await bed.createNetwork('--opt', 'egress-via=internet@h2', '--opt', `encrypted=${encrypted}`);
   const app = addNamespace(h1.host, 'app');
-  await bed.attach(app);
+  await bed.attach(app, { name: 'app' });
 
   const isSeenAs = async (servers: readonly string[], sources: readonly string[], from = app) =>
     isDeepStrictEqual(await sourcesAt(from, servers, SILENCE_MS), sources);

@@ -1,4 +1,5 @@
 /** What the commands print about egress hosts. test/soak/drills-egress.test.ts has the other drills. */
+import { until } from '../../agent/demo/process.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { Fix, runDrill } from '../drills/drill.ts';
 import { egressDrills } from '../drills/egress-hosts.ts';
@@ -36,7 +37,13 @@ netnsTest('an egress host that shares no LAN, is bypassed, and is removed', EGRE
   t.match(await h1.type('overlayd peers rm h2'), 'warning: network "blue" names h2 as an egress host');
   const { warnings = [] } = await inspect();
   t.match(warnings, [/cannot reach 192.168.1.0\/24 via its egress host h2, which is not a member/]);
-  await new Fix(warnings[0]!, h1).type(/update/, h1, { HOST: 'h1' });
+
+  const explained = await until('explain names the removed host', 30_000, async () => {
+    const { stdout } = await h1.attempt(`overlayd explain app ${NAS[0]}`);
+    return /h2 is not a member\.\nFix: (.*)/.exec(stdout)?.[1];
+  });
+  t.ok(warnings[0]!.endsWith(explained), 'explain has the fix of the finding');
+  await new Fix(explained, h1).type(/update/, h1, { HOST: 'h1' });
   t.strictSame((await inspect()).egressVia, [
     { destination: 'internet', hosts: ['h1'], host: 'h1' },
     { destination: LAN[0], hosts: ['h1'], host: 'h1' },

@@ -176,7 +176,7 @@ for (const encrypted of withSoak([true], [false]))
     app.ip('route', 'add', 'default', 'via', '172.30.0.1');
     t.match(await terminal.attempt(`overlayd explain app ${PUBLIC[0]}`), {
       status: 1,
-      stderr: /from 172.30.0.2 .* bypasses its egress host[^]*Disconnect/,
+      stderr: /"app" bypasses the egress host .* uses the address 172.30.0.2[^]*Disconnect/,
     });
     app.ip('link', 'del', 'other0');
     await arrives();
@@ -207,7 +207,9 @@ if (IS_SOAK) {
     await arrives();
 
     await bed.daemonOf(server).stop();
-    await (await fails('h1 no-egress-host'))[0].do(/Start overlayd on h2/, () => bed.start(server));
+    await (
+      await fails('h1 no-egress-host')
+    )[0].do(/Start h2 and its overlayd service/, () => bed.start(server));
     await arrives();
     await restart([], { program: buildRelease('71c9094') });
     await (await fails('h1 no-egress-host'))[0].do(/Upgrade overlayd on h2/, () => restart());

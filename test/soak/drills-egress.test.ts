@@ -115,7 +115,7 @@ netnsTest('an egress host that does not forward', EGRESS_PROGRAMS, async (t) => 
       what: /h2, which has no host link/,
       ...onH2,
       mishap: () => restart(h2, ['--host-link', 'off']),
-      follow: (fix) => fix.do(/^Remove the setting "host-link", and restart/, () => restart(h2)),
+      follow: (fix) => fix.do(/^Remove --host-link of "overlayd run", and restart/, () => restart(h2)),
     }),
   );
 

@@ -7,14 +7,17 @@ import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { DROP_REASONS } from '../../platform/base/findings/drop-reasons.ts';
 import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
-import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { LATE_HOST_FIX } from '../../cluster/peers/port-blame.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
+import { NO_HOST_LINK } from '../../overlay/gateway/causes.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause, Connection } from './schemas.ts';
+
+const HOST_LINK_FIX = 'Run "overlayd doctor" on that host, and follow its host-link finding.';
+const INTERNAL_FIX = 'Use a network that is not internal.';
 
 /** The source or destination of a packet: a container name or an address, and its network. */
 interface Party {
@@ -112,20 +115,25 @@ export function unknownAddress(ip: string, network: ExplainNetwork): Cause {
 export function differentNetworks(from: Party, to: Party): Cause | undefined {
   const places = `${from.label} is on network "${from.network.name}" and ${to.label} is on "${to.network.name}"`;
   const connect = `Attach ${from.label} to "${to.network.name}"`;
-  const [encrypted, other] = from.network.encrypted ? [from, to] : [to, from];
-  if (encrypted.network.encrypted && !other.network.encrypted) {
+
+  if (from.network.encrypted !== to.network.encrypted) {
+    const encrypted = from.network.encrypted ? from : to;
     return {
       cause: 'different-networks',
       detail: `${places}. Only "${encrypted.network.name}" is encrypted, so they are never routed to each other.`,
       fix: `${connect}.`,
     };
   }
+
   const unrouted = [from.network, to.network].filter(({ routed }) => !routed);
   if (unrouted.length === 0) return undefined;
+
+  const why = unrouted.length === 1 ? `"${unrouted[0]!.name}" is not routed` : 'Neither network is routed';
+  const commands = unrouted.map(({ name }) => `overlayd networks update ${name} --opt routed`);
   return {
     cause: 'different-networks',
-    detail: `${places}. ${unrouted.length === 1 ? `"${unrouted[0]!.name}" is not routed` : 'Neither network is routed'}.`,
-    fix: `${connect}. Or run "${unrouted.map(({ name }) => `overlayd networks update ${name} --opt routed`).join(' && ')}", which lets the containers of all routed networks reach each other.`,
+    detail: `${places}. ${why}.`,
+    fix: `${connect}. Or run "${commands.join(' && ')}", which lets the containers of all routed networks reach each other.`,
   };
 }
 
@@ -157,14 +165,16 @@ export function noGateway(
 ): Cause {
   const outside = `${ip} is outside network "${network.name}"`;
   const cause = 'no-gateway';
-  if (network.internal)
-    return { cause, detail: `${outside}, which is internal.`, fix: 'Use a network that is not internal.' };
+
+  if (network.internal) return { cause, detail: `${outside}, which is internal.`, fix: INTERNAL_FIX };
+
   if (!hasHostLink)
     return {
       cause,
-      detail: `${outside}, and the host link is off on this host.`,
-      fix: `Remove ${setting('host-link')}, and restart overlayd.`,
+      detail: `${outside}, and ${NO_HOST_LINK.why}.`,
+      fix: NO_HOST_LINK.fix,
     };
+
   if (userGateway === undefined) {
     return {
       cause,
@@ -183,7 +193,7 @@ export function noOutboundAccess({ name }: ExplainNetwork, ip: string): Cause {
   return {
     cause: 'no-outbound-access',
     detail: `Network "${name}" has no outbound access over IPv${ipFamily(ip)} on this host.`,
-    fix: 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+    fix: HOST_LINK_FIX,
   };
 }
 
@@ -193,9 +203,7 @@ export function noInboundAccess({ name, internal }: ExplainNetwork, ip: string):
     detail: internal
       ? `Network "${name}" is internal, so no outside address reaches it. Its hosts connect from the gateway address.`
       : `This host does not route IPv${ipFamily(ip)} from outside into network "${name}".`,
-    fix: internal
-      ? 'Use a network that is not internal.'
-      : 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+    fix: internal ? INTERNAL_FIX : HOST_LINK_FIX,
   };
 }
 
@@ -219,7 +227,7 @@ export function gatewayHasNoPorts(ip: string): Cause {
   return {
     cause: 'not-a-host',
     detail: `${ip} is the gateway of the network. It answers only ping, because the network has no outbound access on this host.`,
-    fix: 'Run "overlayd doctor" on that host, and follow its host-link finding.',
+    fix: HOST_LINK_FIX,
   };
 }
 
@@ -267,6 +275,7 @@ export function droppedOnArrival(reason: string, from: string): Cause {
     },
     'not-routed': { cause: reason, detail: 'This host has no gateway for the network.', fix: doctor },
   };
+
   return causes[reason] ?? ofDropReason(reason);
 }
 

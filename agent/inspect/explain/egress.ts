@@ -4,18 +4,20 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
+import { unreadableListFix } from '../../overlay/egress-hosts/advice.ts';
 import type { ChosenRoute, EgressHostsFeature } from '../../overlay/egress-hosts/feature.ts';
+import { egressBypassFinding } from '../../overlay/endpoints/bypass.ts';
 import { isForwarding } from '../../overlay/gateway/kernel-settings.ts';
 import { routeSourceIn } from '../../overlay/ports/gateway-families.ts';
-import { noOutboundAccess, notGranted } from './causes.ts';
+import { noOutboundAccess } from './causes.ts';
 import type { DirectoryOptions, Endpoint } from './directory.ts';
 import { hasAddress } from './networks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause } from './schemas.ts';
 import type { Target } from './target.ts';
 
-export interface EgressOptions extends Pick<DirectoryOptions, 'self' | 'state' | 'endpoints'> {
-  readonly egressHosts: Pick<EgressHostsFeature, 'routesOf' | 'obstacleOf' | 'destinations'>;
+export interface EgressOptions extends Pick<DirectoryOptions, 'self' | 'endpoints'> {
+  readonly egressHosts: Pick<EgressHostsFeature, 'routesOf' | 'adviceOn' | 'destinations'>;
 }
 
 export function egressRouteOf(
@@ -35,34 +37,42 @@ export async function routedSender(
   senders: readonly Endpoint[],
   { sender, ip, network }: Target,
 ): Promise<Endpoint> {
-  if (network !== undefined || !senders.some((each) => egressRouteOf(options, each.network, ip)))
-    return sender;
+  if (network !== undefined) return sender;
+  const withEgressHost = senders.find((each) => egressRouteOf(options, each.network, ip));
+  if (withEgressHost === undefined) return sender;
+
   const own = options.endpoints.list().filter((each) => each.network === sender.network.id);
   const netns = own.find(({ ips }) => ips.includes(sender.ips[0]!))?.netns;
   const source = netns && (await routeSourceIn(netns, ip));
-  const routed = source ? senders.find((each) => hasAddress(each.network, source)) : sender;
+  if (!source) return sender;
+
+  const routed = senders.find((each) => hasAddress(each.network, source));
   if (routed !== undefined) return routed;
-  const message = `the container sends to ${ip} from ${source} on another network, and bypasses its egress host`;
-  throw new OverlaydError('OVL_EXPLAIN', message, { hint: 'Disconnect the container from that network.' });
+
+  const { what, cure } = egressBypassFinding({
+    container: sender.name || sender.ips[0]!,
+    network: withEgressHost.network.name,
+    destination: ip,
+    source,
+  });
+  throw new OverlaydError('OVL_EXPLAIN', what, { hint: cure });
 }
 
 /** Why the sender's host does not send the packet to an egress host. The fix is that for the first host. */
 export function whyNoEgressHost(
-  { egressHosts, state }: EgressOptions,
-  { name }: ExplainNetwork,
+  { egressHosts, self }: EgressOptions,
+  network: ExplainNetwork,
   { destination, hosts, host }: ChosenRoute,
 ): Cause {
   if (host !== undefined) return egressPending(`This host has no path to the egress host ${host} yet.`);
-  const obstacles = hosts.map((each) => {
-    const obstacle = egressHosts.obstacleOf(name, each);
-    if (obstacle === 'not-granted') return notGranted(state.rights, each, name);
-    return obstacle === 'too-old'
-      ? { detail: `The release on ${each} is too old.`, fix: `Upgrade overlayd on ${each}.` }
-      : { detail: `${each} is down.`, fix: `Start overlayd on ${each}, or name another host in egress-via.` };
+
+  const obstacles = hosts.flatMap((each) => {
+    const advice = egressHosts.adviceOn(network, each);
+    return advice === undefined ? [] : { detail: `${each} ${advice.why}.`, fix: advice.fix };
   });
-  const detail = [`No egress host for ${destination} is usable.`, ...obstacles.map((each) => each?.detail)];
-  // A list without hosts stands for one that this release cannot read.
-  const fix = obstacles[0]?.fix ?? 'Upgrade overlayd on that host.';
+
+  const detail = [`No egress host for ${destination} is usable.`, ...obstacles.map((each) => each.detail)];
+  const fix = obstacles[0]?.fix ?? unreadableListFix(self);
   return { cause: 'no-egress-host', detail: detail.join(' '), fix };
 }
 
@@ -77,13 +87,17 @@ export function egressPending(detail: string): Cause {
  */
 export function whyClosed(options: EgressOptions, network: ExplainNetwork, ip: string): Cause {
   const { self, egressHosts } = options;
+
   const steps = [];
   if (egressRouteOf(options, network, ip)?.owner !== 'local')
     steps.push(`Add ${ip}@${self} to the option egress-via of network "${network.name}".`);
   if (!egressHosts.destinations.isOpen(parsePrefixOrIp(ip)!))
     steps.push(`On ${self}, add ${ip} to ${setting('share-lan')}, and restart overlayd.`);
-  if (steps.length === 0 || !egressHosts.routesOf(network).some(({ owner }) => owner === 'local'))
+
+  const isServing = egressHosts.routesOf(network).some(({ owner }) => owner === 'local');
+  if (steps.length === 0 || !isServing)
     return egressPending(`${self} does not act as an egress host of the network yet.`);
+
   const detail = `${self} does not share ${ip} with the containers of other hosts.`;
   return { cause: 'not-shared', detail, fix: steps.join(' ') };
 }
@@ -92,6 +106,7 @@ export function whyClosed(options: EgressOptions, network: ExplainNetwork, ip: s
 export function whyNotForwarded(host: string, network: ExplainNetwork, ip: string): Cause | undefined {
   if (lookUpRoute({ to: ip }) !== undefined)
     return isForwarding(ipFamily(ip)) ? undefined : noOutboundAccess(network, ip);
+
   const fix = `Give ${host} a route to ${ip}, or name another host in egress-via.`;
   return { cause: 'no-route', detail: `The egress host ${host} has no route to ${ip}.`, fix };
 }

@@ -28,6 +28,8 @@ import type { NetworkDefinition } from '../networks/interface.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { ignoresEgressHosts } from '../networks/protections/egress-hosts.ts';
 import { Hosts } from '../policy/hosts.ts';
+import { obstacleAdvice } from './advice.ts';
+import type { Advice, Obstacle } from './advice.ts';
 import { Destinations } from './destinations.ts';
 import type { OwnedRoute, Surroundings } from './destinations.ts';
 
@@ -80,6 +82,7 @@ export class EgressHostsFeature implements Feature {
     this.#options = options;
     const sources = { swim: gossip.swim, known, view: reconciler.view };
     this.#hosts = new Hosts({ ...sources, storedUses: undefined, ownAddresses: () => [] });
+
     this.#sync();
     const signals = [networks.joined.changed, networks.definitions.changed];
     this.#unwatch = unwatchAll(...signals.map((signal) => signal.watch(() => this.#sync())));
@@ -104,17 +107,23 @@ export class EgressHostsFeature implements Feature {
   routesOf({ name, labels }: Pick<NetworkDefinition, 'name' | 'labels'>): ChosenRoute[] {
     const { running, reconciler } = this.#options;
     const self = running.now.nodeName;
+
     return egressRoutes(labels).map((route) => {
-      const usable = route.hosts.filter((host) => this.obstacleOf(name, host) === undefined);
+      const usable = route.hosts.filter((host) => this.#obstacleOf(name, host) === undefined);
       if (usable.includes(self)) return { ...route, host: self, owner: 'local' };
+
       const [host] = usable;
       const owner = host === undefined ? undefined : (reconciler.view.vtep(host)?.peer ?? PENDING_PEER);
       return { ...route, host, owner };
     });
   }
 
-  /** Why the host cannot be an egress host of the network with this name. */
-  obstacleOf(network: string, host: string): 'down' | 'not-granted' | 'too-old' | undefined {
+  /** Why the host cannot be an egress host of the network, and the fix. Undefined if it can. */
+  adviceOn(network: Pick<NetworkDefinition, 'name' | 'labels'>, host: string): Advice | undefined {
+    return obstacleAdvice(this.#options.networks, network, host, this.#obstacleOf(network.name, host));
+  }
+
+  #obstacleOf(network: string, host: string): Obstacle | undefined {
     const { definitions, hosts } = this.#options.networks;
     if (!this.#countsAsUp(host)) return 'down';
     if (!definitions.role.mayUse(network, host)) return 'not-granted';
@@ -145,6 +154,7 @@ export class EgressHostsFeature implements Feature {
   #countsAsUp(host: string): boolean {
     const { gossip, downHosts } = this.#options;
     if (host === gossip.swim.self.name || isUp(gossip.swim.member(host))) return true;
+
     const entry = downHosts.remembered().find(({ name }) => name === host);
     return entry !== undefined && (entry.state === 'up' || Math.abs(wallMs() - entry.sinceMs) < FAILOVER_MS);
   }
@@ -153,6 +163,7 @@ export class EgressHostsFeature implements Feature {
     const { networks, dataplane } = this.#options;
     const passive = networks.joined.passive().map(({ index, definition: { id } }) => ({ index, id }));
     const definitions = new Map(networks.definitions.all().map((network) => [network.id, network]));
+
     const before = this.#sets;
     this.#sets = new Map();
     for (const { index, id } of [...networks.joined.list(), ...passive]) {
@@ -162,14 +173,17 @@ export class EgressHostsFeature implements Feature {
       const empty = { routes: [], destinations: this.destinations, size: 0, fits: true };
       this.#sets.set(index, { ...(before.get(index) ?? empty), network });
     }
+
     for (const [index, { size }] of before)
       if (size > 0 && !this.#sets.has(index)) dataplane.policy.setMembers(egressSetKey(index), []);
-    if ([...this.#sets.values()].some(({ network }) => egressRoutes(network.labels).length > 0))
-      this.#unwatchCluster ??= this.#watchCluster();
+
+    const isInUse = [...this.#sets.values()].some(({ network }) => egressRoutes(network.labels).length > 0);
+    if (isInUse) this.#unwatchCluster ??= this.#watchCluster();
     else {
       this.#unwatchCluster?.();
       this.#unwatchCluster = undefined;
     }
+
     this.#writeSets();
     if (this.hasOptionChanged) this.optionChanged.emit();
   }
@@ -177,18 +191,22 @@ export class EgressHostsFeature implements Feature {
   #writeSets(): void {
     const { destinations } = this;
     let room = EGRESS_MEMBERS_MAX;
+
     for (const [index, set] of this.#sets) {
       const { network } = set;
       const routes = this.routesOf(network);
       const isSame =
         isDeepStrictEqual(routes, set.routes) && (routes.length === 0 || destinations === set.destinations);
-      if (!isSame || set.fits !== set.size <= room) {
+      const fitsNow = set.size <= room;
+
+      if (!isSame || set.fits !== fitsNow) {
         const members = destinations.members(routes);
         const fits = members.length <= room;
         this.#options.dataplane.policy.setMembers(egressSetKey(index), fits ? members : ALL_UNREACHABLE);
         this.#sets.set(index, { network, routes, destinations, size: members.length, fits });
         this.#logChoices(network, set.routes, routes);
       }
+
       const { fits, size } = this.#sets.get(index)!;
       if (fits) room -= size;
     }
@@ -216,6 +234,7 @@ export class EgressHostsFeature implements Feature {
     const addresses = new Signal();
     const monitor = monitorNetlink(['addresses'], () => addresses.emit());
     this.#followSurroundings();
+
     return unwatchAll(
       monitor.unwatch,
       reconciler.changed.peers.watch(() => this.#writeSets()),
@@ -233,6 +252,7 @@ export class EgressHostsFeature implements Feature {
   #followSurroundings(): void {
     const { running, log } = this.#options;
     const before = this.#surroundings;
+
     try {
       // Each veth pair brings a link-local address, which changes no decision.
       const own = rtnetlink
@@ -244,6 +264,7 @@ export class EgressHostsFeature implements Feature {
         hosts: [...this.#hosts.addresses.keys()].sort(),
         shared: running.now.sharedLans,
       };
+
       if (!isDeepStrictEqual(before, this.#surroundings))
         this.destinations = new Destinations(this.#surroundings);
     } catch (err) {

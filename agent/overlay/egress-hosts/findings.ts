@@ -2,7 +2,6 @@
  * Reports what keeps `--opt egress-via` from working. Traffic that leaves with the wrong address makes
  * nothing fail on this host, so those findings are also logged. The gateway reports its own faults.
  */
-import { NO_EGRESS_HOSTS } from '../../../proto/networks/protections.ts';
 import {
   addressOf,
   addressText,
@@ -23,7 +22,7 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
 import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
 import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
-import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
+import { egressBypassFinding } from '../endpoints/bypass.ts';
 import { nameOf } from '../endpoints/endpoint.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import { NO_HOST_LINK } from '../gateway/causes.ts';
@@ -32,6 +31,8 @@ import type { EgressRoute } from '../networks/egress-via.ts';
 import { listSubnets, subnetOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition as Network } from '../networks/interface.ts';
 import { ignoresEgressHosts } from '../networks/protections/egress-hosts.ts';
+import { setListFix, unreadableListFix } from './advice.ts';
+import type { Advice } from './advice.ts';
 import type { ChosenRoute, EgressHostsFeature, EgressHostsOptions } from './feature.ts';
 
 interface Parts extends Pick<EgressHostsOptions, 'running' | 'networks' | 'gossip' | 'log'> {
@@ -52,9 +53,13 @@ export class EgressReport implements Feature {
   readonly #sockets = new SocketSource();
 
   constructor(parts: Parts) {
-    const { networks, endpoints, gossip, log } = (this.#parts = parts);
-    const [older, bypasses] = [new FindingLog(log), new FindingLog(log)];
+    const { networks, endpoints, gossip, log } = parts;
+    this.#parts = parts;
+
+    const older = new FindingLog(log);
+    const bypasses = new FindingLog(log);
     const isNew = ({ sinceMs }: Endpoint): boolean => Math.abs(wallMs() - sinceMs) < 2_000 * SETUP_SECONDS;
+
     this.close = unwatchAll(
       watchBatched([networks.definitions.resolved, gossip.changed.members], () =>
         older.replace(this.#networks().flatMap((network) => this.#olderHosts(network))),
@@ -91,88 +96,94 @@ export class EgressReport implements Feature {
     const network = definitions.resolve(id);
     const attached = network ? definitions.usesOf(network).map(({ host }) => host) : [];
     const older = listed(attached.filter((host) => ignoresEgressHosts(hosts, host)));
+
     const what = `containers of network "${name}" on ${older} connect from their own host's address, because the release of overlayd there ignores egress-via`;
     return older === '' ? [] : [finding('error', what, `Upgrade overlayd on ${older}.`)];
   }
 
   #namedHost(network: Network, host: string): Finding | [] {
-    const [why, fix] = this.#obstacle(network, host) ?? [];
-    if (fix === undefined) return [];
+    const advice = this.#parts.egressHosts.adviceOn(network, host) ?? this.#localAdvice(network, host);
+    if (advice === undefined) return [];
+    const { why, fix, isDown } = advice;
+
     const routes = this.#parts.egressHosts.routesOf(network).filter(({ hosts }) => hosts.includes(host));
     const lost = routes.flatMap((route) => ((route.host ?? host) === host ? route.destination : []));
     const served = listed(routes.map((route) => `${route.destination} via ${route.host}`));
     const effect = lost.length > 0 ? `cannot reach ${listed(lost)} via` : `reaches ${served}, but cannot use`;
+
     const what = `network "${network.name}" ${effect} its egress host ${host}, which ${why}`;
-    const possibleCauses = [...CUT_OFF, ...(why === 'is down' ? [hostDown(host)] : [])];
+    const possibleCauses = [...CUT_OFF, ...(isDown ? [hostDown(host)] : [])];
     return { ...finding(lost.length > 0 ? 'error' : 'warn', what, fix), possibleCauses };
   }
 
-  #obstacle({ id, name, labels }: Network, host: string): [why: string, fix: string] | undefined {
-    const { egressHosts, networks, running } = this.#parts;
-    const members = networks.hosts.names();
-    if (!members.includes(host)) {
-      // A destination that left the list would be reached from each container's own host.
-      const routes = egressRoutes(labels).map(({ destination, hosts }) => {
-        const rest = hosts.filter((each) => members.includes(each));
-        return { destination, hosts: rest.length > 0 ? rest : ['HOST'] };
-      });
-      return ['is not a member', `Name only members. ${this.#setList(name, routes)}`];
-    }
-    const obstacle = egressHosts.obstacleOf(name, host);
-    if (obstacle === 'down') return ['is down', `Start ${host} and its overlayd service.`];
-    if (obstacle === 'too-old')
-      return ['runs a release without egress hosts', `Upgrade overlayd on ${host}.`];
-    if (obstacle === 'not-granted') return ['may not use the network', this.#run(grantCommand(host, name))];
+  /** The obstacles that only the egress host itself knows. */
+  #localAdvice({ id }: Network, host: string): Advice | undefined {
+    const { networks, running } = this.#parts;
     if (host !== running.now.nodeName) return undefined;
-    if (!running.now.hasHostLink) return ['has no host link', NO_HOST_LINK.fix];
-    if (!networks.joined.untracked.some((each) => each.id === id)) return undefined;
-    return ['tracks too many networks or containers', 'Remove unused networks, or name another host.'];
+    if (!running.now.hasHostLink) return { why: 'has no host link', fix: NO_HOST_LINK.fix };
+
+    const isUntracked = networks.joined.untracked.some((each) => each.id === id);
+    if (!isUntracked) return undefined;
+    return {
+      why: 'tracks too many networks or containers',
+      fix: 'Remove unused networks, or name another host.',
+    };
   }
 
   #destination(network: Network, { destination, hosts, owner }: ChosenRoute): Finding[] {
     const { name, labels, encrypted } = network;
     if (hosts.length === 0) {
       const what = `network "${name}" cannot reach ${destination}, because this host cannot read its option egress-via`;
-      return [finding('error', what, 'Upgrade overlayd on this host, or set the option again.')];
+      return [finding('error', what, unreadableListFix('this host'))];
     }
+
     const prefix = parsePrefixOrIp(destination);
     if (prefix === undefined) return [];
-    const subnet = subnetOf(network, prefix.family);
-    const why =
-      (!this.#includes(destination, destination) && 'link-local and metadata addresses stay on each host') ||
-      (subnet === undefined && `the network has no IPv${prefix.family} subnet`) ||
-      (cidrWithin(destination, subnet!) && "it is within the network's own subnet");
-    if (why) {
+
+    const why = this.#whyIneffective(network, destination, prefix.family);
+    if (why !== undefined) {
       const rest = egressRoutes(labels).filter((route) => route.destination !== destination);
       const what = `${destination} has no effect in egress-via of network "${name}", because ${why}`;
-      return [finding('warn', what, this.#setList(name, rest))];
+      return [finding('warn', what, setListFix(this.#parts.networks, name, rest))];
     }
+
     if (prefix.length === 0) return [];
     const found = owner === 'local' ? this.#unshared(name, destination) : [];
     if (encrypted || this.#includes(INTERNET, destination)) return found;
+
     const what = `network "${name}" is unencrypted, so any machine that can forge its frames can send to ${destination} via ${listed(hosts)}`;
-    return [...found, finding('warn', what, this.#run(`overlayd networks update ${name} --encrypted`))];
+    const fix = this.#parts.networks.definitions.role.advice(`overlayd networks update ${name} --encrypted`);
+    return [...found, finding('warn', what, fix)];
+  }
+
+  #whyIneffective(network: Network, destination: string, family: 4 | 6): string | undefined {
+    if (!this.#includes(destination, destination))
+      return 'link-local and metadata addresses stay on each host';
+
+    const subnet = subnetOf(network, family);
+    if (subnet === undefined) return `the network has no IPv${family} subnet`;
+    return cidrWithin(destination, subnet) ? "it is within the network's own subnet" : undefined;
   }
 
   #unshared(network: string, destination: string): Finding[] {
     const { egressHosts, running } = this.#parts;
     const { sharedLans } = running.now;
+
     // A public prefix can contain an IPv6 LAN. The hosts' own addresses are closed on purpose.
     const inner = egressHosts.destinations
       .members([{ destination, owner: 'local' }])
       .map(({ prefix }) => prefix);
     const isClosed = (text: string): boolean =>
       this.#includes(destination, text) && !egressHosts.destinations.isOpen(parsePrefixOrIp(text)!);
-    const closed = [
-      destination,
-      ...inner.filter((text) => !cidrWithin(text, hostRoute(addressOf(text)))),
-    ].find(isClosed);
+    const lans = inner.filter((text) => !cidrWithin(text, hostRoute(addressOf(text))));
+    const closed = [destination, ...lans].find(isClosed);
     if (closed === undefined) return [];
+
     const parts = listed(sharedLans.filter((each) => this.#includes(destination, each)));
-    const what = `network "${network}" names this host for ${destination}, but its setting share-lan ${parts ? `opens only ${parts}` : `does not open ${closed}`} to other hosts' containers`;
-    return [
-      finding(parts ? 'info' : 'error', what, setAndRestart('share-lan', [...sharedLans, closed].join())),
-    ];
+    const effect = parts ? `opens only ${parts}` : `does not open ${closed}`;
+    const what = `network "${network}" names this host for ${destination}, but its setting share-lan ${effect} to other hosts' containers`;
+    const fix = setAndRestart('share-lan', [...sharedLans, closed].join());
+    return [finding(parts ? 'info' : 'error', what, fix)];
   }
 
   async #bypasses(networks: readonly Network[]): Promise<Finding[]> {
@@ -189,19 +200,25 @@ export class EgressReport implements Feature {
     const { netns } = endpoint;
     const routes = this.#parts.egressHosts.routesOf(network).filter(({ owner }) => owner !== 'local');
     if (netns === undefined || routes.length === 0) return [];
-    const interfaces = new RemoteInterfaces((await this.#sockets.open(netns, 'routes'))[0], netns);
+
+    const [socket] = await this.#sockets.open(netns, 'routes');
+    const interfaces = new RemoteInterfaces(socket, netns);
     try {
       for (const route of routes)
         for (const to of samplesOf(route.destination)) {
           const { device, source } = lookUpRoute({ to }, interfaces.netlink) ?? {};
           if (source === undefined || endpoint.ips.includes(source)) continue;
           if (this.#networks().some((other) => hasRoute(other, route, source))) continue;
+
           const { name, kind, alias } = interfaces.list().find(({ index }) => index === device)!;
           // The packets of a VPN in the container pass another interface. overlayd's TAPs have an alias.
           if (['wireguard', 'tun'].includes(kind) && alias === '') continue;
-          const what = `container "${nameOf(endpoint)}" bypasses the egress host of network "${network.name}": its route to ${route.destination} uses ${name} (${source}), which is on another network`;
-          const fix = 'Disconnect the container from that other network, or use an internal one instead.';
-          return [finding('error', what, fix)];
+
+          const container = nameOf(endpoint);
+          const { destination } = route;
+          return [
+            egressBypassFinding({ container, network: network.name, destination, source, device: name }),
+          ];
         }
       return [];
     } finally {
@@ -213,18 +230,6 @@ export class EgressReport implements Feature {
   #includes(destination: string, text: string): boolean {
     const { destinations } = this.#parts.egressHosts;
     return destinations.routeOf([{ destination, owner: 'local' }], parsePrefixOrIp(text)!) !== undefined;
-  }
-
-  #setList(network: string, routes: readonly EgressRoute[]): string {
-    const list = routes.flatMap(({ destination, hosts }) => hosts.map((host) => `${destination}@${host}`));
-    return this.#run(
-      `overlayd networks update ${network} --opt egress-via=${list.join('+') || NO_EGRESS_HOSTS}`,
-    );
-  }
-
-  #run(command: string): string {
-    const { role } = this.#parts.networks.definitions;
-    return role.isWorker ? role.advice(command) : `Run "${command}".`;
   }
 }
 

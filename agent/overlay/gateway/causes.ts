@@ -3,6 +3,7 @@
  * published ports.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { NetworkConfig } from '../../platform/config/run-config.ts';
 import type { LocalRoute } from '../networks/subnets/local-routes.ts';
 import { describeRoute, otherSubnetFix } from '../networks/subnets/route-overlaps.ts';
@@ -20,11 +21,13 @@ const USE_A_BRIDGE = 'Or start the container on a bridge network, and connect it
 export function refusalCause(refusal: Refusal, isKubernetes: boolean): Cause {
   const { name, subnet, obstacle, isPrecaution } = refusal;
   const { clause, fix } = describe(refusal);
+
   const confirm = `If the subnet is meant for containers, confirm it on this host: "overlayd networks create ${name} --subnet ${subnet}".`;
   const first = isPrecaution ? confirm : fix;
   const other = otherSubnetFix(name, isKubernetes);
-  const restart =
-    refusal.isInternal === true || isPassing(obstacle) ? '' : ' Then restart its containers on this host.';
+  const needsRestart = refusal.isInternal !== true && !isPassing(obstacle);
+  const restart = needsRestart ? ' Then restart its containers on this host.' : '';
+
   return {
     why: `the subnet ${subnet} of network "${name}" gets no route, because ${clause}`,
     fix: first === undefined ? `To end the overlap, ${other}` : `${first}${restart} Otherwise ${other}`,
@@ -41,6 +44,7 @@ export function defaultNetworkFix(
 ): string | undefined {
   if (obstacle.kind === 'address' && obstacle.device === tap && refused !== name)
     return `${tap} belongs to the default network "${name}", which overlaps "${refused}". Delete the address ${obstacle.ip} from ${tap}, or use "${refused}" only on other hosts.`;
+
   if (obstacle.kind !== 'network' || ![refused, obstacle.name].includes(name)) return undefined;
   const restart = refused === name ? '' : ` Then restart its containers on "${refused}".`;
   return `Move this host's containers from the default network "${name}" to a new one: "overlayd networks create NAME" chooses a free subnet.${restart}`;
@@ -113,7 +117,10 @@ export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: 
 
 export const NO_HOST_LINK: Cause = {
   why: 'the host link is off on this host',
-  fix: 'Remove the setting "host-link", and restart overlayd.',
+  // The place of the setting is not known yet when this module loads.
+  get fix() {
+    return `Remove ${setting('host-link')}, and restart overlayd.`;
+  },
 };
 
 export function noGatewayCause(name: string): Cause {

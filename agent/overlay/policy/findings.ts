@@ -21,6 +21,7 @@ import type { Unwatch } from '../../platform/base/signal.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { PolicyProblem } from '../../datapath/dataplane/policy.ts';
+import { ruleBypassFinding } from '../endpoints/bypass.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import type { PolicyEnforcer, PolicedEndpoint } from './interface.ts';
 import { editStoredRules } from './rule-store.ts';
@@ -74,9 +75,11 @@ export class PolicyReport implements Feature {
 
   constructor(options: PolicyReportOptions) {
     this.#options = options;
+
     const log = new FindingLog(options.log);
     const logNew = (): void => void log.replace([...this.#ofContainers(), ...this.#ofNetworks()]);
     const logging = new CoalescedTask(logNew, { delayMs: DELAY_MS });
+
     this.close = unwatchAll(
       options.policy.changed.watch(() => logging.schedule()),
       everySeconds(CHECK_SECONDS, () => logging.schedule()),
@@ -85,15 +88,17 @@ export class PolicyReport implements Feature {
   }
 
   findings(): Finding[] {
-    const taps = this.#options.policy
-      .closedTaps()
-      .map(({ network, tap }) =>
-        finding(
-          'error',
-          `the TAP ${tap} passes no traffic, because network "${network}" enforces policy`,
-          `Connect its machines with the overlayd driver or "overlayd attach" instead. ${this.#options.isConfigured(network) ? `Then remove "${network}" from ${setting('networks')}, and restart overlayd.` : `Then remove the TAP and its macvlan interfaces with "overlayd networks detach ${network} --force".`}`,
-        ),
+    const taps = this.#options.policy.closedTaps().map(({ network, tap }) => {
+      const removal = this.#options.isConfigured(network)
+        ? `Then remove "${network}" from ${setting('networks')}, and restart overlayd.`
+        : `Then remove the TAP and its macvlan interfaces with "overlayd networks detach ${network} --force".`;
+      return finding(
+        'error',
+        `the TAP ${tap} passes no traffic, because network "${network}" enforces policy`,
+        `Connect its machines with the overlayd driver or "overlayd attach" instead. ${removal}`,
       );
+    });
+
     return [...limited(this.#ofContainers()), ...this.#withoutPrefix(), ...this.#ofNetworks(), ...taps];
   }
 
@@ -101,6 +106,7 @@ export class PolicyReport implements Feature {
     const { problems, policy } = this.#options;
     return problems().map((problem) => {
       if ('set' in problem) return setFinding(problem);
+
       const endpoint = policy.onPort(problem.port)?.endpoint;
       const [why, fix] = PORT_PROBLEMS[problem.cause];
       return limitFinding(
@@ -117,11 +123,13 @@ export class PolicyReport implements Feature {
     const unread = policed.filter(
       ({ endpoint }) => endpoint.runtime === 'docker' && endpoint.policy === undefined,
     );
+
     const sinceMs = ({ endpoint }: PolicedEndpoint): number => this.#pendingSinceMs.get(endpoint.id) ?? now();
     const late = unread.filter(
       (each) => now() - sinceMs(each) >= PENDING_MS && each.endpoint.netns !== undefined,
     );
     this.#pendingSinceMs = new Map(unread.map((each) => [each.endpoint.id, sinceMs(each)]));
+
     return [
       ...late.map(lateFinding),
       ...policed.flatMap(ruleFindings),
@@ -148,12 +156,14 @@ export class PolicyReport implements Feature {
         );
       }),
     );
+
     return findings.length > 0 && hasAllRecords() ? limited(findings) : [];
   }
 
   /** The names without a project, in rules and as stored entries, that several Compose projects have. */
   #ambiguous(policed: readonly PolicedEndpoint[]): Finding[] {
     const { policy, networkName } = this.#options;
+
     const used = new Map<string, Set<string>>();
     const use = (network: string, name: string): void =>
       void getOrInsert(used, network, () => new Set<string>()).add(name);
@@ -162,6 +172,7 @@ export class PolicyReport implements Feature {
       for (const set of rules.flatMap(({ sets }) => sets).map(builtInSetOf))
         if (set?.kind === 'name') use(set.network, set.name);
     }
+
     return [...used].flatMap(([network, names]) =>
       [...names].flatMap((name) => {
         const projects = policy.projectsWith(network, name);
@@ -177,19 +188,19 @@ export class PolicyReport implements Feature {
 
   /** The containers that have rules and an interface to which no rules apply. */
   #unprotected(): Finding[] {
-    const { endpoints, policy, networkName } = this.#options;
+    const { endpoints, policy } = this.#options;
     const isPoliced = ({ id }: Endpoint): boolean => (policy.get(id)?.mode ?? 'off') !== 'off';
     const hasStoredRules = ({ id }: Endpoint): boolean => {
       const lists = policy.get(id)?.lists;
       return (lists?.in ?? lists?.out) !== undefined;
     };
-    const hasOutList = ({ id }: Endpoint): boolean => policy.get(id)?.lists.out !== undefined;
-    const hasEgress = ({ id }: Endpoint): boolean => policy.get(id)?.network.internal !== true;
+
     const containers = new Map<string, Endpoint[]>();
     for (const each of endpoints.list()) {
       const isConnected = each.link === 'shared' || policy.get(each.id) !== undefined;
       if (isConnected && each.netns !== undefined) getOrInsert(containers, each.netns, () => []).push(each);
     }
+
     return [...containers.values()].flatMap((all) => {
       // A container that is starting may not have all its networks yet.
       const ruled = all.filter(
@@ -197,28 +208,45 @@ export class PolicyReport implements Feature {
       );
       if (ruled.length === 0) return all.some(isPoliced) ? [] : ignoredGroups(all);
       if (!ruled.some(isPoliced)) return ruled.map((each) => this.#ignoredFinding(each));
+
       const unpoliced = all.filter((each) => !isPoliced(each));
-      const isConfined = ruled.some((each) => hasOutList(each) && isEnforcing(policy.get(each.id)!.mode));
-      // Stored rules and Podman's options belong to one network. A pending endpoint is closed.
-      const unlisted = all.filter(
-        (each) =>
-          isConfined && hasEgress(each) && !hasOutList(each) && policy.get(each.id)?.state !== 'pending',
-      );
-      const gaps = [...new Set([...unpoliced, ...unlisted])];
-      const open = gaps.map(({ network }) => `network "${networkName(network)}"`);
-      const bypass = ruled[0]!.workload?.container?.bypass;
-      if (bypass !== undefined) open.push('a network of another driver');
-      if (open.length === 0) return [];
-      const commands = unpoliced.flatMap((each) => this.#modeCommand(each) ?? []);
-      const steps = [
-        ...commands.map((command) => `run ${command}`),
-        ...(unlisted.some(({ link }) => link !== 'shared') ? ['give it an outbound list there too'] : []),
-      ];
-      return finding(
-        isConfined && (bypass === 'egress' || gaps.some(hasEgress)) ? 'error' : 'warn',
-        `container "${nameOf(ruled[0]!)}" has rules, but they do not apply to its traffic on ${open.join(' and ')}`,
-        `Disconnect the container from there.${steps.length > 0 ? ` Or ${steps.join(', and ')}.` : ''}`,
-      );
+      return this.#bypassOf(all, ruled, unpoliced);
+    });
+  }
+
+  /** Takes all endpoints of one container, those with rules, and those on networks without a policy mode. */
+  #bypassOf(
+    all: readonly Endpoint[],
+    ruled: readonly Endpoint[],
+    unpoliced: readonly Endpoint[],
+  ): Finding | [] {
+    const { policy, networkName } = this.#options;
+    const hasOutList = ({ id }: Endpoint): boolean => policy.get(id)?.lists.out !== undefined;
+    const hasEgress = ({ id }: Endpoint): boolean => policy.get(id)?.network.internal !== true;
+
+    const isConfined = ruled.some((each) => hasOutList(each) && isEnforcing(policy.get(each.id)!.mode));
+    // Stored rules and Podman's options belong to one network. A pending endpoint is closed.
+    const unlisted = all.filter(
+      (each) =>
+        isConfined && hasEgress(each) && !hasOutList(each) && policy.get(each.id)?.state !== 'pending',
+    );
+
+    const gaps = [...new Set([...unpoliced, ...unlisted])];
+    const open = gaps.map(({ network }) => `network "${networkName(network)}"`);
+    const bypass = ruled[0]!.workload?.container?.bypass;
+    if (bypass !== undefined) open.push('a network of another driver');
+    if (open.length === 0) return [];
+
+    const commands = unpoliced.flatMap((each) => this.#modeCommand(each) ?? []);
+    const alternative = commands.map((command) => `run ${command}`);
+    if (unlisted.some(({ link }) => link !== 'shared'))
+      alternative.push('give it an outbound list there too');
+
+    return ruleBypassFinding({
+      container: nameOf(ruled[0]!),
+      paths: open,
+      opensEgress: isConfined && (bypass === 'egress' || gaps.some(hasEgress)),
+      alternative,
     });
   }
 
@@ -228,6 +256,7 @@ export class PolicyReport implements Feature {
       endpoint.link === 'shared'
         ? `it is on ${network} through macvlan`
         : `${network} has the policy mode off`;
+
     const command = this.#modeCommand(endpoint);
     return finding(
       'error',
@@ -248,6 +277,7 @@ export class PolicyReport implements Feature {
     const { networks, policy, isIsolated, isClusterOpen } = this.#options;
     const all = networks();
     if (all.length === 0) return [];
+
     const findings = all.flatMap(({ id, name, mode }) =>
       policy
         .oldHosts(id)
@@ -259,11 +289,15 @@ export class PolicyReport implements Feature {
           ),
         ),
     );
+
     for (const { id, name, mode } of all) {
-      const [old, ignoring] = [policy.oldHosts(id), policy.hostsIgnoringRules(id)];
-      for (const host of new Set(
-        [...ignoring, ...policy.hostsWithoutDnsRules(id)].filter((each) => !old.includes(each)),
-      ))
+      const old = policy.oldHosts(id);
+      const ignoring = policy.hostsIgnoringRules(id);
+      const outdated = [...ignoring, ...policy.hostsWithoutDnsRules(id)].filter(
+        (each) => !old.includes(each),
+      );
+
+      for (const host of new Set(outdated))
         findings.push(
           finding(
             isEnforcing(mode) ? 'error' : 'warn',
@@ -274,7 +308,9 @@ export class PolicyReport implements Feature {
           ),
         );
     }
+
     findings.push(...all.flatMap((network) => this.#ofEntryForAll(network)));
+
     if (!isIsolated()) {
       findings.push(
         finding(
@@ -284,6 +320,7 @@ export class PolicyReport implements Feature {
         ),
       );
     }
+
     if (isClusterOpen()) {
       findings.push(
         finding(
@@ -293,6 +330,7 @@ export class PolicyReport implements Feature {
         ),
       );
     }
+
     return limited(findings);
   }
 
@@ -301,6 +339,7 @@ export class PolicyReport implements Feature {
     const { policy } = this.#options;
     const entry = policy.entryForAll(name);
     if (entry === undefined) return [];
+
     const severity = isEnforcing(mode) ? 'error' : 'warn';
     const findings = entry.oldHosts.map((host) =>
       finding(
@@ -309,7 +348,10 @@ export class PolicyReport implements Feature {
         `Upgrade overlayd on "${host}".`,
       ),
     );
-    if (!policy.list().some(({ network, declared }) => network.id === id && isPod(declared))) return findings;
+
+    const hasPods = policy.list().some(({ network, declared }) => network.id === id && isPod(declared));
+    if (!hasPods) return findings;
+
     const ofPods = finding(
       severity,
       `the stored entry "*" of network "${name}" does not apply to its Kubernetes pods`,
@@ -360,9 +402,9 @@ function nameOf({ policy, workload, ips, mac }: Endpoint): string {
 
 /** A Docker container whose policy is pending has a misspelt label. */
 function hasRules({ runtime, policy }: Endpoint): boolean {
-  return (
-    (policy?.allow ?? policy?.allowOut ?? (runtime === 'docker' ? policy?.pending : undefined)) !== undefined
-  );
+  const hasList = (policy?.allow ?? policy?.allowOut) !== undefined;
+  const hasMisspeltLabel = runtime === 'docker' && policy?.pending !== undefined;
+  return hasList || hasMisspeltLabel;
 }
 
 /**
@@ -383,7 +425,9 @@ function ignoredGroups(all: readonly Endpoint[]): Finding | [] {
 }
 
 function closedFinding({ endpoint, network, mode }: PolicedEndpoint, why: string, fix: string): Finding {
-  const [severity, verb] = isEnforcing(mode) ? (['error', 'is'] as const) : (['warn', 'would be'] as const);
+  const severity = isEnforcing(mode) ? 'error' : 'warn';
+  const verb = isEnforcing(mode) ? 'is' : 'would be';
+
   return finding(
     severity,
     `container "${nameOf(endpoint)}" ${verb} closed on network "${network.name}": ${why}`,
@@ -406,6 +450,7 @@ function lateFinding(policed: PolicedEndpoint): Finding {
 function ruleFindings(policed: PolicedEndpoint): Finding[] {
   const { endpoint, state, error, rules } = policed;
   const { runtime, policy } = endpoint;
+
   if (state === 'invalid' && error !== undefined) {
     const label = POLICY_LABELS[error.list];
     const why = `its label ${label}=${quote(policy?.[error.list] ?? '')} is invalid: ${error.message}`;
@@ -413,11 +458,13 @@ function ruleFindings(policed: PolicedEndpoint): Finding[] {
   }
   if (runtime === 'docker' && policy?.pending !== undefined)
     return [closedFinding(policed, policy.pending, 'Recreate the container with correct labels.')];
+
   const surplus = rules.filter(({ problem }) => problem === TOO_MANY_RULES).length;
   if (surplus > 0) {
     const what = `the last ${surplus} stored rules of container "${nameOf(endpoint)}" match nothing, because ${TOO_MANY_RULES}`;
     return [finding('error', what, PORT_PROBLEMS['too-many-rules'][1])];
   }
+
   return rules.flatMap(({ text, problem }) =>
     problem === undefined
       ? []

@@ -11,6 +11,7 @@ import type { Log } from '../../platform/base/log.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
 import { endpointAlias } from '../../platform/io/tap/tap-ownership.ts';
+import { ruleBypassFinding } from '../../overlay/endpoints/bypass.ts';
 import { nameOf } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { PolicedEndpoint, PolicyEnforcer } from '../../overlay/policy/interface.ts';
@@ -28,7 +29,9 @@ export function reportOtherInterfaces(
   policy: Pick<PolicyEnforcer, 'list'>,
   log: Log,
 ): Feature {
-  const [logged, examined] = [new FindingLog(log), new WeakSet<Endpoint>()];
+  const logged = new FindingLog(log);
+  const examined = new WeakSet<Endpoint>();
+
   const examine = async (all: readonly PolicedEndpoint[]): Promise<Finding[]> => {
     const findings: Finding[] = [];
     for (const each of all.filter(hasRules)) {
@@ -38,8 +41,10 @@ export function reportOtherInterfaces(
     }
     return findings;
   };
+
   const isDue = ({ endpoint }: PolicedEndpoint): boolean =>
     !examined.has(endpoint) && Math.abs(wallMs() - endpoint.sinceMs) >= DELAY_SECONDS * 1_000;
+
   return {
     findings: async () => limited(logged.replace(await examine(policy.list()))),
     close: everySeconds(DELAY_SECONDS, () => {
@@ -62,13 +67,14 @@ function bypassesOf(
     .list()
     .filter(({ isUp, kind, alias }) => isUp && KINDS.has(kind) && !alias.startsWith(endpointAlias('')));
   const isConfined = lists.out !== undefined && isEnforcing(mode);
+
   return others.flatMap((link): Finding | [] => {
     if (interfaces.addressesOf(link).length === 0) return [];
-    return {
-      check: 'policy',
-      severity: isConfined && interfaces.defaultRoutesOf(link).length > 0 ? 'error' : 'warn',
-      what: `container "${nameOf(endpoint)}" has rules on network "${network.name}", but they do not apply to its traffic on ${link.name}`,
-      cure: 'Disconnect the container from the network of that interface.',
-    };
+    return ruleBypassFinding({
+      container: nameOf(endpoint),
+      network: network.name,
+      paths: [link.name],
+      opensEgress: isConfined && interfaces.defaultRoutesOf(link).length > 0,
+    });
   });
 }

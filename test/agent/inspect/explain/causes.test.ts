@@ -8,6 +8,7 @@ import { ExplainFeature } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainOptions } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainNetwork } from '../../../../agent/inspect/explain/networks.ts';
 import type { Explanation } from '../../../../agent/inspect/explain/schemas.ts';
+import { obstacleAdvice } from '../../../../agent/overlay/egress-hosts/advice.ts';
 import { Destinations } from '../../../../agent/overlay/egress-hosts/destinations.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { fromHex } from '../../../../proto/bytes.ts';
@@ -79,7 +80,10 @@ async function explain(
         { destination: 'internet', hosts: ['b'], host: 'b', owner: 0 },
         { destination: '::/0', hosts: ['d', 'c'] },
       ],
-      obstacleOf: (_: string, host: string) => (host === 'c' ? 'down' : 'too-old'),
+      adviceOn: (network: typeof NETWORK, host: string) => {
+        const networks = { hosts: { names: () => ['c', 'd'] } } as never;
+        return obstacleAdvice(networks, network, host, host === 'c' ? 'down' : 'too-old');
+      },
     },
     endpoints: { list: () => [] },
     endpointLinks: { listOpen: () => [] },
@@ -170,7 +174,11 @@ void t.test('the obstacle of each egress host, also while the core still uses on
   const sent = [{ ip: '192.0.2.3', vni: 7, frame: fromHex('000000000001') }];
   for (const outcome of [NOT_ROUTED, { sent, written: [], verdicts: [] }])
     test.match((await explain('client', 'fd02::7', outcome)).legs, [
-      { cause: 'no-egress-host', detail: 'on d is too old. c is down.', fix: 'Upgrade overlayd on d.' },
+      {
+        cause: 'no-egress-host',
+        detail: 'd runs a release without egress hosts. c is down.',
+        fix: 'Upgrade overlayd on d.',
+      },
     ]);
   test.match((await explain('client', 'ff05::1')).legs, [{ cause: 'not-a-host' }]);
 });

@@ -23,7 +23,7 @@ function findingsOf(list: string, untracked: readonly { id: string }[] = []) {
       hosts: { names: () => ['h1'] },
       joined: { untracked },
     },
-    egressHosts: { routesOf: () => egressRoutes(network.labels), obstacleOf: () => undefined },
+    egressHosts: { routesOf: () => egressRoutes(network.labels), adviceOn: () => undefined },
     endpoints: { list: () => [], watch: () => () => undefined },
     gossip: { changed: { members: changed } },
   } as never);
