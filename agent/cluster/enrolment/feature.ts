@@ -45,6 +45,7 @@ import { checkConfiguredToken, checkCopiedMembership, checkMembership, checkWork
 import { checkHistory } from './history-findings.ts';
 import { Invitations } from './invitations.ts';
 import { clusterMetrics } from './metrics.ts';
+import { mayHostsReturn } from './repeats.ts';
 import { Roles } from './roles.ts';
 import type { GrantableNetwork } from './roles.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
@@ -127,6 +128,7 @@ export class ClusterFeature implements Feature {
       isSeen: (host) => swim.member(host) !== undefined,
       isUp: (host) => isUp(swim.member(host)),
       hasRecordsOf: (host) => options.state.hasRecordsOf(0, host),
+      mayHostsReturn: () => mayHostsReturn(node, options.state.revocations),
     });
     const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
     this.#tokens = new TokenFindings(node, self, otherIps);

@@ -7,7 +7,6 @@
  */
 import type { EnrolmentNode } from '../../../proto/enrolment/interface.ts';
 import type { Identities } from '../../../proto/state/trust/identities.ts';
-import type { Revocations } from '../../../proto/state/trust/revocations.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { isOverlaydMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
@@ -25,23 +24,8 @@ export function otherHosts({ swim, roster, enrolment, state }: Sources): string[
   const members = swim.self.state === 'left' ? [] : swim.members();
   const up = members.filter((member) => isUp(member) && isOverlaydMeta(member.meta));
   const names = [...up, ...roster.remembered(), ...enrolment.members().values()].map(({ name }) => name);
+
   return [...new Set(names)]
     .filter((name) => name !== swim.self.name && !state.identities.isVoidName(name))
     .sort();
-}
-
-/**
- * Whether a host that `otherHosts` omits may return with its changes. A removal can be undone, and an
- * ephemeral administrator joins again with its token, even after a checkpoint has dropped its removal.
- */
-export function mayHostsReturn(
-  enrolment: Pick<EnrolmentNode, 'invitations'>,
-  revocations: Pick<Revocations, 'list'>,
-): boolean {
-  return (
-    revocations.list().some(({ action }) => action !== 'restore') ||
-    enrolment
-      .invitations()
-      .some(({ isEphemeral, networks, state }) => isEphemeral && !networks && state === 'open')
-  );
 }

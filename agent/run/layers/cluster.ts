@@ -14,6 +14,7 @@ import { readIdentitiesFile } from '../../platform/config/files/identities-file.
 import { verifier } from '../../platform/crypto/ed25519.ts';
 import { AdoptionFeature } from '../../cluster/enrolment/adoption.ts';
 import { ClusterFeature } from '../../cluster/enrolment/feature.ts';
+import { mayHostsReturn } from '../../cluster/enrolment/repeats.ts';
 import { prepareCluster } from '../../cluster/enrolment/start.ts';
 import type { ClusterStart } from '../../cluster/enrolment/start.ts';
 import { Forwarding } from '../../datapath/forwarding/feature.ts';
@@ -32,7 +33,7 @@ import { announceHost } from '../../overlay/networks/local/announce.ts';
 import { openDownHosts } from '../../cluster/peers/down-hosts.ts';
 import type { DownHosts } from '../../cluster/peers/down-hosts.ts';
 import { PeerLinks } from '../../cluster/peers/links.ts';
-import { mayHostsReturn, otherHosts } from '../../cluster/peers/other-hosts.ts';
+import { otherHosts } from '../../cluster/peers/other-hosts.ts';
 import { AddressFile } from '../../platform/store/address-file.ts';
 import { nextEpoch } from '../../platform/store/epoch.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
@@ -85,10 +86,12 @@ export interface ClusterLayer extends DatapathLayer {
 export async function readCredentials({ config, log }: PlatformLayer): Promise<Credentials> {
   const clusterStart = prepareCluster(config, () => dropAddresses(config.stateDir, log));
   const keys = new GossipKeys(config, log, clusterStart.mode);
+
   const origin = readOrigin(config.stateDir);
   const opened = await openIdentity({ config, keys, log });
   const isSameHost = origin?.node === config.nodeName && origin.addr.ip === config.advertiseAddr;
   const formerPort = isSameHost && opened.original === undefined ? origin.addr.port : undefined;
+
   const { identitiesFile } = config;
   const listed = identitiesFile === undefined ? undefined : readIdentitiesFile(identitiesFile);
   return { ...opened, clusterStart, keys, listed, formerPort };
@@ -98,13 +101,17 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const { running, features, notices, fail, log, dataplane, tapMtus, fastPath, kernelTunnel } = below;
   const { clusterStart, keys, identity, original, listed, formerPort } = credentials;
   const { signer } = identity;
+
   const addressFile = new AddressFile(below.config.stateDir, log);
   const storedAddress = addressFile.read();
-  const config = (running.now = withoutForgottenAddress(running.now, storedAddress));
+  const config = withoutForgottenAddress(running.now, storedAddress);
+  running.now = config;
+
   const pins = new PinFile(config.stateDir, log);
   const pinned = pins.read();
   const ownPin = pinned.find(({ name }) => name === config.nodeName);
   const epoch = nextEpoch(config.stateDir, wallMs(), ownPin?.minEpoch);
+
   const revocations = new RevocationFile(config.stateDir, log);
   const lag = new Lag();
   const state = new State(
@@ -120,6 +127,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     },
   );
   announceHost(monotonicMs(), config, state);
+
   const { swim, reached } = openSwim({
     config,
     state,
@@ -135,9 +143,11 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const gossip = features.add(
     await Gossip.open({ config, swim, state, known, addressMap, keys, onFailure: fail, notices, log }),
   );
+
   const underlayFile = new UnderlayFile(config.stateDir, log);
   const stored = underlayFile.read();
   const guard = features.add(new PathGuard({ ...below, gossip, known, stored }));
+
   // Forwarding belongs to the datapath layer, but its rows come from the records that gossip delivers.
   const forwarding = features.add(
     new Forwarding({ config, state, records: gossip.changed.records, dataplane, notices, log }),
@@ -145,6 +155,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const { reconciler } = forwarding;
   reconciler.setLocalIps(addressMap.entries, addressMap.oneWay);
   addressMap.changed.watch(() => reconciler.setLocalIps(addressMap.entries, addressMap.oneWay));
+
   const keyring = features.add(
     new KeyringFeature({
       config,
@@ -192,6 +203,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
     }),
   );
   guard.useEcho(links.echo);
+
   const underlay = { guard, file: underlayFile, stored, addressFile };
   const membership = { gossip, reached, known, cluster, encryption: keys.encryption };
   const addressParts = { ...underlay, ...membership, running, dataplane, links, state, signer, log };
@@ -199,9 +211,11 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const { publicAddress } = features.add(new NatFeature(addressParts));
   const router = features.add(new HomeRouter(addressParts));
   cluster.setAddress(ownAddressPort(addressParts, hostAddress, publicAddress, router));
+
   // The overlay layer adds this feature to the stack, because it must close before the stop is announced.
   const downHosts = openDownHosts(config.stateDir, state, gossip, log);
   features.add(new AdoptionFeature({ swim, state, cluster, downHosts }));
+
   return {
     ...below,
     state,
