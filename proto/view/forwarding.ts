@@ -43,6 +43,8 @@ export interface ForwardingOptions {
    * called foreign, and no frames are exchanged with it.
    */
   readonly resolveVni?: VniResolver;
+  /** Called for each address whose owner may have changed, when the view already shows the change. */
+  readonly onAddress?: (vni: number, ip: string) => void;
 }
 
 /** The part of the replicated state that the view reads. */
@@ -108,8 +110,7 @@ const EVENTS_MAX = 1_024;
 export const PEER_MAX = 4_095;
 
 export class ForwardingView {
-  /** Called for each address whose owner may have changed, when the view already shows the change. */
-  onAddress: ((vni: number, ip: string) => void) | undefined;
+  readonly #onAddress: ForwardingOptions['onAddress'];
   readonly #source: ForwardingSource;
   readonly #self: string;
   readonly #damper: MoveDamper;
@@ -139,6 +140,7 @@ export class ForwardingView {
   constructor(options: ForwardingOptions, source: ForwardingSource) {
     this.#source = source;
     this.#self = options.self;
+    this.#onAddress = options.onAddress;
     this.#resolveVni = options.resolveVni ?? ((): undefined => undefined);
     this.#damper = new MoveDamper(options.moveLimit ?? MOVE_LIMIT, options.moveWindowMs ?? MOVE_WINDOW_MS);
     this.#peers = new PeerTable(options.peerMax ?? PEER_MAX, options.maxPayload, (row) =>
@@ -419,7 +421,7 @@ export class ForwardingView {
   }
 
   #reportAddresses(vni: number, winner: Winner | undefined): void {
-    if (this.onAddress !== undefined) for (const { ip } of winner?.ips ?? []) this.onAddress(vni, ip);
+    for (const { ip } of winner?.ips ?? []) this.#onAddress?.(vni, ip);
   }
 
   #noteEndpoint(table: NetworkTable, winner: Winner | undefined): void {

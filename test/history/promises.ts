@@ -9,6 +9,7 @@ import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import { egressSetKey } from '../../proto/policy/rows.ts';
 import { cidrContains, cidrsOverlap } from '../../proto/prefix.ts';
 import { includesNetwork } from '../../proto/state/grant.ts';
+import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
 import type { Line } from '../agent/recording-log.ts';
 import { mayShareAddresses } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
@@ -468,7 +469,8 @@ export class Promises {
   #checkMeshPort({ daemon, name: host }: Host, { id, name }: Network, isPublished: boolean): void {
     const { definitions, joined } = daemon!.networks.open;
     // Earlier releases need the option mesh. A network that has lost its name opens no port.
-    if (!('publishedIds' in definitions) || definitions.find(name)?.id !== id) return;
+    const { capabilities = 0 } = decodeMeta(daemon!.swim.self.meta)!;
+    if (!(capabilities & CAPABILITY.standalonePorts) || definitions.find(name)?.id !== id) return;
     // A host carries only one network with each VNI.
     const holder = joined.list().find(({ vni }) => vni === definitions.find(id)!.vni);
     const isDisplaced = holder !== undefined && definitions.find(holder.id)?.id !== id;

@@ -20,6 +20,7 @@ import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
@@ -86,6 +87,12 @@ export class ClusterFeature implements Feature {
   readonly invitations: Invitations;
   readonly routes;
   readonly metrics;
+  readonly address = new Hook<OwnAddress>();
+  /**
+   * Set when the containers of the earlier run are restored. This host neither joins nor admits others before
+   * that.
+   */
+  readonly networks = new Hook<Networks>();
   readonly #options: ClusterOptions;
   readonly #file: ClusterFile;
   readonly #events: EventLog;
@@ -98,8 +105,6 @@ export class ClusterFeature implements Feature {
   #token: string | undefined;
   /** The token that has admitted this host, if it is ephemeral. */
   #keptToken: string | undefined;
-  #networks: Networks | undefined;
-  #address: OwnAddress | undefined;
   #isStopped = false;
   #hasFounded = false;
 
@@ -124,13 +129,13 @@ export class ClusterFeature implements Feature {
     const shared = { self, state: options.state, node, confirmations: this.#confirmations, log };
     this.#roles = new Roles({
       ...shared,
-      networks: () => this.#networks?.grantable() ?? [],
+      networks: () => this.networks.value?.grantable() ?? [],
       isSeen: (host) => swim.member(host) !== undefined,
       isUp: (host) => isUp(swim.member(host)),
       hasRecordsOf: (host) => options.state.hasRecordsOf(0, host),
       mayHostsReturn: () => mayHostsReturn(node, options.state.revocations),
     });
-    const otherIps = (): Promise<readonly string[]> => this.#address!.otherIps();
+    const otherIps = (): Promise<readonly string[]> => this.address.required.otherIps();
     this.#tokens = new TokenFindings(node, self, otherIps);
     const copiedFrom = (): string | undefined => this.control.copiedFrom;
     this.invitations = new Invitations({ ...shared, swim, otherIps, copiedFrom, roles: this.#roles });
@@ -142,8 +147,8 @@ export class ClusterFeature implements Feature {
       file: this.#file,
       keys,
       gossip,
-      networks: () => this.#networks,
-      address: () => this.#address!,
+      networks: () => this.networks.value,
+      address: () => this.address.required,
       onFounded: () => {
         this.#hasFounded = true;
         keyring.refresh();
@@ -172,20 +177,6 @@ export class ClusterFeature implements Feature {
     }
     for (const { what, cure } of checkConfiguredToken(node, config.token)) log.warn({}, `${what}. ${cure}`);
     this.#wake();
-  }
-
-  /** Call before the API is served. */
-  setAddress(address: OwnAddress): void {
-    this.#address = address;
-  }
-
-  /**
-   * Call once the containers of the earlier run are restored. This host neither joins nor admits others
-   * before that.
-   */
-  setNetworks(networks: Networks): void {
-    this.#networks = networks;
-    this.control.tryPending();
   }
 
   /** Whether this host belongs to a cluster that `overlayd init` has created or adopted. */
@@ -289,10 +280,12 @@ export class ClusterFeature implements Feature {
         },
         keys: keyring.handover,
         networks: {
-          survey: (newcomer) => this.#networks?.survey(newcomer),
-          check: (survey) => (this.#isReturning() ? undefined : this.#networks!.check(survey)),
+          survey: (newcomer) => this.networks.value?.survey(newcomer),
+          check: (survey) => (this.#isReturning() ? undefined : this.networks.required.check(survey)),
           yieldTo: (survey) =>
-            this.#isReturning() ? this.#networks!.rejoin(survey) : this.#networks!.yieldTo(survey),
+            this.#isReturning()
+              ? this.networks.required.rejoin(survey)
+              : this.networks.required.yieldTo(survey),
         },
         movedAddress,
         sourceOf: (ip) => gossip.addressMap.toLocal(ip),

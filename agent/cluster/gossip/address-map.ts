@@ -5,6 +5,7 @@
  *
  * agent/cluster/underlay/private-peers.ts decides which hosts are listed.
  */
+import { Hook } from '../../platform/base/hook.ts';
 import { Signal } from '../../platform/base/signal.ts';
 
 /** A gossip datagram or connection, with its untranslated source address. */
@@ -20,7 +21,7 @@ export class AddressMap {
   /** A datagram that arrives through an uplink has the announced address of its sender. */
   readonly received = new Signal<Arrival>();
   /** Whether gossip datagrams for this translated address are left unsent. Streams are not affected. */
-  withholds: (ip: string) => boolean = () => false;
+  readonly withholds = new Hook<(ip: string) => boolean>();
   readonly #localOf: Map<string, string>;
   readonly #publicOf: Map<string, string>;
   readonly #oneWay: Set<string>;

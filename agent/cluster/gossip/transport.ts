@@ -265,7 +265,7 @@ export class GossipTransport {
 
   #send(to: Address, bytes: Uint8Array): void {
     const { ip, port } = this.#translated(to);
-    if (this.#options.addressMap?.withholds(ip) === true) return;
+    if (this.#options.addressMap?.withholds.value?.(ip) === true) return;
     const isMapped = this.#bindAddr.includes(':') && !ip.includes(':');
     sendDatagram(this.#udp, bytes, { ip: isMapped ? `::ffff:${ip}` : ip, port }, (error) => {
       if (error !== null) this.#warnOfSend(error, `${ip}:${port}`);

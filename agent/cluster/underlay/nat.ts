@@ -74,7 +74,7 @@ export class NatFeature implements Feature {
       log,
     });
     this.publicAddress = own;
-    map.withholds = (ip) => own.mayCrossRouter(ip);
+    map.withholds.set((ip) => own.mayCrossRouter(ip));
     const update = new CoalescedTask(
       () => {
         peers.update();

@@ -10,6 +10,7 @@ import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import { LastFailure } from '../../platform/base/last-failure.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
@@ -59,6 +60,8 @@ const ANSWER_MS = 3_000;
 const TABLE_SOCKET = 'nft/data-port';
 
 export class PathGuard implements Feature {
+  /** Echoes probe the peers whose data path address is not their gossip address. */
+  readonly echo = new Hook<Echo>();
   /** Signals that `home` or `paths` may have changed. */
   readonly changed = new Signal();
   readonly #options: PathGuardOptions;
@@ -75,7 +78,6 @@ export class PathGuard implements Feature {
   readonly #interfaceNames = new Map<number, string>();
   /** The data ports that the rules cover. */
   #ports: readonly number[] = [];
-  #echo: Echo | undefined;
   readonly #failure: LastFailure;
 
   /** Open it before the data path has peers. */
@@ -132,11 +134,6 @@ export class PathGuard implements Feature {
 
   get paths(): PeerPath[] {
     return this.#paths.list();
-  }
-
-  /** Echoes probe the peers whose data path address is not their gossip address. */
-  useEcho(echo: Echo): void {
-    this.#echo = echo;
   }
 
   /** Call before the data path is bound to another address. */
@@ -271,7 +268,8 @@ export class PathGuard implements Feature {
     const probe = this.#probeFor(peer);
     if (probe === 'ping') this.#options.gossip.ping(peer.name, ANSWER_MS, onAnswer);
     // The rule that lets echoes pass is written first.
-    else if (probe === 'echo') setImmediate(() => this.#unwatch && this.#echo?.ping(peer.name, onAnswer));
+    else if (probe === 'echo')
+      setImmediate(() => this.#unwatch && this.echo.value?.ping(peer.name, onAnswer));
   }
 
   #findHome(): void {

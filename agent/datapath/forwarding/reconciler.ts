@@ -49,6 +49,8 @@ export interface ReconcilerOptions {
 
 export class Reconciler {
   readonly view: ForwardingView;
+  /** The owner of an address may have changed. The view shows the change, but its rows are not sent yet. */
+  readonly addressChanged = new Signal<{ readonly vni: number; readonly ip: string }>();
   readonly limits = new ForwardingLimits(() => this.view.counters().get('peer-table-full') ?? 0);
   readonly #announcer: EndpointAnnouncer;
   readonly #dataplane: Dataplane;
@@ -78,7 +80,8 @@ export class Reconciler {
     this.#notices = options.notices;
     this.#log = options.log;
     const { self, maxPayload } = options;
-    this.view = new ForwardingView({ self, maxPayload }, state);
+    const onAddress = (vni: number, ip: string): void => this.addressChanged.emit({ vni, ip });
+    this.view = new ForwardingView({ self, maxPayload, onAddress }, state);
     this.#announcer = new EndpointAnnouncer(
       {
         self,

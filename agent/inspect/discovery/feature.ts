@@ -174,7 +174,9 @@ export class DiscoveryFeature implements Feature {
   #trackViewed(): void {
     const { definitions, joined } = this.#options.networks;
     const viewed = [...this.#served.values()].filter(({ socket }) => socket.view !== undefined);
-    definitions.viewedIds = new Set(viewed.map(({ network }) => network.id));
+    const ids = viewed.map(({ network }) => network.id);
+
+    definitions.requestTracking('reading', ids);
     joined.updateTracked();
   }
 

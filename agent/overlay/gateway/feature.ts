@@ -135,8 +135,8 @@ export class GatewayFeature implements Feature {
   }
 
   /**
-   * Runs the first sync and starts to watch for changes. Call it after `setResolver` and `setPortForwarding`:
-   * a sync without the ports of the previous run would remove their rules and reset their connections.
+   * Runs the first sync and starts to watch for changes. Set the resolver and the port forwarding first: a
+   * sync without the ports of the previous run would remove their rules and reset their connections.
    */
   async start(): Promise<void> {
     this.#isStarted = true;
@@ -150,9 +150,9 @@ export class GatewayFeature implements Feature {
     this.#ports = ports;
   }
 
-  /** Sets the resolver for DNS queries to gateway addresses. Takes effect with the next sync. */
-  setResolver(resolver: GatewayDns['resolver']): void {
-    this.#dns.resolver = resolver;
+  /** The resolver for DNS queries to gateway addresses. */
+  get resolver(): GatewayDns['resolver'] {
+    return this.#dns.resolver;
   }
 
   /**

@@ -5,6 +5,7 @@
  */
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
@@ -43,7 +44,7 @@ interface Redirect {
 
 export class GatewayDns {
   /** Takes effect with the next update. */
-  resolver: Pick<GatewayResolver, 'addClient' | 'removeClient' | 'listen'> | undefined;
+  readonly resolver = new Hook<Pick<GatewayResolver, 'addClient' | 'removeClient' | 'listen'>>();
   readonly #options: GatewayDnsOptions;
   readonly #clients = { 4: new DnsClients(), 6: new DnsClients() };
   readonly #redirects = new Map<4 | 6, Redirect>();
@@ -70,8 +71,8 @@ export class GatewayDns {
     const { endpoints, link, conntrack } = this.#options;
     const clients = this.#clients[family];
     const { added, removed } = clients.update(links, () => endpoints.list());
-    for (const { ip } of removed) this.resolver?.removeClient(ip);
-    for (const { ip, endpoint } of added) this.resolver?.addClient(ip, endpoint);
+    for (const { ip } of removed) this.resolver.value?.removeClient(ip);
+    for (const { ip, endpoint } of added) this.resolver.value?.addClient(ip, endpoint);
     const before = this.#redirects.get(family);
     if (clients.size === 0 || !this.#changeTable(family, added, removed)) this.#removeTable(family);
     if (clients.size === 0) this.#failures.delete(family);
@@ -133,7 +134,7 @@ export class GatewayDns {
 
   /** Writes the table with all clients, unless it exists. */
   async #openTable(family: 4 | 6, address: string): Promise<void> {
-    const ports = await this.resolver?.listen(address);
+    const ports = await this.resolver.value?.listen(address);
     if (ports === undefined || this.#redirects.has(family)) return;
     try {
       const table = new DnsTable(address, ports, this.#clients[family].list(), this.#options.descriptors);

@@ -19,6 +19,7 @@ import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
@@ -69,8 +70,8 @@ const SLEPT_MS = 5_000;
 export class AddressPools implements Addresses {
   /** The owner of an address that a local container uses has given it to another container. */
   readonly duplicate = new Signal<{ network: string; ip: string }>();
-  /** The adapter for Kubernetes sets this before the API opens. */
-  podCidrs: PodCidrs | undefined;
+  /** Set only on a Kubernetes Node. */
+  readonly podCidrs = new Hook<PodCidrs>();
   readonly #options: AddressPoolsOptions;
   readonly #pools: PoolSet;
   readonly #handOut: HandOut;
@@ -97,7 +98,7 @@ export class AddressPools implements Addresses {
     const { self, endpoints, networks, log } = options;
     this.#pools = new PoolSet({
       ...options,
-      podCidrs: () => this.podCidrs,
+      podCidrs: () => this.podCidrs.value,
       onSaved: (pool, error) => this.#endSave(pool, error),
       onDuplicate: (network, ip) => this.duplicate.emit({ network, ip }),
     });

@@ -22,6 +22,7 @@ import { findingOf, limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { limitFinding } from '../../platform/base/findings/limits.ts';
 import type { LimitCounter } from '../../platform/base/findings/limits.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
@@ -97,6 +98,8 @@ const FAST_RETRY_PAUSE_MS = 5;
 type Occasion = 'restart' | 'attach' | 'change';
 
 export class NamesFeature implements Feature {
+  /** Finds the names and DNS servers that an endpoint's container has from its runtime. */
+  readonly runtimeNames = new Hook<(endpoint: string) => RuntimeNames | undefined>();
   readonly metrics: readonly Metric[];
   readonly denied = new Signal<DeniedQuery>();
   /** The gateway tells this resolver where to listen, and which endpoints can reach it. */
@@ -132,7 +135,6 @@ export class NamesFeature implements Feature {
    * is created.
    */
   readonly #arrivals = new Map<string, Promise<void>>();
-  #runtimeNamesOf: (endpoint: string) => RuntimeNames | undefined = () => undefined;
   #isClosed = false;
 
   constructor(options: NamesOptions) {
@@ -144,7 +146,7 @@ export class NamesFeature implements Feature {
     this.gatewayResolver = new GatewayResolver({
       answer: (id, query, transport) => this.#answerAtGateway(id, query, transport),
       routerOf: (id, closed) => {
-        const fromHost = this.#forwarder.upstream(() => this.#runtimeNamesOf(id)?.upstream, closed);
+        const fromHost = this.#forwarder.upstream(() => this.runtimeNames.value?.(id)?.upstream, closed);
         const netns = (): string | undefined => options.endpoints.get(id)?.netns;
         return this.#policed(netns, () => this.#networksAtGateway(id), fromHost);
       },
@@ -183,10 +185,6 @@ export class NamesFeature implements Feature {
   markSynced(): void {
     this.#pendingNames = undefined;
     this.#releaseQueries();
-  }
-
-  setRuntimeNames(namesOf: (endpoint: string) => RuntimeNames | undefined): void {
-    this.#runtimeNamesOf = namesOf;
   }
 
   findings(): Finding[] {
@@ -443,12 +441,12 @@ export class NamesFeature implements Feature {
     return container?.searchOrder?.some((network) => 'names' in network) === true ? 'marked' : 'none';
   }
 
-  #networksAtGateway(id: string, runtime = this.#runtimeNamesOf(id)): NamedNetwork[] {
+  #networksAtGateway(id: string, runtime = this.runtimeNames.value?.(id)): NamedNetwork[] {
     return [...this.#networksOfEndpoint(id), ...(runtime?.networks ?? [])].sort(byName);
   }
 
   #answerAtGateway(id: string, query: Uint8Array, transport: Transport): Verdict {
-    const runtime = this.#runtimeNamesOf(id);
+    const runtime = this.runtimeNames.value?.(id);
     const networks = this.#networksAtGateway(id, runtime);
     const isComplete = this.#pendingNamesIn(this.#options.endpoints.get(id)?.netns) === undefined;
     const domain = runtime && { name: runtime.domain, isComplete };

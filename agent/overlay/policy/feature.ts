@@ -68,7 +68,7 @@ export interface PolicyOptions {
   readonly known: KnownPeers;
   readonly otherHosts: () => readonly string[];
   readonly mayHostsReturn: () => boolean;
-  readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
+  readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'addressChanged'>;
   readonly dataplane: Pick<Dataplane, 'policy' | 'taps' | 'events'>;
   /** The addresses from which a host sends through its host link. */
   readonly linkAddresses: readonly string[];
@@ -374,13 +374,12 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   #watchCluster(): Unwatch {
     const { gossip, reconciler } = this.#options;
-    reconciler.view.onAddress = (vni, ip) => {
-      this.#index.handleAddress(vni, ip);
-      if (this.#gateways.has(`${vni} ${ip}`)) this.#sets.markAll('classes');
-    };
     this.#readOwnAddresses();
     return unwatchAll(
-      () => void (reconciler.view.onAddress = undefined),
+      reconciler.addressChanged.watch(({ vni, ip }) => {
+        this.#index.handleAddress(vni, ip);
+        if (this.#gateways.has(`${vni} ${ip}`)) this.#sets.markAll('classes');
+      }),
       gossip.changed.records.watch((changes) => {
         for (const change of changes) this.#index.handleChange(change);
       }),

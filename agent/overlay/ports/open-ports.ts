@@ -59,9 +59,8 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     log,
   });
   const trackPublished = (): void => {
-    definitions.publishedIds = new Set(
-      services.list().flatMap((port) => (port.isStandalone ? port.network : [])),
-    );
+    const ids = services.list().flatMap((port) => (port.isStandalone ? port.network : []));
+    definitions.requestTracking('ports', ids);
     joined.updateTracked();
   };
   services.changed.watch(trackPublished);

@@ -202,7 +202,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
       log,
     }),
   );
-  guard.useEcho(links.echo);
+  guard.echo.set(links.echo);
 
   const underlay = { guard, file: underlayFile, stored, addressFile };
   const membership = { gossip, reached, known, cluster, encryption: keys.encryption };
@@ -210,7 +210,7 @@ export async function openCluster(below: DatapathLayer, credentials: Credentials
   const hostAddress = features.add(openHostAddress(addressParts));
   const { publicAddress } = features.add(new NatFeature(addressParts));
   const router = features.add(new HomeRouter(addressParts));
-  cluster.setAddress(ownAddressPort(addressParts, hostAddress, publicAddress, router));
+  cluster.address.set(ownAddressPort(addressParts, hostAddress, publicAddress, router));
 
   // The overlay layer adds this feature to the stack, because it must close before the stop is announced.
   const downHosts = openDownHosts(config.stateDir, state, gossip, log);

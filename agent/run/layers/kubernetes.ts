@@ -48,7 +48,7 @@ export function openKubernetes(
   });
   const pools = (): NetworkPool[] => addresses.pools().filter(({ network }) => network.name === POD_NETWORK);
   const podCidr = new PodCidr({ host, pools, nodes: nodes.objects, stateDir: config.stateDir, log });
-  addresses.podCidrs = podCidr;
+  addresses.podCidrs.set(podCidr);
   const gossipPort =
     config.isGossipPortChosen === true
       ? features.add(
@@ -66,7 +66,7 @@ export function openKubernetes(
   const policies = features.add(
     new PodPolicies({ network: POD_NETWORK, objects, endpoints, networks, policy, log }),
   );
-  plugins.setPods(policies);
+  plugins.pods.set(policies);
   const kubernetes = features.add(
     new KubernetesFeature({
       api,

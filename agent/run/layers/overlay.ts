@@ -310,7 +310,7 @@ async function openTraffic(
       log,
     }),
   );
-  gateway.setResolver(names.gatewayResolver);
+  gateway.resolver.set(names.gatewayResolver);
   // The gateway removes the rules of ports that are not reserved, which would reset their connections.
   await ports.publisher.sync();
   // With outbound access but without the redirect, Docker would ask outside DNS servers for the names of

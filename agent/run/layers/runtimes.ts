@@ -98,7 +98,7 @@ export async function openRuntimes(
     new AttachmentsFeature({ runtime: attachmentsRuntime, endpoints, addresses, networks: local, log }),
   );
   const bridgeNames = features.add(new BridgeNames({ ...attachmentsRuntime, log }));
-  below.names.setRuntimeNames((endpoint) => bridgeNames.namesOf(endpoint));
+  below.names.runtimeNames.set((endpoint) => bridgeNames.namesOf(endpoint));
   await attachments.start();
   features.add(reportOtherInterfaces(attachmentsRuntime.namespaces, below.policy, log));
   const podman = features.add(
@@ -130,7 +130,10 @@ export async function openRuntimes(
   const routes = networks.routesWith(docker.mirror, below.policy.modeChanges, (each) => stranded.find(each));
   features.add({ routes: [...routes, ...machineRoutes(machines)] });
   recovered.tapRecovery.closeUnused(endpoints.list());
-  cluster.setNetworks(below.admission);
+
+  cluster.networks.set(below.admission);
+  cluster.control.tryPending();
+
   const opened: RuntimesLayer = {
     ...below,
     docker,

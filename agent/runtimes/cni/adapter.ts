@@ -3,6 +3,7 @@
  * containers: ADD, DEL, CHECK, GC and STATUS. The plugin script answers VERSION itself.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
 import type { AttachmentKey, Attachments } from '../attachments/interface.ts';
 import { isUnusable } from '../attachments/namespaces.ts';
@@ -55,7 +56,7 @@ export class CniAdapter implements PluginAdapter {
   readonly fieldCount = 5;
   readonly removalVerb = 'DEL';
   /** Set on a Kubernetes node. */
-  pods: Pods | undefined;
+  readonly pods = new Hook<Pods>();
   readonly #deps: CniDeps;
 
   constructor(deps: CniDeps) {
@@ -101,7 +102,7 @@ export class CniAdapter implements PluginAdapter {
     const { attachments, podman } = this.#deps;
     const request = attachRequestOf(key, netns, args, config);
     if (request.runtime === PODMAN) request.health = podman.initialHealth();
-    const pods = this.pods?.network === key.network ? this.pods : undefined;
+    const pods = this.pods.value?.network === key.network ? this.pods.value : undefined;
     const pod = pods && podOf(args);
     const { name = request.name, policy } = (pod && pods.describe(pod)) ?? {};
     // The specification requires an error if the interface exists, even if an earlier ADD has created it.

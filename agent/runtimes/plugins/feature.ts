@@ -12,7 +12,6 @@ import type { LocalNetworks } from '../../overlay/networks/local/local-networks.
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
 import { CniAdapter } from '../cni/adapter.ts';
 import type { CniDeps } from '../cni/adapter.ts';
-import type { Pods } from '../cni/pods.ts';
 import { NetavarkAdapter } from '../netavark/adapter.ts';
 import type { NetavarkDeps } from '../netavark/adapter.ts';
 import { UnencryptedNetworks } from '../netavark/unencrypted.ts';
@@ -54,9 +53,9 @@ export class PluginsFeature implements Feature {
     void this.#missed.apply();
   }
 
-  /** Makes CNI calls for pods subject to NetworkPolicy. It must be called before the API is served. */
-  setPods(pods: Pods): void {
-    this.#adapters.cni.pods = pods;
+  /** Makes CNI calls for pods subject to NetworkPolicy. */
+  get pods(): CniAdapter['pods'] {
+    return this.#adapters.cni.pods;
   }
 
   async handle(protocol: Protocol, call: string): Promise<PluginReply> {

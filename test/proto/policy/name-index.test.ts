@@ -23,13 +23,15 @@ const MAC = 0x02_00_00_00_00_00;
 
 class World {
   readonly source = new FakeSource();
-  readonly view = new ForwardingView({ self: 'self', maxPayload: 1_450 }, this.source);
+  readonly view = new ForwardingView(
+    { self: 'self', maxPayload: 1_450, onAddress: (vni, ip): void => this.index.handleAddress(vni, ip) },
+    this.source,
+  );
   readonly changed: string[] = [];
   readonly index = new NameIndex(this.source, this.view, (_, key) => this.changed.push(key));
   #nowMs = 1;
 
   constructor() {
-    this.view.onAddress = (vni, ip) => this.index.handleAddress(vni, ip);
     this.view.setNetworks(0, [{ network: 0, vni: VNI, suppress: true, encrypted: false }]);
     this.index.setNetworks(new Set([VNI]));
   }

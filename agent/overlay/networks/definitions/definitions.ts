@@ -84,6 +84,9 @@ export interface DefinitionsOptions {
   readonly log: Log;
 }
 
+/** Why a host tracks a network: to read its records, or to open mesh ports without the option `mesh`. */
+type Purpose = 'reading' | 'ports';
+
 const ID_BYTES = 16;
 const HOST_TABLES = new Set<number>([TABLE.vtep, TABLE.interest, TABLE.admission, TABLE.reservedSubnets]);
 const UNRELATED_TABLES = new Set<number>([TABLE.range, TABLE.rangeReplica, TABLE.keyring]);
@@ -103,10 +106,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** This host has accepted an update, which may have changed nothing. */
   readonly updated = new Signal<{ network: NetworkDefinition; update: NetworkUpdate }>();
   readonly merged = new Signal<Merge>();
-  /** The IDs of the networks whose Docker API has clients here. agent/inspect/discovery sets them. */
-  viewedIds: ReadonlySet<string> = new Set();
-  /** The IDs of the networks with ports of `overlayd services publish`. agent/overlay/ports sets them. */
-  publishedIds: ReadonlySet<string> = new Set();
+  /** The IDs of the networks that were requested for each purpose. */
+  readonly #requested: Record<Purpose, ReadonlySet<string>> = { reading: new Set(), ports: new Set() };
   /** The merges of the running step. */
   readonly #merges: Merge[] = [];
   readonly #options: DefinitionsOptions;
@@ -176,10 +177,15 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return this.routing.networks.some((network) => network.id === id || network.aliases.includes(id));
   }
 
+  /** Replaces the networks that are tracked for this purpose. Call `joined.updateTracked` afterwards. */
+  requestTracking(purpose: Purpose, ids: readonly string[]): void {
+    this.#requested[purpose] = new Set(ids);
+  }
+
   /** The networks that this host may use and that have `--opt mesh` or a published service, oldest first. */
   get mesh(): readonly ResolvedNetwork[] {
     const isPublished = (network: ResolvedNetwork): boolean =>
-      [network.id, ...network.aliases].some((id) => this.publishedIds.has(id)) &&
+      [network.id, ...network.aliases].some((id) => this.#requested.ports.has(id)) &&
       gatewayObstacle(definitionOf(network)) === undefined;
     return this.#granted(this.resolution.networks)
       .filter((network) => optionOf(originOf(network) ?? {}, 'mesh') || isPublished(network))
@@ -199,7 +205,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       egressHostsOf(originOf(network)?.labels).includes(this.#options.self),
     );
     const mesh = this.#options.isIngress === true ? this.mesh : [];
-    const viewed = this.#granted([...this.viewedIds].flatMap((id) => this.resolve(id) ?? []));
+    const viewed = this.#granted([...this.#requested.reading].flatMap((id) => this.resolve(id) ?? []));
     const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
     const { tracked, untracked } = selectTracked(routing, attachedIds, trackedIds, this.#keeper.uses, most, [
       ...served,

@@ -127,7 +127,7 @@ void t.test('a Compose project has a name only if one of its services is called 
   for (const [mac, names] of containers.entries()) {
     host.state.put(0, shop.vni, TABLE.policyNames, macKey(mac), encodeNames(names)!);
     view.ipOwner = () => ({ owner: 'a', mac }) as never;
-    view.onAddress!(shop.vni, `10.43.0.${mac + 2}`);
+    host.reconciler.addressChanged.emit({ vni: shop.vni, ip: `10.43.0.${mac + 2}` });
   }
   test.strictSame(feature.projectsWith('shop', 'api'), ['blog', 'shop']);
 });
