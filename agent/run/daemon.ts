@@ -22,6 +22,7 @@ import { FrozenRun } from './handover/frozen-run.ts';
 import { Predecessor } from './handover/predecessor.ts';
 import { Takeover } from './handover/takeover.ts';
 import { openCluster, readCredentials } from './layers/cluster.ts';
+import { openCommands } from './layers/commands.ts';
 import { openDatapath } from './layers/datapath.ts';
 import { openInspect } from './layers/inspect.ts';
 import { openOverlay } from './layers/overlay.ts';
@@ -62,7 +63,9 @@ export async function startDaemon(
     const overlay = await openOverlay(cluster, recovered, upgrade);
     takeover?.watch(overlay);
     const runtimes = await openRuntimes(overlay, recovered, openKubernetes);
-    openInspect(runtimes, group?.id);
+    const inspect = openInspect(runtimes, group?.id);
+    openCommands(inspect);
+
     features.add(await controlFastPath(overlay));
     features.add(endStartPhase(overlay));
     const takenOver = takeover?.finish();

@@ -87,7 +87,7 @@ export const CAPABILITY = {
   prefersLan: 524_288,
   /** Tells other hosts which mesh ports it does not open (proto/state/wire/rpc.ts). */
   meshPortCheck: 1_048_576,
-  /** Encrypts a network while it is attached, and confirms that (agent/overlay/policy/mode-change.ts). */
+  /** Encrypts a network while it is attached, and confirms that (agent/commands/host-reports.ts). */
   encryptsInPlace: 2_097_152,
   /** Tells other hosts the findings of its doctor (proto/state/wire/rpc.ts). */
   doctor: 4_194_304,

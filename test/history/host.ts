@@ -1,7 +1,7 @@
 /** A simulated host: starts and stops the real daemon's layers, and calls their admin API. */
 import { cpSync, existsSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import type { RuleCommands } from '../../agent/inspect/flows/rule-commands.ts';
+import type { RuleCommands } from '../../agent/commands/rule-commands.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import type { Log } from '../../agent/platform/base/log.ts';
 import type { RuntimesLayer } from '../../agent/run/layers/runtimes.ts';
@@ -141,15 +141,16 @@ export class Host {
       path: '',
     });
     const layers = await program.openRuntimes(overlay, recovered, undefined);
-    const { routes } = features;
-    const ruleCommands = new program.RuleCommands({
+    const { ruleCommands } = program.openCommands({
       ...layers,
-      definitions: layers.networks.open.definitions,
-      modeChanges: layers.policy.modeChanges,
-      evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
-      allContainers: async () => [],
+      listings: { services: async () => ({ rows: [], missing: [] }) },
+      flows: {
+        evidenceOf: async () => ({ flows: [], containers: [], missing: [] }),
+        containers: async () => [],
+      },
     });
-    layers.networks.outboundLists = ruleCommands;
+
+    const { routes } = features;
     return {
       ...layers,
       ruleCommands,

@@ -19,9 +19,29 @@ export type Program = typeof Layers;
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const require = createRequire(import.meta.url);
 
+/** Releases up to 0.6.0 have no commands layer. Their layer `inspect` opens the commands for rules. */
+const RELEASED_COMMANDS = `
+  import { RuleCommands } from '../../agent/inspect/flows/rule-commands.ts';
+  export function openCommands(layers) {
+    const ruleCommands = new RuleCommands({
+      ...layers,
+      definitions: layers.networks.open.definitions,
+      modeChanges: layers.policy.modeChanges,
+      evidenceOf: layers.flows.evidenceOf,
+      allContainers: layers.flows.containers,
+    });
+    layers.networks.outboundLists = ruleCommands;
+    return { ruleCommands };
+  }`;
+
 /** `root` is a checkout. */
 export async function loadProgram(root = ROOT): Promise<Program> {
-  const contents = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
+  const layers = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
+  const hasCommandsLayer = existsSync(join(root, 'agent/run/layers/commands.ts'));
+  const contents = hasCommandsLayer
+    ? layers
+    : layers.replace(/^export \{ openCommands .*$/m, RELEASED_COMMANDS);
+
   const { outputFiles } = await build({
     stdin: { contents: contents.replaceAll('../../', './'), resolveDir: realpathSync(root) },
     define: {

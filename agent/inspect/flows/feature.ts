@@ -13,16 +13,14 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import { parseInterval } from '../../platform/config/interval.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
-import type { OutboundLists } from '../../overlay/networks/commands/outbound-list.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
 import type { PolicyEnforcer } from '../../overlay/policy/interface.ts';
 import { hostState, listingTransport, notReadyGaps } from '../listings/hosts.ts';
 import type { ListingHosts } from '../listings/hosts.ts';
 import type { ListingsOptions } from '../listings/feature.ts';
 import type { Gap } from '../listings/schemas.ts';
-import type { ModeChange } from '../../overlay/policy/mode-change.ts';
 import type { KeptRules } from '../../overlay/policy/rule-store.ts';
-import { flowsApi, rulesApi } from './api.ts';
+import { flowsApi } from './api.ts';
 import { FlowsExchange, lossesOf } from './exchange.ts';
 import type { HostRows, LocalRows } from './exchange.ts';
 import { isCalled, mergeLines } from './merge.ts';
@@ -30,10 +28,18 @@ import { flowsMetrics } from './metrics.ts';
 import { containerPolicyOf } from './naming.ts';
 import { Recorder } from './recorder.ts';
 import type { RecorderOptions } from './recorder.ts';
-import { RuleCommands } from './rule-commands.ts';
-import type { Evidence } from './rule-commands.ts';
 import { containerPolicySchema, lineSchema, requestSchema } from './schemas.ts';
-import type { FlowEnd, FlowListing, FlowsRequest, Line, PolicyListing, Suggestion } from './schemas.ts';
+import type {
+  ContainerPolicy,
+  Flow,
+  FlowEnd,
+  FlowListing,
+  FlowsRequest,
+  Line,
+  PolicyListing,
+  RulesChange,
+  Suggestion,
+} from './schemas.ts';
 import { suggest } from './suggest.ts';
 
 export interface FlowsOptions
@@ -46,8 +52,14 @@ export interface FlowsOptions
     > {
   readonly policy: PolicyEnforcer;
   readonly rules: KeptRules;
-  readonly modeChanges: ModeChange;
   readonly log: Log;
+}
+
+/** The logged flows and the running containers of one network. */
+export interface Evidence extends Pick<RulesChange, 'missing'> {
+  readonly flows: readonly Flow[];
+  readonly containers: readonly ContainerPolicy[];
+  readonly lost?: number;
 }
 
 type Query = Readonly<Record<string, string | undefined>>;
@@ -76,7 +88,6 @@ export function narrowingAdvice({ subject, network }: FlowsRequest, isSuggestion
 export class FlowsFeature implements Feature {
   readonly routes: readonly Route[];
   readonly metrics: readonly Metric[];
-  readonly outboundLists: OutboundLists;
   readonly #options: FlowsOptions;
   readonly #recorder: Recorder;
   readonly #exchange: FlowsExchange;
@@ -92,13 +103,7 @@ export class FlowsFeature implements Feature {
     this.#exchange = new FlowsExchange(listingTransport(options), (request) => this.#local(request));
     options.gossip.onMessages(this.#exchange);
     this.metrics = flowsMetrics(this.#recorder);
-    const stored = new RuleCommands({
-      ...options,
-      definitions,
-      evidenceOf: (network) => this.#evidence(network, { network }),
-      allContainers: (network) => this.containers(network),
-    });
-    this.outboundLists = stored;
+
     this.routes = [
       route(flowsApi.flows, async ({ query }) => {
         const isDenied = flagOf(query, 'denied');
@@ -111,19 +116,16 @@ export class FlowsFeature implements Feature {
       route(flowsApi.suggestion, ({ query }) =>
         this.#suggest(this.#filterOf(query), flagOf(query, 'out'), flagOf(query, 'all')),
       ),
-      route(rulesApi.show, ({ parameters: { name = '' }, query }) =>
-        stored.show(name, flagOf(query, 'previous')),
-      ),
-      route(rulesApi.apply, ({ parameters: { name = '' }, body }) => stored.apply(name, body)),
-      route(rulesApi.remove, ({ parameters: { name = '' }, query }) =>
-        stored.remove(name, flagOf(query, 'dryRun'), query['project']),
-      ),
     ];
   }
 
   /** The containers of all hosts that answer, with their rules. */
   async containers(network?: string): Promise<PolicyListing['rows']> {
     return (await this.#policies(network)).rows;
+  }
+
+  evidenceOf(network: string): Promise<Evidence> {
+    return this.#evidence(network, { network });
   }
 
   close(): void {
@@ -174,7 +176,7 @@ export class FlowsFeature implements Feature {
     withDeclined: boolean,
   ): Promise<Suggestion> {
     if (network === undefined) throw badRequest('a suggestion needs a network');
-    const { rules, modeChanges, networks } = this.#options;
+    const { rules, networks } = this.#options;
     const { lost, missing, ...evidence } = await this.#evidence(network, { withinMs });
     rules.refresh();
     rules.refuseMissing(network);
@@ -187,7 +189,7 @@ export class FlowsFeature implements Feature {
       entries,
       declined,
       withDeclined,
-      hostsWithoutDnsRules: resolved && modeChanges.hostsWithout(resolved, 'dnsRules'),
+      hostsWithoutDnsRules: resolved && networks.open.networkHosts.attachedWithout(resolved, 'dnsRules'),
       storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
     });
     const { mode = 'off', configured } = this.#networks(network)[0] ?? {};
@@ -300,7 +302,7 @@ function shifted(line: Line, offsetMs: number): Line {
     : { ...line, firstMs: Math.max(0, line.firstMs + offsetMs), lastMs: Math.max(0, line.lastMs + offsetMs) };
 }
 
-function flagOf(query: Query, name: string): boolean {
+export function flagOf(query: Query, name: string): boolean {
   const { [name]: value = 'false' } = query;
   if (value !== 'true' && value !== 'false') throw badRequest(`the parameter "${name}" is true or false`);
   return value === 'true';

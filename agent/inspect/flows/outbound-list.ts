@@ -1,4 +1,6 @@
 /** Reads and replaces the outbound list of the stored entry `*`, which `--allow-out` stands for. */
+import { isEnforcing } from '../../../proto/policy/compile.ts';
+import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import {
   EVERY_CONTAINER,
   dnsRuleFor,
@@ -8,6 +10,9 @@ import {
   quote,
 } from '../../../proto/policy/rules.ts';
 import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import type { NetworkSummary } from '../../overlay/networks/schemas.ts';
+import type { KeptRules } from '../../overlay/policy/rule-store.ts';
+import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { entryJson } from './entries.ts';
@@ -20,6 +25,15 @@ const isForAll = ({ name }: RuleEntry): boolean => name === EVERY_CONTAINER;
 export function listOf(entries: readonly RuleEntry[]): string[] | undefined {
   const text = entries.find(isForAll)?.allowOut;
   return text === undefined ? undefined : itemsOf(text);
+}
+
+/** Adds the network's list to the options that listings show. */
+export function withOutboundList<N extends NetworkSummary>(network: N, rules: Pick<KeptRules, 'get'>): N {
+  const list = listOf(rules.get(network.name)?.entries ?? []);
+  if (list === undefined) return network;
+
+  const { options = [] } = network;
+  return { ...network, options: [...options, `allow-out=${list.join()}`] };
 }
 
 /**
@@ -42,6 +56,18 @@ export function withList(entries: readonly RuleEntry[], list: readonly string[])
   const all = sortBy([...changed, ...entries.filter((entry) => !isForAll(entry))], ({ name }) => name);
   checkSize(all);
   return all;
+}
+
+/**
+ * The mode to store with a list, or undefined if the present one stays. `wanted` is the mode that the
+ * request names. Throws OverlaydError.
+ */
+export function modeForList(wanted: PolicyMode | undefined, present: PolicyMode): PolicyMode | undefined {
+  if (wanted !== 'off') return wanted ?? (isEnforcing(present) ? undefined : 'labels');
+  throw new OverlaydError('OVL_POLICY_OBSTACLE', 'the policy mode off would ignore the outbound list', {
+    hint: 'Omit the mode, or use the mode audit to only log what the list would deny.',
+    exitCode: 2,
+  });
 }
 
 /** Names the running containers that may reach more than the list. */

@@ -17,7 +17,6 @@ import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
 import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
-import type { KnownPeers } from '../../platform/store/known-peers.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
@@ -27,7 +26,7 @@ import type { EgressRoute } from '../networks/egress-via.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { ignoresEgressHosts } from '../networks/protections/egress-hosts.ts';
-import { Hosts } from '../policy/hosts.ts';
+import type { Hosts } from '../policy/hosts.ts';
 import { obstacleAdvice } from './advice.ts';
 import type { Advice, Obstacle } from './advice.ts';
 import { Destinations } from './destinations.ts';
@@ -38,7 +37,7 @@ export interface EgressHostsOptions {
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'hosts' | 'previousLabels'>;
   readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
   readonly downHosts: Pick<DownHosts, 'remembered'>;
-  readonly known: Pick<KnownPeers, 'hosts'>;
+  readonly hosts: Pick<Hosts, 'watch' | 'update' | 'announcedAddresses'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
   readonly dataplane: Pick<Dataplane, 'policy'>;
   readonly log: Log;
@@ -69,7 +68,6 @@ export class EgressHostsFeature implements Feature {
   /** Current only while a network of this host has the option. */
   destinations = new Destinations({ own: [], hosts: [], shared: [] });
   readonly #options: EgressHostsOptions;
-  readonly #hosts: Hosts;
   readonly #unwatch: Unwatch;
   /** The sets by the index of their network. Networks without the option have an empty one. */
   #sets = new Map<number, WrittenSet>();
@@ -78,11 +76,8 @@ export class EgressHostsFeature implements Feature {
 
   /** Open it before the gateway, whose rows give containers outbound access. */
   constructor(options: EgressHostsOptions) {
-    const { networks, gossip, known, reconciler } = options;
+    const { networks } = options;
     this.#options = options;
-    const sources = { swim: gossip.swim, known, view: reconciler.view };
-    this.#hosts = new Hosts({ ...sources, storedUses: undefined, ownAddresses: () => [] });
-
     this.#sync();
     const signals = [networks.joined.changed, networks.definitions.changed];
     this.#unwatch = unwatchAll(...signals.map((signal) => signal.watch(() => this.#sync())));
@@ -230,7 +225,7 @@ export class EgressHostsFeature implements Feature {
   }
 
   #watchCluster(): Unwatch {
-    const { gossip, reconciler } = this.#options;
+    const { hosts, reconciler } = this.#options;
     const addresses = new Signal();
     const monitor = monitorNetlink(['addresses'], () => addresses.emit());
     this.#followSurroundings();
@@ -240,9 +235,9 @@ export class EgressHostsFeature implements Feature {
       reconciler.changed.peers.watch(() => this.#writeSets()),
       // Neither the end of FAILOVER_MS nor a grant of another host has a signal.
       everySeconds(1, () => this.#writeSets()),
-      ...[gossip.changed.members, reconciler.changed.peers].map((source) =>
-        source.watch((hosts) => void (this.#hosts.update(hosts).addresses && addresses.emit())),
-      ),
+      hosts.watch((changes) => {
+        if (changes.addresses) addresses.emit();
+      }),
       watchBatched([addresses], () => this.#followSurroundings(), {
         isPending: () => this.#surroundings === undefined,
       }),
@@ -250,7 +245,7 @@ export class EgressHostsFeature implements Feature {
   }
 
   #followSurroundings(): void {
-    const { running, log } = this.#options;
+    const { running, hosts, log } = this.#options;
     const before = this.#surroundings;
 
     try {
@@ -258,10 +253,10 @@ export class EgressHostsFeature implements Feature {
       const own = rtnetlink
         .addresses()
         .flatMap(({ ip, prefixLength }) => (ip.startsWith('fe80:') ? [] : `${ip}/${prefixLength}`));
-      this.#hosts.update();
+      hosts.update();
       this.#surroundings = {
         own,
-        hosts: [...this.#hosts.addresses.keys()].sort(),
+        hosts: hosts.announcedAddresses().sort(),
         shared: running.now.sharedLans,
       };
 

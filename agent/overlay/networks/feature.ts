@@ -1,9 +1,8 @@
-/** Adds networks to the daemon: their API routes, metrics, doctor findings and reload step. */
+/** Adds networks to the daemon: their metrics, findings and reload step. agent/commands has their commands. */
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
 import { NETWORKS_MAX } from '../../../proto/networks/registry.ts';
-import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -15,8 +14,7 @@ import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { CloseOptions, Feature, ReloadStep } from '../../platform/feature/feature.ts';
-import { fdbRoutes, knownNetwork, networkRoutes } from './commands/api.ts';
-import type { NetworkCommands } from './commands/api.ts';
+import { fdbRoutes, knownNetwork } from './commands/api.ts';
 import {
   checkDefinitions,
   checkDuplicates,
@@ -25,8 +23,6 @@ import {
   checkUntracked,
 } from './checks/checks.ts';
 import { FdbView } from './commands/fdb-view.ts';
-import type { EgressRoute } from './egress-via.ts';
-import type { DockerState, NetworkDefinition } from './interface.ts';
 import { LostProtections } from './checks/lost-protections.ts';
 import { networkMetrics } from './metrics.ts';
 import { checkMtu } from './checks/mtu-checks.ts';
@@ -34,13 +30,7 @@ import { NetworkView } from './commands/network-view.ts';
 import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
-import { createWithList } from './commands/outbound-list.ts';
-import type { OutboundLists } from './commands/outbound-list.ts';
 import type { PassiveNetwork } from './local/passive.ts';
-import type { NetworkDetail, Stranded } from './schemas.ts';
-import { strandedWarnings, withStranded } from './commands/stranded.ts';
-import { runUpdate } from './commands/update-command.ts';
-import type { ModeChanges } from './commands/update-command.ts';
 
 const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
@@ -51,17 +41,6 @@ export interface NetworksFeatureOptions extends NetworkParts {
   readonly clusterRecords: Watchable<readonly StateChange[]>;
 }
 
-/** Keeps Docker's networks on this host in step with those of the cluster. */
-interface DockerNetworks {
-  sync(): Promise<void>;
-  stateOf(network: NetworkDefinition): DockerState | undefined;
-}
-
-interface EgressReport {
-  routesOf(network: NetworkDefinition): readonly (EgressRoute & { readonly host: string | undefined })[];
-  findings(id: string): Promise<Finding[]>;
-}
-
 export class NetworksFeature implements Feature {
   readonly open: OpenNetworks;
   readonly view: NetworkView;
@@ -70,18 +49,16 @@ export class NetworksFeature implements Feature {
   readonly limitCounters: readonly LimitCounter[] = [
     { count: () => this.open.definitions.refusedCount, finding: () => TOO_MANY_NETWORKS },
   ];
-  /** A later layer sets these before the API opens. */
-  outboundLists!: OutboundLists;
-  egressReport!: EgressReport;
+  readonly routes: readonly Route[];
+  readonly losses: LostProtections;
   readonly #options: NetworksFeatureOptions;
-  readonly #losses: LostProtections;
   readonly #unwatch: Unwatch;
 
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
     this.#options = options;
     this.open = open;
     const { definitions, egress } = open;
-    this.#losses = new LostProtections(definitions, options.log);
+    this.losses = new LostProtections(definitions, options.log);
     this.#unwatch = unwatchAll(
       options.clusterRecords.watch((changes) => definitions.handleChanges(changes)),
       polled(() => definitions.role.networks).watch(() => definitions.touch()),
@@ -98,59 +75,7 @@ export class NetworksFeature implements Feature {
       joined,
       macs: () => this.fdb.countsByVni(),
     });
-  }
-
-  /**
-   * The API routes of networks. They include Docker's state, so they are added after the Docker adapter has
-   * opened.
-   */
-  routesWith(
-    docker: DockerNetworks | undefined,
-    modes: ModeChanges,
-    findStranded: (network: ResolvedNetwork) => Promise<Stranded>,
-  ): Route[] {
-    const { definitions, inheritance, local } = this.open;
-    /** Waits for Docker, so that the next command of a script finds the network there. */
-    const changed = async (nameOrId: string): Promise<NetworkDetail> => {
-      await docker?.sync();
-      return this.#examine(knownNetwork(commands, nameOrId));
-    };
-    const commands: NetworkCommands = {
-      list: () => this.view.list(),
-      find: (nameOrId) => this.#detail(nameOrId, docker),
-      examine: (network) => this.#examine(network),
-      create: async (spec, allowOut) => {
-        definitions.refresh();
-        const before = definitions.find(spec.name);
-        const warnings = allowOut && (await createWithList(definitions, this.outboundLists, spec, allowOut));
-        const { id } = await local.create(spec);
-        const notes = [...inheritance.findings(id).map(warningOf), ...(warnings ?? [])];
-        return withWarnings({ ...(await changed(id)), changed: id !== before?.id }, notes);
-      },
-      update: async (nameOrId, update) => {
-        const parts = { definitions, modes, lists: this.outboundLists };
-        const { id, warnings, ...outcome } = await runUpdate(parts, nameOrId, update);
-        return withWarnings({ ...(await changed(id)), ...outcome }, warnings);
-      },
-      remove: async (nameOrId, force) => {
-        definitions.refresh();
-        const network = definitions.mustResolve(nameOrId);
-        definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
-        const stranded = await findStranded(network);
-        const warnings = strandedWarnings(network.value.name, stranded);
-        const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {
-          throw withStranded(error, warnings);
-        });
-        await docker?.sync();
-        return { ...removal, stranded, warnings };
-      },
-      attach: async (nameOrId, tap) => changed((await local.attach(nameOrId, tap)).id),
-      async detach(nameOrId, force) {
-        await local.detach(nameOrId, force);
-        return changed(nameOrId);
-      },
-    };
-    return [...networkRoutes(commands), ...fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId))];
+    this.routes = fdbRoutes(this.fdb, (nameOrId) => this.nameOf(nameOrId));
   }
 
   static async open(options: NetworksFeatureOptions): Promise<NetworksFeature> {
@@ -186,7 +111,7 @@ export class NetworksFeature implements Feature {
       ...checkDefinitions(conflicts, (id) => definitions.isInUse(id)),
       ...this.open.inheritance.findings(),
       ...this.#checkEncryption(),
-      ...this.#losses.findings(),
+      ...this.losses.findings(),
       ...checkRouting(definitions.routing.refused),
       ...checkRoutes(
         this.view.list().filter(({ name }) => role.mayUse(name)),
@@ -212,30 +137,9 @@ export class NetworksFeature implements Feature {
 
   async close(options?: CloseOptions): Promise<void> {
     this.#unwatch();
-    void this.#losses.close();
+    void this.losses.close();
     this.open.close();
     await this.open.networkd.close(options?.removeTaps ?? false);
-  }
-
-  #detail(nameOrId: string, mirror: DockerNetworks | undefined): NetworkDetail | undefined {
-    const found = this.view.find(nameOrId);
-    const detail = found && withWarnings(found, this.#losses.findings(found.id ?? '').map(warningOf));
-    const definition = this.open.definitions.find(detail?.id ?? '');
-    const docker = definition && mirror?.stateOf(definition);
-    const allowOut = detail && this.outboundLists.listOf(detail.name);
-    const routes = definition ? this.egressReport.routesOf(definition) : [];
-    const egressVia = routes.map(({ destination, hosts, host }) => ({
-      destination,
-      hosts: [...hosts],
-      host,
-    }));
-    const outbound = { ...(allowOut && { allowOut }), ...(routes.length > 0 && { egressVia }) };
-    return detail && { ...detail, ...(docker && { docker }), ...outbound };
-  }
-
-  async #examine(network: NetworkDetail): Promise<NetworkDetail> {
-    const findings = await this.egressReport.findings(network.id ?? '');
-    return withWarnings(network, findings.filter(({ severity }) => severity !== 'info').map(warningOf));
   }
 
   /** A network can become encrypted while a host that cannot encrypt is absent. */
@@ -269,12 +173,6 @@ export class NetworksFeature implements Feature {
       taps: await Promise.all(taps.map(async (row) => ({ ...row, mtu: await thisMachine.mtu(row.tap) }))),
     };
   }
-}
-
-const warningOf = ({ what, cure }: Finding): string => `${what}. ${cure}`;
-
-function withWarnings(network: NetworkDetail, more: readonly string[]): NetworkDetail {
-  return more.length === 0 ? network : { ...network, warnings: [...(network.warnings ?? []), ...more] };
 }
 
 function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {

@@ -26,14 +26,15 @@ import { NetworkDefinitions } from './definitions/definitions.ts';
 import { EgressTable } from './local/egress.ts';
 import { TapPorts } from './local/tap-ports.ts';
 import { InheritanceReport } from './checks/inheritance-report.ts';
+import type { ClusterHosts } from './cluster-hosts.ts';
 import { JoinedNetworks } from './local/joined.ts';
 import { LocalNetworks } from './local/local-networks.ts';
 import { NETWORK_FILE } from './definitions/network-file.ts';
+import { NetworkHosts } from './definitions/network-hosts.ts';
 import { Networkd } from './local/networkd.ts';
 import type { Labels } from './options.ts';
 import { OwnSubnets } from './subnets/own-subnets.ts';
 import { ProtectionFile } from './protections/protection-file.ts';
-import type { ClusterHosts } from './protections/egress-hosts.ts';
 import { StoredUses } from './definitions/stored-uses.ts';
 import type { OtherHosts } from './definitions/stored-uses.ts';
 
@@ -65,8 +66,8 @@ export interface OpenNetworks {
   readonly local: LocalNetworks;
   readonly configured: ConfiguredNetworks;
   readonly ownSubnets: OwnSubnets;
-  readonly storedUses: StoredUses;
   readonly hosts: ClusterHosts;
+  readonly networkHosts: NetworkHosts;
   /** The labels of each network at the end of the previous run, by its ID. */
   readonly previousLabels: ReadonlyMap<string, Labels>;
   readonly egress: EgressTable;
@@ -175,8 +176,8 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     local,
     configured,
     ownSubnets,
-    storedUses,
     hosts,
+    networkHosts: new NetworkHosts({ self: config.nodeName, definitions, state, hosts }),
     previousLabels: new Map(stored.map(({ made }) => [made.id, made.labels])),
     egress: new EgressTable(),
     networkd,

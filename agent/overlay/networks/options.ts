@@ -17,6 +17,7 @@ import {
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { outboundList } from '../../platform/config/schema.ts';
+import type { Capability } from './cluster-hosts.ts';
 
 export type { Labels };
 
@@ -45,6 +46,21 @@ interface OptionValues {
 export type OptionKey = keyof OptionValues;
 export type GivenOptions = { [K in OptionKey]?: OptionValues[K] | undefined };
 
+/** How the hosts confirm an update. */
+export interface Confirmation {
+  /**
+   * `users` are the hosts that handle the network's frames. `permitted` adds all that may use the network,
+   * because a host that is cut off can start its first container there.
+   */
+  readonly hosts: 'users' | 'permitted';
+  /** A host without this capability behaves as with the default, and is not awaited. */
+  readonly capability?: Capability;
+  /** The field of a host's report, if that is not the option's key. */
+  readonly field?: string;
+  /** Describes the consequence if these hosts have not confirmed the update. */
+  readonly warning: (hosts: string) => string;
+}
+
 interface OptionRow<V> {
   /** The name after `--opt`. */
   readonly name: string;
@@ -64,6 +80,7 @@ interface OptionRow<V> {
   readonly cliValues?: readonly string[];
   /** The option works only if the hosts are the network's gateway. This describes the error otherwise. */
   readonly needsGateway?: { readonly code: string; readonly refusal: string };
+  readonly confirmation?: Confirmation;
 }
 
 /** In the order of the help text. */
@@ -116,6 +133,13 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
       { value: 'deny', help: 'as with labels, but a container without overlayd.allow accepts none' },
     ],
     cliValues: POLICY_MODES,
+    confirmation: {
+      hosts: 'users',
+      capability: 'policy',
+      field: 'mode',
+      warning: (hosts) =>
+        `the policy mode is stored, but ${hosts} did not confirm it, and may still treat traffic as before. A host applies the mode when it is reachable and runs a release with network policy.`,
+    },
   },
   discovery: {
     name: 'discovery',
@@ -135,6 +159,12 @@ export const NETWORK_OPTIONS: { readonly [K in OptionKey]: OptionRow<OptionValue
     isFreeText: true,
     cliValues: [],
     needsGateway: { code: 'OVL_EGRESS_OBSTACLE', refusal: 'cannot have egress hosts' },
+    confirmation: {
+      hosts: 'permitted',
+      capability: 'egressHosts',
+      warning: (hosts) =>
+        `the egress hosts are stored, but ${hosts} did not confirm them, so containers there may still connect from their former address. A host confirms them when it is reachable and runs a release with egress hosts.`,
+    },
   },
   masquerade: { name: 'masquerade', label: MASQUERADE_LABEL, default: true, values: [{ value: false }] },
 };
@@ -228,6 +258,14 @@ export function requestLabels(options: GivenOptions): Labels {
 export function optionText(key: OptionKey, value: OptionValues[OptionKey]): string {
   const { name } = NETWORK_OPTIONS[key];
   return value === true ? name : `${name}=${value}`;
+}
+
+/** The options of a network that differ from their defaults, as `optionText` writes them. */
+export function optionTexts(network: Labelled): string[] {
+  return OPTION_KEYS.flatMap((key) => {
+    const value = optionOf(network, key);
+    return isSet(key, value) ? optionText(key, value) : [];
+  });
 }
 
 /** Parses the value of `--opt guard=`. Throws OverlaydError. */

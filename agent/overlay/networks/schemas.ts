@@ -26,6 +26,13 @@ export const networkSummarySchema = z.object({
   mesh: z.boolean().optional(),
   /** The mode of network policy. Absent from daemons up to 0.3.0. */
   policy: z.enum(POLICY_MODES).optional(),
+  options: z
+    .array(z.string())
+    .optional()
+    .describe(
+      'The options that differ from their defaults, as `NAME` or `NAME=VALUE`, with `internal` and `allow-out`',
+    ),
+  egressHosts: z.array(z.string()).optional().describe('The egress hosts that the network names, if any'),
   /**
    * `conflict` means that hosts defined the network differently. `networks inspect` shows the details and the
    * fix.
@@ -95,7 +102,7 @@ export const networkDetailSchema = networkSummarySchema.extend({
     .array(z.string())
     .optional()
     .describe(
-      'Only after an update of `policy`, `allowOut`, `egressVia` or `encrypted`: the hosts that have not confirmed it',
+      'Only after an update that hosts confirm, such as `policy`, `allowOut` or `encrypted`: the hosts that have not done so',
     ),
   changed: z
     .boolean()

@@ -14,7 +14,6 @@ import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
-import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { LimitCounter } from '../../platform/base/findings/limits.ts';
@@ -26,17 +25,15 @@ import { ipKind } from '../../platform/config/address.ts';
 import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
-import type { KnownPeers } from '../../platform/store/known-peers.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
-import { writerOf } from '../../platform/store/state-writer.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { Links } from '../endpoints/links.ts';
+import type { Capability } from '../networks/cluster-hosts.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import { EarlyVerdicts } from './early-verdicts.ts';
-import { Hosts } from './hosts.ts';
-import type { PolicyCapability } from './hosts.ts';
+import type { HostChanges, Hosts } from './hosts.ts';
 import type {
   AddressIdentity,
   ClosedTap,
@@ -46,7 +43,6 @@ import type {
 } from './interface.ts';
 import { LookupJournal } from './lookup-journal.ts';
 import { Lookups } from './lookups.ts';
-import { ModeChange } from './mode-change.ts';
 import type { PolicyNetworks } from './networks.ts';
 import { POLICY_FILE } from './policy-file.ts';
 import type { SavedPolicy } from './policy-file.ts';
@@ -60,14 +56,11 @@ export interface PolicyOptions {
   readonly lookupsFile: string;
   readonly policyNetworks: PolicyNetworks;
   readonly rules: Pick<KeptRules, 'get' | 'changed'>;
-  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined'> &
-    Partial<Pick<OpenNetworks, 'storedUses' | 'inheritance'>>;
+  readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'networkHosts'>;
   readonly links: Pick<Links, 'onPort' | 'listOpen' | 'portChanged'>;
   readonly state: StateNode;
-  readonly gossip: Gossip;
-  readonly known: KnownPeers;
-  readonly otherHosts: () => readonly string[];
-  readonly mayHostsReturn: () => boolean;
+  readonly gossip: Pick<Gossip, 'changed'>;
+  readonly hosts: Hosts;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed' | 'addressChanged'>;
   readonly dataplane: Pick<Dataplane, 'policy' | 'taps' | 'events'>;
   /** The addresses from which a host sends through its host link. */
@@ -84,7 +77,6 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   readonly changed = new Signal();
   /** A network may enforce more than it did before. */
   readonly tightened = new Signal();
-  readonly modeChanges: ModeChange;
   readonly settled: EarlyVerdicts;
   readonly lookups: Lookups;
   readonly limitCounters: readonly LimitCounter[];
@@ -113,8 +105,8 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
    * opened.
    */
   constructor(options: PolicyOptions) {
-    const { policyNetworks: networks, links, state, gossip, known, linkAddresses, log } = options;
-    const { definitions, joined, storedUses } = options.networks;
+    const { policyNetworks: networks, links, state, linkAddresses, log } = options;
+    const { definitions, joined } = options.networks;
     const { view } = options.reconciler;
     const dataplane = options.dataplane.policy;
     this.#options = options;
@@ -123,7 +115,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.#saved = saved;
     this.#modes = saved.modes;
     this.#definitions = new Map(Object.entries(saved.sets));
-    this.#hosts = new Hosts({ swim: gossip.swim, known, view, ownAddresses, storedUses });
+    this.#hosts = options.hosts;
     this.#index = new NameIndex(state, view, (vni, key) => this.#sets.markName(vni, key));
     this.#sets = new Sets({
       index: this.#index,
@@ -151,24 +143,6 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       now: monotonicMs,
     });
     this.limitCounters = [this.lookups.failures];
-    this.modeChanges = new ModeChange({
-      self: gossip.swim.self.name,
-      definitions,
-      state,
-      gossip,
-      lacking: (capability) => this.#lacking(capability),
-      rules: options.rules,
-      sharedTap: (id) =>
-        joined.list().find((each) => each.tap !== undefined && networks.behind(each)?.id === id)?.tap,
-      otherHosts: options.otherHosts,
-      mayHostsReturn: options.mayHostsReturn,
-      isUp: (host) => isUp(gossip.swim.member(host)),
-      canEncrypt: (name) => joined.encryptionError(name) === undefined,
-      view: options.reconciler.view,
-      awaitsUpdate: (id) => options.networks.inheritance?.awaitsUpdate(id) ?? false,
-      applied: () => this.applied().then(() => writerOf(options.stateDir).drained()),
-      log,
-    });
     this.settled = new EarlyVerdicts({ dataplane, policy: this, flushSets: () => this.#sets.flush() });
     this.#followNetworks();
     this.#unwatch = unwatchAll(
@@ -257,7 +231,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   entryForAll(network: string): { readonly oldHosts: readonly string[] } | undefined {
     if (this.#options.rules.get(network)?.rules.hasEntryForAll !== true) return undefined;
-    return { oldHosts: this.modeChanges.hostsWithoutEntryForAll(network) };
+    return { oldHosts: this.#options.networks.networkHosts.withoutEntryForAll(network) };
   }
 
   closedTaps(): readonly ClosedTap[] {
@@ -288,21 +262,16 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   async close(): Promise<void> {
     this.#unwatch();
     this.#unwatchCluster?.();
-    this.modeChanges.close();
     this.settled.close();
     this.#journal.close();
     await Promise.all([this.#sets.close(), this.#saving.close(), this.#addressReading.close()]);
     this.#save();
   }
 
-  #lacking(capability: PolicyCapability): (host: string) => boolean {
-    if (this.#unwatchCluster === undefined) this.#hosts.update();
-    return (host) => this.#hosts.lacks(host, capability);
-  }
-
-  #attachedWithout(nameOrId: string, capability: PolicyCapability): string[] {
-    const network = this.#options.networks.definitions.resolve(nameOrId);
-    return network === undefined ? [] : this.modeChanges.hostsWithout(network, capability);
+  #attachedWithout(nameOrId: string, capability: Capability): string[] {
+    const { definitions, networkHosts } = this.#options.networks;
+    const network = definitions.resolve(nameOrId);
+    return network === undefined ? [] : networkHosts.attachedWithout(network, capability);
   }
 
   #followRules(): void {
@@ -374,8 +343,11 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   #watchCluster(): Unwatch {
     const { gossip, reconciler } = this.#options;
+    const unwatchHosts = this.#hosts.watch((changes) => this.#followHosts(changes));
     this.#readOwnAddresses();
+
     return unwatchAll(
+      unwatchHosts,
       reconciler.addressChanged.watch(({ vni, ip }) => {
         this.#index.handleAddress(vni, ip);
         if (this.#gateways.has(`${vni} ${ip}`)) this.#sets.markAll('classes');
@@ -383,24 +355,21 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       gossip.changed.records.watch((changes) => {
         for (const change of changes) this.#index.handleChange(change);
       }),
-      gossip.changed.members.watch((hosts) => this.#followHosts(hosts)),
-      reconciler.changed.peers.watch((hosts) => this.#followHosts(hosts)),
       monitorNetlink(['addresses'], () => this.#addressReading.schedule()).unwatch,
     );
   }
 
   #readOwnAddresses(): void {
     try {
-      this.#hosts.readOwnAddresses();
+      this.#hosts.setOwnAddresses(ownAddresses());
     } catch (err) {
       this.#options.log.warn({ err }, "this host's addresses cannot be read for network policy; retrying");
       this.#addressReading.schedule(5_000);
     }
-    this.#followHosts();
+    this.#hosts.update();
   }
 
-  #followHosts(hosts?: ReadonlySet<string>): void {
-    const changed = this.#hosts.update(hosts);
+  #followHosts(changed: HostChanges): void {
     if (changed.peers || changed.capabilities)
       this.#options.dataplane.policy.setOldHosts(this.#hosts.oldPeers());
     if (changed.addresses) this.#sets.markAll('classes');

@@ -1,41 +1,60 @@
 /**
- * Tracks what policy needs to know about hosts: their addresses, their peer indexes, and which of them
- * enforce no policy.
+ * Tracks what policy and egress hosts need to know about hosts: their addresses, their peer indexes, and
+ * which of them enforce no policy. It follows the cluster only while a feature watches it.
  */
 import { getOrInsert, update } from '../../../proto/maps.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { Signal, unwatchAll } from '../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
-import type { StoredUses } from '../networks/definitions/stored-uses.ts';
 
 export interface HostsOptions {
   readonly swim: Pick<SwimNode, 'self' | 'members' | 'member'>;
   readonly known: Pick<KnownPeers, 'hosts'>;
   readonly view: Pick<ForwardingView, 'vteps' | 'peerRows'>;
-  /** Remembers the capabilities of absent hosts. */
-  readonly storedUses: Pick<StoredUses, 'capabilitiesOf'> | undefined;
-  /** The addresses of this host's interfaces. */
-  readonly ownAddresses: () => readonly string[];
+  /** The signals of members and peers, which name the hosts that have changed. */
+  readonly sources: readonly Watchable<ReadonlySet<string> | undefined>[];
 }
 
-export type PolicyCapability =
-  'policy' | 'storedRules' | 'dnsRules' | 'entryForAll' | 'encryptsInPlace' | 'egressHosts';
+export type HostChanges = Readonly<Record<'addresses' | 'peers' | 'capabilities', boolean>>;
 
-type Changed = Readonly<Record<'addresses' | 'peers' | 'capabilities', boolean>>;
-
-export class Hosts {
+export class Hosts implements Watchable<HostChanges> {
   readonly #options: HostsOptions;
+  readonly #changed = new Signal<HostChanges>();
+  #unwatchSources: Unwatch | undefined;
   /** The capabilities of each host. Membership forgets a dead host sooner than its records expire. */
   #capabilities = new Map<string, number>();
   #peers = new Map<string, number | undefined>();
   #own: readonly string[] = [];
+  /** The addresses of this host that other hosts do not know. */
+  #unannounced: ReadonlySet<string> = new Set();
   #names = new Map<string, string>();
   /** The inverse of `#names`. */
   readonly #ips = new Map<string, string[]>();
 
   constructor(options: HostsOptions) {
     this.#options = options;
+  }
+
+  /** Call `update` afterwards, because changes are missed while no feature watches. */
+  watch(listener: (changes: HostChanges) => void): Unwatch {
+    const { sources } = this.#options;
+    this.#unwatchSources ??= unwatchAll(
+      ...sources.map((source) => source.watch((hosts) => this.update(hosts))),
+    );
+
+    return unwatchAll(this.#changed.watch(listener), () => {
+      if (this.#changed.isWatched) return;
+      this.#unwatchSources?.();
+      this.#unwatchSources = undefined;
+    });
+  }
+
+  /** The addresses by which hosts know each other. */
+  announcedAddresses(): string[] {
+    return [...this.#names.keys()].filter((ip) => !this.#unannounced.has(ip));
   }
 
   /** The name of the host that has each address. */
@@ -55,41 +74,47 @@ export class Hosts {
     return host === this.#options.swim.self.name ? 'local' : this.#peers.get(host);
   }
 
-  /** True if the host is known to run a release without this capability. */
-  lacks(host: string, capability: PolicyCapability): boolean {
-    const capabilities = this.#capabilities.get(host) ?? this.#options.storedUses?.capabilitiesOf(host);
-    return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;
-  }
-
   /** The peers that are not known to enforce policy. This includes static peers. */
   oldPeers(): number[] {
-    const enforcing = new Set(
-      [...this.#peers].flatMap(([host, peer]) =>
-        (this.#capabilities.get(host) ?? 0) & CAPABILITY.policy ? peer : [],
-      ),
-    );
-    return Array.from(this.#options.view.peerRows(), ({ peer }) => peer).filter(
-      (peer) => !enforcing.has(peer),
-    );
+    const enforcing = new Set<number | undefined>();
+    for (const [host, peer] of this.#peers) {
+      const capabilities = this.#capabilities.get(host) ?? 0;
+      if (capabilities & CAPABILITY.policy) enforcing.add(peer);
+    }
+
+    const all = Array.from(this.#options.view.peerRows(), ({ peer }) => peer);
+    return all.filter((peer) => !enforcing.has(peer));
   }
 
-  readOwnAddresses(): void {
-    this.#own = this.#options.ownAddresses();
+  /** Sets the addresses of this host's interfaces, which count from the next full update. */
+  setOwnAddresses(addresses: readonly string[]): void {
+    this.#own = addresses;
   }
 
-  /** Reads the members and their VTEPs, or just these `hosts`. Returns what has changed. */
-  update(hosts?: ReadonlySet<string>): Changed {
-    if (hosts === undefined || ![...hosts].every((host) => this.#hasOnlyGained(host))) return this.#readAll();
+  /** Reads the members and their VTEPs, or just these `hosts`. Signals and returns what has changed. */
+  update(hosts?: ReadonlySet<string>): HostChanges {
+    const isPartial = hosts !== undefined && [...hosts].every((host) => this.#hasOnlyGained(host));
+    const changes = isPartial ? this.#readSome(hosts) : this.#readAll();
+
+    this.#changed.emit(changes);
+    return changes;
+  }
+
+  #readSome(hosts: ReadonlySet<string>): HostChanges {
     const { swim, view } = this.#options;
     const changed = { addresses: false, peers: false, capabilities: false };
+
     for (const host of hosts) {
-      const [ips, vtep] = [this.#ipsOf(host), view.vteps().get(host)];
+      const ips = this.#ipsOf(host);
       this.#ips.set(host, ips);
       for (const ip of ips) if (update(this.#names, ip, host)) changed.addresses = true;
-      if (update(this.#peers, host, vtep?.peer)) changed.peers = true;
+
+      if (update(this.#peers, host, view.vteps().get(host)?.peer)) changed.peers = true;
+
       const capabilities = decodeMeta(swim.member(host)!.meta)!.capabilities ?? 0;
       if (update(this.#capabilities, host, capabilities)) changed.capabilities = true;
     }
+
     return changed;
   }
 
@@ -109,7 +134,7 @@ export class Hosts {
     return ips.filter((ip) => ip !== undefined);
   }
 
-  #readAll(): Changed {
+  #readAll(): HostChanges {
     const { swim, known, view } = this.#options;
     const vteps = [...view.vteps()];
     const names = new Map(known.hosts.map(({ name, ip }) => [ip, name]));
@@ -123,6 +148,8 @@ export class Hosts {
       names.set(addr.ip, name);
       if (decoded.localIp !== undefined) names.set(decoded.localIp, name);
     }
+
+    this.#unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
     for (const ip of this.#own) names.set(ip, swim.self.name);
     const changed = { addresses: differ(names, this.#names), peers: differ(peers, this.#peers) };
     [this.#names, this.#peers, this.#capabilities] = [names, peers, capabilities];

@@ -5,7 +5,7 @@ import type { Route } from '../../platform/api/route.ts';
 import { parsePortRange, portsOfRange } from '../../platform/config/port-ranges.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
 import { MESH_PORTS_MAX, keyOfPort } from './mesh-ports.ts';
-import type { ServiceName } from './service-publisher.ts';
+import type { ServicePublisher } from './service-publisher.ts';
 
 const openPortSchema = z.object({
   network: z.string(),
@@ -124,9 +124,7 @@ export const portsApi = {
 
 interface PortCommands {
   list(): readonly OpenPort[];
-  /** The following commands throw OverlaydError. `publish` resolves to the keys of the changed ports. */
-  publish(service: ServiceName, ports: ServicePorts): Promise<ReadonlySet<string>>;
-  unpublish(service: ServiceName, ports: ServicePorts): Promise<void>;
+  /** Rejects with OverlaydError. */
   claim(ports: readonly HostPort[]): Promise<z.infer<typeof claimedSchema>>;
 }
 
@@ -134,6 +132,12 @@ interface PortCommands {
 export function portsRoutes(commands: PortCommands): Route[] {
   return [
     route(portsApi.list, () => commands.list()),
+    route(portsApi.claim, ({ body }) => commands.claim(portsOfTexts(body.ports))),
+  ];
+}
+
+export function servicePortRoutes(commands: Pick<ServicePublisher, 'publish' | 'unpublish'>): Route[] {
+  return [
     route(portsApi.publish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
       const changed = await commands.publish({ name, network }, ports);
       return ports.map((each) => ({ ...each, changed: changed.has(keyOfPort(each)) }));
@@ -142,6 +146,5 @@ export function portsRoutes(commands: PortCommands): Route[] {
       await commands.unpublish({ name, network }, ports);
       return ports.map((each) => ({ ...each, changed: true }));
     }),
-    route(portsApi.claim, ({ body }) => commands.claim(portsOfTexts(body.ports))),
   ];
 }

@@ -84,8 +84,6 @@ export class PortsFeature implements Feature {
     { count: () => this.publisher.slots.refused, finding: () => PROXY_LIMIT },
   ];
   readonly publisher: Publisher;
-  /** Finds a name on the networks of other hosts. The listings set it, because they query those hosts. */
-  locate?: ServicePublisherOptions['locate'];
   readonly #options: PortsOptions;
   /**
    * The IDs of the endpoints whose unpublished ports have been logged, or whose container has had its ports.
@@ -100,20 +98,10 @@ export class PortsFeature implements Feature {
       published: () => this.published().length,
       slots: () => this.publisher.slots,
     });
-    const { mesh, services: kept, defined, attachedWith, role } = options;
-    const services = new ServicePublisher({
-      networks: () => mesh.networks,
-      ports: () => mesh.ports,
-      defined,
-      locate: async (name) => [...attachedWith(name), ...((await this.locate?.(name)) ?? [])],
-      role,
-      kept,
-      publisher: this.publisher,
-    });
+
+    const { mesh } = options;
     this.routes = portsRoutes({
       list: () => this.published(),
-      publish: (service, ports) => services.publish(service, ports),
-      unpublish: (service, ports) => services.unpublish(service, ports),
       claim: async (ports) => {
         await this.publisher.claim(ports);
         const closureOf = this.publisher.closures();
@@ -138,6 +126,21 @@ export class PortsFeature implements Feature {
         isPending: () => mesh.isRestoring || this.publisher.isPending,
       }),
     );
+  }
+
+  /** Creates the commands that publish a service. `locate` finds a name on the networks of other hosts. */
+  servicePublisher(locate: ServicePublisherOptions['locate']): ServicePublisher {
+    const { mesh, services: kept, defined, attachedWith, role } = this.#options;
+
+    return new ServicePublisher({
+      networks: () => mesh.networks,
+      ports: () => mesh.ports,
+      defined,
+      locate: async (name) => [...attachedWith(name), ...(await locate(name))],
+      role,
+      kept,
+      publisher: this.publisher,
+    });
   }
 
   published(): readonly OpenPort[] {

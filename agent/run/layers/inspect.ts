@@ -17,6 +17,7 @@ import { checkDescriptorStore } from '../../inspect/doctor/unit-checks.ts';
 import { ExplainFeature } from '../../inspect/explain/feature.ts';
 import { explainNetworks } from '../../inspect/explain/networks.ts';
 import { FlowsFeature } from '../../inspect/flows/feature.ts';
+import { withOutboundList } from '../../inspect/flows/outbound-list.ts';
 import { ListingsFeature } from '../../inspect/listings/feature.ts';
 import { hostState, listingTransport } from '../../inspect/listings/hosts.ts';
 import { StatusFeature } from '../../inspect/status/feature.ts';
@@ -24,8 +25,13 @@ import { configApi } from '../config-api.ts';
 import { hasFirstSync } from '../first-sync.ts';
 import type { RuntimesLayer } from './runtimes.ts';
 
+export interface InspectLayer extends RuntimesLayer {
+  readonly listings: Pick<ListingsFeature, 'services'>;
+  readonly flows: Pick<FlowsFeature, 'evidenceOf' | 'containers'>;
+}
+
 /** `socketGroupId` is the group that gets access to the daemon's sockets. */
-export function openInspect(below: RuntimesLayer, socketGroupId?: number): void {
+export function openInspect(below: RuntimesLayer, socketGroupId?: number): InspectLayer {
   const { config, running, features, log, dataplane, networks, services, gateway, docker } = below;
   const { state, swim, gossip, keyring, cluster, identities, links, downHosts, notReady } = below;
   const { reconciler } = below.forwarding;
@@ -44,8 +50,6 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): void 
     log,
   };
   const listings = features.add(new ListingsFeature({ ...listing, services, ports: below.ports }));
-  below.ports.locate = async (name) =>
-    (await listings.services(undefined, name)).rows.map((row) => row.network);
   features.add(
     new DiscoveryFeature({
       ...listing,
@@ -89,12 +93,11 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): void 
       dataplane: below.policy.settled,
       deniedQueries: below.names.denied,
       rules: below.rules,
-      modeChanges: below.policy.modeChanges,
       stateDir: config.stateDir,
       podServices: below.podServices,
     }),
   );
-  networks.outboundLists = flows.outboundLists;
+
   features.add(
     new StatusFeature({
       running,
@@ -107,7 +110,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): void 
       joined: () => joined.list(),
       links,
       downHosts,
-      networks: () => networks.view.list(),
+      networks: () => networks.view.list().map((network) => withOutboundList(network, below.rules)),
       isEncrypting: () => joined.list().some(({ encrypted }) => encrypted),
       notReady,
       kubernetes: below.kubernetesStatus,
@@ -182,4 +185,6 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): void 
     ],
     close: () => otherHosts.close(),
   });
+
+  return { ...below, listings, flows };
 }

@@ -27,6 +27,7 @@ import { NetworksFeature } from '../../overlay/networks/feature.ts';
 import { UnsharedRecords } from '../../overlay/networks/checks/unshared.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
+import { Hosts } from '../../overlay/policy/hosts.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
 import { KeptRules } from '../../overlay/policy/rule-store.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
@@ -68,6 +69,7 @@ interface EndpointParts {
 
 interface TrafficParts {
   readonly gateway: GatewayFeature;
+  readonly egressReport: EgressReport;
   readonly ports: PortsFeature;
   readonly servicePorts: ReturnType<typeof openPorts>['servicePorts'];
   readonly services: ServicesFeature;
@@ -166,7 +168,16 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
-  const egressHosts = features.add(new EgressHostsFeature({ ...below, reconciler, networks: networks.open }));
+
+  const hosts = new Hosts({
+    swim,
+    known: below.known,
+    view: reconciler.view,
+    sources: [gossip.changed.members, reconciler.changed.peers],
+  });
+  const egressHosts = features.add(
+    new EgressHostsFeature({ ...below, hosts, reconciler, networks: networks.open }),
+  );
   const { definitions, configured, joined } = networks.open;
   const isConfigured = (name: string): boolean => configured.has(name);
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
@@ -223,9 +234,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       links: endpointLinks,
       state,
       gossip,
-      known: below.known,
-      otherHosts: below.otherHosts,
-      mayHostsReturn: below.mayHostsReturn,
+      hosts,
       reconciler,
       dataplane,
       linkAddresses: [LINK_ADDRESSES[4].host, LINK_ADDRESSES[6].host],
@@ -263,11 +272,7 @@ async function openTraffic(
   const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
   const { descriptors } = below;
   const gateway = features.add(new GatewayFeature({ ...shared, descriptors, runtimeNetworks, isolation }));
-  const report = features.add(new EgressReport({ ...below, ...shared }));
-  networks.egressReport = {
-    routesOf: (network) => below.egressHosts.routesOf(network),
-    findings: (id) => report.findings(id),
-  };
+  const egressReport = features.add(new EgressReport({ ...below, ...shared }));
   const { ports, servicePorts } = openPorts({
     ...shared,
     state,
@@ -346,7 +351,7 @@ async function openTraffic(
     log,
   });
   below.cluster.joined.watch(() => admission.handleJoined());
-  return { gateway, ports, servicePorts, services, names, namesCache, admission };
+  return { gateway, egressReport, ports, servicePorts, services, names, namesCache, admission };
 }
 
 // Decides what the daemon tells the cluster when it stops.

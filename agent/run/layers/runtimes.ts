@@ -7,6 +7,7 @@ import { openDocker } from '../../runtimes/docker/docker.ts';
 import type { DockerSide } from '../../runtimes/docker/docker.ts';
 import { openDockerRuntime } from '../../runtimes/docker/runtime.ts';
 import type { DockerRuntime } from '../../runtimes/docker/runtime.ts';
+import type { StoppedSource } from '../../runtimes/engine-api/stopped.ts';
 import type { PodServices } from '../../runtimes/kubernetes/pod-services.ts';
 import { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
@@ -16,7 +17,6 @@ import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
 import { BridgeNames } from '../../runtimes/podman/bridge-names.ts';
 import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
-import { StrandedSearch } from '../../inspect/listings/stranded.ts';
 import type { Status } from '../../inspect/status/schemas.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
@@ -27,6 +27,8 @@ export interface RecoveredRuntimes extends RecoveredEndpoints {
 
 export interface RuntimesLayer extends OverlayLayer {
   readonly docker: DockerSide;
+  /** Each runtime's search for the stopped containers of a network. */
+  readonly stoppedSources: readonly StoppedSource[];
   /** The container runtime that asked for the attachment with this endpoint ID. */
   readonly attachedBy: (id: string) => string | undefined;
   /** Present with `--kubernetes`. */
@@ -116,19 +118,7 @@ export async function openRuntimes(
       log,
     }),
   );
-  const stranded = features.add(
-    new StrandedSearch({
-      gossip: below.gossip,
-      identities: below.state.identities,
-      otherHosts: below.otherHosts,
-      mayUse: (network, host) => local.role.mayUse(network, host),
-      ports: () => below.servicePorts.list(),
-      runtimes: [docker.stopped, ({ name }) => podman.stopped(name)],
-      log,
-    }),
-  );
-  const routes = networks.routesWith(docker.mirror, below.policy.modeChanges, (each) => stranded.find(each));
-  features.add({ routes: [...routes, ...machineRoutes(machines)] });
+  features.add({ routes: machineRoutes(machines) });
   recovered.tapRecovery.closeUnused(endpoints.list());
 
   cluster.networks.set(below.admission);
@@ -137,6 +127,7 @@ export async function openRuntimes(
   const opened: RuntimesLayer = {
     ...below,
     docker,
+    stoppedSources: [docker.stopped, ({ name }) => podman.stopped(name)],
     attachedBy: (id) => attachmentsRuntime.records.get(id)?.runtime,
   };
   return openKubernetes?.(opened, { attachments, plugins }) ?? opened;

@@ -35,7 +35,7 @@ export const LISTING: Procedure = {
 };
 
 /**
- * Asks which mode and encryption a host has applied to a network (agent/overlay/policy/mode-change.ts). Each
+ * Asks which mode and encryption a host has applied to a network (agent/commands/host-reports.ts). Each
  * message fits in one UDP packet. Hosts without the capability `policy` ignore it.
  */
 export const POLICY_MODE: Procedure = {

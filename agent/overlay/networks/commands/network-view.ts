@@ -11,9 +11,10 @@ import { conflictsOf, describeConflict } from '../definitions/conflicts.ts';
 import { definitionOf } from '../definitions/definitions.ts';
 import type { EgressTable } from '../local/egress.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
+import { egressHostsOf } from '../egress-via.ts';
 import { hostGatewayOf } from '../host-gateway.ts';
 import type { JoinedNetwork } from '../local/joined.ts';
-import { optionOf } from '../options.ts';
+import { optionOf, optionTexts } from '../options.ts';
 import { describeRefused } from '../subnets/routing.ts';
 import { overlapText, overlapWarnings } from '../subnets/route-overlaps.ts';
 import type { NetworkDetail, NetworkSummary } from '../schemas.ts';
@@ -135,6 +136,9 @@ export class NetworkView {
   #summary(network: ResolvedNetwork): NetworkSummary {
     const { id, name, vni, mtu, subnet, subnet6, encrypted, internal, labels } = definitionOf(network);
     const hasConflict = conflictsOf(network, this.#parts.definitions.resolution).length > 0;
+    const options = optionTexts({ labels });
+    const egressHosts = egressHostsOf(labels);
+
     return {
       name,
       vni,
@@ -147,6 +151,8 @@ export class NetworkView {
       routed: optionOf({ labels }, 'routed'),
       mesh: optionOf({ labels }, 'mesh'),
       policy: optionOf({ labels }, 'policy'),
+      options: internal ? ['internal', ...options] : options,
+      ...(egressHosts.length > 0 && { egressHosts }),
       status: hasConflict ? 'conflict' : 'ok',
       peers: this.#otherHostsOn(vni, network).length,
     };

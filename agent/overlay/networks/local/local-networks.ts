@@ -145,8 +145,8 @@ export class LocalNetworks implements Networks {
     this.#options.definitions.confirmSubnets(subnets);
   }
 
-  async create(spec: NetworkSpec): Promise<NetworkDefinition> {
-    const network = this.#options.definitions.create(spec);
+  async create(spec: NetworkSpec, beforeStoring?: () => void): Promise<NetworkDefinition> {
+    const network = this.#options.definitions.create(spec, beforeStoring);
     this.requested.emit(spec);
     return network;
   }

@@ -4,20 +4,15 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { POD_NETWORK } from '../../../platform/config/defaults.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
+import { lacksCapability } from '../cluster-hosts.ts';
+import type { ClusterHosts } from '../cluster-hosts.ts';
 import { egressHostsOf } from '../egress-via.ts';
 import type { NetworkSpec } from '../interface.ts';
 import { optionOf } from '../options.ts';
 
-export interface ClusterHosts {
-  /** The names of all hosts, including this one and those that are down. */
-  names(): readonly string[];
-  /** The capabilities that the host had last. */
-  capabilitiesOf(host: string): number | undefined;
-}
-
 /** True if the host is known to run a release that ignores the option. */
 export function ignoresEgressHosts(hosts: ClusterHosts, host: string): boolean {
-  return ((hosts.capabilitiesOf(host) ?? CAPABILITY.egressHosts) & CAPABILITY.egressHosts) === 0;
+  return lacksCapability(hosts, host, 'egressHosts');
 }
 
 /** `attached` lists the hosts that use the network. Throws OverlaydError. */

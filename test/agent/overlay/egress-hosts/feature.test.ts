@@ -40,15 +40,13 @@ function open(t: Test, list: string, hostIps: readonly string[] = []) {
     gossip: {
       swim: {
         self: { name: 'self' },
-        members: () => [],
         member: (host: string) => ({ state: facts.alive.includes(host) ? 'alive' : 'dead' }),
       },
-      changed: { members: new Signal() },
     },
     downHosts: { remembered: () => facts.roster },
-    known: { hosts: hostIps.map((ip) => ({ name: ip, ip })) },
+    hosts: { watch: () => () => {}, update() {}, announcedAddresses: () => [...hostIps] },
     reconciler: {
-      view: { vtep: (host: string) => facts.peers[host], vteps: () => [] },
+      view: { vtep: (host: string) => facts.peers[host] },
       changed: { peers: new Signal() },
     },
     dataplane: { policy: { setMembers: (key: string, members: SetMember[]) => sets.set(key, members) } },

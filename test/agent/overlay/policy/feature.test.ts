@@ -1,12 +1,16 @@
 /** What the policy feature tells the data path about forged addresses, and when it refuses a mode. */
 import t from 'tap';
 import type { Test } from 'tap';
+import { Obstacles } from '../../../../agent/commands/obstacles.ts';
+import { NetworkHosts } from '../../../../agent/overlay/networks/definitions/network-hosts.ts';
 import { PolicyFeature } from '../../../../agent/overlay/policy/feature.ts';
 import type { PolicyOptions } from '../../../../agent/overlay/policy/feature.ts';
+import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
 import { PolicyNetworks } from '../../../../agent/overlay/policy/networks.ts';
 import { Sets } from '../../../../agent/overlay/policy/sets.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { setKey } from '../../../../proto/policy/compile.ts';
+import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { encodeNames } from '../../../../proto/policy/names-record.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../../proto/policy/rows.ts';
@@ -46,22 +50,47 @@ async function start(test: Test) {
   const policyNetworks = new PolicyNetworks(definitions, { get: () => undefined, gapOf: () => undefined });
   const stored = { entries: [] as object[], rules: NO_STORED_RULES };
   host.state.interested = () => ['b'];
+  const networkHosts = new NetworkHosts({
+    self: 'a',
+    definitions,
+    state: host.state,
+    hosts: { names: () => ['a'], capabilitiesOf: (name) => (name === 'b' ? b.capabilities : undefined) },
+  });
+  const obstacles = new Obstacles({
+    definitions,
+    networkHosts,
+    rules: { get: () => stored as never },
+    reports: { collect: async () => new Map() },
+  });
+  const checkMode = (mode: PolicyMode) => obstacles.checkMode(definitions.mustResolve('shop'), mode);
+
   const feature = new PolicyFeature({
     ...host,
     stateDir,
     lookupsFile: `${stateDir}/overlayd.lookups`,
     policyNetworks,
     rules: { get: () => stored, changed: new Signal() },
-    networks: host,
-    gossip: { swim, changed, send: () => undefined, onMessages: () => undefined },
-    known: { hosts: [] },
-    otherHosts: () => [],
+    networks: { ...host, networkHosts },
+    gossip: { changed },
+    hosts: new Hosts({ swim, known: { hosts: [] }, view: host.reconciler.view, sources: [] } as never),
     dataplane: { policy, taps: dataplane.taps, events: dataplane.events },
     linkAddresses: [],
     log: recordingLog().log,
   } as unknown as PolicyOptions);
   test.teardown(() => feature.close());
-  return { host, definitions, shop, policyNetworks, policy, members, feature, b, stored };
+  return {
+    host,
+    definitions,
+    shop,
+    policyNetworks,
+    policy,
+    members,
+    feature,
+    b,
+    stored,
+    obstacles,
+    checkMode,
+  };
 }
 
 void t.test('the host link may not use the addresses of a network that enforces policy', async (test) => {
@@ -133,39 +162,36 @@ void t.test('a Compose project has a name only if one of its services is called 
 });
 
 void t.test('a network gets no mode while an attached host enforces no policy', async (test) => {
-  const { feature, b } = await start(test);
+  const { checkMode, b } = await start(test);
   b.capabilities = 0;
   for (const mode of ['audit', 'labels', 'deny'] as const)
-    await test.rejects(feature.modeChanges.check('shop', mode), {
+    await test.rejects(checkMode(mode), {
       code: 'OVL_POLICY_OBSTACLE',
       message: /the release of overlayd on b enforces no policy/,
     });
-  await test.resolves(feature.modeChanges.check('shop', 'off'));
+  await test.resolves(checkMode('off'));
 
   b.capabilities = CAPABILITY.policy;
-  await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
+  await test.resolves(checkMode('deny'), 'the host was upgraded');
 });
 
 void t.test('a host that would ignore the stored rules is an obstacle', async (test) => {
-  const { feature, definitions, b, stored } = await start(test);
+  const { feature, definitions, b, stored, obstacles, checkMode } = await start(test);
   const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b would ignore the stored rules/ };
-  test.throws(
-    () => feature.modeChanges.checkStoredRules(definitions.mustResolve('shop'), stored.rules),
-    obstacle,
-  );
+  test.throws(() => obstacles.checkStoredRules(definitions.mustResolve('shop'), stored.rules), obstacle);
   test.strictSame(feature.hostsIgnoringRules('shop'), [], 'the network has no rules yet');
 
   stored.entries.push({ name: 'db', allow: '' });
-  await test.rejects(feature.modeChanges.check('shop', 'deny'), obstacle);
+  await test.rejects(checkMode('deny'), obstacle);
   test.strictSame(feature.hostsIgnoringRules('shop'), ['b']);
 
   b.capabilities |= CAPABILITY.storedRules;
-  await test.resolves(feature.modeChanges.check('shop', 'deny'), 'the host was upgraded');
+  await test.resolves(checkMode('deny'), 'the host was upgraded');
 });
 
 void t.test('a host that cannot read stored dns: rules is an obstacle', async (test) => {
-  const { feature, definitions, b, stored } = await start(test);
-  const check = () => feature.modeChanges.checkStoredRules(definitions.mustResolve('shop'), stored.rules);
+  const { feature, definitions, b, stored, obstacles, checkMode } = await start(test);
+  const check = () => obstacles.checkStoredRules(definitions.mustResolve('shop'), stored.rules);
   const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b cannot read the stored dns: rules/ };
   b.capabilities |= CAPABILITY.storedRules;
   stored.entries.push({ name: 'job' });
@@ -175,7 +201,7 @@ void t.test('a host that cannot read stored dns: rules is an obstacle', async (t
 
   stored.rules = new StoredRules([{ name: 'job', allowOut: 'db:5432, dns:git.example.com:22' }]);
   test.throws(check, obstacle);
-  await test.rejects(feature.modeChanges.check('shop', 'deny'), obstacle);
+  await test.rejects(checkMode('deny'), obstacle);
   test.strictSame(feature.hostsWithoutDnsRules('shop'), ['b']);
 
   b.capabilities |= CAPABILITY.dnsRules;

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
+import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { SeededRng, below } from '../../../../proto/rng.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
 import { testSeed } from '../../../seed.ts';
@@ -7,7 +8,9 @@ import { testSeed } from '../../../seed.ts';
 function cluster() {
   const [members, vteps] = [new Map<string, object>(), new Map<string, { peer: number }>()];
   const listings = { count: 0 };
+  const source = new Signal<Set<string>>();
   const options = {
+    sources: [source],
     swim: {
       self: { name: 'self' },
       member: (name: string) => members.get(name),
@@ -28,7 +31,7 @@ function cluster() {
     else vteps.set(name, vtep);
     return new Set([name]);
   };
-  return { hosts: new Hosts(options), reference: new Hosts(options), listings, set };
+  return { hosts: new Hosts(options), reference: new Hosts(options), listings, set, source };
 }
 
 void t.test('a join, a death and a return list no members', async (test) => {
@@ -54,3 +57,35 @@ void t.test('reading the changed hosts gives the same result as reading all', as
     if (!test.strictSame(factsOf(hosts), factsOf(reference), `step ${step}`)) return;
   }
 });
+
+void t.test(
+  'each watcher learns of a change, and the cluster is followed until the last one ends',
+  async (test) => {
+    const { hosts, set, source } = cluster();
+    const told: string[] = [];
+    const watch = (name: string) => hosts.watch(({ addresses }) => addresses && told.push(name));
+    const unwatchPolicy = watch('policy');
+    const unwatchEgress = watch('egress');
+
+    source.emit(set('a', 1));
+    unwatchPolicy();
+    source.emit(set('b', 2));
+    test.strictSame(told, ['policy', 'egress', 'egress']);
+
+    unwatchEgress();
+    test.notOk(source.isWatched);
+  },
+);
+
+void t.test(
+  "the announced addresses do not depend on whether policy has read this host's own",
+  async (test) => {
+    const { hosts, set } = cluster();
+    set('self', 1);
+    hosts.setOwnAddresses(['192.0.2.1', '198.51.100.7']);
+    hosts.update();
+
+    test.strictSame(hosts.announcedAddresses(), ['192.0.2.1']);
+    test.equal(hosts.addresses.get('198.51.100.7'), 'self');
+  },
+);

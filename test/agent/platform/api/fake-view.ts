@@ -24,7 +24,7 @@ import type { KeyringCommands } from '../../../../agent/cluster/keyring/api.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from '../../../../agent/overlay/networks/commands/api.ts';
 import type { NetworkCommands } from '../../../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../../../agent/overlay/networks/schemas.ts';
-import { portsApi, portsRoutes } from '../../../../agent/overlay/ports/api.ts';
+import { portsApi, portsRoutes, servicePortRoutes } from '../../../../agent/overlay/ports/api.ts';
 import { removalRoutes } from '../../../../agent/overlay/removal/api.ts';
 import { configApi } from '../../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../../agent/runtimes/docker/mirror/api.ts';
@@ -192,12 +192,8 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       forget: (name) => view.identityForget(name),
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
-    ...portsRoutes({
-      list: () => [],
-      publish: async () => new Set(),
-      unpublish: async () => undefined,
-      claim: async () => [],
-    }),
+    ...portsRoutes({ list: () => [], claim: async () => [] }),
+    ...servicePortRoutes({ publish: async () => new Set(), unpublish: async () => undefined }),
     route(portsApi.check, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
     ...pluginRoutes(async () => ({ exitCode: 0 })),

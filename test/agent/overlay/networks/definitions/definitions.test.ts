@@ -3,11 +3,12 @@ import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
 import type { Test } from 'tap';
-import { ModeChange } from '../../../../../agent/overlay/policy/mode-change.ts';
+import { Obstacles } from '../../../../../agent/commands/obstacles.ts';
 import { monotonicMs, wallMs } from '../../../../../agent/platform/base/clock.ts';
 import { checkRouting, checkUntracked } from '../../../../../agent/overlay/networks/checks/checks.ts';
 import { NetworkDefinitions } from '../../../../../agent/overlay/networks/definitions/definitions.ts';
 import { NETWORK_FILE } from '../../../../../agent/overlay/networks/definitions/network-file.ts';
+import { NetworkHosts } from '../../../../../agent/overlay/networks/definitions/network-hosts.ts';
 import { ProtectionFile } from '../../../../../agent/overlay/networks/protections/protection-file.ts';
 import { StateFile } from '../../../../../agent/platform/store/state-file.ts';
 import { Lag } from '../../../../../proto/lag.ts';
@@ -208,24 +209,16 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
   const use = { owner: 'b', id, vni, isAttached: true, endpoints: 0, names: [] };
   const { definitions, state } = host(test, directory, [use]);
   test.strictSame(definitions.resolution.renumberings, []);
-  const modes = new ModeChange({
-    self: 'a',
+  const hosts = { names: () => ['a'], capabilitiesOf: () => undefined };
+  const obstacles = new Obstacles({
     definitions,
-    state,
-    gossip: { send() {}, onMessages() {} },
-    lacking: () => () => false,
+    networkHosts: new NetworkHosts({ self: 'a', definitions, state, hosts }),
     rules: { get: () => undefined },
-    sharedTap: () => undefined,
-    otherHosts: () => [],
-    isUp: () => false,
-    canEncrypt: () => true,
-    view: { *participants() {} },
-    awaitsUpdate: () => false,
-    mayHostsReturn: () => false,
-    applied: async () => {},
-    log: recordingLog().log,
+    reports: { collect: async () => new Map() },
   });
-  await test.rejects(modes.check('blue', 'deny'), { message: /a shared TAP on b/ });
+  await test.rejects(obstacles.checkMode(definitions.mustResolve('blue'), 'deny'), {
+    message: /a shared TAP on b/,
+  });
 });
 
 void t.test("the copy of the protections follows the cluster's networks after an admission", async (test) => {

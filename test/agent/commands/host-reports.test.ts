@@ -2,13 +2,14 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
 import type { Test } from 'tap';
-import { SMALL_REQUESTS_AT_ONCE } from '../../../../agent/cluster/gossip/ask-hosts.ts';
-import type { MessageListener } from '../../../../agent/cluster/gossip/gossip-node.ts';
-import { ModeChange } from '../../../../agent/overlay/policy/mode-change.ts';
-import type { ModeChangeOptions } from '../../../../agent/overlay/policy/mode-change.ts';
-import { POLICY_MODE, decodeRpc, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
-import { recordingLog } from '../../recording-log.ts';
-import { directoryOf, localHost } from '../networks/local-host.ts';
+import { SMALL_REQUESTS_AT_ONCE } from '../../../agent/cluster/gossip/ask-hosts.ts';
+import type { MessageListener } from '../../../agent/cluster/gossip/gossip-node.ts';
+import { HostReports } from '../../../agent/commands/host-reports.ts';
+import type { HostReportsOptions } from '../../../agent/commands/host-reports.ts';
+import { NetworkHosts } from '../../../agent/overlay/networks/definitions/network-hosts.ts';
+import { POLICY_MODE, decodeRpc, encodeRpc } from '../../../proto/state/wire/rpc.ts';
+import { recordingLog } from '../recording-log.ts';
+import { directoryOf, localHost } from '../overlay/networks/local-host.ts';
 
 /** Host "a" with a network that these hosts use. The host "down" is down, and "silent" never responds. */
 async function start(test: Test, hosts: readonly string[]) {
@@ -25,18 +26,22 @@ async function start(test: Test, hosts: readonly string[]) {
       listener.handle(host, encodeRpc(POLICY_MODE, { type: 'response', id, text: '{"mode":"off"}' }));
     });
   };
-  const changes = new ModeChange({
+  const networkHosts = new NetworkHosts({
     self: 'a',
     definitions,
-    state: { interested: () => hosts },
+    state: { interested: () => [...hosts] },
+    hosts: { names: () => ['a', ...hosts], capabilitiesOf: () => undefined },
+  });
+  const reports = new HostReports({
+    self: 'a',
+    definitions,
+    networkHosts,
     gossip: {
       send,
       onMessages: (each: MessageListener) => (listener = each),
     },
-    lacking: () => () => false,
     rules: { get: () => undefined },
     sharedTap: () => undefined,
-    otherHosts: () => hosts,
     isUp: (host: string) => host !== 'down',
     canEncrypt: () => true,
     view: { participants: () => [] },
@@ -44,25 +49,27 @@ async function start(test: Test, hosts: readonly string[]) {
     mayHostsReturn: () => false,
     applied: async () => undefined,
     log: recordingLog().log,
-  } as unknown as ModeChangeOptions);
-  return { changes, shop: definitions.mustResolve('shop'), requests };
+  } as unknown as HostReportsOptions);
+  return { reports, shop: definitions.mustResolve('shop'), requests };
 }
 
 void t.test('a large cluster is asked a few hosts at a time', async (test) => {
   const hosts = Array.from({ length: 3 * SMALL_REQUESTS_AT_ONCE }, (_, index) => `h${index}`);
-  const { changes, shop, requests } = await start(test, hosts);
-  await changes.check(shop.id, 'deny');
-  await changes.checkEncryption(shop);
-  test.equal(await changes.isAgreed(shop), false);
-  test.strictSame(await changes.confirm(shop.id), []);
+  const { reports, shop, requests } = await start(test, hosts);
+  test.equal((await reports.collect(shop, hosts)).size, hosts.length);
+  test.equal(await reports.isAgreed(shop), false);
+  test.strictSame(
+    await reports.confirm(shop, { hosts: 'users', field: 'mode', value: 'off', sparesOlderHosts: false }),
+    [],
+  );
   test.equal(requests.most, SMALL_REQUESTS_AT_ONCE);
 });
 
 void t.test('a host that is silent or down does not confirm that a network has no rules', async (test) => {
-  const { changes, shop } = await start(test, ['b', 'down', 'silent']);
-  const unconfirmed = changes.confirmRules(shop);
+  const { reports, shop } = await start(test, ['b', 'down', 'silent']);
+  const unconfirmed = reports.confirmRules(shop);
   await turn();
   // This ends the wait for the silent host.
-  changes.close();
+  reports.close();
   test.strictSame(await unconfirmed, ['down', 'silent']);
 });

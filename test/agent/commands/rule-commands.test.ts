@@ -1,17 +1,17 @@
 /** `overlayd policy apply` and `rm`: what they report, and which rules `suggest` omits afterwards. */
 import tap from 'tap';
-import { overrideFile, storedFile } from '../../../../agent/inspect/flows/cli/override-file.ts';
-import { parseRuleFile } from '../../../../agent/inspect/flows/cli/rule-file.ts';
-import { mergeLines } from '../../../../agent/inspect/flows/merge.ts';
-import { RuleCommands } from '../../../../agent/inspect/flows/rule-commands.ts';
-import type { RuleCommandsOptions } from '../../../../agent/inspect/flows/rule-commands.ts';
-import type { Line, RulesChange, RulesRequest } from '../../../../agent/inspect/flows/schemas.ts';
-import { suggest } from '../../../../agent/inspect/flows/suggest.ts';
-import type { RuleChange } from '../../../../agent/overlay/policy/rule-store.ts';
-import { StoredRules } from '../../../../proto/policy/stored-rules.ts';
+import { overrideFile, storedFile } from '../../../agent/inspect/flows/cli/override-file.ts';
+import { parseRuleFile } from '../../../agent/inspect/flows/cli/rule-file.ts';
+import { mergeLines } from '../../../agent/inspect/flows/merge.ts';
+import { RuleCommands } from '../../../agent/commands/rule-commands.ts';
+import type { RuleCommandsOptions } from '../../../agent/commands/rule-commands.ts';
+import type { Line, RulesChange, RulesRequest } from '../../../agent/inspect/flows/schemas.ts';
+import { suggest } from '../../../agent/inspect/flows/suggest.ts';
+import type { RuleChange } from '../../../agent/overlay/policy/rule-store.ts';
+import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import type { Test } from 'tap';
-import { directoryOf, localHost } from '../../overlay/networks/local-host.ts';
-import { recordingLog } from '../../recording-log.ts';
+import { directoryOf, localHost } from '../overlay/networks/local-host.ts';
+import { recordingLog } from '../recording-log.ts';
 import {
   AUDITED,
   NOW,
@@ -23,7 +23,7 @@ import {
   named,
   ofClass,
   running,
-} from './lines.ts';
+} from '../inspect/flows/lines.ts';
 
 const [web, api, db, worker] = [
   container('web-1'),
@@ -59,7 +59,8 @@ async function setUp(
       refuseMissing() {},
       refuseGap() {},
     },
-    modeChanges: { checkStoredRules() {}, checkEntryForAll() {}, confirmRules: async () => [] },
+    obstacles: { checkStoredRules() {}, checkEntryForAll() {} },
+    reports: { confirmRules: async () => [] },
     evidenceOf,
     allContainers: async () => containers,
     log: recordingLog().log,
@@ -76,7 +77,7 @@ async function setUp(
   const stored = () =>
     commands.show('blue').entries.map(({ name, allow = [] }) => [name, ...allow].join(' '));
   const confine = async (...rules: string[]): Promise<readonly string[]> => {
-    const list = await commands.prepareList('blue', rules);
+    const list = commands.prepareList('blue', rules);
     list.store();
     return (await list.confirm()).warnings;
   };

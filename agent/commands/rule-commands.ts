@@ -1,40 +1,55 @@
 /**
- * `overlayd policy show`, `apply` and `rm`, and the stored part of `networks create --allow-out`. They are
- * beside the flow log, because a change reports the logged flows that it denies, and remembers them for
- * `suggest`.
+ * `overlayd policy show`, `apply` and `rm`, and the stored part of `networks create --allow-out`. A change
+ * reports the logged flows that it denies, and remembers them for `suggest`.
  */
-import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
-import { revisionOf } from '../../../proto/policy/rule-set-record.ts';
-import { NO_STORED_RULES, StoredRules } from '../../../proto/policy/stored-rules.ts';
-import type { RuleEntry } from '../../../proto/policy/stored-rules.ts';
-import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
-import type { Log } from '../../platform/base/log.ts';
-import { definitionOf } from '../../overlay/networks/definitions/definitions.ts';
-import type { NetworkDefinitions } from '../../overlay/networks/definitions/definitions.ts';
-import { optionOf } from '../../overlay/networks/options.ts';
-import type { OutboundLists, PendingList } from '../../overlay/networks/commands/outbound-list.ts';
-import type { ModeChange } from '../../overlay/policy/mode-change.ts';
-import type { KeptRules } from '../../overlay/policy/rule-store.ts';
-import { DIRECTIONS } from './drafts.ts';
-import { entryJson, projectOf } from './entries.ts';
-import { FlowJudge, sideOf } from './judge.ts';
-import { paced } from './merge.ts';
-import { Matches, openingsOf } from './openings.ts';
-import { listOf, listWarnings, withList } from './outbound-list.ts';
-import { changesOf, nextDeclined, validEntries } from './rule-changes.ts';
-import { scopedChange } from './rule-scope.ts';
-import type { ScopedChange } from './rule-scope.ts';
-import { ruleWarnings } from './rule-warnings.ts';
-import type { ContainerPolicy, Flow, ListChange, RulesChange, RulesRequest, RuleSetJson } from './schemas.ts';
-import { suggest } from './suggest.ts';
-import type { NewRule } from './suggest.ts';
+import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
+import { revisionOf } from '../../proto/policy/rule-set-record.ts';
+import { NO_STORED_RULES, StoredRules } from '../../proto/policy/stored-rules.ts';
+import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { listed, listedHosts } from '../platform/base/findings/limits.ts';
+import type { Log } from '../platform/base/log.ts';
+import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
+import { optionOf } from '../overlay/networks/options.ts';
+import type { KeptRules } from '../overlay/policy/rule-store.ts';
+import { DIRECTIONS } from '../inspect/flows/drafts.ts';
+import { entryJson, projectOf } from '../inspect/flows/entries.ts';
+import type { Evidence } from '../inspect/flows/feature.ts';
+import { FlowJudge, sideOf } from '../inspect/flows/judge.ts';
+import { paced } from '../inspect/flows/merge.ts';
+import { Matches, openingsOf } from '../inspect/flows/openings.ts';
+import { listOf, listWarnings, withList } from '../inspect/flows/outbound-list.ts';
+import { changesOf, nextDeclined, validEntries } from '../inspect/flows/rule-changes.ts';
+import { scopedChange } from '../inspect/flows/rule-scope.ts';
+import type { ScopedChange } from '../inspect/flows/rule-scope.ts';
+import { ruleWarnings } from '../inspect/flows/rule-warnings.ts';
+import type {
+  ContainerPolicy,
+  Flow,
+  ListChange,
+  RulesChange,
+  RulesRequest,
+  RuleSetJson,
+} from '../inspect/flows/schemas.ts';
+import { suggest } from '../inspect/flows/suggest.ts';
+import type { NewRule } from '../inspect/flows/suggest.ts';
+import type { HostReports } from './host-reports.ts';
+import type { Obstacles } from './obstacles.ts';
 
-/** The logged flows and the running containers of one network. */
-export interface Evidence extends Pick<RulesChange, 'missing'> {
-  readonly flows: readonly Flow[];
-  readonly containers: readonly ContainerPolicy[];
-  readonly lost?: number;
+/** The result of waiting until the hosts have applied a change. */
+export interface Confirmed {
+  readonly unconfirmed: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+/** An outbound list that has passed all checks. They hold until the caller awaits something. */
+export interface PendingList {
+  readonly isChange: boolean;
+  /** Throws OverlaydError, and then changes nothing. */
+  readonly store: () => void;
+  /** Call when the network has its mode. */
+  readonly confirm: () => Promise<Confirmed>;
 }
 
 export interface RuleCommandsOptions {
@@ -43,7 +58,8 @@ export interface RuleCommandsOptions {
     KeptRules,
     'get' | 'refresh' | 'checkRoom' | 'change' | 'gapOf' | 'refuseMissing' | 'refuseGap' | 'previous'
   >;
-  readonly modeChanges: Pick<ModeChange, 'checkStoredRules' | 'checkEntryForAll' | 'confirmRules'>;
+  readonly obstacles: Pick<Obstacles, 'checkStoredRules' | 'checkEntryForAll'>;
+  readonly reports: Pick<HostReports, 'confirmRules'>;
   readonly evidenceOf: (network: string) => Promise<Evidence>;
   /** The running containers of all hosts, on this network or on all. */
   readonly allContainers: (network?: string) => Promise<readonly ContainerPolicy[]>;
@@ -67,7 +83,7 @@ const NO_EVIDENCE: Evidence = { flows: [], containers: [], missing: [] };
 const LOST_LIST =
   'the change removes the outbound list of the entry "*", so a container without another list reaches everything.';
 
-export class RuleCommands implements OutboundLists {
+export class RuleCommands {
   readonly #options: RuleCommandsOptions;
 
   constructor(options: RuleCommandsOptions) {
@@ -99,12 +115,12 @@ export class RuleCommands implements OutboundLists {
 
   /** Rejects with OverlaydError, and then changes nothing. */
   async apply(nameOrId: string, request: RulesRequest): Promise<RulesChange> {
-    const { definitions, modeChanges, evidenceOf } = this.#options;
+    const { definitions, obstacles, evidenceOf } = this.#options;
     const entries = validEntries(request.entries);
     definitions.refresh();
     const network = definitions.mustResolve(nameOrId);
     refuseConfigured(network);
-    if (entries.length > 0) modeChanges.checkStoredRules(network, new StoredRules(entries));
+    if (entries.length > 0) obstacles.checkStoredRules(network, new StoredRules(entries));
     const { name } = network.value;
     const evidence = await evidenceOf(name);
     const leftOut = await this.#leftOut(name, request, evidence);
@@ -126,34 +142,44 @@ export class RuleCommands implements OutboundLists {
     return listOf(this.#entriesOf(network));
   }
 
-  async prepareList(name: string, list: readonly string[]): Promise<PendingList> {
-    const { definitions, rules, modeChanges, allContainers } = this.#options;
+  /** The network need not exist yet. Throws OverlaydError if the list cannot be stored. */
+  prepareList(name: string, list: readonly string[]): PendingList {
+    const { definitions, rules, obstacles } = this.#options;
     const network = definitions.resolve(name);
     if (network !== undefined) refuseConfigured(network);
-    const containers = network === undefined ? [] : await allContainers(name);
-    const change = (isDryRun: boolean): Written => {
+
+    const write = (isDryRun: boolean): Written => {
       rules.refresh();
       rules.refuseGap(name);
-      modeChanges.checkEntryForAll(name);
+      obstacles.checkEntryForAll(name);
       return this.#write(name, withList(this.#entriesOf(name), list), isDryRun, nextDeclined);
     };
-    let written = change(true);
-    const { isChanged: isChange } = written;
-    if (isChange) definitions.role.checkAdministrator(`change the rules of network "${name}"`);
+
+    const { isChanged, revision } = write(true);
+    if (isChanged) definitions.role.checkAdministrator(`change the rules of network "${name}"`);
+
     return {
-      isChange,
-      store: () => void (written = change(false)),
-      confirm: async () => {
-        // A new network gets the mark of its rules before other hosts learn of it.
-        rules.refresh();
-        const unconfirmed = await modeChanges.confirmRules(definitions.mustResolve(name));
-        const warnings = [
-          ...listWarnings(this.#storedOf(name), containers),
-          ...this.#storageWarnings(name, written.revision, unconfirmed),
-        ];
-        return { unconfirmed, warnings };
-      },
+      isChange: isChanged,
+      store: () => void write(false),
+      confirm: () => this.#confirmList(name, revision, network === undefined),
     };
+  }
+
+  async #confirmList(name: string, revision: string, isNewNetwork: boolean): Promise<Confirmed> {
+    const { definitions, rules, reports, allContainers } = this.#options;
+    // A new network gets the mark of its rules before other hosts learn of it.
+    rules.refresh();
+
+    const [unconfirmed, containers] = await Promise.all([
+      reports.confirmRules(definitions.mustResolve(name)),
+      isNewNetwork ? [] : allContainers(name),
+    ]);
+
+    const warnings = [
+      ...listWarnings(this.#storedOf(name), containers),
+      ...this.#storageWarnings(name, revision, unconfirmed),
+    ];
+    return { unconfirmed, warnings };
   }
 
   /**
@@ -173,7 +199,7 @@ export class RuleCommands implements OutboundLists {
     evidence: Evidence,
     declinedAfter: DeclinedAfter,
   ): Promise<RulesChange> {
-    const { modeChanges } = this.#options;
+    const { reports } = this.#options;
     const { dryRun = false } = request;
     const mode = network === undefined ? 'off' : optionOf(definitionOf(network), 'policy');
     const scoped = this.#scoped(name, request, evidence);
@@ -181,7 +207,7 @@ export class RuleCommands implements OutboundLists {
     const before = this.#entriesOf(name);
     const staleness = this.#checkRevision(name, request);
     const { changes, revision, isChanged } = this.#write(name, entries, dryRun, declinedAfter);
-    const unconfirmed = dryRun || network === undefined ? [] : await modeChanges.confirmRules(network);
+    const unconfirmed = dryRun || network === undefined ? [] : await reports.confirmRules(network);
 
     const { denied, opened, warnings: effects } = await this.#effects(name, mode, before, scoped, evidence);
     const warnings = [...(changes.length > 0 ? staleness : []), ...scoped.warnings, ...effects];

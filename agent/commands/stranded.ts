@@ -1,11 +1,11 @@
 /** Describes the ports and stopped containers that the removal of a network strands, and what to do. */
-import { getOrInsert } from '../../../../proto/maps.ts';
-import { OverlaydError } from '../../../platform/base/errors.ts';
-import { listed, listedHosts } from '../../../platform/base/findings/limits.ts';
-import { printable } from '../../../platform/cli/output.ts';
-import { formatSpan, joinedPorts } from '../../../platform/config/port-ranges.ts';
-import { quoted } from '../../../platform/base/shell.ts';
-import type { Stranded, StoppedContainers } from '../schemas.ts';
+import { getOrInsert } from '../../proto/maps.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { listed, listedHosts } from '../platform/base/findings/limits.ts';
+import { printable } from '../platform/cli/output.ts';
+import { formatSpan, joinedPorts } from '../platform/config/port-ranges.ts';
+import { quoted } from '../platform/base/shell.ts';
+import type { Stranded, StoppedContainers } from '../overlay/networks/schemas.ts';
 
 export function strandedWarnings(name: string, { ports, stopped, unknownHosts }: Stranded): string[] {
   return [

@@ -1,0 +1,140 @@
+/** The commands of `overlayd networks`. Each responds with what all features know about the network. */
+import type { Finding } from '../platform/base/findings/finding.ts';
+import type { EgressHostsFeature } from '../overlay/egress-hosts/feature.ts';
+import type { EgressReport } from '../overlay/egress-hosts/findings.ts';
+import { knownNetwork } from '../overlay/networks/commands/api.ts';
+import type { NetworkCommands } from '../overlay/networks/commands/api.ts';
+import type { NetworksFeature } from '../overlay/networks/feature.ts';
+import type { DockerState, NetworkDefinition, NetworkSpec } from '../overlay/networks/interface.ts';
+import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
+import type { NetworkUpdate } from '../overlay/networks/options.ts';
+import type { NetworkDetail, NetworkRemoval, NetworkSummary } from '../overlay/networks/schemas.ts';
+import type { KeptRules } from '../overlay/policy/rule-store.ts';
+import { withOutboundList } from '../inspect/flows/outbound-list.ts';
+import type { StrandedSearch } from '../inspect/listings/stranded.ts';
+import { runCreate } from './network-creation.ts';
+import type { CreationParts } from './network-creation.ts';
+import { runUpdate } from './network-update.ts';
+import type { UpdateParts } from './network-update.ts';
+import type { RuleCommands } from './rule-commands.ts';
+import { strandedWarnings, withStranded } from './stranded.ts';
+
+/** Keeps Docker's networks on this host in step with those of the cluster. */
+interface DockerNetworks {
+  sync(): Promise<void>;
+  stateOf(network: NetworkDefinition): DockerState | undefined;
+}
+
+interface Parts extends CreationParts, UpdateParts {
+  readonly networks: Pick<NetworksFeature, 'view' | 'losses' | 'open'>;
+  readonly local: Pick<LocalNetworks, 'create' | 'removeNetwork' | 'attach' | 'detach'>;
+  readonly rules: Pick<KeptRules, 'get'>;
+  readonly ruleCommands: Pick<RuleCommands, 'prepareList' | 'listOf'>;
+  readonly egressHosts: Pick<EgressHostsFeature, 'routesOf'>;
+  readonly egressReport: Pick<EgressReport, 'findings'>;
+  readonly docker: DockerNetworks | undefined;
+  readonly stranded: Pick<StrandedSearch, 'find'>;
+}
+
+export class ClusterNetworkCommands implements NetworkCommands {
+  readonly #parts: Parts;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  list(): NetworkSummary[] {
+    const { networks, rules } = this.#parts;
+    return networks.view.list().map((network) => withOutboundList(network, rules));
+  }
+
+  find(nameOrId: string): NetworkDetail | undefined {
+    const { networks, definitions, rules, ruleCommands, docker, egressHosts } = this.#parts;
+    const found = networks.view.find(nameOrId);
+    if (found === undefined) return undefined;
+
+    const { id = '', name } = found;
+    const definition = definitions.find(id);
+    const dockerState = definition && docker?.stateOf(definition);
+    const allowOut = ruleCommands.listOf(name);
+    const routes = definition === undefined ? [] : egressHosts.routesOf(definition);
+    const egressVia = routes.map(({ destination, hosts, host }) => ({
+      destination,
+      hosts: [...hosts],
+      host,
+    }));
+
+    const detail = {
+      ...withOutboundList(found, rules),
+      ...(dockerState && { docker: dockerState }),
+      ...(allowOut && { allowOut }),
+      ...(egressVia.length > 0 && { egressVia }),
+    };
+    return withWarnings(detail, networks.losses.findings(id).map(warningOf));
+  }
+
+  async examine(network: NetworkDetail): Promise<NetworkDetail> {
+    const findings = await this.#parts.egressReport.findings(network.id ?? '');
+    const problems = findings.filter(({ severity }) => severity !== 'info');
+
+    return withWarnings(network, problems.map(warningOf));
+  }
+
+  async create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail> {
+    const { id, changed, warnings } = await runCreate(this.#parts, spec, allowOut);
+    const inherited = this.#parts.networks.open.inheritance.findings(id).map(warningOf);
+
+    const network = await this.#afterChange(id);
+    return withWarnings({ ...network, changed }, [...inherited, ...warnings]);
+  }
+
+  async update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail> {
+    const { id, warnings, ...outcome } = await runUpdate(this.#parts, nameOrId, update);
+
+    const network = await this.#afterChange(id);
+    return withWarnings({ ...network, ...outcome }, warnings);
+  }
+
+  async remove(nameOrId: string, force: boolean): Promise<NetworkRemoval> {
+    const { definitions, local, docker } = this.#parts;
+    definitions.refresh();
+    const network = definitions.mustResolve(nameOrId);
+    definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
+
+    const stranded = await this.#parts.stranded.find(network);
+    const warnings = strandedWarnings(network.value.name, stranded);
+
+    // The name may belong to another network after the wait, so the ID is used.
+    const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {
+      throw withStranded(error, warnings);
+    });
+
+    await docker?.sync();
+    return { ...removal, stranded, warnings };
+  }
+
+  async attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail> {
+    const { id } = await this.#parts.local.attach(nameOrId, tap);
+    return this.#afterChange(id);
+  }
+
+  async detach(nameOrId: string, force: boolean): Promise<NetworkDetail> {
+    await this.#parts.local.detach(nameOrId, force);
+    return this.#afterChange(nameOrId);
+  }
+
+  /** Waits for Docker, so that the next command of a script finds the network there. */
+  async #afterChange(nameOrId: string): Promise<NetworkDetail> {
+    await this.#parts.docker?.sync();
+    return this.examine(knownNetwork(this, nameOrId));
+  }
+}
+
+const warningOf = ({ what, cure }: Finding): string => `${what}. ${cure}`;
+
+function withWarnings(network: NetworkDetail, more: readonly string[]): NetworkDetail {
+  if (more.length === 0) return network;
+
+  const { warnings = [] } = network;
+  return { ...network, warnings: [...warnings, ...more] };
+}

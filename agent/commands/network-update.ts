@@ -1,0 +1,199 @@
+/**
+ * Runs `networks update`: asks the hosts for obstacles, stores the change, and waits for their confirmations.
+ *
+ * Other commands run while this one waits. It therefore reads the network and its rules again after the last
+ * wait, and awaits nothing between that reading and its writes.
+ */
+import { TIMES_LABEL } from '../../proto/networks/change-times.ts';
+import { originOf } from '../../proto/networks/resolve.ts';
+import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
+import type { PolicyMode } from '../../proto/policy/declared.ts';
+import type { MadeNetwork } from '../../proto/state/values/network.ts';
+import { listedHosts } from '../platform/base/findings/limits.ts';
+import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
+import { isChange } from '../overlay/networks/definitions/update.ts';
+import { parseEgressVia } from '../overlay/networks/egress-via.ts';
+import {
+  NETWORK_OPTIONS,
+  UPDATABLE_KEYS,
+  isSet,
+  optionOf,
+  setsOptions,
+} from '../overlay/networks/options.ts';
+import type { Confirmation, NetworkUpdate } from '../overlay/networks/options.ts';
+import { modeForList } from '../inspect/flows/outbound-list.ts';
+import type { Expectation, HostReports } from './host-reports.ts';
+import type { Obstacles } from './obstacles.ts';
+import type { Confirmed, PendingList, RuleCommands } from './rule-commands.ts';
+
+export interface UpdateParts {
+  readonly definitions: NetworkDefinitions;
+  readonly obstacles: Pick<Obstacles, 'checkMode' | 'checkEncryption'>;
+  readonly reports: Pick<HostReports, 'confirm' | 'isAgreed'>;
+  readonly ruleCommands: Pick<RuleCommands, 'prepareList'>;
+}
+
+interface UpdateOutcome {
+  readonly id: string;
+  readonly changed: boolean;
+  readonly unconfirmed?: string[];
+  readonly warnings: readonly string[];
+}
+
+/** What a request means for the network and its rules as they are at one moment. */
+interface Plan {
+  readonly network: ResolvedNetwork;
+  /** The requested settings, with the policy mode that the list needs. */
+  readonly update: NetworkUpdate;
+  readonly list: PendingList | undefined;
+}
+
+type ExpectedSetting = Expectation & Pick<Confirmation, 'warning'>;
+
+const ENCRYPTION: ExpectedSetting = {
+  hosts: 'permitted',
+  capability: 'encryptsInPlace',
+  field: 'encrypted',
+  value: true,
+  sparesOlderHosts: false,
+  warning: (hosts) =>
+    `encryption is stored, but ${hosts} did not confirm it, and may still send unencrypted frames, which the other hosts drop. A host confirms it when it is reachable and runs 0.5.0 or newer.`,
+};
+
+const NO_ROOM_FOR_TIMES =
+  'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels and all its other settings.';
+
+/** Rejects with OverlaydError, and then nothing has changed. */
+export async function runUpdate(
+  parts: UpdateParts,
+  nameOrId: string,
+  given: NetworkUpdate,
+): Promise<UpdateOutcome> {
+  const { definitions } = parts;
+  const request =
+    given.egressVia === undefined ? given : { ...given, egressVia: parseEgressVia(given.egressVia) };
+
+  // The obstacles depend on the mode that the network has, so another mode needs another check.
+  let plan = planUpdate(parts, nameOrId, request);
+  let checkedMode: PolicyMode | undefined;
+  let agreed: MadeNetwork | undefined;
+  while (checkedMode !== modeOf(plan.network)) {
+    checkedMode = modeOf(plan.network);
+    await checkObstacles(parts, plan);
+    agreed = await agreedRecord(parts, plan);
+    plan = planUpdate(parts, plan.network.id, request);
+  }
+
+  const { update, list } = plan;
+  const before = definitionOf(plan.network);
+  const confirmsLoss = update.confirm === true && definitions.expectedProtections().has(before.name);
+  const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
+
+  const { id } = definitions.update(before.id, update, agreed);
+  list?.store();
+
+  const stored = definitions.mustResolve(id);
+  const warnings = sideEffects(definitions, request, plan, stored);
+
+  const waits = expectedSettings(stored, update).map((setting) => confirmSetting(parts, stored, setting));
+  if (list !== undefined) waits.unshift(list.confirm());
+  if (waits.length === 0) return { id, changed, warnings };
+
+  const results = await Promise.all(waits);
+  const unconfirmed = new Set(results.flatMap((result) => result.unconfirmed));
+  warnings.push(...results.flatMap((result) => result.warnings));
+  return { id, changed, unconfirmed: [...unconfirmed].sort(), warnings };
+}
+
+function modeOf(network: ResolvedNetwork): PolicyMode {
+  return optionOf(definitionOf(network), 'policy');
+}
+
+/** Throws OverlaydError. */
+function planUpdate(
+  { definitions, ruleCommands }: UpdateParts,
+  nameOrId: string,
+  { allowOut, ...update }: NetworkUpdate,
+): Plan {
+  definitions.refresh();
+  const network = definitions.mustResolve(nameOrId);
+
+  if (allowOut !== undefined) update.policy = modeForList(update.policy, modeOf(network));
+  definitions.checkUpdate(nameOrId, update);
+
+  const list = allowOut && ruleCommands.prepareList(network.value.name, allowOut);
+  return { network, update, list };
+}
+
+async function checkObstacles({ obstacles }: UpdateParts, { network, update }: Plan): Promise<void> {
+  if (update.policy !== undefined) await obstacles.checkMode(network, update.policy);
+  if (update.encrypted === true) await obstacles.checkEncryption(network);
+}
+
+/** The network's record, if the update only repeats its options and all hosts have that record. */
+async function agreedRecord(
+  { reports }: UpdateParts,
+  { network, update }: Plan,
+): Promise<MadeNetwork | undefined> {
+  const isRepeat = setsOptions(update) && !isChange(definitionOf(network), update);
+  if (!isRepeat) return undefined;
+
+  return (await reports.isAgreed(network)) ? network.made : undefined;
+}
+
+/** Describes the results of an update that its request does not show. */
+function sideEffects(
+  definitions: NetworkDefinitions,
+  request: NetworkUpdate,
+  { network: before, update }: Plan,
+  after: ResolvedNetwork,
+): string[] {
+  const warnings: string[] = [];
+  const origin = originOf(after);
+
+  const hasWrittenOptions = setsOptions(update) && origin !== originOf(before);
+  if (hasWrittenOptions && !(TIMES_LABEL in origin!.labels)) warnings.push(NO_ROOM_FOR_TIMES);
+
+  if (after.value.mtu !== before.value.mtu && !origin!.chosen.mtu) {
+    warnings.push(
+      `the MTU has fallen from ${before.value.mtu} to ${after.value.mtu}. Change it in the Compose file or script that creates the network, which is otherwise refused.`,
+    );
+  }
+
+  if (update.policy !== request.policy && modeOf(before) === 'audit')
+    warnings.push('the policy mode has changed from audit to labels, so all rules are now enforced.');
+
+  if (update.mesh === false && definitions.mesh.some(({ id }) => id === after.id))
+    warnings.push('the ports of "overlayd services publish" stay open. "overlayd services" lists them.');
+
+  return warnings;
+}
+
+/** The settings of the update that hosts must confirm. */
+function expectedSettings(stored: ResolvedNetwork, update: NetworkUpdate): ExpectedSetting[] {
+  const settings: ExpectedSetting[] = [];
+
+  for (const key of UPDATABLE_KEYS) {
+    const { confirmation } = NETWORK_OPTIONS[key];
+    if (update[key] === undefined || confirmation === undefined) continue;
+
+    const value = optionOf(definitionOf(stored), key);
+    settings.push({ field: key, ...confirmation, value, sparesOlderHosts: !isSet(key, value) });
+  }
+
+  if (update.encrypted === true) settings.push(ENCRYPTION);
+  return settings;
+}
+
+async function confirmSetting(
+  { reports }: UpdateParts,
+  network: ResolvedNetwork,
+  setting: ExpectedSetting,
+): Promise<Confirmed> {
+  const unconfirmed = await reports.confirm(network, setting);
+  if (unconfirmed.length === 0) return { unconfirmed, warnings: [] };
+
+  const warning = `${setting.warning(listedHosts(unconfirmed))} Repeat this command to check.`;
+  return { unconfirmed, warnings: [warning] };
+}

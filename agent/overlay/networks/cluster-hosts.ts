@@ -1,0 +1,17 @@
+/** What networks need to know about the cluster's hosts. */
+import { CAPABILITY } from '../../../proto/swim/meta.ts';
+
+export type Capability = keyof typeof CAPABILITY;
+
+export interface ClusterHosts {
+  /** The names of all hosts, including this one and those that are down. */
+  names(): readonly string[];
+  /** The capabilities that the host had last. */
+  capabilitiesOf(host: string): number | undefined;
+}
+
+/** True if the host is known to run a release without this capability. */
+export function lacksCapability(hosts: ClusterHosts, host: string, capability: Capability): boolean {
+  const capabilities = hosts.capabilitiesOf(host);
+  return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;
+}

@@ -1,0 +1,87 @@
+/** Opens the commands layer: the commands that need features of several layers. */
+import { isUp } from '../../../proto/swim/peer.ts';
+import { writerOf } from '../../platform/store/state-writer.ts';
+import { networkRoutes } from '../../overlay/networks/commands/api.ts';
+import { servicePortRoutes } from '../../overlay/ports/api.ts';
+import { StrandedSearch } from '../../inspect/listings/stranded.ts';
+import { HostReports } from '../../commands/host-reports.ts';
+import { ClusterNetworkCommands } from '../../commands/network-commands.ts';
+import { Obstacles } from '../../commands/obstacles.ts';
+import { RuleCommands } from '../../commands/rule-commands.ts';
+import { ruleRoutes } from '../../commands/rule-routes.ts';
+import type { InspectLayer } from './inspect.ts';
+
+export function openCommands(below: InspectLayer): { readonly ruleCommands: RuleCommands } {
+  const { features, log, networks, rules, flows, listings } = below;
+  const { definitions, local, networkHosts } = networks.open;
+
+  const reports = features.add(openHostReports(below));
+  const obstacles = new Obstacles({ definitions, networkHosts, rules, reports });
+  const shared = { definitions, rules, reports, obstacles };
+
+  const ruleCommands = new RuleCommands({
+    ...shared,
+    evidenceOf: (network) => flows.evidenceOf(network),
+    allContainers: (network) => flows.containers(network),
+    log,
+  });
+  features.add({ routes: ruleRoutes(ruleCommands) });
+
+  const stranded = features.add(
+    new StrandedSearch({
+      gossip: below.gossip,
+      identities: below.state.identities,
+      otherHosts: below.otherHosts,
+      mayUse: (network, host) => definitions.role.mayUse(network, host),
+      ports: () => below.servicePorts.list(),
+      runtimes: below.stoppedSources,
+      log,
+    }),
+  );
+  const networkCommands = new ClusterNetworkCommands({
+    ...shared,
+    networks,
+    local,
+    ruleCommands,
+    egressHosts: below.egressHosts,
+    egressReport: below.egressReport,
+    docker: below.docker.mirror,
+    stranded,
+  });
+  features.add({ routes: networkRoutes(networkCommands) });
+
+  const servicePublisher = below.ports.servicePublisher(async (name) => {
+    const { rows } = await listings.services(undefined, name);
+    return rows.map(({ network }) => network);
+  });
+  features.add({ routes: servicePortRoutes(servicePublisher) });
+
+  return { ruleCommands };
+}
+
+function openHostReports(below: InspectLayer): HostReports {
+  const { config, log, gossip, swim, rules, policy, policyNetworks } = below;
+  const { definitions, networkHosts, joined, inheritance } = below.networks.open;
+
+  return new HostReports({
+    self: config.nodeName,
+    definitions,
+    networkHosts,
+    gossip,
+    rules,
+    sharedTap(id) {
+      const withTap = joined.list().filter(({ tap }) => tap !== undefined);
+      return withTap.find((network) => policyNetworks.behind(network)?.id === id)?.tap;
+    },
+    mayHostsReturn: below.mayHostsReturn,
+    isUp: (host) => isUp(swim.member(host)),
+    canEncrypt: (name) => joined.encryptionError(name) === undefined,
+    view: below.forwarding.reconciler.view,
+    awaitsUpdate: (id) => inheritance.awaitsUpdate(id),
+    async applied() {
+      await policy.applied();
+      await writerOf(config.stateDir).drained();
+    },
+    log,
+  });
+}
