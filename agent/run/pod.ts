@@ -72,6 +72,7 @@ export class Pod {
       this.#objects = undefined;
       return openKubernetes(below, runtime, objects);
     });
+
     await this.#endFailure();
     writeStartFailure(config.socket, undefined, log);
     this.turn.started(() => daemon.isReady(), log);
@@ -82,22 +83,35 @@ export class Pod {
   async pauseAfter(error: unknown, stop: Promise<void>): Promise<'retry' | 'stop'> {
     const { nodeName = hostname(), socket, metricsAddr } = this.#options;
     const log = this.#log;
-    const failingMs = monotonicMs() - (this.#failure?.sinceMs ?? Infinity);
-    if (failingMs > RETRY_FOR_MS || !(await this.turn.takeIfAlone())) throw error;
+
+    const failingMs = this.#failure === undefined ? 0 : monotonicMs() - this.#failure.sinceMs;
+    if (failingMs > RETRY_FOR_MS) throw error;
+    // The daemon of an old pod resumes when this process ends.
+    const isAlone = await this.turn.takeIfAlone();
+    if (!isAlone) throw error;
+
     this.#failure ??= new FailedStart({ account: this.#account, nodeName, socket, log });
     this.#failure.report(error);
     this.turn.started(() => true, log, 0);
-    const options = { metrics: (this.#metrics ??= new Metrics()), health: () => WAITING, log };
+
+    this.#metrics ??= new Metrics();
+    const options = { metrics: this.#metrics, health: () => WAITING, log };
     // The address may be the cause of the failure.
     const probes = metricsAddr && (await startMetrics(metricsAddr, options).catch(() => undefined));
+
     const pauseMs = Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, failingMs / 2));
-    const end = await Promise.race([stop, this.turn.asked, sleep(pauseMs, 'retry', { ref: false })]);
+    const stopped = stop.then(() => 'stop' as const);
+    const asked = this.turn.asked.then(() => 'handover' as const);
+    const paused = sleep(pauseMs, 'retry' as const, { ref: false });
+    // If several have happened already, the first of this list counts.
+    const end = await Promise.race([stopped, asked, paused]);
     await probes?.close();
+
     if (end === 'handover') {
       await this.#endFailure();
       this.turn.release();
     }
-    return end === undefined ? 'stop' : 'retry';
+    return end === 'stop' ? 'stop' : 'retry';
   }
 
   async close(): Promise<void> {
@@ -106,7 +120,8 @@ export class Pod {
   }
 
   #watch(): ApiObjects {
-    return (this.#objects ??= watchApiObjects(this.#account, this.#log));
+    this.#objects ??= watchApiObjects(this.#account, this.#log);
+    return this.#objects;
   }
 
   async #endFailure(): Promise<void> {
@@ -119,7 +134,8 @@ export class Pod {
 async function firstGossipPort(config: RunConfig): Promise<number> {
   const { isGossipPortChosen, stateDir, advertiseAddr, gossipPort } = config;
   const hadOldPort = isGossipPortChosen === true && readOrigin(stateDir)?.addr.port === DEFAULT_GOSSIP_PORT;
-  return hadOldPort && !(await isPortTaken(advertiseAddr, DEFAULT_GOSSIP_PORT))
-    ? DEFAULT_GOSSIP_PORT
-    : gossipPort;
+  if (!hadOldPort) return gossipPort;
+
+  const isTaken = await isPortTaken(advertiseAddr, DEFAULT_GOSSIP_PORT);
+  return isTaken ? gossipPort : DEFAULT_GOSSIP_PORT;
 }

@@ -6,8 +6,8 @@
  *   u32 endpoint @40 · u32 outcome @44 (rings/verdict.ts) · u32 generation @48 · u32 owner @52
  *
  * The row admits packets without a look at the rules while its generation is that of its port. The owner is
- * the origin that packets of the connection's client must have (address-set.ts). Both are written and read as
- * one word.
+ * the origin that packets of the connection's client must have (address-set.ts). Together they are the
+ * permit, which is written and read as one word.
  *
  * The table has sets and pairs of sets, as in connection.ts, and evicts by the classes of
  * connection-eviction.ts. Within a class, the client or the server with the most rows loses one, so a flood
@@ -26,8 +26,6 @@ import {
   CONNECTION_SECRETS,
   connectionAdvance,
   connectionForget,
-  connectionHostHigh,
-  connectionHostLow,
   connectionIsAlive,
   connectionIsInUse,
   connectionIsRetained,
@@ -75,6 +73,7 @@ export const CONNECTION_VIA_HAIRPIN: u32 = 0x1_0000;
 /** The connection may have a backend whose packets do not return to the core. */
 export const CONNECTION_MAY_LEAVE: u32 = 0x2_0000;
 
+const ENDPOINT: usize = 40;
 const PERMIT: usize = 48;
 const ROWS: usize = POLICY_CONNECTION_BASE + CONNECTION_HEADER_SIZE;
 const SECRETS: usize = POLICY_CONNECTION_BASE + CONNECTION_SECRETS;
@@ -92,21 +91,22 @@ let beforeLast: usize = ROWS;
 let lastClaimed: usize = 0;
 
 function matches(row: usize, key: usize, endpoint: u32): bool {
-  return (
-    connectionMatches(row, key) && (connectionHostHigh(row) as u32) == endpoint && connectionIsRetained(row)
-  );
+  return connectionMatches(row, key) && load<u32>(row, ENDPOINT) == endpoint && connectionIsRetained(row);
 }
 
 /** Returns the endpoint's connection that matches the key, or 0. */
 export function policyConnectionFind(key: usize, endpoint: u32): usize {
   if (inline.always(matches(last, key, endpoint))) return last;
   if (matches(beforeLast, key, endpoint)) return beforeLast;
+
   const set = setOf(key);
   for (let offset: usize = 0; offset < 2 * CONNECTION_SET_SIZE; offset += CONNECTION_ROW_SIZE) {
     const row = set ^ offset;
     if (!matches(row, key, endpoint)) continue;
+
     beforeLast = last;
-    return (last = row);
+    last = row;
+    return row;
   }
   return 0;
 }
@@ -126,7 +126,7 @@ export function permitOf(generation: u32, owner: u32): u64 {
 }
 
 export function policyConnectionPermit(row: usize): u64 {
-  return connectionHostLow(row);
+  return load<u64>(row, PERMIT);
 }
 
 export function policyConnectionUpdate(row: usize, outcome: u32, permit: u64): void {
@@ -148,7 +148,9 @@ export function policyConnectionPut(
 ): usize {
   if (!row) row = claim(key, (state & CONNECTION_INBOUND) != 0);
   if (!row) return 0;
-  connectionWrite(row, key, (endpoint as u64) | ((outcome as u64) << 32), permit, state);
+
+  const endpointAndOutcome = (endpoint as u64) | ((outcome as u64) << 32);
+  connectionWrite(row, key, endpointAndOutcome, permit, state);
   // This tells the main thread that the file is in use.
   store<u32>(POLICY_CONNECTION_BASE + CONNECTION_LAST_SEEN, 1);
   return row;
@@ -161,11 +163,13 @@ export function policyConnectionsExist(): bool {
 /** Replaces a connection's row by its port row, and returns that, or 0. */
 export function policyConnectionWiden(row: usize): usize {
   if (connectionIsPort(row)) return row;
-  const endpoint = connectionHostHigh(row) as u32;
+
+  const endpoint = load<u32>(row, ENDPOINT);
   const state = load<u32>(row, CONNECTION_STATE);
   const key = connectionKeyOfRow(row);
   connectionKeyToPort(key, (state & CONNECTION_INBOUND) != 0);
   connectionForget(row);
+
   let portRow = policyConnectionFind(key, endpoint);
   if (portRow && connectionIsAlive(portRow)) {
     policyConnectionUpdate(portRow, policyConnectionOutcome(row), policyConnectionPermit(row));
@@ -181,6 +185,7 @@ export function policyConnectionWiden(row: usize): usize {
     );
     if (!portRow) return 0;
   }
+
   connectionAdvance(portRow, state & CONNECTION_ANSWERED);
   atomic.or<u32>(portRow + CONNECTION_STATE, state & (CONNECTION_VIA_HAIRPIN | CONNECTION_MAY_LEAVE));
   if (!(state & CONNECTION_ROUTED)) policyConnectionSetDirect(portRow);
@@ -194,6 +199,7 @@ export function policyConnectionSetDirect(row: usize): void {
 
 export function policyConnectionMark(row: usize): void {
   if (connectionHas(row, CONNECTION_ROUTED)) return;
+
   const port: u32 = connectionHas(row, CONNECTION_INBOUND)
     ? ANY_PORT
     : load<u16>(row, CONNECTION_PORTS_AT + 2);
@@ -205,15 +211,19 @@ function claim(key: usize, isInbound: bool): usize {
   const hasRoom = connectionHasRoom(set, set + CONNECTION_SET_SIZE);
   const start = hasRoom ? set : pairOfSet(set);
   const end = start + (hasRoom ? 1 : 2) * CONNECTION_SET_SIZE;
+
   for (let tries = 0; tries < 8; tries++) {
     const row = evictionCandidate(start, end, key, isInbound);
     if (!row) return 0;
+
     const stamp = connectionStamp(row);
     const isEvicted = isLoss(row);
     // A row that is alive but not in use has just been claimed by another run.
     if ((isEvicted && !connectionIsInUse(row)) || !connectionTake(row, stamp)) continue;
+
     if (isEvicted) count(COUNTER_CONNECTIONS_EVICTED, 1);
-    return (lastClaimed = row);
+    lastClaimed = row;
+    return row;
   }
   return 0;
 }
@@ -223,14 +233,17 @@ function evictionCandidate(start: usize, end: usize, key: usize, isInbound: bool
   for (let row = start; row < end; row += CONNECTION_ROW_SIZE) {
     if (!connectionIsRetained(row)) return row;
   }
+
   let found: usize = 0;
   let most: u64 = 0;
   for (let row = start; row < end; row += CONNECTION_ROW_SIZE) {
     if (!connectionIsInUse(row) || row == lastClaimed) continue;
+
     const connectionClass = evictionClass(row);
     if (evictionRank(row, connectionClass, 0xffff) < most) continue;
     const rank = evictionRank(row, connectionClass, weightOf(start, end, row, key, isInbound));
     if (rank < most) continue;
+
     most = rank;
     found = row;
   }
@@ -247,11 +260,13 @@ function weightOf(start: usize, end: usize, row: usize, key: usize, isKeyInbound
   const client = clientOf(row, isInbound);
   let ofClient = isSameAddress(client, clientOf(key, isKeyInbound)) as u32;
   let ofLocalEnd = (isKeyInbound == isInbound && isSameAddress(row, key)) as u32;
+
   for (let other = start; other < end; other += CONNECTION_ROW_SIZE) {
     const isOtherInbound = connectionHas(other, CONNECTION_INBOUND);
     if (isSameAddress(client, clientOf(other, isOtherInbound))) ofClient++;
     if (isOtherInbound == isInbound && isSameAddress(row, other)) ofLocalEnd++;
   }
+
   return (max(ofClient, ofLocalEnd) << 8) | ofClient;
 }
 

@@ -11,20 +11,30 @@ import { decodeInterest } from '../state/values/interest.ts';
 import type { VniResolver } from '../view/rows.ts';
 import type { NetworkResolution } from './resolve.ts';
 
+/** The networks that exist only in configurations share this identity. */
 const CONFIGURED = 'configured';
 
-export function vniResolverOf({ networks, apart }: NetworkResolution): VniResolver {
-  const byId = new Map<string, string>();
-  const byOwner = new Map<string, string>();
-  for (const { id, aliases, made, definers, value } of [...networks, ...apart]) {
-    const network = made === undefined ? CONFIGURED : id;
-    for (const known of [id, ...aliases]) byId.set(known, network);
-    for (const owner of definers) byOwner.set(`${owner} ${value.vni}`, network);
+export function vniResolverOf(resolution: NetworkResolution): VniResolver {
+  // A network that has lost its name to another one still has its VNI and its containers.
+  const { networks: withName, apart: withoutName } = resolution;
+  const identityById = new Map<string, string>();
+  const identityByHostAndVni = new Map<string, string>();
+
+  for (const network of [...withName, ...withoutName]) {
+    const { id, aliases, value, definers: configuringHosts } = network;
+    const isCreatedAtRunTime = network.made !== undefined;
+    const identity = isCreatedAtRunTime ? id : CONFIGURED;
+
+    for (const knownId of [id, ...aliases]) identityById.set(knownId, identity);
+    for (const host of configuringHosts) identityByHostAndVni.set(`${host} ${value.vni}`, identity);
   }
-  return (vni, owner, interest) => {
+
+  return (vni, host, interest) => {
     const id = idIn(interest);
+    if (id === undefined) return identityByHostAndVni.get(`${host} ${vni}`);
+
     // An id without a known definition counts as a network of its own until the definition arrives.
-    return id === undefined ? byOwner.get(`${owner} ${vni}`) : (byId.get(id) ?? id);
+    return identityById.get(id) ?? id;
   };
 }
 

@@ -35,7 +35,14 @@ const ALL_LAYOUTS: Layout[] = FAMILIES.flatMap(({ version }) =>
 );
 
 /** The gating layouts have each pair of values for the last three options, and both families. */
-const LAYOUTS = ALL_LAYOUTS.filter((_, i) => IS_SOAK || [0, 3, 13, 14].includes(i)).flatMap((layout) =>
+const GATING_LAYOUTS: Layout[] = [
+  { version: 4, isLocal: false, hasPolicy: false, usesCache: false },
+  { version: 4, isLocal: false, hasPolicy: true, usesCache: true },
+  { version: 6, isLocal: true, hasPolicy: false, usesCache: true },
+  { version: 6, isLocal: true, hasPolicy: true, usesCache: false },
+];
+
+const LAYOUTS = (IS_SOAK ? ALL_LAYOUTS : GATING_LAYOUTS).flatMap((layout) =>
   // Connections to a high port get their aliases from the client's own range.
   layout.version === 6 && layout.usesCache ? [layout, { ...layout, serverPort: 50_051 }] : layout,
 );
@@ -75,6 +82,7 @@ function runAtRandom(
     { length: 24 },
     (_, i) => [protocols[i % protocols.length]!, 40_000 + 2 * i] as const,
   );
+
   for (let step = 1; step <= STEPS; step++) {
     if (step % Math.ceil(STEPS / 2.5) === 0) bed.restart();
     if (dice.oneIn(100)) bed.core.h.command('CACHE_FLUSH');
@@ -82,7 +90,9 @@ function runAtRandom(
       use(bed, bed.open);
       bed.pass(dice.pick([1_000, 40_000, 100_000]));
     }
-    const [[protocol, port], way] = [dice.pick(sockets), dice.pick(ways)];
+
+    const [protocol, port] = dice.pick(sockets);
+    const way = dice.pick(ways);
     const connection = bed.find(protocol, way, port);
     if (connection === undefined) {
       const { seenPort } = bed.connect(protocol, way, port);
@@ -100,6 +110,7 @@ for (const [layout, first, second] of CASES) {
     const protocols = protocolsOf(layout, first);
     const pool = protocols.flatMap((protocol) => ports.map((port) => bed.connect(protocol, first, port)));
     bed.pass(100_000);
+
     for (const { protocol, port } of pool) bed.close(bed.connect(protocol, second, port), 'backend');
     const later = pool.map(({ protocol, port }) => bed.connect(protocol, second, port));
     sub.ok(
@@ -108,11 +119,13 @@ for (const [layout, first, second] of CASES) {
     );
     sub.equal(bed.connect('tcp', second, 40_006).seenPort, 40_006, 'and so does one that does not collide');
     use(bed, bed.open);
+
     if (layout.usesCache) {
       bed.translatedInKernel = 0;
       use(bed, later);
       sub.equal(bed.translatedInKernel, 2 * later.length, 'the kernel translates both directions');
     }
+
     const seed = testSeed(20261230);
     sub.comment(`seed ${seed}`);
     const ways: Way[] = second === 'service' ? [first, second, 'second service'] : [first, second];
@@ -134,6 +147,7 @@ for (const { version, unreachable } of FAMILIES) {
       const { seenPort } = bed.connect('udp', way, port);
       const [client, request] = bed.requestOf(way, port);
       const [backend, reply] = bed.replyOf(seenPort);
+
       // The sender's packet, and the packet as it arrives.
       const directions = [
         [client, bed.backend, request, reversed(reply)],
@@ -167,6 +181,7 @@ for (const { version, unreachable } of FAMILIES) {
       'policy-out': [0, { ingress: 'open', egress: [] }],
       'policy-in': [1, { ingress: [], egress: 'open' }],
     };
+
     for (const serverPort of [8_080, 50_051, 61_616])
       for (const [first, second] of [...ORDERS, ...SERVICE_ORDERS])
         for (const [reason, [port, policy]] of Object.entries(closed)) {
@@ -180,6 +195,7 @@ for (const { version, unreachable } of FAMILIES) {
           bed.connect('tcp', first, 40_000);
           const { seenPort } = bed.connect('tcp', second, 40_000);
           bed.core.setPort(port, policy);
+
           // The backend judges only the alias, as it would on another host.
           const outcomes = [bed.replyOf(seenPort), bed.requestOf(second, 40_000)].map(([origin, ends]) =>
             bed.core.outcome(origin, tcpFrame({ ...ends, flags: ACK })),
@@ -210,6 +226,7 @@ for (const { version, unreachable } of FAMILIES) {
         usesCache: true,
         client: 'container',
       });
+
       const introduction = bed.connect('udp', 'service', 5201);
       bed.close(introduction, 'client');
       sub.equal(bed.connect('udp', 'direct', 5201).seenPort, 5201);
@@ -222,9 +239,11 @@ for (const { version, unreachable } of FAMILIES) {
     const bed = new CollisionBed({ version, isLocal: true, hasPolicy: false, usesCache: true });
     bed.connect('tcp', 'service', 40_000);
     const [origin, ends] = bed.requestOf('hairpin', 40_000);
+
     const lateSegment = tcpFrame({ ...ends, flags: ACK });
     for (let i = 0; i < 3; i++) bed.core.outcome(origin, lateSegment);
     sub.ok(bed.core.has(origin, lateSegment));
+
     // With the same MAC, the SYN's own entry would replace the old one.
     bed.core.outcome(origin, tcpFrame({ ...ends, from: '02:00:00:00:00:99', flags: SYN }));
     sub.not(endsOf(bed.forwarded()).sourcePort, 40_000);
@@ -239,6 +258,7 @@ for (const { version, unreachable } of FAMILIES) {
       const routed = isLocal ? { ...ends, from: HOST, to: ROUTER } : { ...ends, from: ROUTER };
       // A local backend has replied already, so its own request gets an alias.
       sub.equal(bed.core.outcome(isLocal ? bed.core.hostPort : origin, udpFrame(routed)), 'port 0');
+
       const { sourcePort } = endsOf(bed.forwarded());
       const reply = udpFrame({ ...bed.requestOf('direct', flow.port)[1], destinationPort: sourcePort });
       sub.equal(bed.core.outcome(0, reply), isLocal ? 'host' : 'peer');

@@ -33,12 +33,14 @@ export function reasonText(
   const { name, runtime } = container;
   const { cause, rule, number, stored, isolatedBy, problem } = decision;
   const kind = direction === 'in' ? 'ingress' : 'egress';
+
   if (cause === 'open') return `${name} has no ${kind} rules`;
   if (problem !== undefined) return `the rules of ${name} are invalid: ${problem}`;
   if (cause === 'pending') return `the rules of ${name} are pending or invalid`;
   if (cause === 'old-host') return "the sender's host runs a release that enforces no policy";
   if (cause === 'no-rule')
     return `no ${kind} rule of ${name} matches${isolatedBy === undefined ? '' : `: ${isolatedBy}`}`;
+
   if (number === undefined) return rule ?? `an earlier ${kind} rule of ${name}`;
   if (stored !== undefined)
     return `rule ${number} in the stored ${LABELS[direction]} of ${stored}, "${rule}"`;
@@ -56,14 +58,16 @@ export function reasonsOf(
 ): string[] {
   const isWorthSaying = (decision: Decision | undefined): decision is Decision =>
     decision !== undefined && (verdict === 'allowed' || decision.verdict !== 'allowed');
-  return [
-    // Open egress is the default, and is named only if there is no other reason.
-    isWorthSaying(egress) &&
-      (egress.cause !== 'open' || ingress === undefined) &&
-      reasonText({ ...from, name: from[by] }, 'out', egress),
-    isWorthSaying(ingress) && reasonText({ ...to, name: to[by] }, 'in', ingress),
-    expectsIngress && verdict === 'allowed' && `the verdict at ${to[by]} is not known`,
-  ].filter((reason) => reason !== false);
+  const reasons: string[] = [];
+
+  // Open egress is the default, and is named only if there is no other reason.
+  const omitsEgress = egress?.cause === 'open' && ingress !== undefined;
+  if (isWorthSaying(egress) && !omitsEgress)
+    reasons.push(reasonText({ ...from, name: from[by] }, 'out', egress));
+
+  if (isWorthSaying(ingress)) reasons.push(reasonText({ ...to, name: to[by] }, 'in', ingress));
+  if (expectsIngress && verdict === 'allowed') reasons.push(`the verdict at ${to[by]} is not known`);
+  return reasons;
 }
 
 /**
@@ -73,21 +77,29 @@ export function reasonsOf(
  */
 export function allowances(flow: Path & Pick<Flow, 'ingress' | 'egress'>): Flow['allowWith'] {
   return (['out', 'in'] as const).flatMap((direction) => {
-    const [end, other, decision] =
-      direction === 'in'
-        ? (['to', flow.from, flow.ingress] as const)
-        : (['from', flow.to, flow.egress] as const);
+    const isInbound = direction === 'in';
+    const end = isInbound ? 'to' : 'from';
+    const other = isInbound ? flow.from : flow.to;
+    const decision = isInbound ? flow.ingress : flow.egress;
     const { runtime, project } = flow[end];
     if (decision?.cause !== 'no-rule' || runtime === 'kubernetes' || isDeniedQuery(other)) return [];
-    const isOtherProject =
-      project !== undefined && other.project !== project && policyName(other.project ?? '');
+
     const rules = rulesFor(flow, direction, {
       dnsName: other.dnsName,
-      name: isOtherProject && other.policyName ? `${other.project}/${other.policyName}` : undefined,
+      name: nameAcrossProjects(project, other),
       addresses: direction === 'out' && isFew(other.addresses) ? other.addresses : undefined,
     });
     return rules.map((rule) => ({ end, setting: settingOf(runtime, direction), rule: formatRule(rule) }));
   });
+}
+
+/** `PROJECT/NAME` if the other end belongs to another Compose project, and a rule can name that project. */
+function nameAcrossProjects(ownProject: string | undefined, other: FlowEnd): string | undefined {
+  const isOtherProject = ownProject !== undefined && other.project !== ownProject;
+  if (!isOtherProject || !other.policyName) return undefined;
+
+  const isValidInRules = policyName(other.project ?? '') !== undefined;
+  return isValidInRules ? `${other.project}/${other.policyName}` : undefined;
 }
 
 /** The log keeps only the latest addresses of a class, so a full list may lack others. */
@@ -110,10 +122,13 @@ export function rulesFor(
   direction: Direction,
   narrowing: Narrowing = {},
 ): Omit<Rule, 'text'>[] {
-  const [own, other] = direction === 'in' ? [to, from] : [from, to];
   // No rule can have the port 0.
   if (port === 0) return [];
+
+  const own = direction === 'in' ? to : from;
+  const other = direction === 'in' ? from : to;
   const known = (['tcp', 'udp', 'sctp', 'icmp'] as const).find((name) => name === protocol);
+
   return peersFor(other, own.network, direction, narrowing).map((peer) => ({
     peer,
     ...(known !== undefined && { protocol: known }),
@@ -129,14 +144,19 @@ function peersFor(
 ): Peer[] {
   const { kind, network } = other;
   const { name = other.policyName, dnsName, addresses } = narrowing;
+
   if (dnsName !== undefined) return [{ kind: 'dns', pattern: dnsName }];
   if (kind === 'host') return [{ kind }];
   if (kind === 'outside' || kind === 'internet') {
     // The clients of a published port may be on private addresses tomorrow.
     return addresses?.map(prefixPeer) ?? [{ kind: direction === 'in' ? 'outside' : kind }];
   }
-  if (name !== undefined)
-    return [{ kind: 'name', name, ...(network !== undefined && network !== own && { network }) }];
+
+  if (name !== undefined) {
+    const isOtherNetwork = network !== undefined && network !== own;
+    return [{ kind: 'name', name, ...(isOtherNetwork && { network }) }];
+  }
+
   // Any later container can get an address of the pool, but none gets a multicast or link-local one.
   return other.addresses.filter((ip) => classOf(ip) === 'link').map(prefixPeer);
 }

@@ -5,6 +5,7 @@
 import { getOrInsert } from '../../../proto/maps.ts';
 import { includesPattern, isWildcard } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
+import type { Direction } from '../../../proto/policy/rows.ts';
 import { formatPeer, formatRule } from '../../../proto/policy/rules.ts';
 import type { Peer } from '../../../proto/policy/rules.ts';
 import { DIRECTIONS } from './drafts.ts';
@@ -47,32 +48,46 @@ export async function openingsOf(
   const openings: Opening[] = [];
   /** The replicas of a service have the same lists. */
   const known = new Map<string, string[]>();
+
   for await (const container of paced(containers)) {
     const { name, host, network, runtime, state } = container;
     if (runtime === 'kubernetes' || state === 'invalid') continue;
+
     for (const direction of DIRECTIONS) {
-      const [old, next] = [before, after].map(({ judge }) => {
-        const rules = judge.listsOf(container)[direction]?.filter(isInForce);
-        return rules ?? (direction === 'in' && mode !== 'labels' ? [] : undefined);
-      });
-      if (old === undefined) continue;
-      const key = JSON.stringify([network, old.map(formatRule), next?.map(formatRule)]);
+      const old = allowedBy(before.judge, container, direction, mode);
+      if (old === 'everything') continue;
+
+      const subject = { container: name, host, network, direction };
+      const next = allowedBy(after.judge, container, direction, mode);
+      if (next === 'everything') {
+        openings.push({ ...subject, isUnrestricted: true, rules: [] });
+        continue;
+      }
+
+      const key = JSON.stringify([network, old.map(formatRule), next.map(formatRule)]);
       const rules = getOrInsert(known, key, () => {
-        const wider = next?.filter((rule) => !isIncluded(rule, old, network, before, after));
-        return [...new Set(wider?.map(formatRule))];
+        const wider = next.filter((rule) => !isIncluded(rule, old, network, before, after));
+        return [...new Set(wider.map(formatRule))];
       });
-      if (next === undefined || rules.length > 0)
-        openings.push({
-          container: name,
-          host,
-          network,
-          direction,
-          isUnrestricted: next === undefined,
-          rules,
-        });
+      if (rules.length > 0) openings.push({ ...subject, isUnrestricted: false, rules });
     }
   }
+
   return openings;
+}
+
+/** The traffic that passes in one direction: everything, or only that which matches one of the rules. */
+function allowedBy(
+  judge: FlowJudge,
+  container: ContainerPolicy,
+  direction: Direction,
+  mode: string,
+): readonly Wanted[] | 'everything' {
+  const list = judge.listsOf(container)[direction];
+  if (list !== undefined) return list.filter(isInForce);
+
+  const isClosedByDefault = direction === 'in' && mode !== 'labels';
+  return isClosedByDefault ? [] : 'everything';
 }
 
 /** Whether the old rules have allowed everything that `rule` allows. */
@@ -89,18 +104,21 @@ function isIncluded(
     .map((each) => each.peer);
   const networkOf = (each: Peer): string => ('network' in each ? each.network : undefined) ?? network;
   const isSame = peers.some((each) => formatPeer(each) === formatPeer(peer));
+
   if (peer.kind === 'host' || peer.kind === 'internet')
     return isSame || peers.some(({ kind }) => kind === 'outside');
   if (peer.kind === 'dns')
-    return peers.some((each) =>
-      each.kind === 'dns'
-        ? includesPattern(each.pattern, peer.pattern)
-        : each.kind === 'outside' || (each.kind === 'internet' && isWildcard(peer.pattern)),
-    );
+    return peers.some((each) => {
+      if (each.kind === 'dns') return includesPattern(each.pattern, peer.pattern);
+      if (each.kind === 'internet') return isWildcard(peer.pattern);
+      return each.kind === 'outside';
+    });
   if (peer.kind !== 'name') return isSame;
+
   if (peers.some((each) => each.kind === 'any' && networkOf(each) === networkOf(peer))) return true;
   const matched = [...after.of(networkOf(peer), peer.name)];
   if (matched.length === 0) return isSame;
+
   const earlier = peers.flatMap((each) =>
     each.kind === 'name' ? before.of(networkOf(each), each.name) : [],
   );
