@@ -34,6 +34,7 @@ function isOnlyContact(world: World, contact: Host): boolean {
   const knows = ({ daemon }: Host, { nodeName }: Host): boolean =>
     daemon !== undefined &&
     (!Reflect.has(daemon.cluster.node, 'addressOf') || daemon.cluster.node.addressOf(nodeName) !== undefined);
+
   const rest = world.hosts.filter((each) => each !== contact);
   const isStranger = (host: Host): boolean =>
     rest.every((each) => each === host || !(knows(host, each) || knows(each, host)));
@@ -64,6 +65,11 @@ function mayDemote(world: World, host: Host, other: Host): boolean {
   const isFit = !other.isEphemeral && !isIssuer && other.nodeName === other.name;
   return isFit && !host.isEphemeral && areAdmissionsKnown(world);
 }
+
+const mayChangeWorker = withOther(
+  (world, host, other) =>
+    administers(world, host) && !other.isEphemeral && memberOn(host, other)?.grant !== undefined,
+);
 
 /** The host that can admit a new key under this host's name. */
 export function issuerFor(world: World, host: Host, anyway?: string): Host | undefined {
@@ -102,10 +108,8 @@ const CONDITIONS = {
     if (member === undefined || !administers(world, host)) return false;
     return member.grant !== undefined || mayDemote(world, host, other);
   }),
-  promote: withOther(
-    (world, host, other) =>
-      administers(world, host) && !other.isEphemeral && memberOn(host, other)?.grant !== undefined,
-  ),
+  grant: mayChangeWorker,
+  promote: mayChangeWorker,
   checkpoint: (world, host) => world.isWhole && administers(world, host) && !world.hasCheckpoint,
   expel: withOther((world, host, other) => other.isEphemeral && mayExclude(world, host, other)),
   tidy: (world, host, name) => administers(world, host) && !host.daemon!.cluster.node.members().has(name),
@@ -118,6 +122,7 @@ const CONDITIONS = {
     const invited = world.invitedBy(other);
     const admissionsOf = (each: Host): number => world.invitations.filter(([, to]) => to === each).length;
     const isLeaf = (each: Host): boolean => world.hosts.includes(each) && world.invitedBy(each).length === 0;
+
     const isSimple = invited.every(isLeaf) && [other, ...invited].every((each) => admissionsOf(each) === 1);
     return invited.length > 0 && !invited.includes(host) && isSimple && mayExclude(world, host, other);
   }),
@@ -140,9 +145,11 @@ const CONDITIONS = {
     const isShared = ({ id }: { id: string }): boolean =>
       issuer!.daemon!.networks.open.definitions.find(id) !== undefined;
     if (issuer === undefined) return false;
+
     const isUnheard = (retired: Host): boolean =>
       world.knowledge.knows(host.name, retired) && memberOn(issuer, retired) !== undefined;
     if (world.retired.some(isUnheard) && world.containers.some((each) => each.host === host)) return false;
+
     return host.daemon!.networks.open.definitions.all().every(isShared);
   },
   cut: always,
@@ -162,11 +169,45 @@ const CONDITIONS = {
 
 export type Verb = keyof typeof CONDITIONS;
 
-/** `wait` and `heal` need no host, and are always possible. Throws if the line has no known verb. */
+/** The model follows these steps while they run at the same time (overlap.ts). */
+const OVERLAPPING: readonly string[] = [
+  'update',
+  'divert',
+  'encrypt',
+  'rules',
+  'project',
+  'confine',
+  'publish',
+  'unpublish',
+  'run',
+  'demote',
+  'grant',
+] satisfies Verb[];
+
+/** Splits a line into its steps, each with the delay of its start. */
+export function commandsOf(line: string): { step: string; verb: string; delayMs: number }[] {
+  return line.split('&').map((part) => {
+    const [, delay = '0', step = ''] = /^(?:\+(\d+) )?(.*)$/.exec(part.trim())!;
+    return { step, verb: step.split(' ')[0]!, delayMs: Number(delay) };
+  });
+}
+
+/** Whether all steps of the line are possible. Throws if a verb is unknown, or cannot overlap. */
 export function isPossible(world: World, line: string): boolean {
+  const commands = commandsOf(line);
+  const solitary = commands.find(({ verb }) => !OVERLAPPING.includes(verb));
+  if (commands.length > 1 && solitary !== undefined)
+    throw new Error(`"${solitary.verb}" cannot run at the same time as another step`);
+
+  return commands.every(({ step }) => isStepPossible(world, step));
+}
+
+/** `wait` and `heal` need no host, and are always possible. */
+function isStepPossible(world: World, line: string): boolean {
   const [verb = '', name = '', ...words] = line.split(' ');
   if (verb === 'wait' || verb === 'heal') return true;
   if (!(verb in CONDITIONS)) throw new Error(`"${line}" is not a step`);
+
   const host = world.host(name);
   const condition: Condition = CONDITIONS[verb as Verb];
   return host !== undefined && condition(world, host, ...words);

@@ -4,10 +4,10 @@
  *
  * Uniform choice seldom lets two hosts touch one object during one mishap. So each round separates hosts,
  * decides about one network on both sides, disturbs a host, and heals. The moves are dealt from decks that
- * consecutive seeds share, so a few seeds play all of them.
+ * consecutive seeds share, so a few seeds play all of them. A last round runs commands at the same time.
  */
 import { SeededRng, below, shuffle } from '../../proto/rng.ts';
-import { isPossible } from './conditions.ts';
+import { commandsOf, isPossible } from './conditions.ts';
 import type { World } from './world.ts';
 
 /** Yields steps, and receives whether each was executed. */
@@ -81,6 +81,29 @@ const MISHAPS: readonly Move[] = [
   'leave H; wait (1|15); heal; rejoin H ANY',
 ];
 
+/** Joins two steps that run at the same time. The delays are within the usual waits of a command. */
+const AND = '&(|| +1| +20| +900)';
+
+const RACES: readonly Move[] = [
+  `update H N policy=(labels|deny) ${AND} update H N ${OPTION}`,
+  `update H N ${OPTION} ${AND} update O N ${OPTION}`,
+  `(encrypt H N|divert H N O) ${AND} update (H|O) N ${OPTION}`,
+  `(confine H N PORT|project H N) ${AND} rules H N PORT`,
+  `rules H N PORT ${AND} (rules|confine) O N PORT`,
+  `${PUBLISH}; publish H N PORT ${AND} (publish H N PORT|publish O N PORT|unpublish H N)`,
+  `run H N BOX ${AND} run (H|O) N BOX`,
+  `update H N policy=deny ${AND} run (H|O) N BOX`,
+];
+
+const WORKER = 'demote H O red; wait 12';
+const ROLE_RACES: readonly Move[] = [
+  `${WORKER}; grant H O blue ${AND} grant H O green`,
+  `${WORKER}; grant H O blue ${AND} grant ANY O green`,
+  `${WORKER}; demote H O red ${AND} demote ANY O ${LIST}`,
+  `${WORKER}; demote H O ${LIST} ${AND} grant ANY O green`,
+  `${WORKER}; cut H; demote H O -; (heal|wait 0); grant ANY O green; heal`,
+];
+
 /** Each seed has one kind of cluster, with the moves that need it. */
 const KINDS: readonly { clusters: readonly string[]; moves: readonly Move[]; movesEach: number }[] = [
   {
@@ -124,6 +147,7 @@ const NEWCOMERS = ['d', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'm', 'n', 'o'];
 const HOSTS_MAX = 5;
 const ROUNDS = 2;
 const DECISIONS_EACH = 2;
+const RACES_EACH = 2;
 
 /** Deals `count` cards for this turn. Consecutive turns empty the deck before it is shuffled again. */
 function deal<Card>(deck: readonly Card[], turn: number, count: number): Card[] {
@@ -153,10 +177,12 @@ export class HistoryGenerator {
 
   *steps(world: World): Steps {
     this.#world = world;
-    const [turn, { moves, movesEach }] = [this.#turn, this.#kind];
+    const turn = this.#turn;
+    const { moves, movesEach } = this.#kind;
     const decisions = deal(DECISIONS, turn, ROUNDS * DECISIONS_EACH);
     const mishaps = deal(MISHAPS, turn, ROUNDS);
     const special = deal(moves, Math.floor(turn / KINDS.length), movesEach);
+
     yield* this.#prepare();
     for (const conflict of deal(CONFLICTS, turn, ROUNDS)) {
       const network = this.#pick(['red', 'red', 'red', 'blue']);
@@ -165,23 +191,39 @@ export class HistoryGenerator {
       for (const [index, move] of conflict.entries()) yield* this.#play(move, sides[index], network);
       for (const hand of this.#shuffled([mishaps, special, decisions]))
         yield* this.#playOne(hand, this.#pick(sides), network);
+
       yield* this.#play(`wait (0|2|15); heal`);
       if (isPossible(world, `start ${apart}`)) yield `start ${apart}`;
       for (const hand of this.#shuffled([special, decisions]))
         yield* this.#playOne(hand, this.#pick(sides), network);
       yield* this.#play('wait (1|10|10|72)');
     }
+
     // The remaining moves need a quiet cluster.
     for (const move of [...decisions, ...mishaps, ...special]) {
       if (!world.isWhole && !this.#canPlay(move)) yield* this.#play('heal; wait 72');
       yield* this.#play(move);
     }
+
+    yield* this.#race();
+  }
+
+  *#race(): Steps {
+    // A host that has just become unreachable makes the commands wait longest.
+    yield* this.#play('(cut H|wait 0|wait 0)');
+    for (const move of deal(RACES, this.#turn, RACES_EACH)) yield* this.#play(move);
+    if (!this.#world.roles.hasWorkers) return;
+
+    if (!this.#world.isWhole) yield* this.#play('heal; wait 72');
+    const turnOfKind = Math.floor(this.#turn / KINDS.length);
+    for (const move of deal(ROLE_RACES, turnOfKind, RACES_EACH)) yield* this.#play(move);
   }
 
   *#prepare(): Steps {
     const names = this.#names();
     const early = this.#pick([undefined, undefined, undefined, this.#pick(names)]);
     if (early !== undefined) yield* this.#play(`clock H ${CLOCK_ERROR}`, early);
+
     yield* this.#play(`${CREATE}; (rules H N 80|wait 0); wait 1`);
     for (const [index, name] of names.entries()) {
       if (index === 0 || below(this.#rng, 2) === 0) yield `backup ${name}`;
@@ -217,6 +259,7 @@ export class HistoryGenerator {
     const lines = move.split('; ');
     const cast = this.#cast(lines[0]!, host, network) ?? this.#cast(lines[0]!, host, 'red');
     if (cast === undefined) return false;
+
     let isExecuted = yield cast.first;
     for (const line of lines.slice(1)) {
       const chosen = this.#fill(line, cast.names);
@@ -232,9 +275,11 @@ export class HistoryGenerator {
     preferred: string | undefined,
     network: string,
   ): { first: string; names: Record<string, string> } | undefined {
-    const [chosen, hosts] = [this.#fill(line, {}), this.#names()];
+    const chosen = this.#fill(line, {});
+    const hosts = this.#names();
     const taken = [...this.#world.retired.map(({ name }) => name), ...hosts];
     const newcomer = NEWCOMERS.find((name) => !taken.includes(name))!;
+
     for (const host of preferred === undefined ? hosts : [preferred, ...hosts])
       for (const other of hosts.length > 1 ? hosts.filter((each) => each !== host) : hosts) {
         const names = { H: host, J: newcomer, N: network, O: other };
@@ -244,11 +289,15 @@ export class HistoryGenerator {
     return undefined;
   }
 
-  /** A worker's commands that change the cluster are refused. Few are drawn, to check just that. */
   #canAct(line: string): boolean {
-    if (!isPossible(this.#world, line)) return false;
+    return isPossible(this.#world, line) && commandsOf(line).every(({ step }) => this.#isWanted(step));
+  }
+
+  /** A worker's commands that change the cluster are refused. Few are drawn, to check just that. */
+  #isWanted(line: string): boolean {
     const [verb = '', name = ''] = line.split(' ');
     if (verb === 'join') return this.#world.hosts.length < HOSTS_MAX;
+
     const needsAdministrator =
       /^(create|update|divert|encrypt|rm|purge|rules|project|confine|(un)?publish)$/.test(verb);
     return (
@@ -260,8 +309,8 @@ export class HistoryGenerator {
     return line
       .replaceAll(/\(([^)]*)\)/g, (_, choices: string) => this.#pick(choices.split('|')))
       .replaceAll(/\b[HJNO](?=2?\b)/g, (placeholder) => names[placeholder] ?? placeholder)
-      .replace('BOX', () => `box${++this.#count}`)
-      .replace('PORT', () => `${++this.#count}`)
+      .replaceAll('BOX', () => `box${++this.#count}`)
+      .replaceAll('PORT', () => `${++this.#count}`)
       .trim();
   }
 

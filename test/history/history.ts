@@ -9,6 +9,7 @@
  *   cut b
  *   update b red policy=deny
  *   heal
+ *   rules a red 80 & update b red mesh=true      at the same time (overlap.ts)
  *
  * After the last step all hosts run and reach each other. They must then agree, and start a container on
  * each network. `npm run history` runs, traces and shrinks histories.
@@ -23,6 +24,7 @@ import type { Verb } from './conditions.ts';
 import { HistoryGenerator } from './generator.ts';
 import { Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
+import { runOverlapping } from './overlap.ts';
 import type { Program } from './program.ts';
 import { NETWORKS, Promises } from './promises.ts';
 import { STEPS, join, noteWorker, start } from './steps.ts';
@@ -61,6 +63,7 @@ export async function runSeed(
 ): Promise<{ history: string; failure: Error | undefined }> {
   const generator = new HistoryGenerator(seed);
   const lines = [generator.header];
+
   const failure = await runCluster(generator.header, options, async (run) => {
     const steps = generator.steps(run.world);
     for (let next = steps.next(); !next.done;) {
@@ -70,6 +73,7 @@ export async function runSeed(
       next = steps.next(isExecuted);
     }
   });
+
   return { history: lines.join('; '), failure };
 }
 
@@ -80,6 +84,7 @@ async function runCluster(
 ): Promise<Error | undefined> {
   const [, seed, ...names] = header.split(' ');
   const directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
+
   try {
     const run = new Run(Number(seed), directory, options);
     await run.form(names);
@@ -96,15 +101,20 @@ async function runCluster(
 /** Removes steps and hosts for as long as the failure is of the same kind. */
 export async function shrink(history: string, failure: Error, options: RunOptions): Promise<[string, Error]> {
   const kindOf = (error: Error | undefined) => error?.message.replaceAll(/\S+ on \w\b|\d+|\{.*/g, '');
-  let [lines, last] = [linesOf(history), failure];
+  let lines = linesOf(history);
+  let last = failure;
   const attempt = async (shorter: string[]): Promise<void> => {
     const error = await runHistory(shorter.join('\n'), options);
-    if (kindOf(error) === kindOf(failure)) [lines, last] = [shorter, error!];
+    if (kindOf(error) !== kindOf(failure)) return;
+    lines = shorter;
+    last = error!;
   };
+
   for (let size = lines.length >> 1; size >= 1; size >>= 1)
     for (let at = lines.length - size; at >= 1; at -= size) await attempt(lines.toSpliced(at, size));
   for (const name of lines[0]!.split(' ').slice(3))
     await attempt(lines.with(0, lines[0]!.replace(` ${name}`, '')));
+
   return [lines.join('; '), last];
 }
 
@@ -128,6 +138,7 @@ class Run {
     const [founder, ...others] = world.hosts as [Host, ...Host[]];
     founder.environment = { OVERLAYD_INIT: 'true' };
     await start(world, founder);
+
     for (const host of others) {
       const request = {
         reusable: host.isEphemeral,
@@ -136,11 +147,13 @@ class Run {
       };
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
       if (invited instanceof Refusal) throw new Error(invited.message);
+
       await join(world, host, invited.token);
       world.invitations.push([founder, host]);
       if (request.worker) noteWorker(world, host, 'red');
       await world.wait(1_000);
     }
+
     await world.wait(SPREAD_MS);
     world.knowledge.settle();
   }
@@ -148,20 +161,25 @@ class Run {
   /** Resolves to false if the step was impossible or refused. */
   async step(line: string): Promise<boolean> {
     this.#trace(`> ${line}`);
-    const result = isPossible(this.world, line) ? await this.#take(line) : new Refusal('impossible');
+    const result = await this.#take(line);
     if (result !== undefined) this.#trace(`= ${JSON.stringify(result)}`);
+
     await this.#promises.checkBlocks();
     return !(result instanceof Refusal);
   }
 
   async #take(line: string): Promise<unknown> {
     const { world } = this;
+    if (!isPossible(world, line)) return new Refusal('impossible');
+    if (line.includes('&')) return runOverlapping(world, line, (step) => this.#take(step));
+
     const [verb, name = '', ...words] = line.split(' ');
     if (verb === 'wait') return world.wait(Number(name) * 1_000);
     if (verb === 'heal') {
       world.sides.clear();
       return world.applySides();
     }
+
     const newHost = (other: string): Host => this.#newHost(other);
     const context = { world, promises: this.#promises, host: world.host(name)!, newHost };
     const result = await STEPS[verb as Verb](context, ...words);
@@ -175,13 +193,16 @@ class Run {
     await this.step('heal');
     for (const { name } of world.left) await this.step(`restart ${name}`);
     for (const host of world.hosts) await start(world, host);
+
     // An ephemeral host that was removed restarts once, to join again.
     for (let ms = 0; ms < 4 * CONTACT_MS && !world.isWhole; ms += 2_000) await world.wait(2_000);
     await world.wait(SPREAD_MS + 4_000);
+
     await this.#repeatLostRemovals();
     await this.#rejoinStrayWorkers();
     await this.#promises.checkAgreement();
     await this.#options.inspect?.(world, (line) => this.step(line));
+
     for (const { name } of world.hosts)
       for (const network of NETWORKS) await this.step(`run ${name} ${network} last-${network}-${name}`);
     // Most of these addresses must come from another host.
@@ -199,6 +220,7 @@ class Run {
       const isLostOn = (host: Host): boolean =>
         !world.knowledge.knows(host.name, retired) && host.daemon?.cluster.node.members().has(name) === true;
       if (!world.hosts.every(isLostOn)) continue;
+
       const admin = world.hosts.find((host) => world.roles.isAdmin(host))!;
       await world.command(admin, (daemon) => daemon.api(removalApi.remove, { name }));
       world.knowledge.learn(admin.name, retired);
@@ -210,6 +232,7 @@ class Run {
   async #rejoinStrayWorkers(): Promise<void> {
     const { world } = this;
     if (!world.roles.hasWorkers || (await this.#promises.disagreement()) === undefined) return;
+
     await world.wait(STRAY_MS);
     for (const host of world.hosts) {
       if (host.daemon?.networks.open.definitions.role?.isWorker !== true) continue;
@@ -227,6 +250,7 @@ class Run {
       if (this.#options.trace) this.#trace(`  ${name} ${line.level}: ${line.message} ${textOf(line.fields)}`);
       this.#promises.noteLog(host, line);
     };
+
     const options = { name, ip: `192.0.2.${name.charCodeAt(0)}`, isEphemeral: name >= 'w' };
     const host = new Host(
       { ...options, directory: this.#directory, scheduler, onLog },

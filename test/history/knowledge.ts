@@ -10,6 +10,8 @@ export const CONTACT_MS = 60_000;
 export const SPREAD_MS = 10_000;
 
 export class Knowledge {
+  /** Identifies the commands that run at the same time, while they run. */
+  overlap: object | undefined;
   /** Since when each host has known each fact. A fact is any object. */
   readonly #facts = new Map<string, Map<object, number>>();
   /** The start of each uninterrupted contact, by the two names. */
@@ -24,6 +26,7 @@ export class Knowledge {
   ): void {
     this.#now = now;
     this.#contacts = new Map(pairs.map((pair) => [pair.join(), this.#contacts.get(pair.join()) ?? now]));
+
     for (const [from, to] of pairs) {
       if (!this.areInContact(from, to) || isWorker(from)) continue;
       for (const [fact, sinceMs] of this.#of(from)) if (now - sinceMs >= SPREAD_MS) this.learn(to, fact);
@@ -60,16 +63,22 @@ export class Knowledge {
   }
 }
 
-interface Change {
-  readonly value: string;
+export interface Change {
+  /** A command that extends a list corrects this when it has returned. */
+  value: string;
   /** The latest time that an author's clock has shown, up to this change. */
   readonly latestClockMs: number;
-  readonly replaces: readonly Change[];
+  readonly replaces: Change[];
+  readonly author?: string;
+  readonly overlap?: object | undefined;
+  /** The command changes another setting of the same record, and only copies this value. */
+  readonly isCopy?: boolean;
 }
 
 /**
  * One setting that any host can change. A change replaces those that its author knew, and those that were
- * earlier by the authors' clocks too.
+ * earlier by the authors' clocks too. Of two changes at the same time, either may win. But on one host, a
+ * copied value never wins, because that would mean that the command has written an outdated record.
  */
 export class Setting {
   readonly changes: Change[];
@@ -81,18 +90,27 @@ export class Setting {
   }
 
   /** Call when a command starts. Its author learns the returned fact when the command has succeeded. */
-  begin(host: string, clockMs: number, value: string): Change {
-    const replaces = this.changes.filter(
-      (change) => change.latestClockMs < clockMs || this.#knowledge.knows(host, change),
-    );
+  begin(author: string, clockMs: number, value: string, isCopy = false): Change {
+    const { overlap } = this.#knowledge;
+    const rivals = this.changes.filter((each) => overlap !== undefined && each.overlap === overlap);
+    const replaces = this.changes
+      .filter((each) => !rivals.includes(each))
+      .filter((each) => each.latestClockMs < clockMs || this.#knowledge.knows(author, each));
+
     const latestClockMs = Math.max(clockMs, this.changes.at(-1)!.latestClockMs);
-    this.changes.push({ value, latestClockMs, replaces });
-    return this.changes.at(-1)!;
+    const change: Change = { value, latestClockMs, replaces, author, overlap, isCopy };
+    this.changes.push(change);
+
+    for (const rival of rivals.filter((each) => each.author === author)) {
+      if (isCopy && !rival.isCopy) rival.replaces.push(change);
+      if (!isCopy && rival.isCopy) replaces.push(rival);
+    }
+    return change;
   }
 
   /** Call when the command was refused. */
-  cancel(): void {
-    this.changes.pop();
+  cancel(change: Change): void {
+    this.changes.splice(this.changes.indexOf(change), 1);
   }
 
   /** The values that the host may have now. */

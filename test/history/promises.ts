@@ -26,6 +26,7 @@ export const PROMISES = {
   connected: 'no running container loses its network',
   available: 'a healthy host can start a container',
   durable: 'no acknowledged change is lost',
+  current: 'no command writes an outdated list in silence',
   limited: 'a worker stays within its limits',
   agreed: 'all hosts agree in the end',
 } as const;
@@ -97,10 +98,13 @@ export class Promises {
   }
 
   async check(): Promise<void> {
-    [this.#faultsBefore, this.#faults] = [this.#faults, new Map()];
+    this.#faultsBefore = this.#faults;
+    this.#faults = new Map();
+
     for (const host of this.#world.hosts) this.notePolicies(host);
     for (const container of this.#world.containers) this.checkEgress(container);
     if (this.#broken !== undefined) throw this.#broken;
+
     this.checkAddresses();
     if (this.#haveTwinsOverlapped) await this.checkBlocks();
     for (const container of this.#world.containers) await this.#checkInterface(container);
@@ -119,6 +123,7 @@ export class Promises {
       world.exceptions.begin('removal', removed);
       world.dispossess(removed);
     }
+
     if (message.startsWith('an audit had to correct'))
       this.#broken ??= new Broken('agreed', `${host.name} has logged "${message}"`);
     if (message.includes('same address pool separately') && world.exceptions.hostsOf('restore').length === 0)
@@ -130,9 +135,11 @@ export class Promises {
     for (const container of this.#world.containers) {
       const { port, policy } = interfaceOf(container) ?? {};
       if (container.host !== host || port === undefined) continue;
+
       const wasOpen = this.#open.delete(container);
       if (policy !== undefined && policy.isAudit !== true && policy.ingress !== 'open') continue;
       this.#open.add(container);
+
       const { network } = container;
       const { content, exist } = this.#world.rulesOf(network.name);
       // Only the rules themselves close a container that is open already.
@@ -154,6 +161,7 @@ export class Promises {
     const holders = containers.filter(
       (each) => each.attachment && interfaceOf(each) && !each.network.removal,
     );
+
     for (const [index, a] of holders.entries()) {
       for (const b of holders.slice(0, index).filter((each) => each.attachment!.ip === a.attachment!.ip)) {
         const fault = `${describe(b)} and ${describe(a)} both have ${a.attachment!.ip}`;
@@ -161,11 +169,13 @@ export class Promises {
         const ids = [a, b].map(({ network }) => this.#idOn(a.host, network));
         // Networks in a conflict are isolated from each other, until an update makes them equal.
         if (!ids.includes(undefined) && ids[0] !== ids[1]) this.#separate.add(fault);
+
         // Twins avoid each other's addresses if their creators had the same members.
         const mayCollide =
           areTwins && (this.#separate.has(fault) || a.isFixed || b.isFixed || a.exceptions.length > 0);
         if (!mayCollide && !mayShareAddresses(a.exceptions, a.host, b.host))
           throw new Broken('unique', fault);
+
         a.mayLoseNetwork = b.mayLoseNetwork = true;
         if (isWhole && ids[0] === ids[1] && this.#hasLasted(fault, SPREAD_MS))
           throw new Broken('unique', `${fault}, and that does not end`);
@@ -178,6 +188,7 @@ export class Promises {
     const { hosts, containers, blocks, exceptions, isWhole } = this.#world;
     const owned: Holding[] = [];
     for (const host of hosts) owned.push(...(await this.#rangesOf(host)));
+
     this.#haveTwinsOverlapped = false;
     for (const [index, a] of owned.entries())
       for (const b of owned.slice(0, index)) {
@@ -188,6 +199,7 @@ export class Promises {
           throw new Broken('unique', fault);
         this.#haveTwinsOverlapped = true;
       }
+
     for (const { host, network, name } of blocks) {
       const intruder = containers.find(
         (each) =>
@@ -212,12 +224,15 @@ export class Promises {
     const isAdministered = hosts.some((each) => roles.isAdmin(each) && knowledge.knows(each.name, network));
     const isHealthy =
       isAdministered && ((isWhole && !this.#world.hasLostRemoval) || this.#reachesRange(host, network));
-    const [startMs, mayLack] = [scheduler.now, roles.mayLack(host, network.name, hosts)];
+    const startMs = scheduler.now;
+    const mayLack = roles.mayLack(host, network.name, hosts);
+
     return (refusal) => {
       if (refusal === undefined) {
         if (scheduler.now - startMs <= START_MAX_MS) return;
         throw new Broken('available', `${describe(container)} took ${scheduler.now - startMs} ms to start`);
       }
+
       const { code, message } = refusal;
       if (code === undefined || network.removal || (code === 'OVL_NOT_ADMIN' && mayLack)) return;
       const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
@@ -260,6 +275,7 @@ export class Promises {
   async disagreement(): Promise<string | undefined> {
     const { hosts } = this.#world;
     const names = hosts.map(({ nodeName }) => nodeName).sort();
+
     let first: unknown;
     for (const host of hosts) {
       const view = await this.#world.read(host, viewOf);
@@ -276,6 +292,7 @@ export class Promises {
     const disagreement = await this.disagreement();
     if (disagreement !== undefined) throw new Broken('agreed', disagreement);
     for (const host of hosts) await this.#checkLostEncryption(host);
+
     const connected = containers.filter(interfaceOf);
     for (const container of connected) {
       const { network, attachment, alias } = container;
@@ -286,6 +303,7 @@ export class Promises {
         )
       )
         throw new Broken('limited', `${describe(container)} is still attached to ${network.name}`);
+
       const egress = this.#egressOf(container);
       const usable = egress?.named.filter((name) =>
         hosts.some(
@@ -295,12 +313,14 @@ export class Promises {
       );
       if (usable?.length && !usable.includes(egress!.via ?? ''))
         throw new Broken('agreed', `${describe(container)} does not use ${usable.join(' or ')}`);
+
       const [, ...changes] = this.#world.rulesOf(network.name).content.changes;
       const mayHaveLostRules =
         changes.some((change) => !knowledge.knows(container.host.name, change)) &&
         rulesOn(container.host.daemon!, network.name) === '';
       if (interfaceOf(container)!.policy?.isPending && !mayHaveLostRules)
         throw new Broken('connected', `${describe(container)} still waits for its rules`);
+
       for (const { host, network: other } of connected) {
         if (this.#idOn(host, other) !== this.#idOn(host, network)) continue;
         const rows = await this.#world.read(host, (daemon) => daemon.api(networksApi.fdb));
@@ -326,6 +346,7 @@ export class Promises {
     );
     if (isOwner(host) || reached.some(isOwner)) return true;
     if (this.#world.hasLostRemoval) return false;
+
     // A host that has lost its ranges, or has just joined, gets new ones only from an owner.
     const informed = reached.filter(
       (other) => knowledge.knows(other.name, network) && !exceptions.has(other),
@@ -359,12 +380,14 @@ export class Promises {
     const found = definitions.find(network.id);
     const index = (joined.get(network.id) ?? joined.get(found?.id ?? ''))?.index;
     if (found === undefined || index === undefined) return undefined;
+
     const named = optionOf(found, 'egressVia').match(/(?<=@)\w+/g) ?? [host.nodeName];
     const member = host.machine.sets
       .get(egressSetKey(index))
       ?.findLast(({ prefix }) => cidrContains(prefix, PUBLIC_IP));
     if (member === undefined || member.isException || member.owner === 'local')
       return { named, via: host.nodeName };
+
     const { view } = host.daemon.forwarding.reconciler;
     const names = [...named, ...this.#world.hosts.map(({ nodeName }) => nodeName)];
     return {
@@ -393,6 +416,7 @@ export class Promises {
     if (exceptions.has(host, 'removal', 'expulsion')) container.mayBeForgotten = true;
     if (exceptions.has(host, 'expulsion') || roles.mayLack(host, network.name, hosts))
       container.mayLoseNetwork = true;
+
     const link = interfaceOf(container);
     if (attachment === undefined || link?.port !== undefined) return;
     const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
@@ -425,6 +449,7 @@ export class Promises {
       if (!values.includes(value))
         throw new Broken('durable', `${what} on ${name} is "${value}", and not "${values.join('" or "')}"`);
     };
+
     for (const network of networks.values()) {
       const found = daemon.networks.open.definitions.find(network.id);
       const state = found ? 'present' : 'absent';
@@ -432,6 +457,7 @@ export class Promises {
       if (knowledge.knows(name, network) && this.#twinsOf(network).every(({ removal }) => !removal))
         expect(network.name, state, ['present']);
       if (found?.id !== network.id) continue;
+
       const isShared = this.#twinsOf(network).length > 1;
       const isOpen = !found.encrypted || (!isShared && sendsUnencrypted(daemon, found.vni));
       if (isOpen && this.#knowsEncryption(host, network))
@@ -441,6 +467,7 @@ export class Promises {
           ...network.options[key]!.valuesOn(name),
           ...this.#inheritable(network, key),
         ]);
+
       const twins = this.#twinsOf(network).filter((each) => this.#idOn(host, each) === network.id);
       const allowed = twins.map(({ port }) => port.valuesOn(name));
       const mayBeClosed = allowed.every((values) => values.includes(''));
@@ -469,6 +496,7 @@ export class Promises {
   #checkMeshPort({ daemon, name: host }: Host, { id, name }: Network, isPublished: boolean): void {
     const { definitions, joined } = daemon!.networks.open;
     // Earlier releases need the option mesh. A network that has lost its name opens no port.
+
     const { capabilities = 0 } = decodeMeta(daemon!.swim.self.meta)!;
     if (!(capabilities & CAPABILITY.standalonePorts) || definitions.find(name)?.id !== id) return;
     // A host carries only one network with each VNI.
@@ -476,6 +504,7 @@ export class Promises {
     const isDisplaced = holder !== undefined && definitions.find(holder.id)?.id !== id;
     const isOpen = daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf(name) }) === name;
     if (isOpen === (isPublished && !isDisplaced && definitions.role.mayUse(name))) return;
+
     const fault = `the mesh port of ${name} is ${isOpen ? 'open' : 'closed'} on ${host}`;
     if (this.#hasLasted(fault, OPEN_MAX_MS)) throw new Broken(isOpen ? 'closed' : 'durable', fault);
   }
@@ -487,6 +516,7 @@ export class Promises {
       return others.flatMap(({ options }) =>
         options[key]!.changes.flatMap(({ value }) => (value === 'none' ? [] : value)),
       );
+
     const updates = others.flatMap(({ options }) => options[key]!.changes.slice(1));
     return updates.map(({ value }) => value).filter((value) => ['labels', 'deny', 'strict'].includes(value));
   }

@@ -15,6 +15,8 @@ interface Role {
   /** Both are facts. */
   readonly demotions: object[];
   readonly promotions: object[];
+  /** The networks of the running `grant` steps, each of which may have extended any list. */
+  readonly additions: string[];
 }
 
 const ADMIN = 'admin';
@@ -23,6 +25,13 @@ export const namesIn = (list: string): string[] => (list === '-' ? [] : list.spl
 
 export const listOf = (networks: GrantedNetworks | undefined): string | undefined =>
   networks === 'all' ? '*' : networks && (networks.join() || '-');
+
+export function extendedList(list: string, added: string): string {
+  if (list === '*' || list === ADMIN) return list;
+
+  const names = new Set([...namesIn(list), ...namesIn(added)]);
+  return [...names].sort().join();
+}
 
 export class Roles {
   readonly #knowledge: Knowledge;
@@ -41,7 +50,9 @@ export class Roles {
       networks: new Setting(this.#knowledge, first),
       demotions: [],
       promotions: [],
+      additions: [],
     }));
+
     if (host.isEphemeral || host.daemon?.identities.keyHex === keyHex || host.daemon === undefined)
       getOrInsert(this.#byName, host.name, () => role);
     return role;
@@ -96,8 +107,11 @@ export class Roles {
     const first = this.#byName.get(name);
     // An ephemeral worker that returns with a new key has the list of its token.
     if (role === undefined) return first?.host.isEphemeral ? [this.#firstOf(first.host)] : undefined;
+
     const isKnown = (facts: readonly object[]) => facts.some((fact) => this.#knowledge.knows(observer, fact));
     const lists = role.networks.valuesOn(observer);
+    for (const added of role.additions) lists.push(...lists.map((list) => extendedList(list, added)));
+
     if (isKnown(role.demotions)) return lists.filter((list) => list !== ADMIN);
     if (isKnown(role.promotions) && role.demotions.length === 0) return [ADMIN];
     return role.promotions.length > 0 ? [ADMIN, ...lists] : lists;

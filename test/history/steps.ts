@@ -4,7 +4,7 @@
  * a history's lines is valid.
  */
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
-import type { InviteRequest, RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
+import type { InviteRequest, RoleChange, RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
 import { gossipApi } from '../../agent/cluster/gossip/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
@@ -20,7 +20,7 @@ import type { Daemon, Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS, Setting } from './knowledge.ts';
 import { Broken, NETWORKS, meshPortOf, optionsIn, outboundOn, portsOn, rulesOn } from './promises.ts';
 import type { Promises } from './promises.ts';
-import { listOf, namesIn } from './roles.ts';
+import { extendedList, listOf, namesIn } from './roles.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
 
@@ -35,6 +35,9 @@ type Actor = Pick<Context, 'world' | 'host'>;
 
 /** The result is shown in the trace. A Refusal means that the step was not executed. */
 type Step = (context: Context, ...words: string[]) => unknown;
+
+/** The value that a command gives a setting. */
+type Assignment = readonly [setting: Setting, value: string, isCopy?: boolean];
 
 const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
 
@@ -51,6 +54,7 @@ const COMMANDS = {
       (each) => each.name === name && isGone(host, each),
     );
     const isDiverted = promises.expectsEgressHosts(host, name) && !('overlayd.egress-via' in labels);
+
     const created = await world.command(host, (daemon) => daemon.api(networksApi.create, request));
     if (created instanceof Refusal) return created;
     if (created.changed && inherits && !created.encrypted)
@@ -58,6 +62,7 @@ const COMMANDS = {
     if (created.changed && isDiverted && optionOf(created, 'egressVia') === 'none')
       throw new Broken('diverted', `${host.name} has created ${name} without egress hosts`);
     if (world.networks.has(created.id!)) return new Refusal('the network exists');
+
     const settings = Object.entries(optionsIn(created)).map(([key, value]) => [
       key,
       new Setting(world.knowledge, value),
@@ -71,6 +76,7 @@ const COMMANDS = {
       predecessors,
       dispossessed: new Set(),
     };
+
     world.networks.set(network.id, network);
     world.knowledge.learn(host.name, network);
     return network.id;
@@ -101,10 +107,12 @@ const COMMANDS = {
   async encrypt(context, name) {
     const { world, promises, host } = context;
     const network = networkOn(context, name);
+
     const result = await world.command(host, (daemon) =>
       daemon.api(networksApi.update, { encrypted: true }, network.id),
     );
     if (result instanceof Refusal) return result;
+
     promises.checkConfirmations(host, network, result.unconfirmed!);
     if (result.changed) {
       const fact = {};
@@ -123,6 +131,7 @@ const COMMANDS = {
   /** `confirm HOST NETWORK` accepts that the network lacks a protection of a removed one. */
   async confirm({ world, host }, name) {
     world.confirmed.add(name);
+
     const result = await world.command(host, (daemon) =>
       daemon.api(networksApi.update, { confirm: true }, name),
     );
@@ -178,9 +187,11 @@ const COMMANDS = {
       exceptions: world.exceptions.current,
     };
     if (network.removal) container.mayLoseNetwork = true;
+
     const checkStart = promises.expectStart(container);
     world.containers.push(container);
     host.machine.namespaces.add(netns);
+
     const ips = fixed === undefined ? [] : [`${prefixOf(networkName)}.${fixed}`];
     const request = {
       runtime: 'test',
@@ -190,6 +201,7 @@ const COMMANDS = {
       interface: 'eth0',
       netns,
     };
+
     const result = await world.command(host, (daemon) =>
       daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db', aliases: [SERVICE] }),
     );
@@ -198,6 +210,7 @@ const COMMANDS = {
       forget(world, container);
       return result;
     }
+
     container.exceptions = [...container.exceptions, ...world.exceptions.current];
     container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
     world.knowledge.learn(host.name, container);
@@ -209,6 +222,7 @@ const COMMANDS = {
   /** `alias HOST NETWORK NAME` gives the host's newest container on the network another name. */
   async alias({ world, host }, name, alias) {
     const container = world.containersOn(host, name).at(-1)!;
+
     const result = await world.command(host, (daemon) =>
       daemon.api(attachmentsApi.describe, { aliases: [SERVICE, alias] }, container.attachment!.id),
     );
@@ -230,6 +244,7 @@ const COMMANDS = {
   async block(context, name) {
     const { world, host } = context;
     const network = networkOn(context, name);
+
     const result = await world.command(host, (daemon) =>
       daemon.api(ipamApi.dockerRange, { size: 8 }, network.id),
     );
@@ -243,7 +258,9 @@ const COMMANDS = {
   /** `attach HOST NETWORK` */
   async attach(context, name) {
     const { world, host } = context;
-    const [network, tap] = [networkOn(context, name), `tap-${name}`];
+    const network = networkOn(context, name);
+    const tap = `tap-${name}`;
+
     const result = await world.command(host, (daemon) => daemon.api(networksApi.attach, { tap }, network.id));
     if (result instanceof Refusal) return result;
     if (world.tapOn(host, name) === undefined) world.taps.push({ host, network, name: tap });
@@ -253,6 +270,7 @@ const COMMANDS = {
   /** `detach HOST NETWORK` */
   async detach({ world, host }, name) {
     const tap = world.tapOn(host, name)!;
+
     const result = await world.command(host, (daemon) => daemon.api(networksApi.detach, {}, tap.network.id));
     if (result instanceof Refusal) return result;
     world.taps = world.taps.filter((each) => each !== tap);
@@ -269,6 +287,7 @@ const COMMANDS = {
       daemon.api(clusterApi.invite, inviteWith(networks)),
     );
     if (invited instanceof Refusal) return invited;
+
     const newcomer = newHost(name);
     world.hosts.push(newcomer);
     if (world.sides.has(host)) world.sides.set(newcomer, world.sides.get(host)!);
@@ -280,6 +299,7 @@ const COMMANDS = {
   async cancel({ world, host }) {
     const invited = await world.command(host, (daemon) => daemon.api(clusterApi.invite, {}));
     if (invited instanceof Refusal) return invited;
+
     const result = await world.command(host, (daemon) =>
       daemon.api(clusterApi.cancel, undefined, invited.id),
     );
@@ -289,10 +309,12 @@ const COMMANDS = {
 
   /** `knock HOST` lets a new machine try the token that the host has cancelled. */
   async knock({ world, host, newHost }) {
-    const [stranger, token] = [newHost('s'), world.cancelledTokens.get(host)!];
+    const stranger = newHost('s');
+    const token = world.cancelledTokens.get(host)!;
     world.stranger = [stranger, host];
     world.applySides();
     await start(world, stranger);
+
     const result = await world.command(stranger, (daemon) => daemon.api(clusterApi.join, { token }));
     stranger.replaceDisk(false);
     world.stranger = undefined;
@@ -307,14 +329,51 @@ const COMMANDS = {
     const isFinal = member.grant === undefined;
     const role = world.roles.of(other, member.keyHex);
     const request = { name: member.name, role: 'worker', allowedNetworks: namesIn(networks) } as const;
-    const lost = [...world.networks.values()].filter(
-      (each) => networks !== '*' && !namesIn(networks).includes(each.name),
-    );
-    if (lost.length > 0) world.exceptions.begin('demotion', other);
-    world.dispossess(other, lost);
+    expectLosses(world, other, networks);
+
     const facts = [role.networks.begin(host.name, clockOf(world, host), networks)];
     if (isFinal) role.demotions.push(facts[0]!);
     return changeRole({ world, host }, request, facts);
+  },
+
+  /** `grant HOST OTHER NETWORKS` runs `peers demote --add-networks`. */
+  async grant({ world, host }, name, added) {
+    const other = world.host(name)!;
+    const members = host.daemon!.cluster.node.members();
+    const member = members.get(other.nodeName)!;
+    const { networks, additions } = world.roles.of(other, member.keyHex);
+
+    const signers = world.hosts.filter(
+      (each) => world.roles.isAdmin(each) && !each.isEphemeral && members.has(each.nodeName),
+    );
+    const known = networks.valuesOn(host.name);
+    const latest = known.filter((list) =>
+      signers.every((each) => networks.valuesOn(each.name).includes(list)),
+    );
+    for (const list of known) expectLosses(world, other, extendedList(list, added));
+
+    const request = {
+      name: member.name,
+      role: 'worker',
+      allowedNetworks: namesIn(added),
+      add: true,
+    } as const;
+    const fact = networks.begin(host.name, clockOf(world, host), listOf(member.grant!.networks)!);
+    additions.push(added);
+    const result = await changeRole({ world, host }, request, [fact]);
+    additions.splice(additions.indexOf(added), 1);
+    if (result instanceof Refusal) return result;
+
+    fact.value = result.allowedNetworks!.join();
+    const hasWarned = result.warnings.some((text) => text.includes('not confirmed the earlier list'));
+    const allowed = (hasWarned ? known : latest).map((list) => extendedList(list, added));
+    // overlap.ts checks a command that may have extended the list of a simultaneous one.
+    if (fact.overlap === undefined && !allowed.includes(fact.value))
+      throw new Broken(
+        'current',
+        `${name} on ${host.name} has "${fact.value}", and not "${allowed.join('" or "')}"`,
+      );
+    return result;
   },
 
   /** `promote HOST OTHER` */
@@ -341,15 +400,18 @@ const COMMANDS = {
       );
       state.revocations.trust(state.revocations.sign(unused));
     });
+
     const areAll = (holds: (daemon: Daemon) => boolean) => () =>
       world.hosts.every(({ daemon }) => holds(daemon!));
     await world.wait(
       2 * CONTACT_MS,
       areAll(({ state }) => state.revocations.list().length >= 512),
     );
+
     for (const { daemon } of world.hosts)
       for (const each of daemon!.state.revocations.list())
         daemon!.state.revocations.ages.note(each, RECENT_MS);
+
     const isApplied = areAll(({ cluster }) => cluster.node.checkpoints > 0);
     await world.wait(CONTACT_MS, isApplied);
     if (!isApplied()) throw new Broken('agreed', 'the members have not agreed on a checkpoint');
@@ -418,11 +480,13 @@ const COMMANDS = {
     if (revoked instanceof Refusal) return revoked;
     if (host.daemon!.cluster.node.members().has(node))
       throw new Broken('durable', `${name} is a member on ${host.name}, which has revoked it`);
+
     // The host counts as revoked wherever this decision has not arrived, and for good if it is lost.
     const admission = {};
     world.admissions.set(admission, other);
     world.knowledge.learn(host.name, admission);
     world.backups.delete(host);
+
     // The name of a reinstalled host has several revoked keys.
     const { fingerprint } = revoked.identity;
     return world.command(host, (daemon) => daemon.api(identityApi.revoke, { node, fingerprint, undo: true }));
@@ -437,6 +501,7 @@ const COMMANDS = {
   /** `rejoin HOST OTHER` runs `overlayd join` with the address of the other host. */
   async rejoin({ world, host }, name) {
     const addresses = [world.host(name)!.ip];
+
     const result = await world.command(host, (daemon) => daemon.api(gossipApi.join, { addresses }));
     if (!(result instanceof Refusal)) world.left.delete(host);
     return result;
@@ -451,6 +516,7 @@ const COMMANDS = {
       world.cancelledTokens.delete(host);
       world.left.add(host);
       host.environment = {};
+
       const result = await world.command(host, (daemon) => daemon.api(clusterApi.forget));
       if (result instanceof Refusal && result.code !== undefined) throw new Error(result.message);
       await world.wait(SPREAD_MS, () => host.daemon !== undefined && host.daemon !== before);
@@ -551,6 +617,7 @@ export async function join(world: World, host: Host, token: string): Promise<voi
   const isAdmitted = (): boolean => host.daemon?.cluster.control.isMember === true;
   host.environment = host.isEphemeral ? { OVERLAYD_JOIN: token } : {};
   await start(world, host);
+
   // The history continues before `overlayd join` returns, as after an unattended start.
   const { daemon, process } = host;
   if (!host.isEphemeral)
@@ -571,12 +638,14 @@ async function admit(
   const later = new Set<object>([...world.containers, ...ports]);
   const facts = world.factsWithoutRules(issuer).filter((fact) => !later.has(fact));
   world.exceptions.begin('admission', host);
+
   world.invitations.push([issuer, host]);
   world.knowledge.replace(host.name, []);
   await join(world, host, token);
   world.left.delete(host);
   world.roles.forget(host);
   if (networks !== undefined) noteWorker(world, host, networks);
+
   const admission = {};
   world.admissions.set(admission, host);
   world.knowledge.learn(issuer.name, admission);
@@ -590,6 +659,7 @@ async function readmit(world: World, host: Host, issuer: Host, loseKey: () => un
     daemon.api(clusterApi.invite, { replace: host.nodeName, ...inviteWith(networks) }),
   );
   if (invited instanceof Refusal) return invited;
+
   await loseKey();
   world.backups.delete(host);
   await admit(world, host, issuer, invited.token, networks);
@@ -613,6 +683,7 @@ async function retire(
   }
   world.hosts = world.hosts.filter((each) => !others.includes(each));
   world.retired.push(...others);
+
   const result = await remove();
   if (!(result instanceof Refusal)) for (const other of others) world.knowledge.learn(host.name, other);
   return result;
@@ -624,8 +695,10 @@ async function reclaim({ world, host }: Actor, { nodeName }: Host): Promise<unkn
   if (!world.isWhole) world.exceptions.begin('reclaim', host);
   await world.wait(CONTACT_MS, () => !isUp());
   await world.wait(SPREAD_MS);
+
   const result = await world.command(host, (daemon) => daemon.api(ipamApi.reclaim, { host: nodeName }));
   if (result instanceof Refusal) return result;
+
   for (const { network } of result.filter(({ refused }) => refused === undefined)) {
     const listed = await world.read(host, (daemon) => daemon.api(ipamApi.ranges, undefined, network));
     if (listed?.ranges.some((range) => range.host === nodeName))
@@ -641,11 +714,13 @@ async function removeNetwork({ world, host }: Actor, name: string, isForced: boo
   // A forced removal disconnects the host's own containers before the command returns.
   if (isForced && world.roles.isAdmin(host))
     for (const container of containers) container.mayLoseNetwork = true;
+
   const query = isForced ? { force: 'true' } : {};
   const removed = await world.command(host, (daemon) =>
     daemon.api(networksApi.remove, undefined, name, query),
   );
   if (removed instanceof Refusal) return removed;
+
   for (const network of before.filter((each) => isGone(host, each))) {
     world.knowledge.learn(host.name, (network.removal ??= {}));
     for (const container of containers)
@@ -670,18 +745,32 @@ async function changePort(context: Context, name: string, port: string): Promise
     network: network.id,
     ports: [{ protocol: 'tcp', hostPort, port: Number(port || 1) } as const],
   };
+
   const refusal = await change(
     context,
     twins.map((each) => [each.port, port]),
     (daemon) => daemon.api(port === '' ? portsApi.unpublish : portsApi.publish, request, SERVICE),
   );
+
   const labels = host.daemon!.networks.open.definitions.find(network.id)?.labels ?? {};
   if (refusal?.code === 'OVL_MESH' && optionOf({ labels }, 'hostGateway'))
     throw new Broken('durable', `${host.name} refuses a mesh port of ${name}: ${refusal.message}`);
+
   const ports = portsOn(host.daemon!, network.id).join();
-  if (refusal === undefined && ports !== port)
+  const isOnlyCommand = world.knowledge.overlap === undefined;
+  if (refusal === undefined && isOnlyCommand && ports !== port)
     throw new Broken('durable', `the mesh port of ${name} on ${host.name} is "${ports}", and not "${port}"`);
   return refusal;
+}
+
+/** A worker loses its addresses in the networks that its new list lacks. */
+function expectLosses(world: World, worker: Host, list: string): void {
+  const lost = [...world.networks.values()].filter(
+    ({ name }) => list !== '*' && !namesIn(list).includes(name),
+  );
+
+  if (lost.length > 0) world.exceptions.begin('demotion', worker);
+  world.dispossess(worker, lost);
 }
 
 /**
@@ -691,10 +780,13 @@ async function changeRole(
   { world, host }: Actor,
   request: RoleRequest,
   facts: readonly object[],
-): Promise<unknown> {
+): Promise<RoleChange | Refusal> {
   for (const fact of facts) world.admissions.set(fact, undefined);
+
   const send = (body: RoleRequest) => world.command(host, (daemon) => daemon.api(clusterApi.setRole, body));
-  let result = await send(request);
+  // A second attempt would change the order of commands that run at the same time.
+  const isOverlapping = world.knowledge.overlap !== undefined;
+  let result = await send(isOverlapping ? { ...request, force: true } : request);
   // Release 0.5.0 never refuses for this reason, and does not know `force`.
   if (result instanceof Refusal && result.code === 'OVL_NETWORK_IN_USE')
     result = await send({ ...request, force: true });
@@ -730,28 +822,35 @@ const networkOn = ({ world, host }: Actor, name: string): Network => world.netwo
 function storedRules(
   { world, host: { daemon } }: Context,
   name: string,
-  { rule = rulesOn(daemon!, name), list = outboundOn(daemon!, name) } = {},
-): [Setting, string][] {
+  given: { rule?: string; list?: string } = {},
+): Assignment[] {
+  const { rule = rulesOn(daemon!, name), list = outboundOn(daemon!, name) } = given;
   const { content, outbound, exist } = world.rulesOf(name);
+
   return [
-    [content, rule],
-    [outbound, list],
-    [exist, rule && 'yes'],
+    [content, rule, given.rule === undefined],
+    [outbound, list, given.list === undefined],
+    [exist, rule && 'yes', given.rule === undefined],
   ];
 }
 
 async function change(
   { world, host }: Context,
-  values: readonly [Setting, string][],
+  values: readonly Assignment[],
   command: (daemon: Daemon) => Promise<unknown>,
 ): Promise<Refusal | undefined> {
-  const facts = values.map(([setting, value]) => setting.begin(host.name, clockOf(world, host), value));
+  const facts = values.map(([setting, value, isCopy]) =>
+    setting.begin(host.name, clockOf(world, host), value, isCopy),
+  );
   // Release 0.4.0 has no roles.
   const isWorker = host.daemon?.networks.open.definitions.role?.isWorker === true;
+
   const result = await world.command(host, command);
   const refusal = result instanceof Refusal ? result : undefined;
+
   // A worker's command succeeds only if it changes nothing.
-  if (isWorker || refusal?.code !== undefined) for (const [setting] of values) setting.cancel();
+  if (isWorker || refusal?.code !== undefined)
+    for (const [index, [setting]] of values.entries()) setting.cancel(facts[index]!);
   if (isWorker || refusal !== undefined) return refusal;
   for (const fact of facts) world.knowledge.learn(host.name, fact);
   return undefined;

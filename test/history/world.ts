@@ -60,6 +60,13 @@ export class Refusal {
   }
 }
 
+/** A task of `World.together` that waits for its next turn. */
+interface Waiter {
+  readonly endMs: number;
+  readonly isDone: () => boolean;
+  readonly resume: () => void;
+}
+
 const CHECK_EVERY_MS = 2_000;
 const COMMAND_MAX_MS = 60_000;
 
@@ -96,6 +103,8 @@ export class World {
   readonly exceptions = new Exceptions(this.knowledge);
   check = async (): Promise<void> => {};
   readonly #rules = new Map<string, Record<'content' | 'outbound' | 'exist', Setting>>();
+  /** Ends the turn of the running task of `together`. */
+  #endTurn: ((waiter?: Waiter) => void) | undefined;
 
   constructor(seed: number) {
     this.scheduler = new Scheduler(seed);
@@ -153,6 +162,7 @@ export class World {
       ...(this.stranger ? [this.stranger] : []),
     ];
     const sides = [...new Set(this.hosts.map((host) => this.sides.get(host)))];
+
     this.scheduler.network.heal();
     this.scheduler.network.partition(
       sides.map((side) => places.flatMap(([{ ip }, beside]) => (this.sides.get(beside) === side ? ip : []))),
@@ -177,12 +187,52 @@ export class World {
   /** Lets time pass, and checks the promises meanwhile. */
   async wait(ms: number, isDone = () => false): Promise<void> {
     const endMs = this.scheduler.now + ms;
+    const endTurn = this.#endTurn;
+    if (endTurn !== undefined) return new Promise((resume) => endTurn({ endMs, isDone, resume }));
+
     do {
       this.noteContacts();
       await this.scheduler.run(Math.min(CHECK_EVERY_MS, endMs - this.scheduler.now), isDone);
       this.noteContacts();
       if (!isDone()) await this.check();
     } while (this.scheduler.now < endMs && !isDone());
+  }
+
+  /**
+   * Runs tasks at the same virtual time. They take turns from one `wait` to the next, and time passes only
+   * while all of them wait, so a history stays repeatable.
+   */
+  async together<T>(tasks: readonly (() => Promise<T>)[]): Promise<T[]> {
+    const { scheduler, knowledge } = this;
+    const results: Promise<T>[] = [];
+    const begin = (task: () => Promise<T>): void => {
+      const result = task();
+      results.push(result);
+      void Promise.allSettled([result]).then(() => this.#endTurn!());
+    };
+    const waiters = tasks.map((task): Waiter => ({
+      endMs: 0,
+      isDone: () => true,
+      resume: () => begin(task),
+    }));
+    const isDue = ({ endMs, isDone }: Waiter): boolean => scheduler.now >= endMs || isDone();
+
+    knowledge.overlap = {};
+    while (waiters.length > 0) {
+      const nextMs = Math.min(...waiters.map(({ endMs }) => endMs));
+      if (!waiters.some(isDue)) await this.wait(nextMs - scheduler.now, () => waiters.some(isDue));
+
+      const [due] = waiters.splice(waiters.findIndex(isDue), 1);
+      const next = await new Promise<Waiter | undefined>((endTurn) => {
+        this.#endTurn = endTurn;
+        due!.resume();
+      });
+      this.#endTurn = undefined;
+      if (next !== undefined) waiters.push(next);
+    }
+    knowledge.overlap = undefined;
+
+    return Promise.all(results);
   }
 
   /** Runs a command on a host while time passes. */
@@ -207,8 +257,10 @@ export class World {
         return isApart ? [] : [[a.name, b.name] as const];
       }),
     );
+
     knowledge.advance(scheduler.now, pairs, (name) => this.roles.wasWorker(name));
     exceptions.advance(scheduler.now, hosts, (host) => this.besides(host));
+
     // Such a host discards its own changes when it joins again.
     for (const { name } of exceptions.hostsOf('expulsion')) knowledge.replace(name, []);
   }
@@ -237,11 +289,13 @@ export class World {
     wait: (isDone: () => boolean) => Promise<void>,
   ): Promise<T | Refusal> {
     if (daemon === undefined) return new Refusal('the daemon does not run', 'not-running');
+
     let results: PromiseSettledResult<T>[] = [];
     process!.post(
       () => void Promise.allSettled([(async () => run(daemon))()]).then((all) => (results = all)),
     );
     await wait(() => results.length > 0 || !process!.isRunning);
+
     const [result] = results;
     if (result?.status === 'fulfilled') return result.value;
     if (result?.reason instanceof program.OverlaydError)
