@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { everySeconds } from '../platform/base/beat.ts';
 import { unwatchAll } from '../platform/base/signal.ts';
 import type { Feature } from '../platform/feature/feature.ts';
-import { SETTLE_MS, hasFirstSync, waitUntil } from './first-sync.ts';
+import { SETTLE_MS, hasFirstSync, waitAndSettle } from './first-sync.ts';
 import type { EgressHostsFeature } from '../overlay/egress-hosts/feature.ts';
 import type { PolicyFeature } from '../overlay/policy/feature.ts';
 import type { ClusterLayer } from './layers/cluster.ts';
@@ -33,12 +33,14 @@ export async function controlFastPath(parts: FastPathControlParts): Promise<Feat
     if (identities.revokedSelf() !== undefined) fastPath.suspend('revoked');
     else fastPath.suspend(swim.self.state === 'left' ? 'left' : undefined);
   };
+
   const stopping = new AbortController();
   // The entries of the earlier run would let connections pass that a stricter policy mode forbids, or
   // that must now leave via another host.
   const isOutdated = policy.hasTightened || egressHosts.hasOptionChanged;
   if (fastPath.isInherited && !isOutdated) void takeOverAfterSync(parts, stopping.signal);
   else await fastPath.takeOver();
+
   followMembership();
   const close = unwatchAll(
     gossip.left.watch(followMembership),
@@ -60,9 +62,10 @@ async function takeOverAfterSync(
   { dataplane, fastPath, gossip, state }: FastPathControlParts,
   stopping: AbortSignal,
 ): Promise<void> {
-  await waitUntil(() => stopping.aborted || hasFirstSync(gossip, state), SYNC_WAIT_MAX_MS);
+  await waitAndSettle(SYNC_WAIT_MAX_MS, () => stopping.aborted || hasFirstSync(gossip, state));
   // A core in standby would write no entries.
-  await waitUntil(() => stopping.aborted || !dataplane.isStandby, Infinity);
+  await waitAndSettle(Infinity, () => stopping.aborted || !dataplane.isStandby);
+
   await sleep(SETTLE_MS, undefined, { ref: false });
   if (!stopping.aborted) await fastPath.takeOver();
 }

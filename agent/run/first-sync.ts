@@ -5,14 +5,14 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { State } from '../../proto/state/replica/state.ts';
-import { monotonicMs } from '../platform/base/clock.ts';
+import { waitUntil } from '../cluster/enrolment/wait.ts';
 import type { Gossip } from '../cluster/gossip/gossip.ts';
 import type { NamesFeature } from '../overlay/names/feature.ts';
 import type { PolicyNetworks } from '../overlay/policy/networks.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';
 
 const WAIT_MAX_MS = 5_000;
-const POLL_MS = 20;
+const VIEW_PAUSE_MS = 20;
 /**
  * The time for the features to turn the records into rows, and for a host that restarted at the same time to
  * fill its tables.
@@ -26,7 +26,7 @@ export function waitForFirstSync(
   state: Pick<State, 'hasAllRecords'>,
   names: Pick<NamesFeature, 'isOpening'>,
 ): Promise<void> {
-  return waitUntil(() => hasFirstSync(gossip, state) && !names.isOpening, WAIT_MAX_MS);
+  return waitAndSettle(WAIT_MAX_MS, () => hasFirstSync(gossip, state) && !names.isOpening);
 }
 
 /** Undefined if this host already has the network's records of all live hosts. */
@@ -35,7 +35,7 @@ export function waitForNetwork(
   vni: number,
 ): Promise<void> | undefined {
   const hasArrived = (): boolean => state.hasAllRecordsIn(vni);
-  return hasArrived() ? undefined : waitUntil(hasArrived, WAIT_MAX_MS);
+  return hasArrived() ? undefined : waitAndSettle(WAIT_MAX_MS, hasArrived);
 }
 
 /**
@@ -52,6 +52,7 @@ export function waitForRules(
   return async (nameOrId) => {
     const network = networks.find(nameOrId)?.network;
     if (network === undefined || network.mode === 'off' || awaited.includes(network.id)) return;
+
     await waitForNetwork(state, 0);
     rules.refresh();
     awaited = networks.withMode().map(({ id }) => id);
@@ -63,12 +64,10 @@ export function hasFirstSync(gossip: Members, state: Pick<State, 'hasAllRecords'
   return gossip.isAlone() ? gossip.otherAddresses().length === 0 : state.hasAllRecords();
 }
 
-/** Resolves when the condition holds or the time is over. */
-export async function waitUntil(condition: () => boolean, waitMaxMs: number): Promise<void> {
-  const deadlineMs = monotonicMs() + waitMaxMs;
-  for (let isDone = false; !isDone && monotonicMs() < deadlineMs;) {
-    isDone = condition();
-    // The last pause lets the forwarding view process the records.
-    await sleep(POLL_MS);
-  }
+/** Follows `waitUntil` with a pause, in which the forwarding view processes the records. */
+export async function waitAndSettle(limitMs: number, holds: () => boolean): Promise<void> {
+  if (limitMs <= 0) return;
+
+  await waitUntil(limitMs, holds, { ref: true });
+  await sleep(VIEW_PAUSE_MS);
 }

@@ -12,7 +12,7 @@ import { CAPABILITY } from '../../proto/swim/meta.ts';
 import type { Dataplane } from '../datapath/dataplane/dataplane.ts';
 import { hasMeshRoute } from '../overlay/ports/mesh-targets.ts';
 import type { Feature } from '../platform/feature/feature.ts';
-import { SETTLE_MS, hasFirstSync, waitUntil } from './first-sync.ts';
+import { SETTLE_MS, hasFirstSync, waitAndSettle } from './first-sync.ts';
 import type { OverlayLayer } from './layers/overlay.ts';
 
 /**
@@ -41,9 +41,10 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
   const { dataplane, gossip, state, links, endpoints, namesCache } = parts;
   const allowErrors = (): void => dataplane.apply([{ op: 'starting', isStarting: false }]);
   const waitFor = (isDone: () => boolean, maxMs = WAIT_MAX_MS): Promise<void> =>
-    waitUntil(() => stopping.aborted || isDone(), maxMs);
+    waitAndSettle(maxMs, () => stopping.aborted || isDone());
   const isEchoed = (): boolean =>
     gossip.isAlone() || links.echo.status().some((echo) => echo.state === 'open');
+
   const isInUse = endpoints.list().length > 0 || hasMeshRoute();
   if (isInUse) {
     void waitFor(() => hasFirstSync(gossip, state) && !namesCache.view.isAwaitingRecords).then(async () => {
@@ -51,10 +52,12 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
       if (!stopping.aborted) allowErrors();
     });
   } else allowErrors();
+
   await waitFor(() => hasFirstSync(gossip, state));
   const { swim } = gossip;
   if (swim.isCautious)
     await waitFor(() => hasFirstSync(gossip, state) || !swim.isCautious, WAITS.firstSync.cautious.ms);
+
   // A host that is being set up does not wait, because its operator should learn of a firewall at once.
   if (isInUse) await waitFor(isEchoed, ECHO_WAIT_MAX_MS);
   if (!stopping.aborted) gossip.setCapability(CAPABILITY.starting, false);

@@ -7,7 +7,7 @@ import { MessageSocket } from '../../platform/io/sockets/message-socket.ts';
 import type { Received } from '../../platform/io/sockets/message-socket.ts';
 import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
 import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
-import { waitUntil } from '../first-sync.ts';
+import { waitUntil } from '../../cluster/enrolment/wait.ts';
 import { handoverSocket, messageSchema, settingsDigest } from './messages.ts';
 import type { Message, PuntMessage } from './messages.ts';
 
@@ -49,7 +49,7 @@ export class Predecessor {
     if (socket === undefined) return undefined;
     const predecessor = new Predecessor(socket, log);
 
-    await waitUntil(() => predecessor.#settings !== undefined || !socket.isOpen, Infinity);
+    await waitUntil(Infinity, () => predecessor.#settings !== undefined || !socket.isOpen, { ref: true });
     const settings = predecessor.#settings;
     if (settings === settingsDigest(config)) {
       for (const [name, fds] of predecessor.#descriptors) store.inherit(name, fds);
@@ -85,7 +85,7 @@ export class Predecessor {
     // The process of another pod is out of reach. If it ever continues, it finds the connection closed.
     const isKilled = socket.pid !== 0 && signal(socket.pid, 'SIGKILL');
     this.#log.warn({}, `the previous run does not respond, and ${isKilled ? 'was' : 'cannot be'} killed`);
-    if (isKilled) await waitUntil(() => !signal(socket.pid, 0), EXIT_MS);
+    if (isKilled) await waitUntil(EXIT_MS, () => !signal(socket.pid, 0), { ref: true });
   }
 
   #handle({ message: received, fds }: Received): void {

@@ -14,7 +14,7 @@ import { isUp } from '../../../proto/swim/peer.ts';
 import { typeOf } from '../../../proto/tunnel/messages.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import { SETTLE_MS, hasFirstSync, waitUntil } from '../first-sync.ts';
+import { SETTLE_MS, hasFirstSync, waitAndSettle } from '../first-sync.ts';
 import type { ClusterLayer } from '../layers/cluster.ts';
 import type { OverlayLayer } from '../layers/overlay.ts';
 import { LEASE_SECONDS } from './frozen-run.ts';
@@ -63,7 +63,7 @@ export class Takeover implements Feature {
 
     const hasHosts = (): boolean => hasFirstSync(gossip, state) && !this.#isAnyHostRestarting();
     await this.#waitFor(() => this.#hasRelays() && hasHosts() && this.#hasAllInitiations(), HOSTS_WAIT_MS);
-    await waitUntil(() => !dataplane.isStandby, SETTLE_MS);
+    await waitAndSettle(SETTLE_MS, () => !dataplane.isStandby);
     if (this.#isClosed) return;
 
     this.#startHandshakes();
@@ -82,8 +82,8 @@ export class Takeover implements Feature {
   async #waitFor(isReady: () => boolean, limitMs: number): Promise<void> {
     const { dataplane, swim } = this.#cluster;
     const isDone = (): boolean => this.#isClosed || !dataplane.isStandby || isReady();
-    await waitUntil(isDone, limitMs);
-    await waitUntil(isDone, swim.lag.waitMs(monotonicMs(), 'firstSync'));
+    await waitAndSettle(limitMs, isDone);
+    await waitAndSettle(swim.lag.waitMs(monotonicMs(), 'firstSync'), isDone);
   }
 
   /** Searches for the relays that the previous run has needed. */
