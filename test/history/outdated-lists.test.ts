@@ -5,9 +5,9 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import type { Host } from './host.ts';
-import { Operator } from './operator.ts';
+import { Operator, membersOn } from './operator.ts';
 import { listOf } from './roles.ts';
-import { join } from './steps.ts';
+import { join, start } from './steps.ts';
 
 const replacing = (...allowedNetworks: string[]): RoleRequest => ({
   name: 'p',
@@ -95,3 +95,43 @@ for (const [title, requests, list] of PAIRS)
     await user.on(a, (daemon) => Promise.all(requests.map((each) => daemon.api(clusterApi.setRole, each))));
     test.strictSame([a, b].map(listOn), [list, list]);
   });
+
+await t.test('repeated lists after a removal do not fill the table of admissions', async (test) => {
+  const { user, a } = await startCluster(test, 'web');
+  await user.ask(a, identityApi.revoke, { node: 'b' });
+  a.daemon!.cluster.node.limits = () => [{ limit: 'admissions', used: 2_048, max: 16_384 }];
+  const before = grantOn(a);
+
+  await user.ask(a, clusterApi.setRole, replacing('web'));
+  test.strictSame(grantOn(a), before);
+});
+
+await t.test('a token for a replacement has the list that the worker has at its creation', async (test) => {
+  const { user, a } = await startCluster(test, 'db', 'web');
+
+  const invitation = await user.on(a, (daemon) => {
+    const pending = daemon.api(clusterApi.invite, { worker: true, replace: 'p' });
+    daemon.cluster.node.demote(a.process!.monotonicMs(), 'p', ['web']);
+    return pending;
+  });
+  test.strictSame(invitation.allowedNetworks, ['web']);
+});
+
+await t.test('init creates no cluster once a join has begun during its wait', async (test) => {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  const { token } = await user.ask(a, clusterApi.invite, {});
+  const b = user.machine('b');
+  await start(user.world, b);
+
+  const [init] = await user.on(b, (daemon) => {
+    // A simulated host cannot change its address, so only the wait remains.
+    daemon.cluster.address.required.configure = async () => async () => {};
+    return Promise.allSettled([
+      daemon.api(clusterApi.init, { advertiseAddr: b.ip }),
+      daemon.api(clusterApi.join, { token }),
+    ]);
+  });
+  test.match(init, { reason: { code: 'OVL_BUSY' } });
+  test.equal(membersOn(b), 'a b');
+});

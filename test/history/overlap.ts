@@ -69,7 +69,8 @@ function expectList(
 
   const isOneHost = first.author === second.author;
   const orders = isOneHost ? [commands] : [commands, commands.toReversed()];
-  const allowed = orders.map((order) => order.reduce(listAfter, before));
+  const outcomes = orders.map((order) => order.reduce(listAfter, before));
+  const allowed = [...new Set(outcomes)];
 
   return (results) => {
     if (!isOneHost && results.some(warnsOfLoss)) return;

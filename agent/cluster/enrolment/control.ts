@@ -129,6 +129,7 @@ export class ClusterControl implements ClusterCommands {
     const { cluster, joining } = node;
     const { copiedFrom } = this;
     const setAside = [...(this.#parts.networks()?.notices ?? [])];
+
     return {
       access: keys.isClosed ? 'closed' : keys.encryption.mode === 'required' ? 'keyring' : 'open',
       ...(cluster !== undefined && {
@@ -156,6 +157,7 @@ export class ClusterControl implements ClusterCommands {
     if (request?.type === 'init' && node.cluster === undefined) this.#found(request.encrypted);
     if (request?.type !== 'join' || this.isMember) return;
     if (node.cluster !== undefined && shortId(node.cluster.id) !== readToken(request.token).cluster) return;
+
     keys.require();
     this.#pending = request.token;
     this.tryPending();
@@ -178,6 +180,7 @@ export class ClusterControl implements ClusterCommands {
   checkAlone(command: 'init' | 'join'): void {
     const { keys, gossip, stateDir } = this.#parts;
     if (keys.isClosed) return;
+
     const peers = otherMembers(gossip.swim).filter(({ state }) => state !== 'left');
     checkNoPeers(
       peers.map(({ name }) => name),
@@ -188,9 +191,16 @@ export class ClusterControl implements ClusterCommands {
 
   async init(isEncrypted: boolean, advertiseAddr?: string): Promise<ClusterChange> {
     const { node } = this.#parts;
-    this.#checkIdle();
-    if (node.cluster === undefined) this.checkAlone('init');
+    const checkPossible = (): void => {
+      this.#checkIdle();
+      if (node.cluster === undefined) this.checkAlone('init');
+    };
+    checkPossible();
+
     return this.#withAddress(advertiseAddr, () => {
+      // Another command or a peer may have arrived while the address was applied.
+      checkPossible();
+
       const wasMember = node.cluster !== undefined;
       if (!wasMember) this.#found(isEncrypted);
       return { cluster: this.info(), wasMember };
@@ -210,9 +220,12 @@ export class ClusterControl implements ClusterCommands {
     if (node.cluster === undefined) this.checkAlone('join');
     else if (shortId(node.cluster.id) !== cluster)
       throw otherCluster(shortId(node.cluster.id), cluster, lacksServer(gossip.swim));
-    const [wasMember, joinedBefore] = [this.isMember, this.#joinedThrough];
+
+    const wasMember = this.isMember;
+    const joinedBefore = this.#joinedThrough;
     // The issuer uses up the token before this host stores its admission.
     if (!wasMember) checkWritable(this.#parts.stateDir, 'the membership');
+
     this.#isBusy = true;
     try {
       await this.#withAddress(advertiseAddr, async () => {
@@ -222,11 +235,13 @@ export class ClusterControl implements ClusterCommands {
         await waitUntil(RETRIES_MS, () => !this.#isInDoubt());
         this.#settle(token);
       });
+
       if (this.isMember) {
         if (gossip.swim.self.state === 'left')
           await gossip.join(addresses.map(({ ip, port }) => ({ host: ip, port })));
         await waitUntil(GOSSIP_MS, () => !gossip.isAlone() || node.members().size === 1);
       }
+
       const problem = this.isMember ? await this.#parts.address().check() : undefined;
       return {
         cluster: this.info(),
@@ -252,6 +267,7 @@ export class ClusterControl implements ClusterCommands {
   async forget(token?: string, isReturning = false): Promise<void> {
     const { file, node, gossip, restart } = this.#parts;
     this.#checkIdle();
+
     // The issuers may have moved since the token was created, and this host is about to forget them.
     const hosts = [...node.members().values()].flatMap(({ name, keyHex }) => {
       const addr = node.addressOf(name);
@@ -259,9 +275,11 @@ export class ClusterControl implements ClusterCommands {
     });
     const request = { type: 'forget', token: token && withAddresses(token, hosts) } as const;
     file.write({ request, returnsTo: isReturning ? this.info().id : undefined });
+
     this.#isRestarting = true;
     node.stopJoining();
     await gossip.leave();
+
     // The response is sent first.
     setImmediate(restart, new RestartRequest(token !== undefined && !isReturning));
   }
@@ -285,6 +303,7 @@ export class ClusterControl implements ClusterCommands {
   /** A command that fails leaves the address as it was. */
   async #withAddress<T>(option: string | undefined, command: () => T | Promise<T>): Promise<T> {
     if (option === undefined) return command();
+
     const undo = await this.#parts.address().configure(option);
     try {
       return await command();
@@ -299,6 +318,7 @@ export class ClusterControl implements ClusterCommands {
     enrolmentCommand(() => node.found(monotonicMs(), { isEncryptedByDefault, adopt }));
     node.stopJoining();
     this.#pending = undefined;
+
     onFounded();
     if (gossip.swim.self.state === 'left') void gossip.join([]);
     log.info({}, `created cluster ${this.info().id}`);
@@ -331,6 +351,7 @@ export class ClusterControl implements ClusterCommands {
     const { node, file, keys, self } = this.#parts;
     const { joining } = node;
     if (joining === undefined) return;
+
     try {
       if (joining.refusal !== undefined) {
         const { code, error, hint } = describeJoin(joining, self);
@@ -339,6 +360,7 @@ export class ClusterControl implements ClusterCommands {
       if (this.isMember) return node.stopJoining();
       if (joining.objection !== undefined) throw networkClash(joining.objection, 'Then join again');
       if (isTokenUnknown(joining)) throw unknownToken(joining);
+
       if (node.cluster === undefined) file.setRequest({ type: 'join', token });
       this.#pending = token;
       keys.require();

@@ -117,6 +117,7 @@ export class ClusterFeature implements Feature {
     const { nodeName: self, stateDir } = config;
     this.#options = options;
     this.#token = config.token;
+
     this.#file = new ClusterFile(stateDir);
     // The file is read again, because that of a cloned host has been set aside since `prepareCluster`.
     const content = this.#file.read();
@@ -124,6 +125,7 @@ export class ClusterFeature implements Feature {
     const node = this.#openNode(content?.membership);
     this.node = node;
     this.#events = new EventLog(node, gossip.swim, log);
+
     const { swim } = gossip;
     this.#confirmations = new Confirmations(node, swim);
     const shared = { self, state: options.state, node, confirmations: this.#confirmations, log };
@@ -135,10 +137,12 @@ export class ClusterFeature implements Feature {
       hasRecordsOf: (host) => options.state.hasRecordsOf(0, host),
       mayHostsReturn: () => mayHostsReturn(node, options.state.revocations),
     });
+
     const otherIps = (): Promise<readonly string[]> => this.address.required.otherIps();
     this.#tokens = new TokenFindings(node, self, otherIps);
     const copiedFrom = (): string | undefined => this.control.copiedFrom;
     this.invitations = new Invitations({ ...shared, swim, otherIps, copiedFrom, roles: this.#roles });
+
     this.control = new ClusterControl({
       self,
       keyHex: toHex(options.identity.signer.publicKey),
@@ -159,6 +163,7 @@ export class ClusterFeature implements Feature {
     });
     this.routes = clusterRoutes(this.control, this.invitations, this.#roles);
     this.metrics = clusterMetrics(node, () => keys.isClosed);
+
     this.#unwatch = unwatchAll(
       gossip.changed.clusterRecords.watch(() => this.#run()),
       everySeconds(REPORT_SECONDS, () => this.#events.reportUnanswered()),
@@ -169,6 +174,7 @@ export class ClusterFeature implements Feature {
       addresses: () =>
         node.joining?.issuers.map(({ addr }) => addr.ip) ?? [this.control.joinedThrough?.addr ?? []].flat(),
     });
+
     try {
       this.control.follow(content?.request ?? options.clusterStart.configured);
     } catch (error) {
@@ -191,6 +197,7 @@ export class ClusterFeature implements Feature {
    */
   rejoinToken(): string | undefined {
     if (this.#token === undefined || this.#token === this.#keptToken) return this.#keptToken;
+
     const { id } = readToken(this.#token);
     const invitation = this.node.invitations().find((each) => each.id === id);
     return invitation?.isEphemeral === true && invitation.state === 'open' ? this.#token : this.#keptToken;
@@ -316,6 +323,7 @@ export class ClusterFeature implements Feature {
   #expectsPeers(): boolean {
     const { keys, config } = this.#options;
     if (!this.control.isMember) return keys.isClosed;
+
     // A reinstalled founder has its former name, but has joined like any other host.
     const members = this.node.members();
     return this.node.cluster?.founder.keyHex !== members.get(config.nodeName)?.keyHex && members.size > 1;

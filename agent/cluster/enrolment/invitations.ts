@@ -65,9 +65,13 @@ export class Invitations implements InvitationCommands {
     const { reusable: isReusable, ephemeral: isEphemeral, replace } = request;
     checkAdministrator(this.#parts, 'invite hosts');
     const ttlMs = ttlOf(request);
-    const networks = networksOf(request, this.#parts.state.rights.networksOf(replace ?? ''));
+    const replacedList = (): GrantedNetworks | undefined =>
+      this.#parts.state.rights.networksOf(replace ?? '');
+    const listAtStart = networksOf(request, replacedList());
+
     const { addr, seed } = request.addr === undefined ? {} : await this.#resolve(request.addr);
     const otherIps = addr === undefined ? await this.#parts.otherIps() : [];
+
     if (this.#swim.self.state === 'left') {
       throw new OverlaydError('OVL_NOT_MEMBER', 'this host has left the cluster', {
         hint: 'Run this on another member, or rejoin with "overlayd join ADDR".',
@@ -79,6 +83,9 @@ export class Invitations implements InvitationCommands {
       const hint = copiedStateFix(original);
       throw new OverlaydError('OVL_NOT_MEMBER', 'this host is not a member', { hint, exitCode: 4 });
     }
+
+    // The list of the replaced worker may have changed during the waits.
+    const networks = networksOf(request, replacedList() ?? listAtStart);
     const { token, id, forwarders } = enrolmentCommand(() =>
       this.#node.invite(monotonicMs(), { ttlMs, isReusable, isEphemeral, addr, otherIps, replace, networks }),
     );
@@ -86,8 +93,10 @@ export class Invitations implements InvitationCommands {
       { invitation: id, ...(ttlMs < Infinity && { durationMs: ttlMs }) },
       'created an invitation',
     );
+
     await waitUntil(ISSUERS_MS, () => this.#find(id).pendingIssuers.length === 0);
     await this.#parts.confirmations.collect(forwarders);
+
     const addresses = readToken(token).addresses.map(({ ip, port }) => formatHostPort(ip, port));
     const invitation = invitationOf(this.#find(id));
     const { self } = this.#swim;
@@ -97,6 +106,7 @@ export class Invitations implements InvitationCommands {
       isStandIn(self.addr.ip) &&
       invitation.issuers.every((name) => name === self.name);
     const warnings = this.#warningsOf(id, networks, replace);
+
     return {
       ...invitation,
       token,
@@ -113,6 +123,7 @@ export class Invitations implements InvitationCommands {
     checkAdministrator(this.#parts, 'cancel invitations');
     enrolmentCommand(() => this.#node.cancelInvitation(monotonicMs(), id));
     this.#log.info({ invitation: id }, 'cancelled an invitation');
+
     const invitation = this.#find(id);
     const others = invitation.issuers.filter(
       (name) => name !== this.#swim.self.name && this.#node.members().has(name),
@@ -137,11 +148,13 @@ export class Invitations implements InvitationCommands {
     const { ip, port } = this.#swim.self.addr;
     const seed = parseHostPort(text, port);
     if (seed === undefined) throw usage(`--addr: ${JSON.stringify(text)} is not HOST or HOST:PORT`);
+
     const { addresses, errors } = await resolveSeeds([seed], ipFamily(ip));
     const [address] = addresses;
     if (address === undefined) throw usage(`--addr: cannot resolve ${seed.host}: ${errors[0]?.error}`);
     if (['unspecified', 'multicast', 'broadcast'].includes(ipKind(address.ip)))
       throw usage(`--addr: ${address.ip} is not the address of a host`);
+
     // A loopback address leads to a forwarded port, which serves only for the admission.
     if (canonicalIp(seed.host) !== undefined || ipKind(address.ip) === 'loopback') return { addr: address };
     const isDefault = seed.port === DEFAULT_GOSSIP_PORT;
@@ -155,6 +168,7 @@ function ttlOf({ ttlSeconds, reusable, ephemeral }: InviteRequest): number {
     if (ttlSeconds !== undefined && ttlSeconds < 1) throw usage('--ttl must be at least 1s');
     return Math.round((ttlSeconds ?? Infinity) * 1000);
   }
+
   if (reusable === true && ttlSeconds === undefined)
     throw usage('a reusable token needs --ttl, such as --ttl 1d');
   const seconds = ttlSeconds ?? DEFAULT_TTL_SECONDS;

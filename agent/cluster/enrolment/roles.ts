@@ -27,6 +27,11 @@ import { waitUntil } from './wait.ts';
 
 /** The records of a host that has just come up arrive within this time. */
 const RECORDS_WAIT_MS = 5_000;
+/**
+ * A small cluster keeps its removals and admissions for good, so a script that repeats a list could fill the
+ * table of admissions. From this number on, a removed host is no reason to sign a repeat.
+ */
+const SPARE_ADMISSIONS = 2_048;
 
 export interface GrantableNetwork {
   readonly name: string;
@@ -160,7 +165,7 @@ export class Roles {
     const isAgreed = await maySkipRepeat({
       isUnchanged: () => named !== undefined && this.#isInEffect(command),
       hosts: () => this.#others(),
-      mayHostsReturn,
+      mayHostsReturn: () => mayHostsReturn() && this.#hasSpareAdmissions(),
       // One host that is down decides the matter, so the command does not wait for the others.
       confirm: async (hosts) => (hosts.every(isUp) ? confirmations.collect(hosts) : hosts),
     });
@@ -224,6 +229,12 @@ export class Roles {
     if (named === undefined) return true;
     if (add && named !== 'all') return named.every((network) => includesNetwork(present, network));
     return networksText(present) === networksText(named);
+  }
+
+  #hasSpareAdmissions(): boolean {
+    return this.#parts.node
+      .limits()
+      .some(({ limit, used }) => limit === 'admissions' && used < SPARE_ADMISSIONS);
   }
 
   #others(): string[] {

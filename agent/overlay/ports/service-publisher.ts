@@ -47,38 +47,15 @@ export class ServicePublisher {
       this.#checkRepeat({ ...service, name }, ports);
       return new Set();
     }
+
     // The mesh networks follow a container's start only after a moment.
     await this.#options.publisher.sync();
     const network = await this.#networkOf({ ...service, name });
     const [id = ''] = network.ids;
-    const changed = new Set<string>();
+
+    let changed = new Set<string>();
     await this.#options.publisher.openMeshPorts(id, ports, () => {
-      const all = this.#options.defined();
-      for (const port of ports) this.#refuseIfTaken(all, id, name, port);
-      if (new Set([...this.#options.ports().keys(), ...ports.map(keyOfPort)]).size > MESH_PORTS_MAX)
-        throw new OverlaydError('OVL_PORTS_MAX', `a cluster has at most ${MESH_PORTS_MAX} mesh ports`, {
-          hint: 'Publish fewer ports. "overlayd services" lists the mesh ports.',
-        });
-      const own = this.#options.kept
-        .list()
-        .filter((each) => each.name === name && network.ids.has(each.network));
-      for (const port of ports) if (!isPublished(network, name, port)) changed.add(keyOfPort(port));
-      const records = ports.map(({ protocol, hostPort, port }) => ({
-        network: id,
-        protocol: PROTOCOL_NUMBERS[protocol],
-        hostPort,
-        port,
-        name,
-        isClosed: false,
-        isStandalone: true as const,
-      }));
-      // Networks that have merged keep their records, each under its own ID.
-      const replaced = own.filter(
-        (each) => each.network !== id && ports.some((port) => isOnPort(each, port)),
-      );
-      // An unchanged port is written too, so that it wins against an earlier change which has not arrived
-      // yet.
-      this.#options.kept.change([...records, ...replaced.map((each) => ({ ...each, isClosed: true }))]);
+      changed = this.#store(network, name, ports);
     });
     return changed;
   }
@@ -92,6 +69,7 @@ export class ServicePublisher {
     const { defined, kept, publisher, role } = this.#options;
     if (kept.list().some((each) => each.name === name && each.hostPort === ports[0]?.hostPort))
       role.checkAdministrator('close mesh ports');
+
     const named = defined().find((each) => isNamed(each, network));
     const published = kept.list().filter((each) => network === undefined || named?.ids.has(each.network));
     const closed = ports.flatMap((port) => {
@@ -99,8 +77,49 @@ export class ServicePublisher {
       if (found.length === 0) throw notPublished(name, portKey(port.protocol, port.hostPort));
       return found.map((each) => ({ ...each, isClosed: true }));
     });
+
     kept.change(closed);
     await publisher.sync();
+  }
+
+  /**
+   * Returns the keys of the changed ports. The role and the network are read again, because the command has
+   * waited since it chose the network. Throws OverlaydError.
+   */
+  #store(chosen: PortNetwork, name: string, ports: readonly Port[]): Set<string> {
+    const { defined, kept, role } = this.#options;
+    role.checkAdministrator('open mesh ports');
+
+    const all = defined();
+    const network = all.find(({ ids }) => [...chosen.ids].some((each) => ids.has(each)));
+    if (network === undefined) throw networkRemoved(chosen.name);
+    const [id = ''] = network.ids;
+
+    for (const port of ports) this.#refuseIfTaken(all, id, name, port);
+    const keysAfter = new Set([...this.#options.ports().keys(), ...ports.map(keyOfPort)]);
+    if (keysAfter.size > MESH_PORTS_MAX)
+      throw new OverlaydError('OVL_PORTS_MAX', `a cluster has at most ${MESH_PORTS_MAX} mesh ports`, {
+        hint: 'Publish fewer ports. "overlayd services" lists the mesh ports.',
+      });
+
+    const changed = ports.filter((port) => !isPublished(network, name, port));
+    const records = ports.map(({ protocol, hostPort, port }) => ({
+      network: id,
+      protocol: PROTOCOL_NUMBERS[protocol],
+      hostPort,
+      port,
+      name,
+      isClosed: false,
+      isStandalone: true as const,
+    }));
+
+    // Networks that have merged keep their records, each under its own ID.
+    const own = kept.list().filter((each) => each.name === name && network.ids.has(each.network));
+    const replaced = own.filter((each) => each.network !== id && ports.some((port) => isOnPort(each, port)));
+
+    // An unchanged port is written too, so that it wins against an earlier change which has not arrived yet.
+    kept.change([...records, ...replaced.map((each) => ({ ...each, isClosed: true }))]);
+    return new Set(changed.map(keyOfPort));
   }
 
   /** Throws OverlaydError unless the ports are published already. */
@@ -122,10 +141,12 @@ export class ServicePublisher {
     const has = ({ endpoints }: MeshNetwork): boolean => endpoints.some(({ names }) => names.includes(name));
     const tracked = networks().filter((each) => isPreferred(each) && has(each));
     const located = tracked.length > 0 ? tracked.map((each) => each.name) : await locate(name);
+
     const all = defined().filter((each) => isNamed(each, network) && located.includes(each.name));
     const usable = all.filter(({ obstacle }) => obstacle === undefined);
     const found = usable.some(isPreferred) ? usable.filter(isPreferred) : usable;
     if (found.length === 1) return found[0]!;
+
     if (found.length > 1) {
       const names = found.map((each) => `"${each.name}"`).join(' and ');
       throw new OverlaydError('OVL_SERVICE_AMBIGUOUS', `the name "${name}" exists on the networks ${names}`, {
@@ -158,6 +179,7 @@ export class ServicePublisher {
       services.flatMap((each) => (isSamePort(each, port) ? ids.has(id) && each.name === name : [])),
     );
     if (holders.length > 0 && !holders.includes(true)) throw portTaken(port);
+
     const there = this.#options.ports().get(keyOfPort(port));
     if (there?.network.ids.has(id) !== true) return;
     const own = there.network.endpoints.filter(({ names }) => names.includes(name)).flatMap(({ ips }) => ips);
@@ -191,6 +213,17 @@ function isPublished({ services }: PortNetwork, name: string, port: Port): boole
 /** True for every network if the user has named none. */
 function isNamed({ name, ids }: PortNetwork, nameOrId: string | undefined): boolean {
   return nameOrId === undefined || name === nameOrId || ids.has(nameOrId);
+}
+
+function networkRemoved(network: string): OverlaydError {
+  return new OverlaydError(
+    'OVL_SERVICE_NOT_FOUND',
+    `network "${network}" was removed while this command ran`,
+    {
+      hint: '"overlayd services" lists the names and their networks.',
+      exitCode: 5,
+    },
+  );
 }
 
 function notPublished(name: string, port: string): OverlaydError {

@@ -4,7 +4,6 @@ import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import type { MeshNetwork } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import { ServicePublisher } from '../../../../agent/overlay/ports/service-publisher.ts';
 import type { ServicePortRecord } from '../../../../proto/networks/service-ports.ts';
-import { ADMINISTRATOR } from '../networks/roles.ts';
 
 const http = { protocol: 'tcp', hostPort: 8080, port: 80 } as const;
 const range = { protocol: 6, hostPort: 81, port: 81, count: 1 };
@@ -29,8 +28,11 @@ function network(name: string, names: readonly string[], more: Partial<MeshNetwo
 function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] = []) {
   const all = [...networks, ...remote];
   const records: ServicePortRecord[] = [];
+  const role = { isWorker: false, checkAdministrator(): void {} };
+  const waits = { duringBind(): void {} };
+
   const services = new ServicePublisher({
-    role: ADMINISTRATOR,
+    role,
     networks: () => networks,
     ports: () => meshPorts(networks),
     defined: () => all,
@@ -43,11 +45,14 @@ function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] 
       },
     },
     publisher: {
-      openMeshPorts: async (_, __, record) => Promise.resolve(record()),
+      openMeshPorts: async (_, __, record) => {
+        waits.duringBind();
+        record();
+      },
       sync: () => Promise.resolve(),
     },
   });
-  return { services, records };
+  return { services, records, all, role, waits };
 }
 
 void t.test('opened and closed', async (sub) => {
@@ -141,4 +146,38 @@ void t.test('what cannot be, with the fix', async (sub) => {
   ]);
   await sub.rejects(other, { message: 'Bind for 0.0.0.0:81 failed: port is already allocated' });
   sub.same(records, []);
+});
+
+void t.test('a host that is demoted while it binds the port stores nothing', async (sub) => {
+  const { services, records, role, waits } = setUp([network('blue', ['web'])]);
+  waits.duringBind = () => {
+    role.checkAdministrator = () => {
+      throw new Error('this host is a worker');
+    };
+  };
+
+  await sub.rejects(services.publish({ name: 'web' }, [http]), { message: /worker/ });
+  sub.strictSame(records, []);
+});
+
+void t.test('a command sees the network as it is after the port is bound', async (sub) => {
+  const { services, records, all, waits } = setUp([network('blue', ['web'])]);
+  const publish = () => services.publish({ name: 'web' }, [http]);
+
+  waits.duringBind = () => void all.splice(0, 1, { ...all[0]!, services: [{ ...http, name: 'web' }] });
+  sub.equal((await publish()).size, 0, 'another command has published the port');
+
+  waits.duringBind = () => void all.splice(0, 1, { ...all[0]!, ids: new Set(['twin', 'id of blue']) });
+  await publish();
+  sub.match(
+    records,
+    [
+      { network: 'twin', isClosed: false },
+      { network: 'id of blue', isClosed: true },
+    ],
+    'it has merged',
+  );
+
+  waits.duringBind = () => void all.pop();
+  await sub.rejects(publish(), { code: 'OVL_SERVICE_NOT_FOUND' }, 'it was removed');
 });
