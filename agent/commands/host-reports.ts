@@ -19,8 +19,8 @@ import { PeerRpc } from '../cluster/gossip/peer-rpc.ts';
 import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkHosts } from '../overlay/networks/definitions/network-hosts.ts';
+import type { Confirmation } from '../overlay/networks/option-table.ts';
 import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionOf } from '../overlay/networks/options.ts';
-import type { Confirmation } from '../overlay/networks/options.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';
 
 export interface HostReportsOptions {

@@ -13,7 +13,7 @@ import { listedHosts } from '../platform/base/findings/limits.ts';
 import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import { isChange } from '../overlay/networks/definitions/update.ts';
-import { parseEgressVia } from '../overlay/networks/egress-via.ts';
+import type { Confirmation } from '../overlay/networks/option-table.ts';
 import {
   NETWORK_OPTIONS,
   UPDATABLE_KEYS,
@@ -21,7 +21,7 @@ import {
   optionOf,
   setsOptions,
 } from '../overlay/networks/options.ts';
-import type { Confirmation, NetworkUpdate } from '../overlay/networks/options.ts';
+import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import { modeForList } from '../inspect/flows/outbound-list.ts';
 import type { Expectation, HostReports } from './host-reports.ts';
 import type { Obstacles } from './obstacles.ts';
@@ -71,8 +71,7 @@ export async function runUpdate(
   given: NetworkUpdate,
 ): Promise<UpdateOutcome> {
   const { definitions } = parts;
-  const request =
-    given.egressVia === undefined ? given : { ...given, egressVia: parseEgressVia(given.egressVia) };
+  const request = withCanonicalTexts(given);
 
   // The obstacles depend on the mode that the network has, so another mode needs another check.
   let plan = planUpdate(parts, nameOrId, request);
@@ -104,6 +103,18 @@ export async function runUpdate(
   const unconfirmed = new Set(results.flatMap((result) => result.unconfirmed));
   warnings.push(...results.flatMap((result) => result.warnings));
   return { id, changed, unconfirmed: [...unconfirmed].sort(), warnings };
+}
+
+/** The API's schema accepts any text for an option that has its own parser. Throws OverlaydError. */
+function withCanonicalTexts(given: NetworkUpdate): NetworkUpdate {
+  const request = { ...given };
+  for (const key of UPDATABLE_KEYS) {
+    const { parse } = NETWORK_OPTIONS[key];
+    const text = given[key];
+    if (parse !== undefined && typeof text === 'string') Object.assign(request, { [key]: parse(text) });
+  }
+
+  return request;
 }
 
 function modeOf(network: ResolvedNetwork): PolicyMode {

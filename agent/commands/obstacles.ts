@@ -5,6 +5,7 @@
  * Policy believes source addresses because each port is bound to its container's. A TAP that machines share,
  * a static peer and a host that enforces nothing all break that.
  */
+import { valueLevel } from '../../proto/networks/options.ts';
 import { levelOf } from '../../proto/networks/protections.ts';
 import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../proto/policy/declared.ts';
@@ -15,7 +16,6 @@ import type { Capability } from '../overlay/networks/cluster-hosts.ts';
 import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkHosts } from '../overlay/networks/definitions/network-hosts.ts';
-import { optionLabels } from '../overlay/networks/options.ts';
 import { encryptionObstacle } from '../overlay/networks/protections/encryption.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';
 import type { HostReports } from './host-reports.ts';
@@ -37,9 +37,7 @@ export class Obstacles {
   async checkMode(network: ResolvedNetwork, mode: PolicyMode): Promise<void> {
     const { networkHosts, rules } = this.#parts;
     const { name } = network.value;
-    const tightens =
-      levelOf({ labels: optionLabels({ policy: mode }) }, 'policy') >
-      levelOf(definitionOf(network), 'policy');
+    const tightens = valueLevel('policy', mode) > levelOf(definitionOf(network), 'policy');
     // `NetworkDefinitions.update` refuses a configured network, and only such a network has static peers.
     if (!tightens || network.definers.length > 0) return;
 

@@ -10,6 +10,7 @@ import { ROUTE_SPECS } from '../run/routes.ts';
 import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
 import { metricsPage } from './metrics.ts';
+import { networkOptionsPage } from './network-options.ts';
 import { dropReasonsModule, dropReasonsPage, findingsPage, troubleshootingPage } from './troubleshooting.ts';
 
 const NOTE = '<!-- Generated from the code by "npm run docs". -->\n\n';
@@ -20,6 +21,7 @@ export async function renderPages(): Promise<ReadonlyMap<string, string>> {
   return new Map([
     ['docs/reference/cli.md', page(await cliPage())],
     ['docs/reference/configuration.md', page(configurationPage())],
+    ['docs/reference/network-options.md', page(networkOptionsPage())],
     ['docs/reference/metrics.md', page(metricsPage())],
     ['docs/guides/troubleshooting.md', page(troubleshootingPage())],
     ['docs/reference/findings.md', page(findingsPage())],

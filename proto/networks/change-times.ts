@@ -7,35 +7,20 @@
  */
 import { labelsFit } from '../state/values/network.ts';
 import type { NetworkOrigin } from '../state/values/network.ts';
+import { STORED_OPTIONS } from './options.ts';
+import type { TimedOption } from './options.ts';
 
 export type Labels = NetworkOrigin['labels'];
 
 export const TIMES_LABEL = 'overlayd.changed';
 
-export const OPTION_LABELS = {
-  discovery: ['overlayd.discovery'],
-  egressVia: ['overlayd.egress-via'],
-  guard: ['overlayd.guard'],
-  mesh: ['overlayd.mesh'],
-  policy: ['overlayd.policy'],
-  // The second is the name in docker-drouter, whose networks work unchanged.
-  routed: ['overlayd.routed', 'drouter'],
-} as const;
+type Entry = TimedOption | 'rules' | 'noRules';
 
-export const TIMED_OPTIONS = ['discovery', 'egressVia', 'guard', 'mesh', 'policy', 'routed'] as const;
-export type TimedOption = (typeof TIMED_OPTIONS)[number];
-
-const LETTERS = {
-  discovery: 'd',
-  egressVia: 'e',
-  guard: 'g',
-  mesh: 'm',
-  policy: 'p',
-  routed: 'r',
-  rules: 's',
-  noRules: 'n',
-} as const;
-type Entry = keyof typeof LETTERS;
+function letterOf(entry: Entry): string {
+  if (entry === 'rules') return 's';
+  if (entry === 'noRules') return 'n';
+  return STORED_OPTIONS[entry].letter!;
+}
 
 /** Describes the latest known version of a network's stored rules. */
 export interface RulesMark {
@@ -45,14 +30,14 @@ export interface RulesMark {
 
 /** -1 if the label has no such entry. */
 export function timeOf(labels: Labels, entry: Entry): number {
-  const found = entriesOf(labels).find((text) => text[0] === LETTERS[entry]);
+  const found = entriesOf(labels).find((text) => text[0] === letterOf(entry));
   return found === undefined ? -1 : Number.parseInt(found.slice(1), 36);
 }
 
 /** A time of -1 removes the entry. The result may exceed the limits of labels. */
 export function withTime(labels: Labels, entry: Entry, atMs: number): Labels {
-  const entries = entriesOf(labels).filter((text) => text[0] !== LETTERS[entry]);
-  if (atMs >= 0) entries.push(LETTERS[entry] + atMs.toString(36));
+  const entries = entriesOf(labels).filter((text) => text[0] !== letterOf(entry));
+  if (atMs >= 0) entries.push(letterOf(entry) + atMs.toString(36));
   return entries.length === 0 ? withoutTimes(labels) : { ...labels, [TIMES_LABEL]: entries.sort().join() };
 }
 

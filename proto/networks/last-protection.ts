@@ -7,18 +7,13 @@ import { GENERATION_MAX } from '../state/values/network-gone.ts';
 import type { GoneNetwork, LastProtection } from '../state/values/network-gone.ts';
 import { LABELS_MAX, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
-import {
-  OPTION_LABELS,
-  TIMES_LABEL,
-  onlyLabels,
-  rulesMarkOf,
-  timeOf,
-  withRulesMark,
-} from './change-times.ts';
+import { TIMES_LABEL, onlyLabels, rulesMarkOf, timeOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { addedFixedLabels, expectedProtections, fixedProtectionLabels } from './fixed-protections.ts';
 import { UNTIMED_REVISION, withLaterOptions, withOptionOf } from './option-merge.ts';
-import { INHERITED_OPTIONS, strictness } from './protections.ts';
+import { INHERITED_OPTIONS, RESTORED_OPTIONS, STORED_OPTIONS } from './options.ts';
+import type { InheritedOption } from './options.ts';
+import { strictness } from './protections.ts';
 
 /**
  * The protection of the network of this name that was removed last. The result has several entries if that
@@ -32,11 +27,10 @@ export function lastProtections(removals: Iterable<GoneNetwork>, name: string): 
   return all.filter(({ generation }) => generation === latest);
 }
 
-const hasList = (labels: Labels): boolean => strictness(labels, 'egressVia') > 0;
-
-const decidesEgress = memoized(({ protection }: GoneNetwork): boolean => {
+/** The restored options for which a removal has a value or a time. */
+const decidedOptions = memoized(({ protection }: GoneNetwork): readonly InheritedOption[] => {
   const labels = protection?.labels ?? {};
-  return hasList(labels) || timeOf(labels, 'egressVia') >= 0;
+  return RESTORED_OPTIONS.filter((option) => strictness(labels, option) > 0 || timeOf(labels, option) >= 0);
 });
 
 const labelsText = memoized(({ protection }: GoneNetwork): string =>
@@ -51,16 +45,23 @@ export const distinctLabels = memoized((removals: readonly GoneNetwork[]): reado
 });
 
 /**
- * The list of egress hosts that a successor inherits from these removals, with its time. A network that has
- * neither does not count, because its creator ran 0.5.0 or knew no predecessor.
+ * The value of a restored option that a successor inherits from these removals, with its time. A network that
+ * has neither does not count, because its creator did not know the option or any predecessor.
  */
-export function lastEgressLabels(removals: readonly GoneNetwork[], name: string): Labels {
-  if (!distinctLabels(removals).some(hasList)) return {};
+export function lastOptionLabels(
+  removals: readonly GoneNetwork[],
+  name: string,
+  option: InheritedOption,
+): Labels {
+  const hasOption = (labels: Labels): boolean => strictness(labels, option) > 0;
+  if (!distinctLabels(removals).some(hasOption)) return {};
 
-  const [latest] = lastProtections(removals.filter(decidesEgress), name)
-    .filter(({ labels }) => hasList(labels))
-    .sort((a, b) => timeOf(b.labels, 'egressVia') - timeOf(a.labels, 'egressVia'));
-  return withOptionOf({}, latest?.labels ?? {}, 'egressVia');
+  const deciding = removals.filter((gone) => decidedOptions(gone).includes(option));
+  const [latest] = lastProtections(deciding, name)
+    .filter(({ labels }) => hasOption(labels))
+    .sort((a, b) => timeOf(b.labels, option) - timeOf(a.labels, option));
+
+  return withOptionOf({}, latest?.labels ?? {}, option);
 }
 
 /** The inherited options of a network that is removed after all of `removals`. */
@@ -89,11 +90,14 @@ export function withFixedLabels(protection: LastProtection, other: Labels): Last
   return withLabels(protection, addedFixedLabels(protection.labels, other));
 }
 
-/** Adds the egress hosts of `other` to a removal by a host of 0.5.0, which records only their time. */
-export function withOmittedEgressHosts(protection: LastProtection, other: Labels): LastProtection {
-  const [{ labels }, key] = [protection, 'egressVia' as const];
-  const isOmitted = !(OPTION_LABELS[key][0] in labels) && timeOf(labels, key) === timeOf(other, key);
-  return isOmitted ? withLabels(protection, onlyLabels(other, OPTION_LABELS[key])) : protection;
+/** Adds the options of `other` to a removal by an older host, which records only their times. */
+export function withOmittedOptions(protection: LastProtection, other: Labels): LastProtection {
+  const { labels } = protection;
+  const isOmitted = (option: InheritedOption): boolean =>
+    !(STORED_OPTIONS[option].label in labels) && timeOf(labels, option) === timeOf(other, option);
+
+  const keys = RESTORED_OPTIONS.filter(isOmitted).flatMap((option) => STORED_OPTIONS[option].labels);
+  return withLabels(protection, onlyLabels(other, keys));
 }
 
 function withLabels(protection: LastProtection, added: Labels): LastProtection {
@@ -105,7 +109,7 @@ function withLabels(protection: LastProtection, added: Labels): LastProtection {
 /** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
 export function inheritedLabels(labels: Labels): Labels {
   const keys: string[] = INHERITED_OPTIONS.flatMap((option) =>
-    strictness(labels, option) > 0 ? OPTION_LABELS[option] : [],
+    strictness(labels, option) > 0 ? STORED_OPTIONS[option].labels : [],
   );
   return onlyLabels(labels, [...keys, TIMES_LABEL]);
 }
@@ -117,7 +121,7 @@ export function mergeProtections(
 ): LastProtection | undefined {
   if (known === undefined || other === undefined) return known ?? other;
   const [winner, loser] = supersedes(other, known) ? [other, known] : [known, other];
-  const merged = withOmittedEgressHosts(mergeInheritedOptions(winner, loser), loser.labels);
+  const merged = withOmittedOptions(mergeInheritedOptions(winner, loser), loser.labels);
   return withFixedLabels(merged, loser.labels);
 }
 

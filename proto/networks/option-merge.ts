@@ -11,8 +11,6 @@ import { firstAddress } from '../prefix.ts';
 import { REVISION_MAX, encodeNetwork, labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import {
-  OPTION_LABELS,
-  TIMED_OPTIONS,
   TIMES_LABEL,
   onlyLabels,
   rulesMarkOf,
@@ -23,7 +21,10 @@ import {
   withoutRulesMark,
   withoutTimes,
 } from './change-times.ts';
-import type { Labels, TimedOption } from './change-times.ts';
+import type { Labels } from './change-times.ts';
+import { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, needsHostGateway } from './host-gateway.ts';
+import { STORED_OPTIONS, TIMED_OPTIONS } from './options.ts';
+import type { TimedOption } from './options.ts';
 import { strictness } from './protections.ts';
 
 /**
@@ -31,13 +32,6 @@ import { strictness } from './protections.ts';
  * because any old copy would otherwise restore the times, together with its old options.
  */
 export const UNTIMED_REVISION = 2 ** 31;
-
-/**
- * Marks the gateway addresses that are reserved for the hosts, because no user named them. The value is
- * `true` for both address families, or `4` or `6` for one.
- */
-export const RESERVED_GATEWAY_LABEL = 'overlayd.idle-gateway';
-export const BOTH_FAMILIES = 'true';
 
 /**
  * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs the label
@@ -86,7 +80,7 @@ export function withLaterOptions(own: Labels, other: Labels, isSameRevision: boo
 
 /** Copies one option with its time. */
 export function withOptionOf(labels: Labels, from: Labels, option: TimedOption): Labels {
-  const keys = OPTION_LABELS[option];
+  const keys = STORED_OPTIONS[option].labels;
   return withTime(
     { ...withoutLabels(labels, keys), ...onlyLabels(from, keys) },
     option,
@@ -98,8 +92,8 @@ export function withOptionOf(labels: Labels, from: Labels, option: TimedOption):
  * The next revision of a network, with these labels. The times are dropped if they have no room. Undefined
  * if the other labels have no room either.
  *
- * `mesh`, `routed` and `egress-via` make the hosts the gateway, which stays so when they are turned off. The
- * record then names the gateway addresses, so its subnet cannot be chosen again.
+ * Some options make the hosts the gateway, which stays so when those options are turned off. The record
+ * then names the gateway addresses, so its subnet cannot be chosen again.
  */
 export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | undefined {
   const { subnet, gateway, made } = network;
@@ -117,12 +111,6 @@ export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | und
     gateway: gateway || firstAddress(subnet),
     made: { ...made, revision, labels, gateway6, chosen },
   };
-}
-
-/** Whether the network has an option that works only with the hosts as its gateway. */
-export function needsHostGateway({ labels = {} }: { readonly labels?: Labels | undefined }): boolean {
-  if (strictness(labels, 'egressVia') > 0) return true;
-  return [...OPTION_LABELS.mesh, ...OPTION_LABELS.routed].some((key) => labels[key] === 'true');
 }
 
 function unmarkedBytes(network: MadeNetwork): Uint8Array {

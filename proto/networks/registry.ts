@@ -19,7 +19,7 @@ import {
   mergeProtections,
   nextProtection,
   withFixedLabels,
-  withOmittedEgressHosts,
+  withOmittedOptions,
 } from './last-protection.ts';
 import { UNTIMED_REVISION, mergeVersions } from './option-merge.ts';
 
@@ -176,7 +176,7 @@ export class NetworkRegistry {
     const own = nextProtection(this.removalsOf(name), name, known);
     // A definition without options or times may be an alias, whose options are those of another definition.
     const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;
-    if (isUntimed) return withOmittedEgressHosts(protection, own.labels);
+    if (isUntimed) return withOmittedOptions(protection, own.labels);
     if (Object.keys(own.labels).length === 0) return protection;
     const isLater = protection === undefined || known.revision > protection.revision;
     return mergeProtections(protection, isLater ? own : { ...own, generation: protection.generation });

@@ -2,7 +2,7 @@
  * What a network and a container runtime declare about network policy. compile.ts turns both into the rows of
  * rows.ts.
  */
-import { POLICY_MODES } from '../networks/protections.ts';
+import type { POLICY_MODES } from '../networks/options.ts';
 import type { PortPolicy } from './rows.ts';
 import type { PolicyText } from './rules.ts';
 
@@ -13,10 +13,6 @@ import type { PolicyText } from './rules.ts';
  * - `deny`: a container without `allow` accepts nothing.
  */
 export type PolicyMode = (typeof POLICY_MODES)[number];
-
-export function isStricter(mode: PolicyMode, than: PolicyMode): boolean {
-  return POLICY_MODES.indexOf(mode) > POLICY_MODES.indexOf(than);
-}
 
 /** The names by which rules refer to a container. They match in any case of letters. */
 export interface PolicyNames {

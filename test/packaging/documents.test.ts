@@ -99,6 +99,7 @@ const PRINTED_LINKS = [
   'docs/guides/outbound.md',
   'docs/guides/proxy.md',
   'docs/reference/configuration.md',
+  'docs/reference/network-options.md',
   'docs/reference/drop-reasons.md',
   'docs/reference/kubernetes.md#changing-the-subnet-or-the-encryption',
   'docs/reference/open-clusters.md',

@@ -14,7 +14,10 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/underlay\/own-address-port\./, 'init'],
   [/inspect\/explain\//, 'explain'],
   [/inspect\/flows\/rule-/, 'policy apply'],
-  [/networks\/(definitions\/definitions|host-gateway|network-spec|options)\./, 'networks create'],
+  [
+    /networks\/(definitions\/definitions|host-gateway|network-spec|option-table|cli\/option-flags)\./,
+    'networks create',
+  ],
   [/networks\/(protections\/encryption|definitions\/update)\./, 'networks update'],
   [/definitions\/uses\./, 'networks rm'],
   [/local\/(network-taps|local-networks)\./, 'networks attach'],

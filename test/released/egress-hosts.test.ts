@@ -68,7 +68,7 @@ await t.test('the list survives although its labels had no room for times', { sk
 
 await t.test('a successor on which the list cannot work is reported', { skip }, async (test) => {
   const { operator, a, b, c, create, recreate, typeFix, allHave } = await mixedHosts(test);
-  const lost = /warn: network "red" has no egress hosts, but a removed .* had egress-via=internet@b/;
+  const lost = /warn: network "red" lacks the option egress-via, but a removed .* had egress-via=internet@b/;
   await create(a, via(LIST));
   for (const [cause, spec] of Object.entries(OBSTACLES)) {
     await recreate(c, spec);

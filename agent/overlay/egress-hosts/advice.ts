@@ -2,7 +2,7 @@
  * Says why a host does not serve as an egress host, and what to do. The doctor and `explain` both print this
  * advice. Each command names the administrators, because `explain` may print it on any host.
  */
-import { NO_EGRESS_HOSTS } from '../../../proto/networks/protections.ts';
+import { NO_EGRESS_HOSTS } from '../../../proto/networks/options.ts';
 import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { egressRoutes } from '../networks/egress-via.ts';
 import type { EgressRoute } from '../networks/egress-via.ts';

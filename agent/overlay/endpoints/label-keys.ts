@@ -1,4 +1,5 @@
 /** Recognises and reports the keys of labels and options that are meant for overlayd, even if misspelt. */
+import { INHERITED_OPTIONS, STORED_OPTIONS } from '../../../proto/networks/options.ts';
 import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
@@ -18,7 +19,12 @@ export const CONTAINER_LABELS: readonly string[] = [
 /** Other programs may use a similar prefix, so it counts only before the name of a list of rules. */
 const OUR_KEY = /^\s*(overlayd\.|overl\w*[._:/-]allow([_-]out)?\s*$)/i;
 const PREFIX = /^\s*overl[a-z]*[._:/-]/i;
-const PROTECTIONS = ['allow', 'allow-out', 'policy', 'encrypted', 'guard', 'egress-via'];
+const PROTECTIONS = [
+  'allow',
+  'allow-out',
+  'encrypted',
+  ...INHERITED_OPTIONS.map((key) => STORED_OPTIONS[key].name),
+];
 
 export function ourKeys(labels: Readonly<Record<string, unknown>>): string[] {
   return Object.keys(labels).filter((key) => OUR_KEY.test(key));

@@ -1,11 +1,12 @@
 /** Parses the option `egress-via=DESTINATION@HOST+…`, which names the egress hosts of a network. */
 import { getOrInsert } from '../../../proto/maps.ts';
 import type { Labels } from '../../../proto/networks/change-times.ts';
-import { NO_EGRESS_HOSTS, egressListOf } from '../../../proto/networks/protections.ts';
+import { NO_EGRESS_HOSTS, STORED_OPTIONS } from '../../../proto/networks/options.ts';
 import { EVERYTHING } from '../../../proto/policy/classes.ts';
 import { exactCidr } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { LABEL_TEXT_MAX } from '../../platform/config/schema.ts';
+import type { NetworkDetail } from './schemas.ts';
 
 export const INTERNET = 'internet';
 
@@ -46,7 +47,7 @@ function parseItem(item: string): [destination: string, host: string] | undefine
 }
 
 export function egressRoutes(labels: Labels = {}): readonly EgressRoute[] {
-  const text = egressListOf(labels);
+  const text = labels[STORED_OPTIONS.egressVia.label] ?? NO_EGRESS_HOSTS;
   if (text === NO_EGRESS_HOSTS) return [];
   const routes = new Map<string, string[]>();
   for (const item of text.split('+').map(parseItem)) {
@@ -59,4 +60,16 @@ export function egressRoutes(labels: Labels = {}): readonly EgressRoute[] {
 /** All hosts that a network's option names, including standbys. */
 export function egressHostsOf(labels: Labels | undefined): string[] {
   return [...new Set(egressRoutes(labels).flatMap(({ hosts }) => hosts))];
+}
+
+/** One line for each destination, with the host that is in use. */
+export function describeEgressRoutes({ egressVia = [] }: NetworkDetail): string[] {
+  return egressVia.map(({ destination, hosts, host }) => {
+    const route = `${host ?? 'no host'} to ${destination}`;
+    const others = hosts.filter((each) => each !== host);
+    if (others.length === 0) return route;
+
+    const state = host === undefined ? 'unusable' : 'standby';
+    return `${route} (${state}: ${others.join(', ')})`;
+  });
 }

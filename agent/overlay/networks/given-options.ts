@@ -1,19 +1,11 @@
 /**
- * Parses the options of `network create -d overlayd --opt KEY[=VALUE]` of Docker and Podman. Unknown options
- * are errors, so that a typo is not ignored.
+ * Parses `--opt KEY[=VALUE]` for Docker, Podman, labels and overlayd's own commands. Unknown options are
+ * errors, so that a typo is not ignored.
  */
 import { didYouMean } from '../../platform/config/nearest.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { parseEgressVia } from './egress-via.ts';
-import {
-  NETWORK_OPTIONS,
-  OPTION_KEYS,
-  parseDiscovery,
-  parseGuardMode,
-  parsePolicyMode,
-  truthOf,
-} from './options.ts';
-import type { GivenOptions } from './options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionText } from './options.ts';
+import type { GivenOptions, OptionKey, OptionValues } from './options.ts';
 
 export interface NetworkOptions extends GivenOptions {
   /** The network's name in the cluster; default: its name in Docker. */
@@ -45,11 +37,8 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
     const key = OPTION_KEYS.find((each) =>
       [NETWORK_OPTIONS[each].name, NETWORK_OPTIONS[each].alias].includes(name),
     );
-    if (key === 'guard') options.guard = parseGuardMode(value);
-    else if (key === 'policy') options.policy = parsePolicyMode(value);
-    else if (key === 'discovery') options.discovery = parseDiscovery(value);
-    else if (key === 'egressVia') options.egressVia = parseEgressVia(value);
-    else if (key !== undefined) options[key] = truth(name, value);
+
+    if (key !== undefined) Object.assign(options, { [key]: parseOption(key, value, 'OVL_DOCKER_OPTION') });
     else if (name === 'name') options.name = readName(value);
     else if (name === 'vni') options.vni = integer(name, value, 1, VNI_MAX);
     else if (name === 'mtu' || name === DOCKER_MTU) options.mtu = integer(name, value, MTU_MIN, MTU_MAX);
@@ -58,6 +47,33 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
     else if (!name.startsWith('com.docker.')) throw unknown(name);
   }
   return options;
+}
+
+/**
+ * Parses the value of one option, in any case of letters. Throws OverlaydError, with `code` unless the option
+ * has its own.
+ */
+export function parseOption<K extends OptionKey>(key: K, text: string, code = 'OVL_USAGE'): OptionValues[K] {
+  const { name, parse, values, default: unset, ifInvalid } = NETWORK_OPTIONS[key];
+  if (parse !== undefined) return parse(text);
+
+  const choices = [...values.map(({ value }) => value), unset].filter((value) => value !== undefined);
+  const found = choices.find((value) => value === truthOf(text) || value === text.toLowerCase());
+  if (found !== undefined) return found;
+
+  const texts = choices.map(String);
+  const demand =
+    ifInvalid?.demand ?? `--opt ${name} must be ${texts.slice(0, -1).join(', ')} or ${texts.at(-1)}`;
+  throw new OverlaydError(ifInvalid?.code ?? code, `${demand}, not "${text}"`, {
+    hint: ifInvalid?.hint ?? `Use --opt ${optionText(key, choices[0])}, or omit the option.`,
+    exitCode: 2,
+  });
+}
+
+/** An option without a value, such as `--opt encrypted`, arrives as an empty string. */
+function truthOf(value: string): boolean | undefined {
+  if (['', 'true', '1', 'yes'].includes(value.toLowerCase())) return true;
+  return ['false', '0', 'no'].includes(value.toLowerCase()) ? false : undefined;
 }
 
 export function readName(value: string): string {

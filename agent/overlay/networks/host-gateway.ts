@@ -8,15 +8,26 @@
 import {
   BOTH_FAMILIES,
   RESERVED_GATEWAY_LABEL,
+  gatewayObstacle,
+  isGatewayReserved,
   needsHostGateway,
-} from '../../../proto/networks/option-merge.ts';
+  userGatewayOf,
+} from '../../../proto/networks/host-gateway.ts';
+import { GATEWAY_OPTIONS } from '../../../proto/networks/options.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { NetworkDefinition } from './interface.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionOf } from './options.ts';
-import type { GivenOptions } from './options.ts';
+import { NETWORK_OPTIONS, isSet, optionOf } from './options.ts';
+import type { GivenOptions, OptionKey } from './options.ts';
 
-export { BOTH_FAMILIES, RESERVED_GATEWAY_LABEL, needsHostGateway };
+export {
+  BOTH_FAMILIES,
+  RESERVED_GATEWAY_LABEL,
+  gatewayObstacle,
+  isGatewayReserved,
+  needsHostGateway,
+  userGatewayOf,
+};
 
 /** The address fields of a network in the cluster's records, the configuration or the admin API. */
 export type Addressing = {
@@ -55,20 +66,6 @@ export function hostAddressOf(network: Addressing, family: 4 | 6): string | unde
 }
 
 /**
- * Whether the gateway address is reserved for the hosts. An option that needs the hosts reserves it without
- * the label.
- */
-export function isGatewayReserved(network: Addressing, family: 4 | 6): boolean {
-  const value = network.labels?.[RESERVED_GATEWAY_LABEL];
-  return value === BOTH_FAMILIES || value === String(family) || needsHostGateway(network);
-}
-
-/** The gateway address that a user named, if any. */
-export function userGatewayOf(network: Addressing, family: 4 | 6): string | undefined {
-  return isGatewayReserved(network, family) ? undefined : gatewayOf(network, family);
-}
-
-/**
  * The default gateway of a container. `egress` lists the address families in which its host provides outbound
  * access.
  */
@@ -87,24 +84,19 @@ export function gatewayFor(
  */
 export function checkHostGateway(network: string, options: GivenOptions, isInternal: boolean): void {
   if (!isInternal && options.hostGateway !== false) return;
-  const [flag, why] = isInternal
-    ? ['--internal', 'it is internal']
-    : ['--opt host-gateway=false', 'its hosts are not its gateway'];
-  for (const key of OPTION_KEYS) {
-    const { name, needsGateway } = NETWORK_OPTIONS[key];
-    if (needsGateway === undefined || !isSet(key, options[key])) continue;
-    throw new OverlaydError(needsGateway.code, `network "${network}" ${needsGateway.refusal}: ${why}`, {
-      hint: `Omit ${flag}, or --opt ${name}.`,
-      exitCode: 2,
-    });
-  }
+
+  const key = GATEWAY_OPTIONS.find((each) => isSet(each, options[each]));
+  if (key === undefined) return;
+
+  const { name, ifNoGateway } = NETWORK_OPTIONS[key];
+  const refusal = ifNoGateway?.refusal ?? `cannot have --opt ${name}`;
+  const flag = isInternal ? '--internal' : '--opt host-gateway=false';
+  const why = isInternal ? 'it is internal' : 'its hosts are not its gateway';
+  throw unmetNeed(key, `network "${network}" ${refusal}: ${why}`, `Omit ${flag}, or --opt ${name}.`);
 }
 
-/** Completes "the network …" with the reason why the hosts may not be its gateway. */
-export function gatewayObstacle(network: Addressing): string | undefined {
-  if (network.internal) return 'is internal';
-  if (!optionOf(network, 'hostGateway')) return 'has --opt host-gateway=false';
-  // A router of the user may hold an address that the user named.
-  const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
-  return named === undefined ? undefined : `was created with the gateway ${named}`;
+/** The error for a network that lacks what this option needs. */
+export function unmetNeed(key: OptionKey, message: string, hint: string): OverlaydError {
+  const code = NETWORK_OPTIONS[key].ifNoGateway?.code ?? 'OVL_NETWORK_INVALID';
+  return new OverlaydError(code, message, { hint, exitCode: 2 });
 }

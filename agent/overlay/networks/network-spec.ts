@@ -119,7 +119,7 @@ export function differences(spec: NetworkSpec, network: NetworkDefinition): stri
     const is = Object.hasOwn(network.labels, key) ? network.labels[key] : undefined;
     const isDefault =
       is === undefined &&
-      Object.values(NETWORK_OPTIONS).some((row) => row.label === key && row.default === wanted);
+      Object.values(NETWORK_OPTIONS).some((row) => row.label === key && `${row.default}` === wanted);
     if (is !== wanted && !isDefault) found.push(`label ${key} is ${is ?? 'not set'}, not ${wanted}`);
   }
   return found;

@@ -79,7 +79,8 @@ export function createCommand(spec: NetworkSpec): string {
     ...(spec.internal === true ? ['--internal'] : []),
     ...Object.entries(spec.labels ?? {}).flatMap(([key, value]) => {
       const option = Object.values(NETWORK_OPTIONS).find(({ label }) => label === key);
-      return option?.cliValues ? flag('opt', `${option.name}=${value}`) : flag('label', `${key}=${value}`);
+      if (option === undefined || option.isDriverOnly) return flag('label', `${key}=${value}`);
+      return flag('opt', `${option.name}=${value}`);
     }),
   ].join(' ');
 }

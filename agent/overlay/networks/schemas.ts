@@ -1,6 +1,6 @@
 /** Schemas of networks for the API and `-o json`. */
 import { z } from 'zod';
-import { POLICY_MODES } from '../../../proto/networks/protections.ts';
+import { POLICY_MODES } from '../../../proto/networks/options.ts';
 import { count } from '../../platform/api/schema.ts';
 
 export const networkSummarySchema = z.object({

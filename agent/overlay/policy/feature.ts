@@ -6,10 +6,10 @@
  * the cluster has a mode, this feature follows neither hosts nor endpoints of other hosts.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { valueLevel } from '../../../proto/networks/options.ts';
 import { classOf, hostLinkForbidden, isInAny } from '../../../proto/policy/classes.ts';
 import { closedPort, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { DescribedRule, PolicyNetwork } from '../../../proto/policy/compile.ts';
-import { isStricter } from '../../../proto/policy/declared.ts';
 import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
@@ -332,8 +332,10 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     const before = this.#modes;
     this.#modes = Object.fromEntries(networks.map(({ id, mode }) => [id, mode]));
     if (!isDeepStrictEqual(before, this.#modes)) this.#saving.schedule();
-    if (networks.some(({ id, mode }) => isEnforcing(mode) && isStricter(mode, before[id] ?? 'off')))
-      this.#tighten();
+
+    const enforcesMore = ({ id, mode }: PolicyNetwork): boolean =>
+      isEnforcing(mode) && valueLevel('policy', mode) > valueLevel('policy', before[id]);
+    if (networks.some(enforcesMore)) this.#tighten();
   }
 
   #tighten(): void {

@@ -1,6 +1,6 @@
 /** `policy.json`: what the next run needs before gossip and the Kubernetes API server have answered. */
 import { z } from 'zod';
-import { POLICY_MODES } from '../../../proto/networks/protections.ts';
+import { POLICY_MODES } from '../../../proto/networks/options.ts';
 import type { PolicyMode } from '../../../proto/policy/declared.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { SetDefinition } from './interface.ts';

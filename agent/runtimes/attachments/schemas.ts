@@ -1,6 +1,6 @@
 /** The requests and responses of the attach API. */
 import { z } from 'zod';
-import { POLICY_MODES } from '../../../proto/networks/protections.ts';
+import { POLICY_MODES } from '../../../proto/networks/options.ts';
 import { ALIASES_MAX } from '../../../proto/state/values/aliases.ts';
 import { HEALTH } from '../../../proto/state/values/endpoint.ts';
 

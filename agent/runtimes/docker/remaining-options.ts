@@ -4,18 +4,15 @@ import { hlcMs } from '../../../proto/state/records/hlc.ts';
 import type { NetworkOrigin } from '../../../proto/state/values/network.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { quoted } from '../../platform/base/shell.ts';
-import { optionOf, optionText } from '../../overlay/networks/options.ts';
+import {
+  NETWORK_OPTIONS,
+  UPDATABLE_KEYS,
+  defaultText,
+  optionOf,
+  optionText,
+} from '../../overlay/networks/options.ts';
 import type { NetworkRecord } from './driver/driver-store.ts';
 import { DOCKER_LABEL } from './driver/resolver.ts';
-
-/** The values that make a network more open than by default, and the updates that undo them. */
-const OPENING = [
-  ['mesh', true, 'mesh=false'],
-  ['routed', true, 'routed=false'],
-  ['guard', 'off', 'guard=default'],
-  ['discovery', true, 'discovery=false'],
-  ['discovery', 'all', 'discovery=false'],
-] as const;
 
 /** Only the host that has created the network reports them, because any other host may only name it. */
 export function remainingOptions(
@@ -28,13 +25,18 @@ export function remainingOptions(
     const own = records.filter(({ overlay }) => overlay?.id === id);
     if (own.some(({ sinceMs, awaitsLabels }) => sinceMs <= hlcMs(origin.hlc) || awaitsLabels)) return [];
     const { name } = own[0]!.overlay!;
-    return OPENING.flatMap(([key, value, undo]): Finding | [] => {
+    return UPDATABLE_KEYS.flatMap((key): Finding | [] => {
+      const value = optionOf(origin, key);
+      const opens = NETWORK_OPTIONS[key].values.some((choice) => choice.value === value && choice.opens);
+      if (!opens) return [];
+
       const isRequested = own.some(
         ({ options, hasRoutedLabel }) => options[key] === value || (key === 'routed' && hasRoutedLabel),
       );
       const isUpdated = timeOf(origin.labels, key) >= 0;
-      if (isRequested || isUpdated || optionOf(origin, key) !== value) return [];
+      if (isRequested || isUpdated) return [];
       const option = optionText(key, value);
+      const undo = optionText(key, defaultText(key));
       const update = (text: string): string => `"overlayd networks update ${quoted(name)} --opt ${text}"`;
       return {
         check: 'docker-option',

@@ -2,6 +2,7 @@
  * Reports the ignored labels of all containers and networks of Docker or Podman, also of those that overlayd
  * does not serve. The doctor gets a new list, and the log gets each container when it has started.
  */
+import { STORED_OPTIONS } from '../../../proto/networks/options.ts';
 import { FindingLog, limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -21,16 +22,7 @@ export interface LabelReportDeps {
 const LISTING_MS = 4_000;
 /** Other drivers may have an option of the same name, as Swarm's has `encrypted`. */
 const BUILT_IN_DRIVERS = ['bridge', 'macvlan', 'ipvlan'];
-const OWN_OPTIONS = [
-  'encrypted',
-  'policy',
-  'guard',
-  'mesh',
-  'routed',
-  'discovery',
-  'egress-via',
-  'allow-out',
-];
+const OWN_OPTIONS = ['encrypted', ...Object.values(STORED_OPTIONS).map(({ name }) => name), 'allow-out'];
 
 export class LabelReport {
   readonly #deps: LabelReportDeps;

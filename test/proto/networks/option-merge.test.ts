@@ -1,15 +1,16 @@
 import { array, assert, constantFrom, nat, property, record } from 'fast-check';
 import t from 'tap';
 import {
-  OPTION_LABELS,
   TIMES_LABEL,
   rulesMarkOf,
   timeOf,
   withRulesMark,
   withTime,
 } from '../../../proto/networks/change-times.ts';
-import type { Labels, TimedOption } from '../../../proto/networks/change-times.ts';
+import type { Labels } from '../../../proto/networks/change-times.ts';
 import { UNTIMED_REVISION, mergeVersions, revised } from '../../../proto/networks/option-merge.ts';
+import { STORED_OPTIONS } from '../../../proto/networks/options.ts';
+import type { TimedOption } from '../../../proto/networks/options.ts';
 import { REVISION_MAX, decodeNetwork, encodeNetwork } from '../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../proto/state/values/network.ts';
 import { testSeed } from '../../seed.ts';
@@ -22,7 +23,7 @@ function network(labels: Labels = {}, revision = 0): MadeNetwork {
 }
 
 const update = (before: MadeNetwork, option: TimedOption, value: string, atMs: number): MadeNetwork =>
-  revised(before, withTime({ ...before.made.labels, [OPTION_LABELS[option][0]]: value }, option, atMs))!;
+  revised(before, withTime({ ...before.made.labels, [STORED_OPTIONS[option].label]: value }, option, atMs))!;
 
 /** 0.4.0 keeps the higher revision, and then the lower bytes. */
 const mergeWhole = (a: MadeNetwork, b: MadeNetwork): MadeNetwork =>
@@ -60,7 +61,7 @@ void t.test('each option keeps its latest value on all hosts, including one with
         hosts[from] = mergeVersions(before, { ...before, made: { ...before.made, labels } });
       } else {
         hosts[from] = update(before, option as TimedOption, value, atMs);
-        latest.set(OPTION_LABELS[option as TimedOption][0], value);
+        latest.set(STORED_OPTIONS[option as TimedOption].label, value);
       }
     }
     for (let i = 0; i < 48; i++) send(i & 3, (i >> 2) & 3);

@@ -4,10 +4,11 @@
  * the operator has set the option.
  */
 import { z } from 'zod';
-import { TIMED_OPTIONS, timeOf } from '../../../../proto/networks/change-times.ts';
+import { timeOf } from '../../../../proto/networks/change-times.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
 import { ENCRYPTED_LABEL } from '../../../../proto/networks/option-merge.ts';
-import { NO_EGRESS_HOSTS, losesOption } from '../../../../proto/networks/protections.ts';
+import { TIMED_OPTIONS } from '../../../../proto/networks/options.ts';
+import { losesOption } from '../../../../proto/networks/protections.ts';
 import { NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
@@ -135,7 +136,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
   const { name: option, default: unset = 'default' } = NETWORK_OPTIONS[key];
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${option}=${quoted(to)}"`;
   const check = key === 'policy' || key === 'guard' ? key : 'network';
-  if (merge?.kind === 'successor' && former === NO_EGRESS_HOSTS) {
+  if (merge?.kind === 'successor' && key === 'egressVia' && former === unset) {
     return {
       check,
       severity: 'warn',

@@ -1,27 +1,37 @@
 /**
- * Reports the networks that lack a fixed protection or the egress hosts of a removed network of their name.
+ * Reports the networks that lack a fixed protection or a restored option of a removed network of their name.
  * The findings follow from the cluster's records, so every host reports them, whichever host and runtime has
  * created the network.
  */
-import { OPTION_LABELS, withoutLabels } from '../../../../proto/networks/change-times.ts';
-import { RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/option-merge.ts';
-import { NO_EGRESS_HOSTS, PROTECTIONS, levelOf } from '../../../../proto/networks/protections.ts';
+import { withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/host-gateway.ts';
+import { GATEWAY_OPTIONS } from '../../../../proto/networks/options.ts';
+import { PROTECTIONS, levelOf } from '../../../../proto/networks/protections.ts';
 import type { FixedProtection } from '../../../../proto/networks/protections.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
-import type { NetworkDefinitions } from '../definitions/definitions.ts';
+import type { LostOption, NetworkDefinitions } from '../definitions/definitions.ts';
 import { userGatewayOf } from '../host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
-import { encryptCommand, requestLabels } from '../options.ts';
+import {
+  NETWORK_OPTIONS,
+  defaultText,
+  encryptCommand,
+  isSet,
+  optionOf,
+  optionText,
+  optionsOf,
+  requestLabels,
+} from '../options.ts';
 import { createCommand } from '../own-role.ts';
 import { recreation } from '../subnets/route-overlaps.ts';
 
 /** Docker's driver replaces a new network after reading Docker's labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
 
-type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'lostEgressHosts' | 'resolved'>;
+type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'lostOptions' | 'resolved'>;
 
 interface Loss {
   readonly key: string;
@@ -67,11 +77,16 @@ export class LostProtections {
 
   #find(): Loss[] {
     const expected = this.#definitions.expectedProtections();
-    const lists = this.#definitions.lostEgressHosts();
-    return (expected.size + lists.size === 0 ? [] : this.#definitions.list()).flatMap((network) => {
+    const options = this.#definitions.lostOptions();
+    if (expected.size + options.length === 0) return [];
+
+    return this.#definitions.list().flatMap((network) => {
       const all = (expected.get(network.name) ?? []).filter((each) => levelOf(network, each) === 0);
-      const findings = all.map((lost) => findingOf(network, lost, all));
-      if (lists.has(network.name)) findings.push(egressFinding(network.name, lists.get(network.name)!));
+      const findings = [
+        ...all.map((lost) => findingOf(network, lost, all)),
+        ...options.filter(({ name }) => name === network.name).map(optionFinding),
+      ];
+
       return findings.map((finding) => ({ key: `${network.id} ${finding.what}`, network, finding }));
     });
   }
@@ -95,12 +110,20 @@ function findingOf(
   };
 }
 
-function egressFinding(name: string, list: string): Finding {
+function optionFinding({ name, key, labels }: LostOption): Finding {
+  const { name: option, needs = 'room' } = NETWORK_OPTIONS[key];
+  const former = optionText(key, optionOf({ labels }, key));
+  const settings = {
+    nat: 'the hosts as its gateway, NAT',
+    gateway: 'the hosts as its gateway',
+    room: 'fewer labels',
+  };
+
   return {
     check: 'lost-protection',
     severity: 'warn',
-    what: `network "${name}" has no egress hosts, but a removed network of that name had egress-via=${list}`,
-    cure: `If the change is intended, run "overlayd networks update ${name} --opt egress-via=none". Otherwise ${recreation(name, 'the hosts as its gateway, NAT')}`,
+    what: `network "${name}" lacks the option ${option}, but a removed network of that name had ${former}`,
+    cure: `If the change is intended, run "overlayd networks update ${name} --opt ${optionText(key, defaultText(key))}". Otherwise ${recreation(name, settings[needs])}`,
   };
 }
 
@@ -108,12 +131,14 @@ function egressFinding(name: string, list: string): Finding {
 function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtection[]): NetworkSpec {
   const { mtu, gateway: _gateway, gateway6: _gateway6, ...kept } = network;
   const [gateway, gateway6] = [userGatewayOf(network, 4), userGatewayOf(network, 6)];
-  const labels = withoutLabels(network.labels, [
-    ...OPTION_LABELS.mesh,
-    ...OPTION_LABELS.routed,
-    RESERVED_GATEWAY_LABEL,
-  ]);
-  const egressVia = levelOf(network, 'egressVia') > 0 ? NO_EGRESS_HOSTS : undefined;
+
+  const gatewayLabels = GATEWAY_OPTIONS.flatMap((key) => NETWORK_OPTIONS[key].labels);
+  const labels = withoutLabels(network.labels, [...gatewayLabels, RESERVED_GATEWAY_LABEL]);
+
+  // The request names these defaults, because the new network could otherwise inherit the options.
+  const ruledOut = GATEWAY_OPTIONS.filter((key) => isSet(key, optionOf(network, key)));
+  const options = { ...optionsOf({}, ruledOut), hostGateway: !lost.includes('no-host-gateway') };
+
   return {
     ...kept,
     ...(gateway !== undefined && { gateway }),
@@ -121,6 +146,6 @@ function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtectio
     // Encryption lowers the largest MTU.
     ...(lost.includes('encrypted') ? { encrypted: true } : { mtu }),
     internal: network.internal || lost.includes('internal'),
-    labels: { ...labels, ...requestLabels({ hostGateway: !lost.includes('no-host-gateway'), egressVia }) },
+    labels: { ...labels, ...requestLabels(options) },
   };
 }

@@ -2,10 +2,11 @@
  * The record in which a worker tells the administrators that it has changes which they lack (unshared.ts).
  *
  * The record changes nothing, and only the doctor reads it. A worker may lie, so the administrator checks the
- * updates against its own networks, and prints a command only for the settings that protect more. Egress
- * hosts are not among them, because a worker could name itself and so read the traffic.
+ * updates against its own networks, and prints a command only for the settings that protect more. Lists
+ * are not among them: a worker could name itself as an egress host, and so read the traffic.
  */
 import { z } from 'zod';
+import type { TimedOption } from '../../../../proto/networks/options.ts';
 import { strictness } from '../../../../proto/networks/protections.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import type { StateNode } from '../../../../proto/state/interface.ts';
@@ -23,9 +24,13 @@ const KEY = Uint8Array.of(0);
 /** This many updates fit into a record. */
 const UPDATES_MAX = 6;
 
+const LISTS: Partial<Record<TimedOption, true>> = {};
+for (const key of UPDATABLE_KEYS) if (NETWORK_OPTIONS[key].isList) LISTS[key] = true;
+const reportedUpdate: z.ZodType<NetworkUpdate> = networkUpdateSchema.omit(LISTS).strip();
+
 const reportSchema = z.object({
   /** The updates, each with the ID of its network. */
-  updates: z.array(z.tuple([z.string(), networkUpdateSchema.omit({ egressVia: true }).strip()])),
+  updates: z.array(z.tuple([z.string(), reportedUpdate])),
   /** The worker's own doctor reports changes, which may be of any kind. */
   isLasting: z.boolean(),
 });

@@ -1,7 +1,6 @@
 /** `overlayd networks create` and `rm`, for all hosts; `attach` and `detach`, for this one. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { parseEgressVia } from '../egress-via.ts';
 import { networksApi } from '../commands/api.ts';
 import { networkCreateSchema } from '../../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../../platform/config/schema.ts';
@@ -14,26 +13,11 @@ import { forEachName } from '../../../platform/cli/several.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
-import {
-  NETWORK_OPTIONS,
-  OPTION_KEYS,
-  optionLabels,
-  optionText,
-  parseDiscovery,
-  parseGuardMode,
-  parsePolicyMode,
-  requestLabels,
-} from '../options.ts';
+import { parseOption } from '../given-options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionText, requestLabels } from '../options.ts';
 import type { Labels } from '../options.ts';
-
-/** Flags that `create` and `update` both accept in place of `--opt`. */
-export interface OptionFlags {
-  readonly opt?: readonly string[];
-  readonly policy?: string;
-  readonly allowOut?: string[];
-  readonly mesh?: true;
-  readonly routed?: true;
-}
+import { optsOf, pairOf, withOptionFlags } from './option-flags.ts';
+import type { Opt, OptionFlags } from './option-flags.ts';
 
 interface CreateFlags extends OptionFlags {
   readonly subnet?: readonly string[];
@@ -48,39 +32,10 @@ interface CreateFlags extends OptionFlags {
 /** The value of `--gateway` that is short for `--opt host-gateway=false`. */
 const NO_GATEWAY = 'none';
 
-const CLI_KEYS = OPTION_KEYS.filter((key) => NETWORK_OPTIONS[key].cliValues !== undefined);
+const CLI_KEYS = OPTION_KEYS.filter((key) => !NETWORK_OPTIONS[key].isDriverOnly);
 const CLI_CHOICES = CLI_KEYS.flatMap((key) =>
   NETWORK_OPTIONS[key].values.map(({ value, help }) => ({ text: optionText(key, value), help })),
 );
-
-export function withOptionFlags(command: Command): Command {
-  return command
-    .option('--policy <MODE>', 'the mode of network policy: off, audit, labels or deny')
-    .addOption(
-      new Option(
-        '--allow-out <RULES>',
-        'let every container reach only the other containers and these rules; sets the mode labels unless the mode is deny; repeatable',
-      ).argParser(collect),
-    )
-    .option('--mesh', 'the same as --opt mesh')
-    .option('--routed', 'the same as --opt routed');
-}
-
-/** Returns all options as `--opt` spells them. Throws OverlaydError if a flag contradicts `--opt`. */
-export function optsOf({ opt = [], policy, mesh, routed }: OptionFlags): string[] {
-  const flags = Object.entries({ policy, mesh, routed }).filter(([, value]) => value !== undefined);
-  for (const [key, value] of opt.map(pairOf))
-    if (flags.some(([flag, given]) => flag === key && String(given) !== (value || 'true')))
-      throw new OverlaydError('OVL_USAGE', `--${key} contradicts --opt ${key}=${printable(value)}`, {
-        exitCode: 2,
-      });
-  // The lists of a repeated egress-via are joined, because the last value of an option would win.
-  const lists = opt
-    .map(pairOf)
-    .flatMap(([key, value]) => (key.toLowerCase() === NETWORK_OPTIONS.egressVia.name ? value : []));
-  if (lists.length > 1) flags.push([NETWORK_OPTIONS.egressVia.name, lists.join('+')]);
-  return [...opt, ...flags.map(([key, value]) => (value === true ? key : `${key}=${value}`))];
-}
 
 export function createCommand(context: CliContext): Command {
   const create = clientVerb('create', 'create a network on all hosts', [
@@ -236,16 +191,20 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
       exitCode: 2,
     });
   }
-  const labelOpts = optsOf(flags).filter((each) => pairOf(each)[0] !== 'encrypted');
-  const opts = hasNoGateway ? [...labelOpts, 'host-gateway=false'] : labelOpts;
-  const labels = { ...Object.fromEntries(label.map(pairOf)), ...Object.assign({}, ...opts.map(labelsOf)) };
+
+  const allOpts = optsOf(flags);
+  const opts = allOpts.filter(([option]) => option !== 'encrypted');
+  if (hasNoGateway) opts.push([NETWORK_OPTIONS.hostGateway.name, 'false']);
+  const labels = Object.fromEntries(label.map(pairOf));
+  for (const opt of opts) Object.assign(labels, labelsOf(opt));
+
   const given = {
     name,
     subnets,
     gateways: hasNoGateway ? undefined : gateway,
     vni: vni === undefined ? undefined : numberIfDigits(vni),
     mtu: mtu === undefined ? undefined : numberIfDigits(mtu),
-    encrypted: encryptionOf(flags),
+    encrypted: encryptionOf(flags, allOpts),
     internal,
     allowOut: flags.allowOut,
     labels: label.length + opts.length === 0 ? undefined : labels,
@@ -259,8 +218,8 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
 }
 
 /** Returns undefined if the flags leave encryption to the cluster's default. */
-function encryptionOf({ encrypted, opt = [] }: CreateFlags): boolean | undefined {
-  const values = opt.map(pairOf).flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
+function encryptionOf({ encrypted }: CreateFlags, opts: readonly Opt[]): boolean | undefined {
+  const values = opts.flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
   const [value, ...others] = new Set([...values, ...(encrypted === true ? ['true'] : [])]);
   if (value === undefined) return undefined;
   if (others.length === 0 && ['true', 'false'].includes(value)) return value === 'true';
@@ -272,22 +231,12 @@ function flagOf(key: PropertyKey | undefined): string {
   return `--${String(key).replace(/s$/, '').replace('label', 'label KEY=VALUE')}`;
 }
 
-function labelsOf(opt: string): Labels {
-  const [name, value] = pairOf(opt);
+function labelsOf([name, value]: Opt): Labels {
   const key = CLI_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
-  if (key === 'guard') return optionLabels({ guard: parseGuardMode(value) });
-  if (key === 'discovery') return optionLabels({ discovery: parseDiscovery(value) });
-  if (key === 'egressVia') return requestLabels({ egressVia: parseEgressVia(value) });
-  if (key === 'policy') return requestLabels({ policy: parsePolicyMode(value) });
-  if (key !== undefined && NETWORK_OPTIONS[key].cliValues?.includes(value))
-    return optionLabels({ [key]: value !== 'false' });
+  if (key !== undefined) return requestLabels({ [key]: parseOption(key, value) });
+
   const choices = CLI_CHOICES.map(({ text }) => text).join(', ');
   throw new OverlaydError('OVL_USAGE', `unknown --opt ${name}: valid options are encrypted, ${choices}`, {
     exitCode: 2,
   });
-}
-
-export function pairOf(text: string): [string, string] {
-  const at = text.indexOf('=');
-  return at === -1 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
 }

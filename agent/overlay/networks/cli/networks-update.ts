@@ -7,30 +7,28 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { networksApi } from '../commands/api.ts';
-import { parseEgressVia } from '../egress-via.ts';
+import { parseOption } from '../given-options.ts';
 import {
+  DEFAULT_WORD,
   NETWORK_OPTIONS,
   UPDATABLE_KEYS,
   isSet,
-  networkUpdateSchema,
   optionOf,
-  parsePolicyMode,
+  optionText,
+  updateChoices,
 } from '../options.ts';
-import type { NetworkUpdate } from '../options.ts';
-import { optsOf, outboundNote, pairOf, withOptionFlags } from './networks-change.ts';
-import type { OptionFlags } from './networks-change.ts';
+import type { NetworkUpdate, OptionKey } from '../options.ts';
+import type { NetworkDetail } from '../schemas.ts';
+import { outboundNote } from './networks-change.ts';
+import { optsOf, withOptionFlags } from './option-flags.ts';
+import type { Opt, OptionFlags } from './option-flags.ts';
 
-const CHOICES =
-  'encrypted, mesh=true|false, routed=true|false, discovery=true|all|false, egress-via=DESTINATION@HOST|none, guard=default|strict|off or policy=off|audit|labels|deny';
+const OPTION_CHOICES = UPDATABLE_KEYS.map((key) => optionText(key, updateChoices(key).join('|')));
+const CHOICES = `${OPTION_CHOICES.join(', ')} or encrypted`;
 const ENCRYPTION_NOTE =
   'If a Compose file, script or manifest sets encrypted=false for this network, change it to true.\n';
 /** Scripts parse the result, so the other options appear only where they are used. */
-const ALWAYS_SHOWN = new Set(['mesh', 'routed', 'guard', 'policy']);
-const BOOLEANS = new Map([
-  ['', true],
-  ['true', true],
-  ['false', false],
-]);
+const ALWAYS_SHOWN: readonly OptionKey[] = ['mesh', 'routed', 'guard', 'policy'];
 
 interface UpdateFlags extends OptionFlags {
   readonly encrypted?: true;
@@ -63,14 +61,23 @@ export function updateCommand(context: CliContext): Command {
       );
       for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
       if (options.output === 'json') return printJson(context, network);
-      const values = UPDATABLE_KEYS.filter(
-        (key) => ALWAYS_SHOWN.has(key) || key in body || isSet(key, optionOf(network, key)),
-      ).map((key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? 'default'}`);
-      if (body.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
-      context.out(`network ${printable(network.name)}: ${values.join(', ')}\n`);
+
+      context.out(`network ${printable(network.name)}: ${shownValues(network, body).join(', ')}\n`);
       if (body.encrypted && network.changed) context.err(ENCRYPTION_NOTE);
       if (body.allowOut ?? body.policy) context.err(outboundNote(network));
     });
+}
+
+function shownValues(network: NetworkDetail, update: NetworkUpdate): string[] {
+  const used = UPDATABLE_KEYS.filter((key) => key in update || isSet(key, optionOf(network, key)));
+  const shown = new Set([...ALWAYS_SHOWN, ...used]);
+  const values = Array.from(
+    shown,
+    (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? DEFAULT_WORD}`,
+  );
+
+  if (update.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
+  return values;
 }
 
 export function updateOf({ encrypted, confirm, allowOut, ...flags }: UpdateFlags): NetworkUpdate {
@@ -85,13 +92,20 @@ export function updateOf({ encrypted, confirm, allowOut, ...flags }: UpdateFlags
   });
 }
 
-function readOption(text: string): NetworkUpdate {
-  const [key, value] = pairOf(text.toLowerCase());
-  // The names of hosts keep their case.
-  if (key === NETWORK_OPTIONS.egressVia.name) return { egressVia: parseEgressVia(pairOf(text)[1]) };
-  if (key === 'policy') return { policy: parsePolicyMode(value) };
-  const result = networkUpdateSchema.safeParse({ [key]: BOOLEANS.get(value) ?? value });
-  if (result.success && key !== 'confirm') return result.data;
+function readOption([name, value]: Opt): NetworkUpdate {
+  const word = value.toLowerCase();
+  if (name === 'encrypted' && ['', 'true'].includes(word)) return { encrypted: true };
+
+  const key = UPDATABLE_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
+  if (key !== undefined) {
+    const choices = updateChoices(key);
+    if (!choices.includes(DEFAULT_WORD)) return { [key]: parseOption(key, value) };
+
+    // Only an update has the word for the default, so the common parser would refuse it.
+    if (choices.includes(word)) return { [key]: word };
+  }
+
+  const text = value === '' ? name : `${name}=${value}`;
   throw new OverlaydError('OVL_USAGE', `--opt ${printable(text)} cannot be set on an existing network`, {
     hint: `Use ${CHOICES}. To change anything else, remove the network and create it again.`,
     exitCode: 2,

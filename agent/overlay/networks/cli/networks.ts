@@ -11,7 +11,7 @@ import type { CliContext } from '../../../platform/cli/context.ts';
 import { describeUse } from '../definitions/uses.ts';
 import { printFields, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
-import { optionOf } from '../options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionOf } from '../options.ts';
 import { networksApi } from '../commands/api.ts';
 
 export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
@@ -27,6 +27,11 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
   { title: 'STATUS', value: ({ status }) => status },
   { title: 'ID', wide: true, value: ({ id }) => id },
   { title: 'POLICY', value: ({ policy }) => policy },
+  {
+    title: 'OPTIONS',
+    wide: true,
+    value: ({ options }) => (options?.length ? printable(options.join(' ')) : undefined),
+  },
 ];
 const VERBS = ['ls', 'create', 'inspect', 'update', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
 
@@ -80,53 +85,77 @@ function inspectCommand(context: CliContext): Command {
     });
 }
 
+type Field = [title: string, value: string | number | undefined];
+
 function renderNetwork(network: NetworkDetail): string {
-  const { name, vni, tap, mtu, subnet, gateway, ipRange, encrypted, members, macs, staticPeers } = network;
-  const { subnet6, gateway6, uses = [], conflicts = [], docker } = network;
-  const discovery = optionOf(network, 'discovery');
-  const dockerStep = docker?.pending ? 'it will appear when Docker runs' : `run: ${docker?.command}`;
-  const rows: [string, string | number | undefined][] = [
-    ['name', name],
-    ...(network.id === undefined ? [] : [['id', network.id] as [string, string]]),
+  const fields = [...addressFields(network), ...optionFields(network), ...useFields(network)];
+
+  const lines = fields.map(
+    ([title, value = '']) => `${title.padEnd(12)} ${printable(String(value)) || '-'}\n`,
+  );
+  return lines.join('');
+}
+
+function addressFields(network: NetworkDetail): Field[] {
+  const { name, id, vni, tap, mtu, ipRange, exits = [], egressHosts = [] } = network;
+  const bothFamilies = (...texts: (string | undefined)[]): string => texts.filter(Boolean).join(' ');
+
+  const fields: Field[] = [['name', name]];
+  if (id !== undefined) fields.push(['id', id]);
+  fields.push(
     ['vni', vni],
     ['tap', tap],
     ['mtu', mtu],
-    ['subnet', subnet6 === undefined ? subnet : `${subnet ?? ''} ${subnet6}`],
-    ['gateway', gateway6 === undefined ? gateway : `${gateway ?? ''} ${gateway6}`],
+    ['subnet', bothFamilies(network.subnet, network.subnet6)],
+    ['gateway', bothFamilies(network.gateway, network.gateway6)],
     ['ip range', ipRange],
-    ['egress', network.exits?.join(', ')],
-    ...(network.egressVia ?? []).map(({ destination, hosts, host }): [string, string] => {
-      const others = hosts.filter((each) => each !== host).join(', ');
-      const rest = others && ` (${host === undefined ? 'unusable' : 'standby'}: ${others})`;
-      return ['egress via', `${host ?? 'no host'} to ${destination}${rest}`];
-    }),
-    ['encrypted', encrypted ? 'yes' : 'no'],
-    ...(network.internal === true ? [['internal', 'yes'] as [string, string]] : []),
-    ...(network.routed === true ? [['routed', 'yes'] as [string, string]] : []),
-    ...(network.mesh === true ? [['mesh', 'yes'] as [string, string]] : []),
-    ...(discovery === false
-      ? []
-      : [['discovery', discovery === true ? 'yes' : discovery] as [string, string]]),
-    ...((network.policy ?? 'off') === 'off' ? [] : [['policy', network.policy] as [string, string]]),
-    ...(network.allowOut ? [['allow out', network.allowOut.join(', ')] as [string, string]] : []),
-    ...Object.entries(network.labels ?? {}).map(([key, text]): [string, string] => [
-      'label',
-      `${key}=${text}`,
-    ]),
-    ...(network.createdBy === undefined ? [] : [['created by', network.createdBy] as [string, string]]),
-    ...(network.configuredOn ?? []).map((host): [string, string] => ['configured', host]),
-    ...(docker?.exists === false ? [['docker', `not on this host; ${dockerStep}`] as [string, string]] : []),
-    ['macs', macs],
-    ['members', members.join(', ')],
-    ...uses.map((use): [string, string] => ['used by', describeUse(use)]),
-    ...staticPeers.map(({ ip, macs: known }): [string, string] => ['static peer', [ip, ...known].join(' ')]),
-    ...conflicts.flatMap(({ message, hint }): [string, string][] => [
-      ['conflict', message],
-      ['fix', hint],
-    ]),
-    ...(network.warnings ?? []).map((warning): [string, string] => ['warning', warning]),
-  ];
-  return rows
-    .map(([title, value]) => `${title.padEnd(12)} ${printable(String(value ?? '')) || '-'}\n`)
-    .join('');
+  );
+
+  // An empty field would suggest that a network with egress hosts has no outbound access.
+  if (exits.length > 0 || egressHosts.length === 0) fields.push(['egress', exits.join(', ')]);
+  return fields;
+}
+
+function optionFields(network: NetworkDetail): Field[] {
+  const { encrypted, internal, allowOut, labels = {} } = network;
+  const fields: Field[] = [['encrypted', valueText(encrypted)]];
+  if (internal === true) fields.push(['internal', 'yes']);
+
+  for (const key of OPTION_KEYS) {
+    const value = optionOf(network, key);
+    if (!isSet(key, value)) continue;
+
+    const { name, show } = NETWORK_OPTIONS[key];
+    const lines = show?.(network) ?? [valueText(value)];
+    for (const line of lines) fields.push([name.replaceAll('-', ' '), line]);
+  }
+
+  if (allowOut !== undefined) fields.push(['allow out', allowOut.join(', ')]);
+  for (const [key, text] of Object.entries(labels)) fields.push(['label', `${key}=${text}`]);
+  return fields;
+}
+
+function valueText(value: string | boolean | undefined): string | undefined {
+  if (typeof value !== 'boolean') return value;
+  return value ? 'yes' : 'no';
+}
+
+function useFields(network: NetworkDetail): Field[] {
+  const { createdBy, configuredOn = [], docker, uses = [], conflicts = [], warnings = [] } = network;
+  const fields: Field[] = [];
+
+  if (createdBy !== undefined) fields.push(['created by', createdBy]);
+  for (const host of configuredOn) fields.push(['configured', host]);
+  if (docker?.exists === false) {
+    const step = docker.pending ? 'it will appear when Docker runs' : `run: ${docker.command}`;
+    fields.push(['docker', `not on this host; ${step}`]);
+  }
+
+  fields.push(['macs', network.macs], ['members', network.members.join(', ')]);
+  for (const use of uses) fields.push(['used by', describeUse(use)]);
+  for (const { ip, macs } of network.staticPeers) fields.push(['static peer', [ip, ...macs].join(' ')]);
+
+  for (const { message, hint } of conflicts) fields.push(['conflict', message], ['fix', hint]);
+  for (const warning of warnings) fields.push(['warning', warning]);
+  return fields;
 }

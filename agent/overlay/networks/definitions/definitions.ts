@@ -12,9 +12,11 @@ import { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
 import {
   distinctLabels,
-  lastEgressLabels,
+  lastOptionLabels,
   lastProtections,
 } from '../../../../proto/networks/last-protection.ts';
+import { RESTORED_OPTIONS } from '../../../../proto/networks/options.ts';
+import type { InheritedOption } from '../../../../proto/networks/options.ts';
 import { lostProtectionText } from '../../../../proto/networks/protections.ts';
 import type { FixedProtection } from '../../../../proto/networks/protections.ts';
 import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
@@ -26,7 +28,7 @@ import type {
 } from '../../../../proto/networks/resolve.ts';
 import { reservedSubnets } from '../../../../proto/networks/reserved-subnets.ts';
 import { subnetsOf, originOf } from '../../../../proto/networks/resolve.ts';
-import { missedEgressLabels } from '../../../../proto/networks/successors.ts';
+import { missedOptionLabels } from '../../../../proto/networks/successors.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
@@ -82,6 +84,13 @@ export interface DefinitionsOptions {
   readonly protections?: ProtectionFile;
   readonly hosts?: ClusterHosts;
   readonly log: Log;
+}
+
+/** An option that the network of this name lacks, with the labels that stored it in a removed network. */
+export interface LostOption {
+  readonly name: string;
+  readonly key: InheritedOption;
+  readonly labels: Labels;
 }
 
 /** Why a host tracks a network: to read its records, or to open mesh ports without the option `mesh`. */
@@ -448,15 +457,16 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     );
   }
 
-  /** The egress hosts of removed networks that could not be given to the existing ones, by name. */
-  lostEgressHosts(): Map<string, string> {
-    return new Map(
-      this.resolution.networks.flatMap(({ made, definers }) => {
-        const removals = made ? this.removalsOf(made.name) : [];
-        const labels = made && removals.length > 0 && missedEgressLabels(made, removals);
-        return labels && definers.length === 0 ? [[made.name, optionOf({ labels }, 'egressVia')]] : [];
-      }),
-    );
+  /** The options of removed networks that could not be restored on the existing ones. */
+  lostOptions(): LostOption[] {
+    return this.resolution.networks.flatMap(({ made, definers }) => {
+      if (made === undefined || definers.length > 0) return [];
+
+      return RESTORED_OPTIONS.flatMap((key) => {
+        const labels = missedOptionLabels(made, this.removalsOf(made.name), key);
+        return labels === undefined ? [] : { name: made.name, key, labels };
+      });
+    });
   }
 
   #confirmLosses(name: string): void {
@@ -476,7 +486,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
       );
     }
-    const isAgreed = network.made === agreed && !this.lostEgressHosts().has(definition.name);
+
+    const hasLostOption = this.lostOptions().some(({ name }) => name === definition.name);
+    const isAgreed = network.made === agreed && !hasLostOption;
     if (!isChange(definition, update) && (!setsOptions(update) || isAgreed)) return definition;
     let record = network.made;
     if (update.encrypted === true && !record.encrypted) {
@@ -583,9 +595,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   #predecessorLabels(name: string): Record<'last' | 'all', Labels[]> {
     const removals = this.removalsOf(name);
     const last = lastProtections(removals, name).map(({ labels }) => labels);
+    const restored = RESTORED_OPTIONS.map((key) => lastOptionLabels(removals, name, key));
     const lost = this.#options.protections?.lostLabelsOf(name) ?? [];
     return {
-      last: [...last, lastEgressLabels(removals, name), ...lost],
+      last: [...last, ...restored, ...lost],
       all: [...distinctLabels(removals), ...lost],
     };
   }

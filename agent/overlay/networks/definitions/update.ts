@@ -1,13 +1,14 @@
 /** Validates a change of the options of an existing network, and computes the network's next revision. */
-import { OPTION_LABELS, timeOf, withTime, withoutLabels } from '../../../../proto/networks/change-times.ts';
+import { timeOf, withTime, withoutLabels } from '../../../../proto/networks/change-times.ts';
 import { ENCRYPTED_LABEL, revised } from '../../../../proto/networks/option-merge.ts';
 import { nextStamp } from '../../../../proto/stamp.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX } from '../../../../proto/state/values/network.ts';
 import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { gatewayObstacle } from '../host-gateway.ts';
+import { gatewayObstacle, unmetNeed } from '../host-gateway.ts';
 import type { NetworkDefinition } from '../interface.ts';
 import {
+  DEFAULT_WORD,
   NETWORK_OPTIONS,
   UPDATABLE_KEYS,
   isSet,
@@ -23,7 +24,7 @@ type UpdatableKey = (typeof UPDATABLE_KEYS)[number];
 /** Whether the network lacks any value of the update. */
 export function isChange(network: NetworkDefinition, update: NetworkUpdate): boolean {
   const differs = (key: UpdatableKey): boolean =>
-    update[key] !== undefined && update[key] !== (optionOf(network, key) ?? 'default');
+    update[key] !== undefined && update[key] !== (optionOf(network, key) ?? DEFAULT_WORD);
   return UPDATABLE_KEYS.some(differs) || (update.encrypted === true && !network.encrypted);
 }
 
@@ -41,11 +42,11 @@ export function updatedRecord(
   let { labels } = record.made;
   if (record.encrypted && !network.encrypted) labels = { ...labels, [ENCRYPTED_LABEL]: 'true' };
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
-    const value = update[key] === 'default' ? undefined : update[key];
+    const value = update[key] === DEFAULT_WORD ? undefined : update[key];
     labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
     if (value === optionOf(network, key)) continue;
     if (isSet(key, value)) checkHostsAreGateway(network, key);
-    labels = { ...withoutLabels(labels, OPTION_LABELS[key]), ...optionLabels({ [key]: value }) };
+    labels = { ...withoutLabels(labels, NETWORK_OPTIONS[key].labels), ...optionLabels({ [key]: value }) };
   }
   // A merge can combine a mode with guard=off, which must not block the other options.
   if ((update.policy ?? update.guard) !== undefined) refuseUnguardedPolicy(network.name, { labels });
@@ -59,15 +60,15 @@ export function updatedRecord(
 }
 
 function checkHostsAreGateway(network: NetworkDefinition, key: OptionKey): void {
-  const { name, needsGateway } = NETWORK_OPTIONS[key];
+  const { name, needs, protection } = NETWORK_OPTIONS[key];
   const obstacle = gatewayObstacle(network);
-  if (needsGateway === undefined || obstacle === undefined) return;
-  throw new OverlaydError(
-    needsGateway.code,
+  if (needs === undefined || obstacle === undefined) return;
+
+  // A container that stays on this network would bypass the protection of the other one.
+  const how = protection === undefined ? 'as well' : 'instead';
+  throw unmetNeed(
+    key,
     `--opt ${name} needs the hosts as the gateway, but network "${network.name}" ${obstacle}`,
-    {
-      hint: `That cannot be changed. Connect the containers that need --opt ${name} to another network ${key === 'egressVia' ? 'instead' : 'as well'}.`,
-      exitCode: 2,
-    },
+    `That cannot be changed. Connect the containers that need --opt ${name} to another network ${how}.`,
   );
 }

@@ -10,13 +10,15 @@ import {
   withoutLabels,
 } from '../../../../proto/networks/change-times.ts';
 import { inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
-import { INHERITED_OPTIONS, losesOption } from '../../../../proto/networks/protections.ts';
-import type { InheritedOption } from '../../../../proto/networks/protections.ts';
+import { optionObstacle } from '../../../../proto/networks/host-gateway.ts';
+import { INHERITED_OPTIONS, RESTORED_OPTIONS } from '../../../../proto/networks/options.ts';
+import type { InheritedOption } from '../../../../proto/networks/options.ts';
+import { losesOption } from '../../../../proto/networks/protections.ts';
 import { labelsFit } from '../../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { gatewayObstacle } from '../host-gateway.ts';
+import { unmetNeed } from '../host-gateway.ts';
 import type { NetworkSpec } from '../interface.ts';
-import { NETWORK_OPTIONS, isSet, optionLabels, optionOf } from '../options.ts';
+import { NETWORK_OPTIONS, defaultText, isSet, optionLabels, optionOf, optionText } from '../options.ts';
 import type { GivenOptions, Labels } from '../options.ts';
 import { withInheritedEncryption } from './encryption.ts';
 
@@ -41,23 +43,21 @@ export function inherit(
   const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largestEncryptedMtu) : spec;
   const { name, labels: given = {}, isRestored = false } = request;
   const unnamed = INHERITED_OPTIONS.filter((key) => isRestored || !(NETWORK_OPTIONS[key].label in given));
+
   const changes: OptionChange[] = [];
   const options: GivenOptions = {};
   for (const key of INHERITED_OPTIONS) {
     const strictest = last.reduce((a, b) => (losesOption(b, a, key) ? b : a), given);
-    const [former, asked] = [optionOf({ labels: strictest }, key), optionOf({ labels: given }, key)];
-    const value = unnamed.includes(key) ? former : (asked ?? former);
+    const former = optionOf({ labels: strictest }, key);
+    const asked = optionOf({ labels: given }, key) ?? former;
+    const value = unnamed.includes(key) ? former : asked;
+
     Object.assign(options, { [key]: value });
-    if (strictest !== given) changes.push({ key, former: former!, value: value! });
+    if (strictest !== given) changes.push({ key, former: `${former}`, value: `${value}` });
   }
   if (request.encrypted !== spec.encrypted) changes.push({ key: 'encrypted', former: 'true', value: 'true' });
-  // The guard=off of a runtime's copy is older than the inherited mode, and gives way.
+
   const isUnguarded = options.policy !== 'off' && options.guard === 'off';
-  const others = withoutLabels(
-    given,
-    INHERITED_OPTIONS.map((key) => NETWORK_OPTIONS[key].label),
-  );
-  const labels = { ...others, ...optionLabels(isUnguarded ? { policy: options.policy } : options) };
   if (isUnguarded && !isRestored) {
     throw new OverlaydError(
       'OVL_POLICY_OBSTACLE',
@@ -65,37 +65,55 @@ export function inherit(
       { hint: 'Use the default guard, or also give the option policy=off.', exitCode: 2 },
     );
   }
-  const obstacle = optionOf(request, 'masquerade') ? gatewayObstacle(request) : 'has masquerade=false';
-  if (obstacle !== undefined && unnamed.includes('egressVia') && isSet('egressVia', options.egressVia)) {
+  // The guard=off of a runtime's copy is older than the inherited mode, and gives way.
+  if (isUnguarded) options.guard = undefined;
+
+  for (const key of unnamed) checkNeeds(request, key, options);
+
+  const replaced = INHERITED_OPTIONS.map((key) => NETWORK_OPTIONS[key].label);
+  const labels = { ...withoutLabels(given, replaced), ...optionLabels(options) };
+  if (!labelsFit(labels)) {
     throw new OverlaydError(
-      'OVL_EGRESS_OBSTACLE',
-      `network "${name}" cannot keep egress-via=${options.egressVia} from the removed network of that name, because it ${obstacle}`,
-      { hint: 'Omit that setting, or also give the option egress-via=none.', exitCode: 2 },
+      'OVL_NETWORK_INVALID',
+      `network "${name}" has too many labels to keep the options of the removed network of that name`,
+      { hint: 'Create it with fewer labels, or with another name.', exitCode: 2 },
     );
   }
-  if (labelsFit(labels))
-    return { request: { ...request, labels: withInheritedTimes(labels, unnamed, all) }, changes };
-  throw new OverlaydError(
-    'OVL_NETWORK_INVALID',
-    `network "${name}" has too many labels to keep the options of the removed network of that name`,
-    { hint: 'Create it with fewer labels, or with another name.', exitCode: 2 },
+
+  return { request: { ...request, labels: withInheritedTimes(labels, unnamed, all) }, changes };
+}
+
+/** Throws OverlaydError if the request rules out this inherited option. */
+function checkNeeds(request: NetworkSpec, key: InheritedOption, options: GivenOptions): void {
+  const obstacle = optionObstacle(request, key);
+  if (obstacle === undefined || !isSet(key, options[key])) return;
+
+  throw unmetNeed(
+    key,
+    `network "${request.name}" cannot keep ${optionText(key, options[key])} from the removed network of that name, because it ${obstacle}`,
+    `Omit that setting, or also give the option ${optionText(key, defaultText(key))}.`,
   );
 }
 
 /**
- * Adds the latest mark of stored rules, and a time for each of these options. An update of a predecessor with
- * a later time is one that this host has missed (proto/networks/successors.ts). A request that names
- * `egress-via` gets a later time than all predecessors, because they would otherwise restore their list.
+ * Adds the latest mark of stored rules, and a time for each unnamed option. An update of a predecessor with a
+ * later time is one that this host has missed (proto/networks/successors.ts). A restored option that the
+ * request names gets a later time than in all predecessors, whose value would otherwise return.
  */
 function withInheritedTimes(
   labels: Labels,
-  options: InheritedOption[],
+  unnamed: readonly InheritedOption[],
   predecessors: readonly Labels[],
 ): Labels {
+  if (predecessors.length === 0) return labels;
+
   const marked = predecessors.map(rulesMarkOf).reduce(withRulesMark, labels);
-  const latestMs = (key: InheritedOption): number =>
-    Math.max(0, ...predecessors.map((former) => timeOf(former, key)));
-  const named = withTime(marked, 'egressVia', latestMs('egressVia') + 1);
-  const timed = options.reduce((all, key) => withTime(all, key, latestMs(key)), named);
-  return predecessors.length > 0 && labelsFit(timed) ? timed : marked;
+  let timed = marked;
+  for (const key of INHERITED_OPTIONS) {
+    const latestMs = Math.max(0, ...predecessors.map((former) => timeOf(former, key)));
+    if (unnamed.includes(key)) timed = withTime(timed, key, latestMs);
+    else if (RESTORED_OPTIONS.includes(key)) timed = withTime(timed, key, latestMs + 1);
+  }
+
+  return labelsFit(timed) ? timed : marked;
 }

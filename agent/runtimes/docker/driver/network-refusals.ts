@@ -15,6 +15,7 @@ import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import {
   NETWORK_OPTIONS,
   OPTION_KEYS,
+  UPDATABLE_KEYS,
   optionLabels,
   optionOf,
   optionText,
@@ -84,11 +85,13 @@ export function refuseDifferences(
     else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
   }
   if (differences.length === 0) return;
+
+  const updatable = UPDATABLE_KEYS.map((key) => NETWORK_OPTIONS[key].name).join(', ');
   throw new OverlaydError(
     'OVL_NETWORK_DIFFERS',
     `network "${there.name}" already exists with other settings: ${differences.join('; ')}`,
     {
-      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME). "overlayd networks update" changes mesh, routed, discovery, egress-via, guard and policy for all hosts, and its flag --encrypted turns encryption on.${workerAdvice}`,
+      hint: `Remove this Docker network and create it without these options, or with another name (--opt name=NAME). "overlayd networks update" changes the options ${updatable} for all hosts, and its flag --encrypted turns encryption on.${workerAdvice}`,
     },
   );
 }

@@ -3,10 +3,10 @@ import tap from 'tap';
 import { EgressReport } from '../../../../agent/overlay/egress-hosts/findings.ts';
 import { egressRoutes } from '../../../../agent/overlay/networks/egress-via.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
-import { OPTION_LABELS } from '../../../../proto/networks/change-times.ts';
+import { STORED_OPTIONS } from '../../../../proto/networks/options.ts';
 
 function findingsOf(list: string, untracked: readonly { id: string }[] = []) {
-  const network = { id: '1', name: 'blue', labels: { [OPTION_LABELS.egressVia[0]]: list } };
+  const network = { id: '1', name: 'blue', labels: { [STORED_OPTIONS.egressVia.label]: list } };
   const changed = new Signal();
   const role = { mayUse: () => true };
   const report = new EgressReport({

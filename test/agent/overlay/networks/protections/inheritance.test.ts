@@ -8,6 +8,7 @@ import { LostProtections } from '../../../../../agent/overlay/networks/checks/lo
 import { specOf } from '../../../../../agent/overlay/networks/network-spec.ts';
 import { optionsOf } from '../../../../../agent/overlay/networks/options.ts';
 import type { GivenOptions, NetworkUpdate } from '../../../../../agent/overlay/networks/options.ts';
+import { inherit } from '../../../../../agent/overlay/networks/protections/inheritance.ts';
 import { createNetwork } from '../../../../../agent/runtimes/netavark/create.ts';
 import { SeededRng } from '../../../../../proto/rng.ts';
 import { recordingLog } from '../../../recording-log.ts';
@@ -151,4 +152,12 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
   definitions.update('shop', { confirm: true });
   test.strictSame(lost(), []);
   test.strictSame(recreate({}), all.slice(0, 1), 'only the confirmed losses are forgotten');
+});
+
+void t.test("a runtime's copy whose guard=off gives way still inherits the other options", async (test) => {
+  const removed = { [POLICY]: 'deny', 'overlayd.egress-via': 'internet@b' };
+  const copy = { name: 'shop', isRestored: true, labels: { [GUARD]: 'off' } };
+
+  const { request } = inherit(copy, { last: [removed], all: [removed] }, 1_400);
+  test.has(optionsOf(request), { policy: 'deny', guard: undefined, egressVia: 'internet@b' });
 });

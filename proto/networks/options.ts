@@ -1,0 +1,123 @@
+/**
+ * The table of network options, with what all hosts must agree on: how an option is stored, merged and
+ * inherited. agent/overlay/networks/option-table.ts adds what users see.
+ *
+ * An option is stored as the label `overlayd.NAME`, and only if it differs from its default. A host of an
+ * older version keeps a label that it does not know, and behaves as with the default.
+ */
+import type { NetworkOrigin } from '../state/values/network.ts';
+
+/** From the weakest to the strictest. */
+export const POLICY_MODES = ['off', 'audit', 'labels', 'deny'] as const;
+
+/** The value of `egress-via` that turns the option off. */
+export const NO_EGRESS_HOSTS = 'none';
+
+interface OptionRow {
+  /** The name after `--opt`. */
+  readonly name: string;
+  /** Another name, which counts as a label and as an option of Docker. */
+  readonly alias?: string;
+  /**
+   * Marks the time of the option's last change (change-times.ts, which itself uses `n` and `s`). An option
+   * without a letter cannot change on a running network.
+   */
+  readonly letter?: string;
+  /**
+   * Ranks the text of the label for `needs` and `protection`: 0 is off, and a higher level is stricter. By
+   * default, `true` has the level 1.
+   */
+  readonly levelOf?: (text: string) => number;
+  /** The value is a list, so no value that is on can stand in for another. */
+  readonly isList?: true;
+  /** The option works only with the hosts as the network's gateway. `nat` also needs masquerading. */
+  readonly needs?: 'gateway' | 'nat';
+  /** The next network of the name inherits the option. That needs a letter. */
+  readonly protection?: {
+    /** For each level from 1, the end of "The network is …". A level that blocks nothing has no text. */
+    readonly texts: readonly string[];
+    /**
+     * Some releases omit the option when they remove or create a network, so the other hosts restore it. That
+     * is true of every option that is newer than 0.5.0.
+     */
+    readonly isRestored: boolean;
+  };
+}
+
+/** Listings and help texts have this order. */
+const ROWS = {
+  mesh: { name: 'mesh', letter: 'm', needs: 'gateway' },
+  // The alias is the name in docker-drouter, whose networks work unchanged.
+  routed: { name: 'routed', alias: 'drouter', letter: 'r', needs: 'gateway' },
+  policy: {
+    name: 'policy',
+    letter: 'p',
+    // An unknown mode is the strictest.
+    levelOf: (text) => POLICY_MODES.indexOf(POLICY_MODES.find((mode) => mode === text) ?? 'deny'),
+    protection: { texts: ['', 'protected by policy', 'protected by policy=deny'], isRestored: false },
+  },
+  guard: {
+    name: 'guard',
+    letter: 'g',
+    levelOf: (text) => Number(text === 'strict'),
+    protection: { texts: ['protected by guard=strict'], isRestored: false },
+  },
+  discovery: { name: 'discovery', letter: 'd' },
+  egressVia: {
+    name: 'egress-via',
+    letter: 'e',
+    levelOf: (text) => Number(text !== NO_EGRESS_HOSTS),
+    isList: true,
+    needs: 'nat',
+    protection: { texts: ['protected by egress-via'], isRestored: true },
+  },
+  hostGateway: { name: 'host-gateway' },
+  masquerade: { name: 'masquerade' },
+} as const satisfies Record<string, OptionRow>;
+
+export type OptionKey = keyof typeof ROWS;
+type KeysWith<Field extends keyof OptionRow> = {
+  [K in OptionKey]: Field extends keyof (typeof ROWS)[K] ? K : never;
+}[OptionKey];
+export type TimedOption = KeysWith<'letter'>;
+export type InheritedOption = KeysWith<'protection'>;
+
+export interface StoredOption extends OptionRow {
+  readonly label: string;
+  /** The label and the alias. */
+  readonly labels: readonly string[];
+}
+
+export const OPTION_KEYS = Object.keys(ROWS) as readonly OptionKey[];
+
+export const STORED_OPTIONS = Object.fromEntries(
+  OPTION_KEYS.map((key): [OptionKey, StoredOption] => {
+    const row: OptionRow = ROWS[key];
+    const label = `overlayd.${row.name}`;
+    const labels = row.alias === undefined ? [label] : [label, row.alias];
+
+    return [key, { ...row, label, labels }];
+  }),
+) as Readonly<Record<OptionKey, StoredOption>>;
+
+/** The options that can change on a running network. */
+export const TIMED_OPTIONS = OPTION_KEYS.filter((key): key is TimedOption => 'letter' in ROWS[key]);
+export const INHERITED_OPTIONS = OPTION_KEYS.filter(
+  (key): key is InheritedOption => 'protection' in ROWS[key],
+);
+export const RESTORED_OPTIONS = INHERITED_OPTIONS.filter((key) => ROWS[key].protection.isRestored);
+export const GATEWAY_OPTIONS = OPTION_KEYS.filter((key) => 'needs' in ROWS[key]);
+
+/** The level of a value of the option. A missing label has the level 0. */
+export function valueLevel(key: OptionKey, text: string | undefined): number {
+  if (text === undefined) return 0;
+
+  const { levelOf } = STORED_OPTIONS[key];
+  return levelOf === undefined ? Number(text === 'true') : levelOf(text);
+}
+
+export function optionLevel(labels: NetworkOrigin['labels'], key: OptionKey): number {
+  let level = 0;
+  for (const label of STORED_OPTIONS[key].labels) level = Math.max(level, valueLevel(key, labels[label]));
+  return level;
+}

@@ -1,0 +1,123 @@
+/**
+ * Takes each value of each network option through the command line and simulated daemons. The cases come from
+ * the table of options, so a new row is tested without a change of this file.
+ */
+import t from 'tap';
+import type { Test } from 'tap';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
+import { readOptions } from '../../agent/overlay/networks/given-options.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  defaultText,
+  optionText,
+} from '../../agent/overlay/networks/options.ts';
+import type { Route, RouteSpec } from '../../agent/platform/api/route.ts';
+import { startApi } from '../../agent/platform/api/server.ts';
+import { networkOptionsPage } from '../../agent/reference/network-options.ts';
+import { directoryOf } from '../agent/overlay/networks/local-host.ts';
+import { silentLog } from '../agent/platform/api/fake-view.ts';
+import { inProcess } from '../agent/platform/cli/overlayd.ts';
+import type { Host } from './host.ts';
+import { Operator } from './operator.ts';
+
+/** A real value for each form of free text. */
+const EXAMPLES: Record<string, string> = { 'DESTINATION@HOST': 'internet@b' };
+
+/** Returns a function that runs `overlayd networks …` on the host. */
+async function shellOn(test: Test, user: Operator, host: Host) {
+  const socket = `${directoryOf(test)}/api.sock`;
+  const routes = (Object.values(networksApi) as RouteSpec<unknown, unknown>[]).map((spec): Route => ({
+    spec,
+    handle: ({ body, parameters }) => user.ask(host, spec, body, parameters['name']),
+  }));
+  const api = await startApi(routes, socket, silentLog);
+  test.teardown(() => api.close());
+
+  return (line: string) => inProcess(['networks', ...line.split(' '), '--socket', socket]);
+}
+
+async function start(test: Test) {
+  const user = new Operator(test);
+  const a = await user.add('a');
+  const b = await user.add('b', a);
+  const onA = await shellOn(test, user, a);
+  const onB = await shellOn(test, user, b);
+
+  /** The column OPTIONS of the network "red" on the host that has run no command. */
+  const listed = async () => {
+    await user.wait(3);
+    const lines = (await onB('ls -o wide')).stdout.split('\n');
+    return lines.find((line) => line.startsWith('red '))?.slice(lines[0]!.indexOf('OPTIONS'));
+  };
+  return { user, b, onA, onB, listed };
+}
+
+/** What the manual promises for this value. */
+function manualOf(text: string) {
+  const row = networkOptionsPage()
+    .split('\n')
+    .find((line) => line.startsWith(`| [\`${text}\`]`))!;
+  const [, , changes, inherited] = row.split(' | ');
+  return { canChange: changes!.startsWith('yes'), isInherited: inherited!.startsWith('yes') };
+}
+
+for (const key of OPTION_KEYS) {
+  const { name, label, values, isDriverOnly, confirmation } = NETWORK_OPTIONS[key];
+
+  for (const { value: form } of values) {
+    const value = EXAMPLES[`${form}`] ?? form;
+    const text = optionText(key, value);
+
+    void t.test(`${text} is parsed, shown, inherited and updated as the manual says`, async (test) => {
+      const { user, b, onA, onB, listed } = await start(test);
+      const { canChange, isInherited } = manualOf(optionText(key, form));
+
+      test.strictSame(readOptions({ [name]: `${value}` }), { [key]: value }, 'the drivers read it');
+      test.throws(() => readOptions({ [name]: '?' }), /"\?"/);
+      test.match(await onA(`create red --opt ${name}=?`), { status: 2, stderr: name });
+
+      await onA(isDriverOnly ? `create red --label ${label}=${value}` : `create red --opt ${text}`);
+      test.equal(await listed(), text);
+      test.match((await onB('inspect red')).stdout, new RegExp(`^${name.replaceAll('-', ' ')} +\\w`, 'm'));
+
+      await onA('rm red');
+      await onA('create red');
+      test.equal(await listed(), isInherited ? text : '-', 'the next network has it only if it is inherited');
+
+      const undone = await onA(`update red --opt ${name}=${defaultText(key)}`);
+      test.equal(undone.status, canChange ? 0 : 2);
+      if (!canChange) return;
+      test.equal(await listed(), '-');
+
+      await user.run(b);
+      await user.wait(3);
+      const update = async () => JSON.parse((await onA(`update red --opt ${text} -o json`)).stdout);
+      user.cut(b);
+      test.strictSame(
+        (await update()).unconfirmed,
+        confirmation && ['b'],
+        'the cut-off host confirms nothing',
+      );
+
+      user.cut();
+      await user.wait(40);
+      test.equal(await listed(), text);
+      test.strictSame((await update()).unconfirmed, confirmation && []);
+    });
+  }
+}
+
+void t.test('the listing also shows the settings that are flags', async (test) => {
+  const { onA, listed } = await start(test);
+  await onA('create red --internal --allow-out host:80');
+  test.equal(await listed(), 'internal policy=labels allow-out=*,host:80');
+});
+
+void t.test('a network with an egress host is not shown as one without egress', async (test) => {
+  const { onA } = await start(test);
+  await onA('create red --opt egress-via=internet@b+internet@a');
+
+  const { stdout } = await onA('inspect red');
+  test.strictSame(stdout.match(/^egress.*/gm), ['egress via   a to internet (standby: b)']);
+});
