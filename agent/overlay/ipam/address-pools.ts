@@ -56,6 +56,8 @@ export interface AddressPoolsOptions extends Omit<PoolSetOptions, 'onSaved'> {
   readonly checkDefined?: (id: string) => void;
 }
 
+type PoolId = Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } };
+
 const SOON_MS = 20;
 /** The rules of a pool read all hosts. Even a host with a pending transfer pauses between two runs. */
 const BUSY_BURST_SHARE = 0.2;
@@ -76,14 +78,15 @@ export class AddressPools implements Addresses {
   readonly #pools: PoolSet;
   readonly #handOut: HandOut;
   readonly #collisionLog: CollisionLog;
-  readonly #clock = { now: (): number => this.#now(), soon: (): void => this.#soon() };
+  /** For the operations in other files. They wait between their steps, so each step refreshes the pools. */
+  readonly #clock = { now: (): number => this.#refreshPools(), soon: (): void => this.#soon() };
   readonly #unwatch: Unwatch;
   readonly #timer = new DeadlineTimer(() => this.#pump());
   #isClosed = false;
   /** Prevents re-entry: requests that are resumed during a pump must not start another pump. */
   #isPumping = false;
   #pumpedMs = -Infinity;
-  #aheadMs = wallMs() - monotonicMs();
+  #wallClockLeadMs = wallMs() - monotonicMs();
   #epoch: bigint | undefined;
   #alive: ReadonlySet<string> = new Set();
   /** How many pools had been opened at the last update of `#alive`. */
@@ -96,6 +99,7 @@ export class AddressPools implements Addresses {
   constructor(options: AddressPoolsOptions) {
     this.#options = options;
     const { self, endpoints, networks, log } = options;
+
     this.#pools = new PoolSet({
       ...options,
       podCidrs: () => this.podCidrs.value,
@@ -104,6 +108,7 @@ export class AddressPools implements Addresses {
     });
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
+
     const memberKeys = polled(() => options.membership?.keys(monotonicMs()));
     this.#unwatch = unwatchAll(
       networks.changed.watch(() => this.#sync()),
@@ -113,7 +118,10 @@ export class AddressPools implements Addresses {
         () => this.#updateMembers(),
         { audit: { subject: 'the members of the address pools', log } },
       ),
-      everySeconds(RETRY_SECONDS, () => this.#pools.retry(this.#now())),
+      everySeconds(RETRY_SECONDS, () => {
+        const now = this.#refreshPools();
+        this.#pools.retry(now);
+      }),
     );
     this.#sync();
   }
@@ -129,6 +137,7 @@ export class AddressPools implements Addresses {
   handleChanges(changes: readonly StateChange[]): void {
     if (this.#pools.updateMembers(monotonicMs())) this.#afterBurst();
     if (!changes.some(({ table }) => table === TABLE.range || table === TABLE.rangeReplica)) return;
+
     this.#pools.handleChanges(changes);
     this.#afterBurst();
   }
@@ -137,13 +146,13 @@ export class AddressPools implements Addresses {
     try {
       const message = decodeRangeMessage(bytes);
       const pool = this.#pools.byKey(message.pool);
-      if (pool !== undefined) pool.handleMessage(this.#now(), from, message);
-      else if (message.kind === 'ask') {
+      if (pool !== undefined) {
+        const now = this.#refreshPools();
+        pool.handleMessage(now, from, message);
+      } else if (message.kind === 'ask') {
         const { session } = message;
-        this.#options.send(
-          from,
-          encodeRefuse({ kind: 'refuse', pool: message.pool, session, reason: 'unknown-pool' }),
-        );
+        const refusal = encodeRefuse({ kind: 'refuse', pool: message.pool, session, reason: 'unknown-pool' });
+        this.#options.send(from, refusal);
       }
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
@@ -152,28 +161,43 @@ export class AddressPools implements Addresses {
   }
 
   #sync(): void {
-    this.#pools.sync(this.#now());
+    const now = this.#refreshPools();
+    this.#pools.sync(now);
     this.#soon();
   }
 
-  // Time
+  // Refreshing and driving the pools
 
-  /** Returns the time. Every operation starts here, so this also brings the pools up to date. */
-  #now(): number {
+  /**
+   * Gives the pools the changes that do not wake them. Every operation starts here, and continues with the
+   * returned time, at which the pools are up to date.
+   */
+  #refreshPools(): number {
     const now = monotonicMs();
-    const aheadMs = wallMs() - now;
-    if (aheadMs > this.#aheadMs + SLEPT_MS) for (const { pool } of this.#pools) pool.invalidateLease(now);
-    this.#aheadMs = aheadMs;
+
+    this.#invalidateLeasesAfterSuspend(now);
     this.#followEpoch(now);
     if (this.#pools.updateMembers(now)) this.#afterBurst();
     this.#readEndpoints(now);
     this.#logCollisions(now);
+
     return now;
+  }
+
+  /** The monotonic clock stops while the machine is suspended, so a lease may have expired unnoticed. */
+  #invalidateLeasesAfterSuspend(now: number): void {
+    const leadMs = wallMs() - now;
+    const wasSuspended = leadMs > this.#wallClockLeadMs + SLEPT_MS;
+    this.#wallClockLeadMs = leadMs;
+    if (!wasSuspended) return;
+
+    for (const { pool } of this.#pools) pool.invalidateLease(now);
   }
 
   #followEpoch(now: number): void {
     const { epoch } = this.#options.state;
     if (epoch === this.#epoch) return;
+
     this.#epoch = epoch;
     for (const { pool } of this.#pools) pool.raiseSession(now, Number(epoch));
     this.#soon();
@@ -184,45 +208,58 @@ export class AddressPools implements Addresses {
     const version = `${endpointsVersion()} ${this.#pools.opened}`;
     const last = this.#endpointsRead;
     if (version === last.version || now - last.atMs < ENDPOINTS_CACHE_MS) return;
+
     this.#endpointsRead = { version, atMs: now };
     this.#mayCollide = true;
-    for (const pool of this.#pools)
-      pool.pool.space.setSeen(seenAddresses(pool, [...endpoints(pool.network.vni)]));
+    for (const networkPool of this.#pools) {
+      const { pool, network } = networkPool;
+      const seen = seenAddresses(networkPool, [...endpoints(network.vni)]);
+      pool.space.setSeen(seen);
+    }
   }
 
   #logCollisions(now: number): void {
     const { self, endpoints } = this.#options;
     const pauseMs = Math.max(ENDPOINTS_CACHE_MS, this.#alive.size * COLLISIONS_PER_HOST_MS);
     if (!this.#mayCollide || now < this.#collisionsReadMs + pauseMs) return;
-    [this.#mayCollide, this.#collisionsReadMs] = [false, now];
-    for (const pool of this.#pools)
-      this.#collisionLog.report(pool.network, findCollisions(pool, [...endpoints(pool.network.vni)], self));
+
+    this.#mayCollide = false;
+    this.#collisionsReadMs = now;
+    for (const pool of this.#pools) {
+      const collisions = findCollisions(pool, [...endpoints(pool.network.vni)], self);
+      this.#collisionLog.report(pool.network, collisions);
+    }
   }
 
   /** Returns true if the live hosts have changed. */
   #updateMembers(): boolean {
     const alive = [...this.#options.alive()];
-    const isNews = alive.length !== this.#alive.size || !alive.every((host) => this.#alive.has(host));
-    if (isNews) this.#alive = new Set(alive.sort());
+    const hasChanged = alive.length !== this.#alive.size || !alive.every((host) => this.#alive.has(host));
+    if (hasChanged) this.#alive = new Set(alive.sort());
+
     // A pool may have opened while a host was briefly dead.
     const hasNewPools = this.#openedBefore !== this.#pools.opened;
     this.#openedBefore = this.#pools.opened;
-    const now = this.#now();
+    const now = this.#refreshPools();
     const isSettled = this.#options.isSettled();
-    for (const pool of this.#pools) {
-      if (isNews || hasNewPools) pool.pool.setAlive(this.#alive);
-      pool.pool.setSettled(now, isSettled);
+    for (const { pool } of this.#pools) {
+      if (hasChanged || hasNewPools) pool.setAlive(this.#alive);
+      pool.setSettled(now, isSettled);
     }
+
     this.#afterBurst();
-    return isNews;
+    return hasChanged;
   }
 
   /** Runs the rules after a change of other hosts or their ranges. */
   #afterBurst(): void {
-    const [now, delayMs] = [monotonicMs(), burstMs(this.#alive.size)];
+    const now = monotonicMs();
+    const delayMs = burstMs(this.#alive.size);
     const isBystander = this.pools().every(({ pool }) => pool.isBystander(now));
+    const busyDelayMs = this.#pumpedMs + delayMs * BUSY_BURST_SHARE - now;
+
     this.#mayCollide = true;
-    this.#soon(isBystander ? delayMs : this.#pumpedMs + delayMs * BUSY_BURST_SHARE - now);
+    this.#soon(isBystander ? delayMs : busyDelayMs);
   }
 
   #soon(delayMs = 0): void {
@@ -233,14 +270,17 @@ export class AddressPools implements Addresses {
     if (this.#isClosed || this.#isPumping) return;
     this.#timer.stop();
     this.#isPumping = true;
-    const now = this.#now();
+    const now = this.#refreshPools();
     this.#pumpedMs = now;
+
     let next = now + PUMP_MAX_MS;
-    for (const pool of this.#pools) {
-      if (pool.pool.nextDeadline() <= now) pool.pool.handleDeadline(now);
-      pool.pump(now);
-      next = Math.min(next, pool.nextDeadline(now));
+    for (const networkPool of this.#pools) {
+      const { pool } = networkPool;
+      if (pool.nextDeadline() <= now) pool.handleDeadline(now);
+      networkPool.pump(now);
+      next = Math.min(next, networkPool.nextDeadline(now));
     }
+
     this.#isPumping = false;
     this.#timer.armWithin(Math.max(SOON_MS, next - now));
   }
@@ -292,8 +332,9 @@ export class AddressPools implements Addresses {
   #checkPool(networkId: string): void {
     // A grant that has just arrived must have its pool.
     if (this.#pools.of(networkId).length === 0) this.#sync();
-    if (!this.#pools.of(networkId).some(({ pool }) => pool.view.hasAllocation))
-      this.#options.checkDefined?.(networkId);
+
+    const hasAllocation = this.#pools.of(networkId).some(({ pool }) => pool.view.hasAllocation);
+    if (!hasAllocation) this.#options.checkDefined?.(networkId);
   }
 
   async reclaim(host: string): Promise<readonly Reclaimed[]> {
@@ -304,15 +345,19 @@ export class AddressPools implements Addresses {
 
   /** Frees the ranges of removed hosts. Call it every few seconds with all of them. */
   freeRemoved(hosts: readonly RemovedOwner[]): void {
-    for (const { pool } of this.#pools) pool.freeRemoved(this.#now(), hosts);
+    const now = this.#refreshPools();
+    for (const { pool } of this.#pools) pool.freeRemoved(now, hosts);
     if (hosts.length > 0) this.#pump();
   }
 
   /** `hasNewKey`: the host has been reinstalled, so the ranges that it announces now are not meant. */
   unreclaimed(host: string, hasNewKey: boolean): Unreclaimed[] {
-    const isInUse = (pool: NetworkPool): boolean =>
-      this.#pools.isAnnounced(pool, host) && pool.pool.view.peers.get(host)?.allocation?.incarnation !== 0;
+    const isInUse = (networkPool: NetworkPool): boolean => {
+      const record = networkPool.pool.view.peers.get(host)?.allocation;
+      return this.#pools.isAnnounced(networkPool, host) && record?.incarnation !== 0;
+    };
     const isMeant = (pool: NetworkPool): boolean => !hasNewKey || hasNoLease(pool, host) || !isInUse(pool);
+
     return unreclaimed([...this.#pools].filter(isMeant), host, hasNewKey);
   }
 
@@ -323,44 +368,46 @@ export class AddressPools implements Addresses {
   /**
    * Gives up this host's ranges in a pool that must not meet the pool of the cluster that this host joins.
    */
-  reset({
-    network,
-    family,
-  }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
-    this.#pools.reset(this.#now(), network.id, family);
+  reset({ network, family }: PoolId): void {
+    const now = this.#refreshPools();
+    this.#pools.reset(now, network.id, family);
     this.#soon();
   }
 
   /** Gives up this host's ranges in a pool whose other hosts have freed them. Its containers are reported. */
-  giveUp({
-    network,
-    family,
-  }: Pick<NetworkPool, 'family'> & { readonly network: { readonly id: string } }): void {
-    const now = this.#now();
-    const pool = this.#pools.find(network.id, family);
-    pool?.pool.giveUp(now);
-    pool?.save(now);
+  giveUp({ network, family }: PoolId): void {
+    const now = this.#refreshPools();
+    const networkPool = this.#pools.find(network.id, family);
+    networkPool?.pool.giveUp(now);
+    networkPool?.save(now);
   }
 
   /** Stores that the cluster has this pool, so that this host does not create it again. */
   expect({ network, family, lineage }: SurveyedPool): void {
-    const pool = this.#pools.find(network, family === 6 ? 6 : 4);
-    if (pool?.network.mayCreate !== true) return;
-    pool.pool.expect(lineage);
-    pool.save(this.#now());
+    const networkPool = this.#pools.find(network, family === 6 ? 6 : 4);
+    if (networkPool?.network.mayCreate !== true) return;
+
+    networkPool.pool.expect(lineage);
+    const now = this.#refreshPools();
+    networkPool.save(now);
   }
 
   // Status
 
   ranges(networkId: string): HostRange[] {
     const { self, endpoints } = this.#options;
+    const now = this.#refreshPools();
     const rows = this.#pools
-      .toShow(this.#now(), networkId)
+      .toShow(now, networkId)
       .flatMap((pool) => [
         ...podCidrRows(pool, self, endpoints(pool.network.vni)),
-        ...rangesOf(pool, self, this.#now()),
+        ...rangesOf(pool, self, now),
       ]);
-    return rows.sort((a, b) => (a.host === b.host ? a.family - b.family : a.host < b.host ? -1 : 1));
+
+    return rows.sort((a, b) => {
+      if (a.host === b.host) return a.family - b.family;
+      return a.host < b.host ? -1 : 1;
+    });
   }
 
   collisions(networkId: string): AddressCollision[] {
@@ -395,10 +442,9 @@ export class AddressPools implements Addresses {
   }
 
   #findings(pools: readonly NetworkPool[]): Finding[] {
+    const now = this.#refreshPools();
     const alive = new Set(this.#options.alive());
-    return pools.flatMap((pool) =>
-      pool.podCidr === undefined ? addressFindings(pool, this.#now(), alive) : [],
-    );
+    return pools.flatMap((pool) => (pool.podCidr === undefined ? addressFindings(pool, now, alive) : []));
   }
 
   /** For metrics. */
@@ -412,15 +458,20 @@ export class AddressPools implements Addresses {
 
   /** Totals for metrics, by network name, of both families. */
   totals(): { readonly name: string; readonly owned: number; readonly free: number }[] {
+    const now = this.#refreshPools();
     const totals = new Map<string, { owned: number; free: number }>();
-    for (const pool of this.#pools) {
-      const sum = totals.get(pool.network.name) ?? { owned: 0, free: 0 };
-      const { view } = pool.pool;
-      const podCidr = podCidrTotals(pool);
-      sum.owned += Number(podCidr?.owned ?? total(without(view.allocation.own, view.allocation.docker)));
-      sum.free += Number(podCidr?.free ?? pool.pool.free(this.#now()));
-      totals.set(pool.network.name, sum);
+
+    for (const networkPool of this.#pools) {
+      const { pool, network } = networkPool;
+      const { own, docker } = pool.view.allocation;
+      const podCidr = podCidrTotals(networkPool);
+
+      const sum = totals.get(network.name) ?? { owned: 0, free: 0 };
+      sum.owned += Number(podCidr?.owned ?? total(without(own, docker)));
+      sum.free += Number(podCidr?.free ?? pool.free(now));
+      totals.set(network.name, sum);
     }
+
     return [...totals].map(([name, sum]) => ({ name, ...sum }));
   }
 }
@@ -447,8 +498,10 @@ export class CollisionLog {
       // Reclaimed addresses were already logged when the range was lost.
       if (kind !== 'reclaimed') current.set(`${network.id} ${address} ${kind} ${hosts.join()}`, collision);
     }
+
     for (const key of this.#reported)
       if (key.startsWith(network.id) && !current.has(key)) this.#reported.delete(key);
+
     for (const [key, collision] of current) {
       if (this.#reported.has(key) || this.#reported.size >= REPORTED_MAX) continue;
       this.#reported.add(key);
@@ -459,6 +512,7 @@ export class CollisionLog {
   #write(network: string, { address, hosts, owner, kind }: AddressCollision): void {
     const facts = { network, ip: address, peers: hosts, owner };
     const log = this.#log;
+
     if (kind === 'foreign')
       log.info(
         facts,
@@ -475,30 +529,35 @@ export class CollisionLog {
 
 // Lists the ranges of all hosts in a pool.
 
-function* rangesOf(pool: NetworkPool, self: string, now: number): Generator<HostRange> {
-  const { view } = pool.pool;
-  const text = (block: { base: bigint; bits: number }): string => pool.blockText(block);
+function* rangesOf(networkPool: NetworkPool, self: string, now: number): Generator<HostRange> {
+  const { pool, family } = networkPool;
+  const { view } = pool;
+  const text = (block: { base: bigint; bits: number }): string => networkPool.blockText(block);
   const records = [...view.peers].flatMap(([name, { allocation }]) =>
     allocation ? [[name, allocation] as const] : [],
   );
+
   for (const [host, record] of [[self, view.record()] as const, ...records]) {
-    if (
-      record.incarnation === 0 ||
-      isEmpty(record) ||
-      view.newOwners.has(record.incarnation) ||
-      view.allocation.takenOver.includes(record.incarnation)
-    )
-      continue;
+    const { incarnation } = record;
+    if (incarnation === 0 || isEmpty(record)) continue;
+    const isTakenOver = view.newOwners.has(incarnation) || view.allocation.takenOver.includes(incarnation);
+    if (isTakenOver) continue;
+
     const { own, docker, backupHosts, transfers } = record.allocation;
     const bits = host === self ? undefined : record.freeBits;
     yield {
       host,
-      family: pool.family,
+      family,
       cidrs: own.map(text),
       docker: docker.map(text),
       guardians: backupHosts.map(({ name }) => name),
       moving: transfers.map(({ block, to }) => ({ cidr: text(block), to })),
-      free: bits === undefined ? String(pool.pool.free(now)) : bits < 0 ? '0' : `>=${1n << BigInt(bits)}`,
+      free: bits === undefined ? String(pool.free(now)) : lowerBoundText(bits),
     };
   }
+}
+
+/** Another host announces its free addresses only as a power of two. A negative exponent means none. */
+function lowerBoundText(bits: number): string {
+  return bits < 0 ? '0' : `>=${1n << BigInt(bits)}`;
 }
