@@ -7,6 +7,7 @@ import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { VERSION } from '../../agent/platform/base/version.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
+import { fakeFlows, flowRoutesOf, policyOf } from '../agent/inspect/page/fake-flows.ts';
 import { fakeView, routesOf } from '../agent/platform/api/fake-view.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allLearnt, startCluster, testbedFor } from './cluster.ts';
@@ -73,7 +74,8 @@ netnsTest(
   ['chromium', 'iptables', 'unshare'],
   async (t) => {
     const { testbed, daemons } = testbedFor(t);
-    const [first, second] = [testbed.addHost(), testbed.addHost()];
+    const first = testbed.addHost();
+    const second = testbed.addHost();
     daemons.push(await startHost(first), await startHost(second));
     await Promise.all(daemons.map((daemon) => daemon.ready(1)));
     const other = daemons[1]!;
@@ -132,6 +134,52 @@ netnsTest(
   },
 );
 
+netnsTest(
+  'the options of networks, an egress host, and the rules of a confined job',
+  ['chromium', 'iptables', 'unshare'],
+  async (t) => {
+    const { testbed, daemons } = testbedFor(t);
+    const first = testbed.addHost();
+    const second = testbed.addHost();
+    daemons.push(await startHost(first), await startHost(second));
+    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
+
+    const other = daemons[1]!;
+    const create = (line: string) => other.json('networks', 'create', ...line.split(' '));
+    const registries = Array.from({ length: 8 }, (_, i) => `dns:registry-${i}.packages.example.org:443`);
+    await create('jobs --opt egress-via=internet@h1 --opt policy=deny --allow-out dns:example.org:443');
+    await create('vault --internal');
+    await create(`nightly-builds --opt mesh --opt egress-via=internet@h1 --allow-out ${registries.join()}`);
+    await new AttachClient(other.socket).attach(addNamespace(second, 'job'), {
+      name: 'job',
+      network: 'jobs',
+      allow: 'monitor:9100',
+    });
+
+    const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
+    await tab.look({ width: 1_240, height: 900 });
+    for (const option of ['internal', 'policy=deny', 'egress-via=internet@h1', ...registries])
+      await tab.shows('#networks tbody', option);
+    await tab.shows('#hosts', /Egress host of[^]*h1.*jobs, nightly-builds\s+0/);
+    await tab.shows('#containers tbody', 'job');
+    await picture(t, tab, 'options');
+
+    await tab.follow('#containers', 'job');
+    await tab.shows(
+      '#rules tbody',
+      /jobs\s+inbound\s+monitor:9100\s+--allow \(matches no running container\)/,
+    );
+    await tab.shows('#rules tbody', /jobs\s+outbound\s+dns:example.org:443\s+stored entry \*/);
+    await picture(t, tab, 'rules');
+
+    await tab.send('Page.navigate', { url: `${HERE}?host=h1` });
+    await tab.shows('#facts', /Egress host of\s+jobs, nightly-builds/);
+    await tab.shows('#networks tbody', 'egress-via=internet@h1');
+    await picture(t, tab, 'egress-host');
+    t.strictSame(tab.complaints, []);
+  },
+);
+
 netnsTest('names are text, and a page for every width', ['chromium'], async (t) => {
   const names = [
     '<img src=x onerror="window.hit=1">',
@@ -143,18 +191,28 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
     'x'.repeat(5_000),
   ];
   const view = fakeView();
-  const [peer, entry, network] = [view.peers()[1]!, view.fdb()[1]!, view.networks()[0]!];
+  const peer = view.peers()[1]!;
+  const entry = view.fdb()[1]!;
+  const status = view.status();
+  const added = names.map((name) => ({ ...status.networks[0]!, name, options: [name], egressHosts: [name] }));
+  const networks = [...status.networks, ...added];
   const [finding] = view.findings;
   Object.assign(view, {
     peers: () => names.map((name) => ({ ...peer, name, path: `relay:${name}` })),
     fdb: () => names.map((name, i) => ({ ...entry, name, owner: name, mac: `02:00:00:00:00:0${i}` })),
-    moreNetworks: names.map((name) => ({ ...network, name })),
+    status: () => ({ ...status, networks }),
     findings: names.map((name) => ({ ...finding, what: name, cure: `Run "overlayd ${name}".` })),
   });
-  const server = await serve(t, routesOf(view));
+  const policies = names.map((name) => ({
+    ...policyOf('web', [name]),
+    name,
+    host: name,
+    network: entry.network,
+  }));
+  const server = await serve(t, [...routesOf(view), ...flowRoutesOf(fakeFlows([], policies))]);
   const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
   await tab.shows('#headline', '7 errors');
-  for (const list of ['hosts', 'containers', 'problems']) {
+  for (const list of ['hosts', 'networks', 'containers', 'problems']) {
     const text = await tab.text(`#${list}`);
     for (const name of names.slice(0, 4)) t.ok(text.includes(name), `${list}: ${name}`);
     t.notMatch(text, '\u202E');
@@ -162,6 +220,7 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
   for (const name of [...names.slice(0, 4), '__proto__']) {
     await tab.follow('#containers', name);
     await tab.shows('#subject', `Container ${name}`);
+    await tab.shows('#rules td.code', name);
     await tab.follow('#facts', name);
     await tab.shows('#subject', `Host ${name}`);
     await tab.shows('#facts', `relayed via ${name}`);

@@ -6,7 +6,7 @@ import type { Peer, Rule } from '../../../proto/policy/rules.ts';
 import { hostRoute } from '../../../proto/prefix.ts';
 import { isDeniedQuery } from './dns-names.ts';
 import { ADDRESSES_MAX } from './schemas.ts';
-import type { Decision, Flow, FlowEnd } from './schemas.ts';
+import type { ContainerPolicy, Decision, Flow, FlowEnd } from './schemas.ts';
 
 export type Path = Pick<Flow, 'from' | 'to' | 'protocol' | 'port'>;
 
@@ -22,6 +22,18 @@ const SETTINGS: ReadonlyMap<string | undefined, Readonly<Record<Direction, strin
 /** The label, option or argument in which a runtime takes the rules of one direction. */
 export function settingOf(runtime: string | undefined, direction: Direction): string {
   return (SETTINGS.get(runtime) ?? LABELS)[direction];
+}
+
+/** The listed rules of one direction, with the default of the network's mode. Undefined if it is open. */
+export function effectiveRules(
+  { runtime, allow, allowOut }: ContainerPolicy,
+  direction: Direction,
+  mode: string | undefined,
+): ContainerPolicy['allow'] {
+  if (direction === 'out') return allowOut;
+
+  const isClosedByDefault = (mode === 'audit' || mode === 'deny') && runtime !== 'kubernetes';
+  return isClosedByDefault ? (allow ?? []) : allow;
 }
 
 /** The rule or the reason behind the verdict at the port of `container`. */

@@ -2,10 +2,10 @@
  * The hosts, networks, services and containers of the cluster at one moment, and the lists that each view
  * shows.
  */
+import type { Gap } from '../listings/schemas.ts';
 import type { Peer, Status } from '../status/schemas.ts';
-import { gapTexts } from './remote.ts';
 import type { ClusterWorkloads } from './remote.ts';
-import { containerRows, endpointsOf, hostRows, networkRows, serviceRows } from './rows.ts';
+import { containerRows, egressNetworksOf, endpointsOf, hostRows, networkRows, serviceRows } from './rows.ts';
 import type { ContainerLists, ServiceLists } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { Search } from './search.ts';
@@ -16,7 +16,6 @@ import type {
   Lists,
   NetworkRow,
   ServiceRow,
-  Some,
   Subject,
   Summary,
 } from './view.ts';
@@ -26,7 +25,7 @@ type DetailView = Lists & { readonly detail: Detail };
 export class Inventory {
   readonly status: Status;
   readonly totals: Summary['totals'];
-  readonly gaps: Some<string>;
+  readonly gaps: readonly Gap[];
   readonly #peers: readonly Peer[];
   readonly #hosts: Searchable<HostRow>;
   readonly #networks: Searchable<NetworkRow>;
@@ -39,10 +38,12 @@ export class Inventory {
     const endpoints = endpointsOf(all);
     const incomplete = new Set(gaps.map(({ network }) => network));
     const isKnown = (network: string): boolean => !incomplete.has(network) && !incomplete.has(undefined);
+
     this.status = status;
     this.#peers = peers;
     this.#ofService = serviceRows(names);
     this.#ofContainer = containerRows(endpoints, names);
+
     this.#hosts = new Searchable(hostRows(status, peers, this.#ofContainer.keys()));
     this.#networks = new Searchable(networkRows(status.networks, endpoints, isKnown));
     this.#services = new Searchable([...this.#ofService.keys()], (row) => [row, this.#ofService.get(row)]);
@@ -50,8 +51,9 @@ export class Inventory {
       row,
       this.#ofContainer.get(row),
     ]);
+
     this.totals = { networks: status.networks.length, containers: this.#ofContainer.size };
-    this.gaps = gapTexts(gaps);
+    this.gaps = gaps;
   }
 
   overview(search: Search): Lists {
@@ -71,14 +73,14 @@ export class Inventory {
 
   #host(name: string, search: Search): DetailView {
     const row = this.#hosts.rows.find((each) => each.name === name);
-    const attached = new Set(
-      row?.isSelf
-        ? this.status.networks.flatMap((each) => (each.macs === undefined ? [] : each.name))
-        : this.#peers.find((each) => each.name === name)?.networks,
-    );
+    const attached = row?.isSelf
+      ? this.status.networks.flatMap((each) => (each.macs === undefined ? [] : each.name))
+      : this.#peers.find((each) => each.name === name)?.networks;
+    const used = new Set([...(attached ?? []), ...egressNetworksOf(this.status, name)]);
+
     return {
       detail: { kind: 'host', name, row },
-      networks: this.#networks.where((each) => attached.has(each.name)).list('networks', search),
+      networks: this.#networks.where((each) => used.has(each.name)).list('networks', search),
       services: this.#servicesOf(name).list('services', search),
       containers: this.#containers.where(({ host }) => host === name).list('containers', search),
     };
@@ -87,6 +89,7 @@ export class Inventory {
   #service(name: string, network: string, search: Search): DetailView {
     const row = this.#services.rows.find((each) => each.name === name && each.network === network);
     const { backends = [], ports = [] } = (row && this.#ofService.get(row)) ?? {};
+
     return {
       detail: { kind: 'service', name, row },
       backends: new Searchable(backends).list('backends', search),
@@ -97,6 +100,7 @@ export class Inventory {
   #container(name: string, host: string, search: Search): DetailView {
     const row = this.#containers.rows.find((each) => each.id === name && each.host === host);
     const { endpoints = [], ports = [] } = (row && this.#ofContainer.get(row)) ?? {};
+
     return {
       detail: { kind: 'container', name, row },
       endpoints: new Searchable(endpoints).list('endpoints', search),

@@ -34,12 +34,23 @@ export function hostRows(status: Status, peers: readonly Peer[], all: Iterable<C
   const containers = countBy(all, ({ host }) => host);
   const roles = [status.cluster ?? {}, ...peers].map(shortRoleText);
   const hasWorker = [status.cluster, ...peers].some((host) => host?.role === 'worker');
-  const rows = [selfRow(status), ...peers.map(hostRow)].map((row, index) => ({
-    ...row,
-    ...(hasWorker && { role: roles[index]! }),
-    containers: containers.get(row.name) ?? 0,
-  }));
+
+  const rows = [selfRow(status), ...peers.map(hostRow)].map((row, index) => {
+    const egressFor = egressNetworksOf(status, row.name);
+    return {
+      ...row,
+      ...(hasWorker && { role: roles[index]! }),
+      ...(egressFor.length > 0 && { egressFor: some(egressFor) }),
+      containers: containers.get(row.name) ?? 0,
+    };
+  });
+
   return inOrder(rows, (row) => `${rank(row)} ${row.name}`);
+}
+
+/** The networks that name the host as an egress host or a standby. */
+export function egressNetworksOf({ networks }: Status, host: string): string[] {
+  return networks.filter(({ egressHosts }) => egressHosts?.includes(host)).map(({ name }) => name);
 }
 
 function selfRow({ node, advertiseAddr, dataPathAddr, version, fastPath }: Status): HostRow {
@@ -109,6 +120,7 @@ function fastPathOf(peer: Peer): FastPath {
           reason: `the host has the mode on with UDP ${fastPathPort}, but this host has another mode or port, or shares no network with it`,
         };
   }
+
   if (problem === undefined) return { state: fastPath };
   const limit = problem.mtu === undefined ? '' : `for packets of up to ${problem.mtu} bytes, because `;
   return { state: fastPath, reason: limit + CAUSES[problem.cause] };
@@ -117,9 +129,12 @@ function fastPathOf(peer: Peer): FastPath {
 const STATES: readonly Peer['state'][] = ['dead', 'suspect', 'alive', 'left'];
 
 function rank({ state, encryption, relay, routerPath, blocked, isSelf }: HostRow): number {
-  const isGood =
-    encryption !== 'missing' && (relay === undefined || routerPath === 'relay') && blocked === undefined;
-  return STATES.indexOf(state) * 3 + (isSelf ? 1 : isGood ? 2 : 0);
+  const rankOfState = STATES.indexOf(state) * 3;
+  if (isSelf) return rankOfState + 1;
+
+  const hasExpectedPath = relay === undefined || routerPath === 'relay';
+  const isGood = encryption !== 'missing' && hasExpectedPath && blocked === undefined;
+  return rankOfState + (isGood ? 2 : 0);
 }
 
 /** `isKnown` tells whether `endpoints` covers a network. */
@@ -130,18 +145,19 @@ export function networkRows(
 ): NetworkRow[] {
   const containers = countBy(endpoints, ({ vni }) => vni);
   const rows = networks.map(
-    ({ name, vni, subnet, subnet6, mtu, encrypted, policy, status, peers, macs }) => ({
+    ({ name, vni, subnet, subnet6, mtu, encrypted, options = [], status, peers, macs }) => ({
       name,
       vni,
       subnets: [subnet, subnet6].filter((text) => text !== undefined),
       ...(mtu !== undefined && { mtu }),
       encrypted,
-      ...(policy !== undefined && { policy }),
+      options,
       isConflict: status === 'conflict',
       hosts: peers + (macs === undefined ? 0 : 1),
       ...((macs !== undefined || isKnown(name)) && { containers: containers.get(vni) ?? 0 }),
     }),
   );
+
   return inOrder(rows, ({ name, isConflict }) => `${isConflict ? 0 : 1} ${name}`);
 }
 
@@ -181,15 +197,18 @@ export function containerRows(
   for (const { members } of names) {
     for (const each of members) getOrInsert(backends, `${each.host}\0${each.container}`, () => []).push(each);
   }
+
   const groups = new Map<
     string,
     { id: string; name: string | undefined; host: string; own: EndpointRow[] }
   >();
   for (const { name, mac, network, ips, owner, vtep } of endpoints) {
-    const [id, host] = [name ?? mac, owner ?? vtep ?? ''];
+    const id = name ?? mac;
+    const host = owner ?? vtep ?? '';
     const { own } = getOrInsert(groups, `${host}\0${id}`, () => ({ id, name, host, own: [] }));
     own.push({ network, addresses: ips, mac });
   }
+
   const entries = Array.from(groups, ([key, { id, name, host, own }]): [ContainerRow, ContainerLists] => {
     const roles = backends.get(key) ?? [];
     const ports = portRows([], roles);
@@ -204,6 +223,7 @@ export function containerRows(
     };
     return [row, { endpoints: own, ports }];
   });
+
   return new Map(inOrder(entries, ([{ id, name, host }]) => `${name === undefined ? 1 : 0} ${id} ${host}`));
 }
 
@@ -220,6 +240,7 @@ export function serviceRows(names: readonly Service[]): Map<ServiceRow, ServiceL
     const ports = portRows(opened, members);
     const isPlain = mode === undefined && members.every(({ container }) => container.toLowerCase() === name);
     if (isPlain && ports.length === 0) continue;
+
     const backends = inOrder(
       members.map((each) => ({
         container: each.container,
@@ -242,6 +263,7 @@ export function serviceRows(names: readonly Service[]): Map<ServiceRow, ServiceL
     };
     entries.push([row, { backends, ports }]);
   }
+
   return new Map(inOrder(entries, ([{ name, away }]) => `${Object.keys(away).length > 0 ? 0 : 1} ${name}`));
 }
 
@@ -259,6 +281,7 @@ function portRows(opened: readonly ServicePorts[], backends: readonly ServiceBac
     const place = 'host' in row ? `1 ${row.host} ${row.hostAddress}` : '0';
     rows.set(`${place} ${row.hostPort} ${row.protocol} ${row.port} ${row.count}`, row);
   };
+
   for (const each of joinedPorts(opened)) add(each);
   for (const { host, ports } of backends) for (const each of ports) add(each, host);
   return inOrder([...rows], ([key]) => key).map(([, row]) => row);
@@ -282,6 +305,7 @@ const DIGITS = 10;
 /** Natural sort order: web-2 comes before web-10. Each key is computed once, because lists may be long. */
 function inOrder<T>(rows: readonly T[], keyOf: (row: T) => string): T[] {
   if (rows.length < 2) return [...rows];
+
   const keyed = rows.map((row) => ({
     row,
     key: keyOf(row).replaceAll(/\d+/g, (digits) => digits.padStart(DIGITS, '0')),

@@ -13,10 +13,11 @@ import { statusApi } from '../status/api.ts';
 import type { Status } from '../status/schemas.ts';
 import { askRoutes } from './ask.ts';
 import type { Ask } from './ask.ts';
+import { ContainerRules } from './container-rules.ts';
 import { FlowLists } from './flows.ts';
 import { Inventory } from './inventory.ts';
 import { Kept, busyMs } from '../../platform/base/kept.ts';
-import { RemoteLists } from './remote.ts';
+import { RemoteLists, gapTexts } from './remote.ts';
 import { endpointsOf, hostRows, networkRows, outsideHost, outsideNetwork } from './rows.ts';
 import { Searchable } from './search.ts';
 import type { MapFilter, Search } from './search.ts';
@@ -50,6 +51,7 @@ export class PageState {
   readonly #metrics: readonly Metric[];
   readonly #remote: RemoteLists;
   readonly #flows: FlowLists;
+  readonly #rules: ContainerRules;
   readonly #inventory: Kept<Inventory>;
   readonly #outside: Kept<OutsideLists>;
   readonly #findings: Kept<readonly Finding[]>;
@@ -59,6 +61,7 @@ export class PageState {
     this.#metrics = metrics;
     this.#remote = new RemoteLists(ask, clock);
     this.#flows = new FlowLists(ask, clock);
+    this.#rules = new ContainerRules(ask, clock);
     this.#inventory = new Kept(LISTS_MS, () => readInventory(ask, this.#remote), clock);
     this.#outside = new Kept(LISTS_MS, () => readOutside(ask), clock);
     this.#findings = new Kept(FINDINGS_MS, () => ask(doctorApi.findings), clock, busyMs);
@@ -70,12 +73,25 @@ export class PageState {
     const inventory = await this.#inventory.get();
     const { status, totals, gaps } = inventory;
     const findings = this.#findingsNow(status);
-    return {
+
+    const common = {
       ...this.#summary(status, findings),
       totals,
       findings: findings?.slice(0, FINDINGS_MAX) ?? [],
-      gaps,
-      ...(subject === undefined ? inventory.overview(search) : inventory.detail(subject, search)),
+      gaps: gapTexts(gaps),
+    };
+    if (subject === undefined) return { ...common, ...inventory.overview(search) };
+
+    const view = { ...common, ...inventory.detail(subject, search) };
+    const { kind, row } = view.detail;
+    if (kind !== 'container' || row === undefined) return view;
+
+    const rules = await this.#rules.of(row);
+
+    return {
+      ...view,
+      rules: new Searchable(rules.rows).list('rules', search),
+      gaps: gapTexts([...rules.gaps, ...gaps]),
     };
   }
 
@@ -83,6 +99,7 @@ export class PageState {
     const flows = await this.#flows.view(search, filter);
     const { status, networks } = await this.#outside.get();
     const findings = this.#findingsNow(status);
+
     return {
       ...this.#summary(status, findings),
       totals: { networks: networks.rows.length },
@@ -94,6 +111,7 @@ export class PageState {
   /** Sends no request to other hosts. */
   async outside(search: Search): Promise<OutsideView> {
     const { status, hosts, networks } = await this.#outside.get();
+
     return {
       ...this.#summary(status, this.#findingsNow(status)),
       totals: { networks: networks.rows.length },
@@ -109,10 +127,12 @@ export class PageState {
   #findingsNow({ ready, notReady = 'alone' }: Status): ShownFinding[] | undefined {
     const found = this.#findings.latest(FINDINGS_OVERDUE_MS);
     if (found === undefined) return undefined;
+
     const all = ready ? found : [notReadyFinding(notReady), ...found];
     return foldWorstFirst(all).map(({ cause, effects }) => {
       if (effects.length === 0) return cause;
       const texts = effects.map(({ what }) => what);
+
       return { ...cause, effects: texts.slice(0, EFFECTS_MAX), effectCount: texts.length };
     });
   }
@@ -121,6 +141,7 @@ export class PageState {
     const { node, version, uptimeSeconds, peers } = status;
     const count = (severity: Finding['severity']): number =>
       findings?.filter((finding) => finding.severity === severity).length ?? 0;
+
     return {
       node,
       version,
@@ -145,6 +166,7 @@ async function readOutside(ask: Ask): Promise<OutsideLists> {
   const status = await ask(statusApi.status);
   const hosts = hostRows(status, await ask(statusApi.peers), []);
   const networks = networkRows(status.networks, endpointsOf(await ask(networksApi.fdb)), () => false);
+
   return {
     status,
     hosts: new Searchable(hosts.map(outsideHost)),
@@ -162,7 +184,10 @@ function trafficOf(metrics: readonly Metric[]): Traffic {
       Array.from(samples, ([labels, value]) => [Object.values(labels)[0] ?? '', value]),
     );
   };
-  const [bytes, frames] = [values('bytes_total'), values('frames_total')];
+
+  const bytes = values('bytes_total');
+  const frames = values('frames_total');
+
   return {
     atMs: Math.round(monotonicMs()),
     sentBytes: bytes['to_tunnel'] ?? 0,

@@ -1,4 +1,5 @@
 /** The JSON data of the status page. */
+import type { Direction } from '../../../proto/policy/rows.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { FastPathStatus } from '../../datapath/fast-path/schemas.ts';
 import type { Service, ServicePorts } from '../../overlay/services/schemas.ts';
@@ -39,6 +40,8 @@ export interface HostRow {
   readonly version?: string;
   /** Absent unless the host is alive. */
   readonly fastPath?: FastPath;
+  /** The networks that name the host as an egress host or a standby. Absent if there are none. */
+  readonly egressFor?: Some<string>;
   readonly containers?: number;
 }
 
@@ -57,8 +60,8 @@ export interface NetworkRow {
   readonly subnets: readonly string[];
   readonly mtu?: number;
   readonly encrypted: boolean;
-  /** The mode of network policy. */
-  readonly policy?: string;
+  /** The options that differ from their defaults, as the admin API words them. */
+  readonly options: readonly string[];
   readonly isConflict: boolean;
   readonly hosts: number;
   /** Absent while the containers of the network are unknown. */
@@ -95,6 +98,19 @@ export interface EndpointRow {
   readonly network: string;
   readonly addresses: readonly string[];
   readonly mac: string;
+}
+
+/** One rule of a container, or the default of a direction that has no rule in force. */
+export interface RuleRow {
+  readonly network: string;
+  readonly direction: Direction;
+  /** The text of the rule, `(everything)` or `(nothing)`. */
+  readonly allows: string;
+  /** The label, option or stored entry that has the rule, or the reason for the default. */
+  readonly source: string;
+  /** Other traffic passes too, and is only logged. */
+  readonly isAudited: boolean;
+  readonly problem?: string | undefined;
 }
 
 /** Any name on a network, except the name of a single container without ports. */
@@ -193,6 +209,7 @@ export interface Rows {
   readonly networks: OutsideNetwork & Partial<NetworkRow>;
   readonly backends: BackendRow;
   readonly endpoints: EndpointRow;
+  readonly rules: RuleRow;
   readonly ports: PortRow;
   readonly services: ServiceRow;
   readonly containers: ContainerRow;
@@ -245,7 +262,7 @@ export interface ShownFinding extends Finding {
 export interface InsideView extends Summary, Lists {
   /** The first findings, most severe first. */
   readonly findings: readonly ShownFinding[];
-  /** Describes the containers, services or flows that are missing from the lists. */
+  /** Describes the containers, services, rules or flows that are missing from the lists. */
   readonly gaps: Some<string>;
   readonly detail?: Detail;
   readonly map?: FlowMap;

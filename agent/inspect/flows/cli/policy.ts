@@ -8,6 +8,7 @@ import { ifEmpty } from '../../../platform/cli/no-match.ts';
 import { printJson, printNotes, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
+import { effectiveRules } from '../advice.ts';
 import { flowsApi } from '../api.ts';
 import type { ContainerPolicy, PolicyListing } from '../schemas.ts';
 import { durationText, modeNotes } from './notes.ts';
@@ -47,6 +48,7 @@ function listCommand(context: CliContext): Command {
         client.ask(flowsApi.policies, { query: queryOf({ network }) }),
       );
       printRows(context, options, rows, columns(networks));
+
       const problems = rows.flatMap(problemsOf);
       printNotes(context, ifEmpty(rows, 'containers', { network, missing }));
       printNotes(context, [...modeNotes(networks), ...problems, ...missing.map(({ message }) => message)]);
@@ -55,8 +57,7 @@ function listCommand(context: CliContext): Command {
 
 function columns(networks: PolicyListing['networks']): Column<ContainerPolicy>[] {
   const modes = new Map(networks.map(({ name, mode }) => [name, mode]));
-  const isClosed = ({ network, runtime }: ContainerPolicy): boolean =>
-    ['audit', 'deny'].includes(modes.get(network) ?? '') && runtime !== 'kubernetes';
+
   return [
     { title: 'CONTAINER', value: ({ name }) => printable(name) },
     { title: 'HOST', value: ({ host }) => printable(host) },
@@ -65,7 +66,7 @@ function columns(networks: PolicyListing['networks']): Column<ContainerPolicy>[]
     { title: 'ADDRESSES', wide: true, value: ({ addresses }) => printable(addresses.join(', ')) },
     { title: 'STATE', value: ({ state }) => printable(state) },
     { title: 'NAMES', spare: true, value: ({ names }) => printable(names.join(', ')) },
-    { title: 'ALLOW', value: (row) => rulesText(row, row.allow ?? (isClosed(row) ? [] : undefined)) },
+    { title: 'ALLOW', value: (row) => rulesText(row, effectiveRules(row, 'in', modes.get(row.network))) },
     { title: 'ALLOW-OUT', value: (row) => rulesText(row, row.allowOut) },
   ];
 }
@@ -74,6 +75,7 @@ function columns(networks: PolicyListing['networks']): Column<ContainerPolicy>[]
 function rulesText({ state }: ContainerPolicy, rules: ContainerPolicy['allow']): string | undefined {
   if ((state === 'pending' || state === 'invalid') && !rules?.length) return undefined;
   if (rules === undefined) return '(everything)';
+
   const texts = rules.map(({ text, matches, stored }) =>
     [
       text,
@@ -119,6 +121,7 @@ function suggestCommand(context: CliContext): Command {
       const suggestion = await withClient(options.socket, (client) =>
         client.ask(flowsApi.suggestion, { query }),
       );
+
       const { overrideFile, suggestionNotes } = await import('./override-file.ts');
       const notes = modeNotes([{ ...suggestion, name: suggestion.network }]);
       if (options.output === 'json') printJson(context, suggestion);

@@ -3,8 +3,12 @@ import { element, setText } from './element.js';
 import { count, localTime } from './format.js';
 
 /**
- * @import { HostRow, PortRow, ServiceRow, Some, Subject } from '../view.ts'
- * @typedef {{ text: string, kind?: string, link?: Subject | URLSearchParams }} Cell `kind` becomes the class.
+ * @import { HostRow, PortRow, RuleRow, ServiceRow, Some, Subject } from '../view.ts'
+ * @typedef {object} Cell
+ * @property {string} text
+ * @property {string} [kind] The class.
+ * @property {Subject | URLSearchParams} [link]
+ * @property {readonly string[]} [items] The parts of the text, which each get a box.
  */
 
 /**
@@ -15,17 +19,58 @@ import { count, localTime } from './format.js';
  * @param {string} moreKinds
  */
 export function setCell(target, cell, moreKinds = '') {
-  const { text, kind = '', link } = typeof cell === 'string' ? { text: cell } : cell;
+  const { text, kind = '', link, items } = typeof cell === 'string' ? { text: cell } : cell;
   target.className = `${moreKinds} ${kind}`.trim();
+
+  if (items !== undefined) {
+    setItems(target, items);
+    return;
+  }
+
   let anchor = target.querySelector('a');
   if (link === undefined) {
     anchor?.remove();
     setText(target, text);
     return;
   }
-  if (anchor === null) target.replaceChildren((anchor = element('a')));
+
+  if (anchor === null) {
+    anchor = element('a');
+    target.replaceChildren(anchor);
+  }
   anchor.setAttribute('href', `?${new URLSearchParams(link)}`);
   setText(anchor, text);
+}
+
+/**
+ * Replaces the elements only if the items have changed, so that the user's selection is preserved.
+ *
+ * @param {HTMLElement} target
+ * @param {readonly string[]} items
+ */
+function setItems(target, items) {
+  const boxes = items.map((item) => {
+    const parts = item.split(/(?<=[,+])/).map((part) => element('span', '', part));
+    return element('span', 'item', ...parts);
+  });
+  const content = element('div', '', ...boxes.flatMap((box) => [box, ' ']));
+
+  if (content.textContent !== target.textContent) target.replaceChildren(...content.childNodes);
+}
+
+/** @param {HostRow} host */
+export const egressText = ({ egressFor }) =>
+  egressFor === undefined ? '' : someText(egressFor, (name) => name);
+
+/** @param {RuleRow} rule @returns {Cell} */
+export function sourceCell({ source, isAudited, problem }) {
+  const notes = [];
+  if (isAudited) notes.push('audited, not enforced');
+  if (problem !== undefined) notes.push(problem);
+
+  return notes.length === 0
+    ? { text: source, kind: 'dim' }
+    : { text: `${source} (${notes.join('; ')})`, kind: 'warn' };
 }
 
 /** @param {string} host @returns {Cell} */
@@ -51,6 +96,7 @@ export function pathCell({ state, isSelf, blocked, relay, routerPath, address })
   if (blocked !== undefined)
     return { text: `blocked (UDP ${blocked.port} ${blocked.direction})`, kind: 'error' };
   if (routerPath !== undefined) return routerPath === 'lan' ? 'direct (LAN)' : 'direct (router)';
+
   // Clients on other hosts receive neither addresses nor relays, so the path is unknown to them.
   return state === 'alive' && !isSelf && address !== undefined ? 'direct' : '';
 }
@@ -88,7 +134,10 @@ export function backendsCell({ backends, away }) {
     `${count(up)} of ${count(backends)} up`,
     ...states.map(([state, number]) => `${count(number)} ${state}`),
   ];
-  return { text: parts.join(', '), kind: `state ${up === 0 ? 'dead' : up < backends ? 'suspect' : 'alive'}` };
+  const text = parts.join(', ');
+
+  if (up === 0) return { text, kind: 'state dead' };
+  return { text, kind: up < backends ? 'state suspect' : 'state alive' };
 }
 
 /** Each state of a container has the colour of a host's state. */
@@ -126,9 +175,9 @@ export const rangeText = (first, size) => (size > 1 ? `${first}-${first + size -
  * @param {(item: T) => string} textOf
  */
 export function someText({ first, total }, textOf) {
-  return (
-    first.map(textOf).join(', ') + (total > first.length ? ` and ${count(total - first.length)} more` : '')
-  );
+  const shown = first.map(textOf).join(', ');
+  const rest = total - first.length;
+  return rest > 0 ? `${shown} and ${count(rest)} more` : shown;
 }
 
 /** @param {number | undefined} value */

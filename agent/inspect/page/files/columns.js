@@ -1,11 +1,12 @@
 /**
  * The columns of each list. Their kinds: `code` is monospaced, and `number` is right-aligned. As the screen
  * gets narrower, `spare` columns are hidden first, then `extra` and then `wide` ones. The detail views show
- * their values.
+ * their values. A `below` column is never hidden, and moves to a line of its own.
  */
 import {
   backendsCell,
   containerCell,
+  egressText,
   fastPathCell,
   healthCell,
   hostCell,
@@ -17,6 +18,7 @@ import {
   rttText,
   sessionCell,
   someText,
+  sourceCell,
   stateCell,
   virtualIpCell,
 } from './cells.js';
@@ -48,6 +50,7 @@ export const HOSTS = [
   { title: 'Path', cell: pathCell },
   { title: 'Fast path', cell: fastPathCell },
   { title: 'Version', kind: 'wide', cell: ({ version = '' }) => version },
+  { title: 'Egress host of', kind: 'names', cell: egressText },
   { title: 'Containers', kind: 'number wide', cell: ({ containers }) => numberText(containers) },
 ];
 
@@ -60,14 +63,20 @@ export const NETWORKS = [
     cell: ({ subnets = [] }) => subnets.join(', '),
   },
   { title: 'State', kind: 'error', cell: ({ isConflict }) => (isConflict ? 'conflict' : '') },
-  { title: 'VNI', kind: 'number extra', cell: ({ vni }) => (vni === undefined ? '' : `${vni}`) },
+  {
+    title: 'Options',
+    kind: 'code items below',
+    cell: ({ options = [] }) => ({ text: options.join(' '), items: options }),
+  },
   { title: 'MTU', kind: 'number extra', cell: ({ mtu }) => (mtu === undefined ? '' : `${mtu}`) },
   {
     title: 'Encrypted',
     kind: 'extra',
-    cell: ({ encrypted }) => (encrypted === undefined ? '' : encrypted ? 'yes' : 'no'),
+    cell: ({ encrypted }) => {
+      if (encrypted === undefined) return '';
+      return encrypted ? 'yes' : 'no';
+    },
   },
-  { title: 'Policy', cell: ({ policy = '' }) => policy },
   { title: 'Hosts', kind: 'number wide', cell: ({ hosts }) => numberText(hosts) },
   { title: 'Containers', kind: 'number', cell: ({ containers }) => numberText(containers) },
 ];
@@ -111,6 +120,15 @@ export const ENDPOINTS = [
   { title: 'Network', cell: ({ network }) => network },
   { title: 'Addresses', kind: 'code', cell: ({ addresses }) => addresses.join(', ') },
   { title: 'MAC', kind: 'code', cell: ({ mac }) => mac },
+];
+
+/** @type {readonly Column<Rows['rules']>[]} */
+export const RULES = [
+  { title: 'Network', cell: ({ network }) => network },
+  { title: 'Direction', cell: ({ direction }) => (direction === 'in' ? 'inbound' : 'outbound') },
+  // A bare asterisk would look as if it allowed the Internet too.
+  { title: 'Allows', kind: 'code', cell: ({ allows }) => (allows === '*' ? '* (this network)' : allows) },
+  { title: 'Set by', kind: 'below', cell: sourceCell },
 ];
 
 /** @type {readonly Column<Rows['ports']>[]} */

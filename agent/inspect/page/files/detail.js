@@ -1,6 +1,7 @@
 /** The heading and the facts of a detail view. The daemon chooses the lists that follow them. */
 import {
   backendsCell,
+  egressText,
   fastPathCell,
   healthCell,
   hostCell,
@@ -30,6 +31,7 @@ export function showDetail(view) {
     delete document.body.dataset['view'];
     return;
   }
+
   document.body.dataset['view'] = detail.kind === 'host' && detail.row?.isSelf ? 'self' : 'other';
   const title = `${TITLES[detail.kind]} ${detail.name}`;
   setText(byId('subject'), title);
@@ -38,6 +40,7 @@ export function showDetail(view) {
     byId('absent'),
     detail.row === undefined ? `This ${detail.kind} is not listed. It may have been removed.` : '',
   );
+
   showFacts(factsOf(detail).filter(([, value]) => (typeof value === 'string' ? value : value.text) !== ''));
 }
 
@@ -46,7 +49,9 @@ export function showDetail(view) {
  */
 function showFacts(facts) {
   const list = byId('facts');
-  const [terms, values] = [list.getElementsByTagName('dt'), list.getElementsByTagName('dd')];
+  const terms = list.getElementsByTagName('dt');
+  const values = list.getElementsByTagName('dd');
+
   while (list.children.length > 2 * facts.length) list.lastElementChild?.remove();
   for (const [i, [title, value, kind]] of facts.entries()) {
     setText(terms[i] ?? list.appendChild(element('dt')), title);
@@ -57,7 +62,8 @@ function showFacts(facts) {
 /** @param {Detail} detail @returns {Fact[]} */
 function factsOf({ kind, row }) {
   if (row === undefined) return [];
-  return kind === 'host' ? hostFacts(row) : kind === 'service' ? serviceFacts(row) : containerFacts(row);
+  if (kind === 'host') return hostFacts(row);
+  return kind === 'service' ? serviceFacts(row) : containerFacts(row);
 }
 
 const FAST_PATHS = new Map([
@@ -71,13 +77,13 @@ function hostFacts(host) {
   const { address = '', dataAddress = '', version, pathMtu, state } = host;
   const fastPath = fastPathCell(host);
   const reason = host.fastPath?.reason ?? FAST_PATHS.get(fastPath.text);
+  const unknownVersion = state === 'alive' ? { text: 'not announced (an older version)', kind: 'dim' } : '';
+
   return [
     ['State', stateCell(host)],
     ['Role', host.role ?? ''],
-    [
-      'Version',
-      version ?? (state === 'alive' ? { text: 'not announced (an older version)', kind: 'dim' } : ''),
-    ],
+    ['Egress host of', egressText(host)],
+    ['Version', version ?? unknownVersion],
     ['Address', address, 'code'],
     ['Data address', dataAddress, 'code'],
     ['Path', pathCell(host)],

@@ -1,5 +1,15 @@
 /** Shows the lists that a view contains, and a notice if they are incomplete. */
-import { BACKENDS, CONTAINERS, ENDPOINTS, FLOWS, HOSTS, NETWORKS, PORTS, SERVICES } from './columns.js';
+import {
+  BACKENDS,
+  CONTAINERS,
+  ENDPOINTS,
+  FLOWS,
+  HOSTS,
+  NETWORKS,
+  PORTS,
+  RULES,
+  SERVICES,
+} from './columns.js';
 import { byId, element, setText } from './element.js';
 import { count } from './format.js';
 import { Table } from './table.js';
@@ -25,8 +35,10 @@ class List {
   constructor(id, title, table, onMore) {
     this.#table = table;
     table.element.setAttribute('aria-label', title);
+
     this.#more.type = 'button';
     this.#more.addEventListener('click', onMore);
+
     this.#section = element(
       'section',
       '',
@@ -46,10 +58,12 @@ class List {
   show(list, isLong) {
     this.#section.hidden = list === undefined || list.total === 0;
     if (list === undefined) return;
+
     const { total, found, rows } = list;
     setText(this.#count, found === total ? count(total) : `${count(found)} of ${count(total)}`);
     this.#table.element.hidden = rows.length === 0;
     this.#table.show(rows);
+
     const rest = found - rows.length;
     this.#more.hidden = rest === 0 && !isLong;
     this.#more.setAttribute('aria-expanded', `${isLong}`);
@@ -71,16 +85,19 @@ export function openLists(onMore) {
     const list = new List(id, title, new Table(columns, keyOf), () => onMore(id));
     return (lists, long) => list.show(lists[id], long === id);
   };
+
   const all = [
     open('hosts', 'Hosts', HOSTS, ({ name }) => name),
     open('networks', 'Networks', NETWORKS, ({ name, vni }) => `${vni} ${name}`),
     open('backends', 'Backends', BACKENDS, ({ container, host }) => `${host} ${container}`),
     open('endpoints', 'Interfaces', ENDPOINTS, ({ mac, network }) => `${mac} ${network}`),
+    open('rules', 'Rules', RULES, ({ network, direction, allows }) => `${network} ${direction} ${allows}`),
     open('ports', 'Ports', PORTS, ({ host, hostPort, protocol }) => `${host} ${hostPort} ${protocol}`),
     open('services', 'Services', SERVICES, ({ name, network }) => `${network} ${name}`),
     open('containers', 'Containers', CONTAINERS, ({ id, host }) => `${host} ${id}`),
     open('flows', 'Flows', FLOWS, ({ id }) => id),
   ];
+
   return {
     /**
      * @param {View} view
@@ -98,6 +115,7 @@ function showGaps(view) {
   const { first, total } = 'gaps' in view ? view.gaps : { first: [], total: 0 };
   const rest = total > first.length ? [`${count(total - first.length)} more parts are not listed.`] : [];
   const lines = ['map' in view ? 'The map is incomplete' : 'The lists are incomplete', ...first, ...rest];
+
   const section = byId('gaps');
   section.hidden = total === 0;
   while (section.children.length > lines.length) section.lastElementChild?.remove();

@@ -66,6 +66,26 @@ function pageWith(containers: () => Promise<Listing<FdbEntry>>, services: readon
 
 const complete = (rows: readonly FdbEntry[]) => () => Promise.resolve({ rows, missing: [] });
 
+void tap.test('options and egress hosts are shown only to clients on this host', async (t) => {
+  const { view, state, get } = pageWith(complete([]));
+  const options = ['mesh', 'option-of-tomorrow=1'];
+  const jobs = { ...view.networks()[0]!, name: 'jobs', vni: 77, options, egressHosts: ['host-c'] };
+  const status = view.status();
+  view.status = () => ({ ...status, networks: [...status.networks, jobs] });
+
+  t.match((await get('find=tomorrow')).networks?.rows, [{ name: 'jobs', options }]);
+
+  const { detail, networks } = await get('host=host-c');
+  t.match(detail?.row, { egressFor: { first: ['jobs'], total: 1 } });
+  t.same(
+    networks?.rows.map(({ name }) => name),
+    ['jobs', 'overlay'],
+  );
+
+  const outside = await state.outside(searchOf(new URLSearchParams()));
+  t.notMatch(JSON.stringify(outside), /tomorrow|egress/);
+});
+
 void tap.test('containers and services of networks that this host is not attached to', async (t) => {
   const [db, dbOnBlue, api1, api2] = [
     endpoint('db', 'host-c', '10.9.0.2'),
@@ -101,7 +121,6 @@ void tap.test('containers and services of networks that this host is not attache
   t.equal(totals.containers, 6, 'a container on two networks counts once');
   t.equal(hosts?.rows.find(({ name }) => name === 'host-c')?.containers, 2);
   t.equal(networks?.rows.find(({ name }) => name === 'elsewhere')?.containers, 3);
-  t.equal(networks?.rows.find(({ name }) => name === 'blue')?.policy, 'deny');
   const dbs = services?.rows.filter(({ name }) => name === 'db');
   t.strictSame(
     dbs?.map(({ ports }) => ports.first),
