@@ -88,16 +88,19 @@ const RACES: readonly Move[] = [
   `update H N policy=(labels|deny) ${AND} update H N ${OPTION}`,
   `update H N ${OPTION} ${AND} update O N ${OPTION}`,
   `(encrypt H N|divert H N O) ${AND} update (H|O) N ${OPTION}`,
-  `(confine H N PORT|project H N) ${AND} rules H N PORT`,
+  // An outbound list waits only if it turns the policy on, and another host uses the network.
+  'update H N policy=off; run O N BOX; wait 2; confine H N PORT & (rules H N PORT|rules H N PORT|project H N)',
   `rules H N PORT ${AND} (rules|confine) O N PORT`,
   `${PUBLISH}; publish H N PORT ${AND} (publish H N PORT|publish O N PORT|unpublish H N)`,
   `run H N BOX ${AND} run (H|O) N BOX`,
   `update H N policy=deny ${AND} run (H|O) N BOX`,
 ];
 
+/** `--add-networks` waits only for other administrators, so the last round needs two of them. */
+const SECOND_ADMINISTRATOR = 'join H J; wait 72';
 const WORKER = 'demote H O red; wait 12';
 const ROLE_RACES: readonly Move[] = [
-  `${WORKER}; grant H O blue ${AND} grant H O green`,
+  `${WORKER}; grant H O blue & grant H O green`,
   `${WORKER}; grant H O blue ${AND} grant ANY O green`,
   `${WORKER}; demote H O red ${AND} demote ANY O ${LIST}`,
   `${WORKER}; demote H O ${LIST} ${AND} grant ANY O green`,
@@ -216,7 +219,14 @@ export class HistoryGenerator {
 
     if (!this.#world.isWhole) yield* this.#play('heal; wait 72');
     const turnOfKind = Math.floor(this.#turn / KINDS.length);
-    for (const move of deal(ROLE_RACES, turnOfKind, RACES_EACH)) yield* this.#play(move);
+    for (const move of deal(ROLE_RACES, turnOfKind, RACES_EACH)) {
+      const { hosts, roles } = this.#world;
+      const administrators = hosts.filter((host) => roles.isAdmin(host));
+      if (administrators.length < 2) yield* this.#play(SECOND_ADMINISTRATOR);
+
+      const worker = hosts.find((host) => !roles.isAdmin(host) && !host.isEphemeral);
+      yield* this.#play(move.replaceAll(/\bO\b/g, worker?.name ?? 'O'));
+    }
   }
 
   *#prepare(): Steps {
