@@ -2,11 +2,12 @@
  * Builds the causes that `overlayd explain` reports. Each has an id, a description for the user and usually a
  * fix.
  */
+import { configuredId } from '../../../proto/networks/resolve.ts';
 import type { MemberRights } from '../../../proto/state/interface.ts';
 import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { DROP_REASONS } from '../../platform/base/findings/drop-reasons.ts';
-import { NO_RELAY_FIX } from '../../platform/base/routers.ts';
+import { NO_RELAY_FIX, unencryptedFix } from '../../platform/base/routers.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { grantCommand } from '../../cluster/identity/worker-refusal.ts';
 import { downHostFix } from '../../cluster/peers/down-hosts.ts';
@@ -280,13 +281,14 @@ export function droppedOnArrival(reason: string, from: string): Cause {
 }
 
 /** Explains a drop reason that has only one possible cause, using the reason's standard description. */
-export function ofDropReason(reason: string, network = 'NETWORK'): Cause {
-  if (reason === 'router-unencrypted')
-    return {
-      cause: reason,
-      detail:
-        'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
-      fix: `Run "overlayd networks update ${network} --encrypted".`,
-    };
-  return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
+export function ofDropReason(reason: string, network?: ExplainNetwork): Cause {
+  if (reason !== 'router-unencrypted') return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
+
+  const isConfigured = network !== undefined && network.id === configuredId(network);
+  return {
+    cause: reason,
+    detail:
+      'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
+    fix: unencryptedFix(network?.name ?? 'NETWORK', isConfigured),
+  };
 }

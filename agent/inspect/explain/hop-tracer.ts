@@ -81,20 +81,26 @@ export class HopTracer {
     const directory = new Directory(this.#options);
     const senders = directory.find(connection.from).filter(({ host }) => host === this.#options.self);
     if (senders.length === 0) throw notFound('container', connection.from);
+
     const ports = (): number[] => senders.flatMap((sender) => directory.portOf(sender) ?? []);
     const to = connection.isDnsName === true ? lookUp(this.#options, ports(), connection) : connection.to;
     if (typeof to !== 'string') return { leg: to };
+
     const resolved = targetOf(directory, senders, to, connection.toName ?? connection.to);
     const target = { ...resolved, sender: await routedSender(this.#options, senders, resolved) };
     const ends = { from: sourceOf(target), to: target.ip };
-    const result = this.#withRights(target, await this.#send(directory, target, { ...connection, ...ends }));
+
+    const sent = await this.#send(directory, target, { ...connection, ...ends });
+    const result = this.#withRights(target, sent);
     const traced = { ...ends, ...this.#through(directory, target.sender, result) };
     if (traced.leg.outcome !== 'to-host') return traced;
+
     const { swim, endpoints } = this.#options;
     const isGateway = this.#isGateway(ends.to);
     const hasResolver = endpoints.list().some((each) => each.hasGatewayDns && each.ips.includes(ends.from));
     if (isGateway && hasResolver && connection.port === DNS_PORT)
       return { ...traced, stack: { isLocal: true } };
+
     const isLocal = isGateway || ownIps(swim).includes(ends.to);
     const source = isLocal || !target.sender.network.masquerade ? ends.from : masqueradedAs(swim, ends.to);
     return { ...traced, stack: { isLocal, source } };
@@ -106,10 +112,12 @@ export class HopTracer {
     const { self: host, state } = this.#options;
     const { to = host, cause, reason } = result.leg;
     const isRouted = result.next?.vni === network.vni;
+
     const here = causes.notGranted(state.rights, host, network.name);
     if (here !== undefined && (cause !== undefined || isRouted))
       return dropped({ host, network: sender.network.name }, here, reason);
     if (!isRouted) return result;
+
     const there = causes.notGranted(state.rights, to, sender.network.name, ', so no reply returns');
     return there === undefined ? result : { leg: { ...result.leg, ...there } };
   }
@@ -124,6 +132,7 @@ export class HopTracer {
     const to = ipKind(from) === 'loopback' ? from : ofFamily([given, ...ownIps(swim)], from);
     if (to === undefined) throw lacksFamily({ name: host, ips: [] }, from);
     if (protocol === 'icmp') return { from, to, leg: { host, outcome: 'to-host' } };
+
     const arriving = { from, to: behindNat(swim, to), protocol, port };
     const path = ports.pathOf(arriving, this.#isGateway(to));
     if (path === undefined) {
@@ -134,6 +143,7 @@ export class HopTracer {
       };
       return { from, to, leg: { host, outcome: 'to-host', ...remark } };
     }
+
     const { connection, isMesh, proxy } = path;
     if (proxy === 'denies') {
       const [receiver = { name: '', ips: [connection.to] }] = new Directory(this.#options).find(
@@ -142,6 +152,7 @@ export class HopTracer {
       const cause = causes.proxyDenies(from, labelOf(receiver), connection);
       return { from, to, leg: { host, outcome: protocol === 'tcp' ? 'refused' : 'dropped', ...cause } };
     }
+
     const result = isMesh ? await this.#toMeshPort(connection) : this.fromOutside(connection);
     const backend = isMesh ? 'a backend of that mesh port' : formatHostPort(connection.to, connection.port);
     const remark = `${host} ${proxy === undefined ? 'forwards' : 'proxies'} port ${port} to ${backend}, with the source ${connection.from}.`;
@@ -154,12 +165,13 @@ export class HopTracer {
     const network = directory.networks.find(({ name }) => name === ports.meshNetworkOf(connection));
     if (network === undefined) return dropped({ host }, causes.ofDropReason('no-member'), 'no-member');
     const location = { host, network: network.name };
+
     const { port, hostMac: fromMac, routerMac: toMac } = dataplane.hostLink;
     const outcome = this.#dryRun().fromPort(port, probeFrame({ ...connection, fromMac, toMac }));
     const result =
       outcome.reason === undefined
         ? await this.#forwarded(location, directory, [network], connection.to, outcome)
-        : dropped(location, causes.ofDropReason(outcome.reason, network.name), outcome.reason);
+        : dropped(location, causes.ofDropReason(outcome.reason, network), outcome.reason);
     return withPolicy(this.#options, result, outcome.verdicts);
   }
 
@@ -174,6 +186,7 @@ export class HopTracer {
     const vtep = view.vtep(from);
     const network = directory.networks.find((each) => each.vni === vni && each.index !== undefined);
     const location = { host: self, ...(network !== undefined && { network: network.name }) };
+
     const frame = Buffer.from(hex, 'hex');
     const receiver = directory.withMac(vni, macAt(frame));
     if (receiver?.isLost === true) return dropped(location, lost(receiver));
@@ -182,24 +195,23 @@ export class HopTracer {
       return dropped(location, cause ?? causes.ofDropReason('not-granted'), 'not-granted');
     }
     if (isSealed && !this.#hasSession(from)) return dropped(location, this.#noSession(from), 'no-session');
+
     const sent = { ip: vtep?.ip ?? '0.0.0.0', vni, frame };
     const outcome = this.#dryRun().fromPeer(sent, vtep?.peer ?? 0, isSealed);
     const { reason } = outcome;
     if (macAt(frame) === dataplane.hostLink.routerMac && (reason === undefined || UNROUTED.has(reason)))
       return this.#asEgressHost(location, network, frame, outcome);
+
     const judged = (result: HopResult): HopResult => withPolicy(this.#options, result, outcome.verdicts);
     const outdated = {
       cause: 'unknown-address',
       detail: `The container is not on this host. The records of ${from} are outdated.`,
     };
-    if (reason !== undefined)
-      return judged(
-        dropped(
-          location,
-          reason === 'no-destination' ? outdated : causes.droppedOnArrival(reason, from),
-          reason,
-        ),
-      );
+    if (reason !== undefined) {
+      const cause = reason === 'no-destination' ? outdated : causes.droppedOnArrival(reason, from);
+      return judged(dropped(location, cause, reason));
+    }
+
     return receiver?.host === self
       ? judged(this.#through(directory, receiver, this.#delivered(location, receiver, frame)))
       : dropped(location, outdated);
@@ -217,11 +229,13 @@ export class HopTracer {
     if (network === undefined) return stop(egressPending(`${self} does not serve the network yet.`));
     if (!hasHostLink)
       return stop({ ...causes.noGateway(network, to, undefined, false), cause: 'no-outbound-access' });
+
     const passed = written.find(({ port }) => port === dataplane.hostLink.port)?.frame;
     if (passed === undefined) return stop(causes.noOutboundAccess(network, to));
     // With any other source MAC, the firewall accepts only replies.
     if (macAt(passed.subarray(6)) !== dataplane.hostLink.routerMac)
       return stop(whyClosed(this.#options, network, to));
+
     const isLocal = ownIps(swim).includes(to);
     const source = isLocal ? from : masqueradedAs(swim, to);
     const cause = isLocal ? undefined : whyNotForwarded(self, network, to);
@@ -240,10 +254,12 @@ export class HopTracer {
     if (receiver === undefined) throw notFound('container', connection.to);
     const to = ofFamily([connection.to, ...receiver.ips], connection.from);
     if (to === undefined) throw lacksFamily(receiver, connection.from);
+
     const ends = { from: connection.from, to };
     const { network } = receiver;
     const location = { host: self, network: network.name };
     if (receiver.isLost) return { ...ends, ...dropped(location, lost(receiver)) };
+
     const { port, hostMac: fromMac, routerMac: toMac } = dataplane.hostLink;
     const frame = probeFrame({ ...connection, to, fromMac, toMac });
     const { reason, verdicts } = this.#dryRun().fromPort(port, frame);
@@ -252,7 +268,7 @@ export class HopTracer {
     const result =
       reason === undefined
         ? this.#through(directory, receiver, this.#delivered(location, receiver, frame))
-        : dropped(location, causes.ofDropReason(reason, network.name), reason);
+        : dropped(location, causes.ofDropReason(reason, network), reason);
     return { ...ends, ...withPolicy(this.#options, result, verdicts) };
   }
 
@@ -262,6 +278,7 @@ export class HopTracer {
     const port = sender.isLost ? undefined : directory.portOf(sender);
     if (port === undefined) return dropped(location, lost(sender));
     const { routerMac } = this.#options.dataplane.hostLink;
+
     const hop = this.#nextHop(directory, target);
     // The virtual IP of a Swarm service is inside the subnet and is known only to the packet core, so try the
     // router.
@@ -271,16 +288,15 @@ export class HopTracer {
       hasAddress(sender.network, ip) &&
       ofFamily(sender.network.hostGateways, ip) !== undefined;
     if (typeof hop !== 'number' && !mayBeVirtual) return dropped(location, hop);
+
     const toMac = typeof hop === 'number' ? hop : routerMac;
     const outcome = this.#dryRun().fromPort(port, probeFrame({ ...connection, fromMac: sender.mac, toMac }));
     if (typeof hop !== 'number' && outcome.reason === 'not-routed') return dropped(location, hop);
-    const result = await this.#outcomeOf(
-      directory,
-      target,
-      { port, isPing: connection.protocol === 'icmp' && toMac === routerMac },
-      outcome,
-    );
+
+    const isPing = connection.protocol === 'icmp' && toMac === routerMac;
+    const result = await this.#outcomeOf(directory, target, { port, isPing }, outcome);
     const judged = withPolicy(this.#options, result, outcome.verdicts, target.label);
+
     const mayReturn =
       this.#options.hasHairpin && judged.leg.outcome === 'to-host' && judged.leg.cause === undefined;
     return mayReturn ? this.#afterDnat(directory, sender, connection, judged) : judged;
@@ -296,8 +312,10 @@ export class HopTracer {
     const translated = await translationOf(connection);
     if (translated === undefined) return { leg: { ...toHost.leg, detail: NOT_TRANSLATED_YET } };
     if (!hasAddress(sender.network, translated.to)) return toHost;
+
     const { port, hostMac: fromMac, routerMac: toMac } = this.#options.dataplane.hostLink;
     const outcome = this.#dryRun().fromPort(port, probeFrame({ ...translated, fromMac, toMac }));
+
     const backend = { sender, ip: translated.to, label: translated.to, network: sender.network };
     const result = await this.#outcomeOf(directory, backend, { port, isPing: false }, outcome);
     return withTranslation(withPolicy(this.#options, result, outcome.verdicts), connection, translated);
@@ -315,13 +333,16 @@ export class HopTracer {
   ): Promise<HopResult> {
     const { sender, ip } = target;
     const location = { host: this.#options.self, network: sender.network.name };
+
     const isAnswered = outcome.written.some((out) => out.port === port && macAt(out.frame) === sender.mac);
     if (outcome.reason !== undefined) {
       const { leg } = dropped(location, this.#whyDropped(directory, target, outcome.reason), outcome.reason);
       return { leg: isAnswered ? { ...leg, outcome: 'refused' } : leg };
     }
+
     if (outcome.written.some((out) => out.port === this.#options.dataplane.hostLink.port))
       return { leg: { ...location, outcome: 'to-host', ...whyHostCannotDeliver(target) } };
+
     if (isPing && isAnswered) {
       const isGateway = sender.network.hostGateways.includes(ip);
       const detail = 'overlayd answers the ping itself. Give --port to follow a connection.';
@@ -329,6 +350,7 @@ export class HopTracer {
         leg: { ...location, outcome: 'delivered', to: isGateway ? 'the gateway' : target.label, detail },
       };
     }
+
     const outbound = outcome.sent.find(
       ({ frame }) => macAt(frame) === this.#options.dataplane.hostLink.routerMac,
     );
@@ -337,6 +359,7 @@ export class HopTracer {
       return route.host === undefined
         ? dropped(location, whyNoEgressHost(this.#options, sender.network, route))
         : this.#sent(location, directory, outbound, route.host);
+
     const networks = [sender.network, target.network ?? sender.network];
     return this.#forwarded(location, directory, networks, ip, outcome);
   }
@@ -350,16 +373,20 @@ export class HopTracer {
     const { sender, ip } = target;
     const { network } = sender;
     const { routerMac } = dataplane.hostLink;
+
     const destination = directory.find(ip).find((each) => each.network === target.network);
     if (destination?.isLost === true) return whyIsolated(target) ?? lost(destination);
+
     if (isVirtualIp(ip) && !hasAddress(network, ip)) {
       if (directory.serviceAt(ip, network) !== undefined) return routerMac;
       return whyIsolated(target) ?? causes.unknownAddress(ip, network);
     }
+
     if (network.hostGateways.includes(ip)) return routerMac;
     if (hasAddress(network, ip))
       return view.ipOwner(network.vni, ip)?.mac ?? causes.unknownAddress(ip, network);
     if (ofFamily(network.hostGateways, ip) !== undefined) return routerMac;
+
     const gateway = network.internal ? undefined : ofFamily(network.gateways, ip);
     const userRouter = gateway === undefined ? undefined : view.ipOwner(network.vni, gateway);
     return userRouter?.mac ?? whyIsolated(target) ?? causes.noGateway(network, ip, gateway, hasHostLink);
@@ -368,14 +395,16 @@ export class HopTracer {
   #whyDropped(directory: Directory, target: Target, reason: string): Cause {
     const { sender, ip } = target;
     const { network } = sender;
+
     const isOutbound =
       target.network === undefined && isUnicast(ip) && network.outbound.includes(ipFamily(ip));
     const route = isOutbound ? egressRouteOf(this.#options, network, ip) : undefined;
     if (route !== undefined && ['not-routed', 'no-peer'].includes(reason))
       return whyNoEgressHost(this.#options, network, route);
     if (reason === 'not-routed') return whyNotRouted(target);
+
     const service = reason === 'no-member' ? directory.serviceAt(ip, network) : undefined;
-    return service === undefined ? causes.ofDropReason(reason, network.name) : causes.noBackend(service);
+    return service === undefined ? causes.ofDropReason(reason, network) : causes.noBackend(service);
   }
 
   /**
@@ -396,6 +425,7 @@ export class HopTracer {
         ? dropped(location, lost(receiver))
         : this.#through(directory, receiver, this.#delivered(location, receiver, frame));
     }
+
     const [first] = sent;
     if (first === undefined) return dropped(location, causes.unknownAddress(ip, networks.at(-1)!));
     return this.#sent(location, directory, first);
@@ -414,6 +444,7 @@ export class HopTracer {
     const cause = this.#paths.down(to) ?? (await this.#paths.blocked(to));
     if (encrypted && !this.#hasSession(to))
       return dropped(location, cause ?? this.#noSession(to), 'no-session');
+
     const leg: Leg = {
       ...location,
       outcome: 'sent',
@@ -447,8 +478,9 @@ export class HopTracer {
           detail: 'That container is the gateway of the network, and decides what happens next.',
         },
       };
-    const pid = this.#options.endpoints.list().find(({ workload }) => workload?.name === receiver.name)
-      ?.workload?.container?.pid;
+
+    const endpoint = this.#options.endpoints.list().find(({ workload }) => workload?.name === receiver.name);
+    const pid = endpoint?.workload?.container?.pid;
     if (pid === undefined || transport === undefined) return { leg };
     return { leg: { ...leg, ...listenerRemark(pid, { name: receiver.name, ip, ...transport }) } };
   }
@@ -462,7 +494,9 @@ export class HopTracer {
     const hosts = new Set(swim.members().map(({ name }) => name));
     for (const { vni, encrypted } of networks())
       if (encrypted) for (const { owner } of view.endpoints(vni)) hosts.add(owner);
-    return dataplane.dryRun([...new Set([...hosts].flatMap((host) => view.vtep(host)?.peer ?? []))]);
+
+    const peers = new Set([...hosts].flatMap((host) => view.vtep(host)?.peer ?? []));
+    return dataplane.dryRun([...peers]);
   }
 
   #hasSession(host: string): boolean {
@@ -498,6 +532,7 @@ const FIX = 'Run "overlayd doctor" on that host, and follow its finding about th
 function withInterfaceTroubles(result: HopResult, troubles: readonly Trouble[]): HopResult {
   const { leg } = result;
   if (leg.cause !== undefined) return result;
+
   const broken = troubles.find(({ isCutOff }) => isCutOff);
   if (broken !== undefined) {
     const { host, network } = leg;
@@ -505,9 +540,11 @@ function withInterfaceTroubles(result: HopResult, troubles: readonly Trouble[]):
     const cause = { cause: 'interface-broken', detail: detail.slice(0, TEXT_MAX), fix: FIX };
     return { leg: { host, ...(network !== undefined && { network }), outcome: 'dropped', ...cause } };
   }
+
   const preceded = troubles.find(({ lacksFallback }) => lacksFallback) ?? troubles[0];
   const filter = preceded?.foreign[0];
   if (preceded === undefined || filter === undefined) return result;
+
   const effect = preceded.lacksFallback
     ? 'The packet is lost if it accepts or drops it'
     : 'It may drop the packet';

@@ -4,10 +4,9 @@ import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 import { CAUSE, CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
-import { NO_RELAY_FIX, NO_SERVER_FIX, routerPortFix } from '../../platform/base/routers.ts';
+import { NO_RELAY_FIX, NO_SERVER_FIX, routerPortFix, unencryptedFix } from '../../platform/base/routers.ts';
 import { isAcrossRouter } from './schemas.ts';
 import type { Peer } from './schemas.ts';
-import { encryptCommand } from '../../overlay/networks/options.ts';
 
 const NAMES_SHOWN = 8;
 
@@ -27,6 +26,7 @@ export function silentRouterFix(echo: EchoStatus, all: readonly EchoStatus[], da
   const witness = all.find((each) => isHere && isStandIn(each.addr.ip) && each.state === 'open');
   if (witness !== undefined)
     return `UDP ${dataPort} of this host is open for ${witness.peer}, which is behind a router too. Run "overlayd doctor" on ${peer}, and check that its router passes outgoing UDP, and that no firewall rule excludes its address.`;
+
   const earlier =
     'This path has worked before. Unless a firewall has changed, wait a minute, and then restart the router. ';
   return `${rttMs === undefined ? '' : earlier}${routerPortFix(peer, addr, dataPort)}`;
@@ -39,6 +39,7 @@ export function silentRouterFix(echo: EchoStatus, all: readonly EchoStatus[], da
 export function separationFix(peers: readonly Peer[], isBehindRouter: boolean): string | undefined {
   const across = peers.filter(({ behindRouter = false }) => behindRouter !== isBehindRouter);
   if (across.some(({ state }) => state === 'alive' || state === 'suspect')) return undefined;
+
   if (isBehindRouter) return NO_SERVER_FIX;
   return across.some(({ state }) => state === 'dead')
     ? 'If this host has a new address or has replaced a server, the hosts behind routers do not find it by themselves: see "Move a host" and "Replace the only server" in docs/guides/cluster.md. Otherwise start them.'
@@ -52,6 +53,7 @@ export function checkUnencrypted(
   networks: readonly UnencryptedNetwork[],
 ): Finding[] {
   const across = peers.filter((peer) => isAcrossRouter(peer) && peer.state === 'alive');
+
   return networks.flatMap(({ name, hosts, hasMeshPort, isConfigured }): Finding[] => {
     const cutOff = across
       .map((peer) => peer.name)
@@ -64,9 +66,7 @@ export function checkUnencrypted(
         check: 'router',
         severity: 'error',
         what: `network "${name}" carries no traffic between this host and ${listed(cutOff.sort(), NAMES_SHOWN)}: it is not encrypted, and only encrypted traffic crosses a router (drop reason router-unencrypted)`,
-        cure: isConfigured
-          ? `Create a network with "overlayd networks create NAME --encrypted", and move the containers of "${name}" to it.`
-          : `Run ${encryptCommand(name)}. Its containers keep running.`,
+        cure: unencryptedFix(name, isConfigured === true),
       },
     ];
   });
@@ -84,6 +84,7 @@ export function checkMissingRelay(peers: readonly Peer[]): Finding[] {
     )
     .map(({ name }) => name);
   if (names.length === 0) return [];
+
   const reachable = peers.filter(({ behindRouter }) => behindRouter !== true);
   return [
     {

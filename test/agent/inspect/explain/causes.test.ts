@@ -8,6 +8,8 @@ import { ExplainFeature } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainOptions } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainNetwork } from '../../../../agent/inspect/explain/networks.ts';
 import type { Explanation } from '../../../../agent/inspect/explain/schemas.ts';
+import { ofDropReason } from '../../../../agent/inspect/explain/causes.ts';
+import { configuredId } from '../../../../proto/networks/resolve.ts';
 import { obstacleAdvice } from '../../../../agent/overlay/egress-hosts/advice.ts';
 import { Destinations } from '../../../../agent/overlay/egress-hosts/destinations.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
@@ -181,6 +183,11 @@ void t.test('the obstacle of each egress host, also while the core still uses on
       },
     ]);
   test.match((await explain('client', 'ff05::1')).legs, [{ cause: 'not-a-host' }]);
+});
+
+void t.test('a network of the configuration cannot be encrypted in place', async (test) => {
+  const configured = { ...NETWORK, id: configuredId(NETWORK) };
+  test.match(ofDropReason('router-unencrypted', configured).fix, /networks create NAME --encrypted/);
 });
 
 void t.test('the causes at a router', async (test) => {
