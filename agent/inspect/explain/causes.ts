@@ -14,6 +14,7 @@ import { downHostFix } from '../../cluster/peers/down-hosts.ts';
 import { LATE_HOST_FIX } from '../../cluster/peers/port-blame.ts';
 import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import { NO_HOST_LINK } from '../../overlay/gateway/causes.ts';
+import { ROUTING_LIMIT_FIX } from '../../overlay/networks/checks/checks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause, Connection } from './schemas.ts';
 
@@ -150,7 +151,7 @@ export function routingLimitReached({ name }: ExplainNetwork): Cause {
   return {
     cause: 'routing-limit',
     detail: `This host has reached its limit of routed networks, so it does not know the containers of "${name}".`,
-    fix: 'Remove unused routed networks.',
+    fix: ROUTING_LIMIT_FIX,
   };
 }
 

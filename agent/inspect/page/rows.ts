@@ -145,12 +145,13 @@ export function networkRows(
 ): NetworkRow[] {
   const containers = countBy(endpoints, ({ vni }) => vni);
   const rows = networks.map(
-    ({ name, vni, subnet, subnet6, mtu, encrypted, options = [], status, peers, macs }) => ({
+    ({ name, vni, subnet, subnet6, mtu, encrypted, policy, options = [], status, peers, macs }) => ({
       name,
       vni,
       subnets: [subnet, subnet6].filter((text) => text !== undefined),
       ...(mtu !== undefined && { mtu }),
       encrypted,
+      ...(policy !== undefined && { policy }),
       options,
       isConflict: status === 'conflict',
       hosts: peers + (macs === undefined ? 0 : 1),

@@ -60,6 +60,8 @@ export interface NetworkRow {
   readonly subnets: readonly string[];
   readonly mtu?: number;
   readonly encrypted: boolean;
+  /** The mode of network policy, for other readers of this data. The page shows it among the options. */
+  readonly policy?: string;
   /** The options that differ from their defaults, as the admin API words them. */
   readonly options: readonly string[];
   readonly isConflict: boolean;

@@ -27,6 +27,9 @@ export function checkRouting(refused: readonly RefusedRouting[]): Finding[] {
   return limited(findings);
 }
 
+export const ROUTING_LIMIT_FIX =
+  'Remove unused routed networks, or run "overlayd networks update NETWORK --opt routed=false" for some.';
+
 /** Reports the routed networks whose endpoints this host does not track, because it has reached a limit. */
 export function checkUntracked(unread: readonly string[]): Finding[] {
   const [first] = unread;
@@ -38,7 +41,7 @@ export function checkUntracked(unread: readonly string[]): Finding[] {
       what:
         `containers on this host cannot reach ${unread.length} routed networks, such as "${first}": ` +
         `a host tracks at most ${TRACKED_ENDPOINTS_MAX} containers and about 500 networks besides its own`,
-      cure: 'Remove unused routed networks, or run "overlayd networks update NETWORK --opt routed=false" for some.',
+      cure: ROUTING_LIMIT_FIX,
     },
   ];
 }

@@ -10,7 +10,7 @@ import { ENCRYPTED_LABEL } from '../../../../proto/networks/option-merge.ts';
 import { TIMED_OPTIONS } from '../../../../proto/networks/options.ts';
 import { losesOption } from '../../../../proto/networks/protections.ts';
 import { NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
-import { limited } from '../../../platform/base/findings/finding.ts';
+import { limited, logFinding } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { quoted } from '../../../platform/base/shell.ts';
@@ -61,8 +61,7 @@ export class InheritanceReport {
       const isReplaced = ({ id, key }: Entry): boolean =>
         added.some((each) => each.id === id && each.key === key);
       if (added.length > 0) this.#store([...this.#entries.filter((entry) => !isReplaced(entry)), ...added]);
-      for (const { severity, what, cure } of added.map((entry) => findingOf(name, entry)))
-        log[severity]({ network: name }, `${what}. ${cure}`);
+      for (const entry of added) logFinding(log, findingOf(name, entry), { network: name });
     };
     definitions.inherited.watch(({ network: { id, name }, changes }) =>
       add(

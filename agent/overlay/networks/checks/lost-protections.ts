@@ -8,7 +8,7 @@ import { RESERVED_GATEWAY_LABEL } from '../../../../proto/networks/host-gateway.
 import { GATEWAY_OPTIONS } from '../../../../proto/networks/options.ts';
 import { PROTECTIONS, levelOf } from '../../../../proto/networks/protections.ts';
 import type { FixedProtection } from '../../../../proto/networks/protections.ts';
-import { limited } from '../../../platform/base/findings/finding.ts';
+import { limited, logFinding } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
@@ -34,6 +34,7 @@ const LOG_DELAY_MS = 3_000;
 type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'lostOptions' | 'resolved'>;
 
 interface Loss {
+  /** Contains the network's ID, so that the same loss of the next network is logged again. */
   readonly key: string;
   readonly network: NetworkDefinition;
   readonly finding: Finding;
@@ -70,8 +71,7 @@ export class LostProtections {
 
   #logNew(): void {
     for (const { key, network, finding } of this.#losses)
-      if (!this.#logged.has(key))
-        this.#log.warn({ network: network.name }, `${finding.what}. ${finding.cure}`);
+      if (!this.#logged.has(key)) logFinding(this.#log, finding, { network: network.name });
     this.#logged = new Set(this.#losses.map(({ key }) => key));
   }
 
