@@ -114,7 +114,7 @@ export class Obstacles {
     }
   }
 
-  /** The records do not show the TAPs of `--join-all`, so they count only for a host that does not respond. */
+  /** The records omit the TAPs of `--join-all`, so they count only for a host that does not respond. */
   async #hostsWithSharedTap(network: ResolvedNetwork): Promise<string[]> {
     const { definitions, networkHosts, reports } = this.#parts;
     const answers = await reports.collect(network, networkHosts.attached(network));

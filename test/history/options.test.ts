@@ -27,7 +27,7 @@ const EXAMPLES: Record<string, string> = { 'DESTINATION@HOST': 'internet@b' };
 /** Returns a function that runs `overlayd networks …` on the host. */
 async function shellOn(test: Test, user: Operator, host: Host) {
   const socket = `${directoryOf(test)}/api.sock`;
-  const routes = (Object.values(networksApi) as RouteSpec<unknown, unknown>[]).map((spec): Route => ({
+  const routes = (Object.values(networksApi) as RouteSpec[]).map((spec): Route => ({
     spec,
     handle: ({ body, parameters }) => user.ask(host, spec, body, parameters['name']),
   }));

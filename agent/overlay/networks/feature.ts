@@ -1,4 +1,4 @@
-/** Adds networks to the daemon: their metrics, findings and reload step. agent/commands has their commands. */
+/** Adds networks to the daemon: their metrics, findings and reload step. agent/commands has the commands. */
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';

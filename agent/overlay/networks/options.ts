@@ -1,12 +1,7 @@
 /** Reads and writes the options of a network as its labels, by the rows of option-table.ts. */
 import { z } from 'zod';
 import type { Labels } from '../../../proto/networks/change-times.ts';
-import {
-  INHERITED_OPTIONS,
-  OPTION_KEYS,
-  STORED_OPTIONS,
-  TIMED_OPTIONS,
-} from '../../../proto/networks/options.ts';
+import { OPTION_KEYS, STORED_OPTIONS, TIMED_OPTIONS } from '../../../proto/networks/options.ts';
 import type { OptionKey, StoredOption, TimedOption } from '../../../proto/networks/options.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { outboundList } from '../../platform/config/schema.ts';
@@ -117,17 +112,19 @@ export function isSet(key: OptionKey, value: GivenOptions[OptionKey]): boolean {
 /** The labels that store these options. */
 export function optionLabels(options: GivenOptions): Labels {
   const stored = OPTION_KEYS.filter((key) => isSet(key, options[key]));
-  return Object.fromEntries(stored.map((key) => [NETWORK_OPTIONS[key].label, `${options[key]}`]));
+  return labelsOf(options, stored);
 }
 
 /** The labels that request a new network. They include a default that overrides an inherited option. */
 export function requestLabels(options: GivenOptions): Labels {
-  const labels = { ...optionLabels(options) };
-  for (const key of INHERITED_OPTIONS) {
-    if (options[key] !== undefined) labels[NETWORK_OPTIONS[key].label] = `${options[key]}`;
-  }
+  const named = OPTION_KEYS.filter((key) => options[key] !== undefined);
+  const inherited = named.filter((key) => NETWORK_OPTIONS[key].protection !== undefined);
 
-  return labels;
+  return { ...optionLabels(options), ...labelsOf(options, inherited) };
+}
+
+function labelsOf(options: GivenOptions, keys: readonly OptionKey[]): Labels {
+  return Object.fromEntries(keys.map((key) => [NETWORK_OPTIONS[key].label, `${options[key]}`]));
 }
 
 /** The option as a user writes it after `--opt`, for example `mesh` or `guard=off`. */
