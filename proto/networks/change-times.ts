@@ -54,7 +54,8 @@ export function onlyLabels(labels: Labels, keys: readonly string[]): Labels {
 }
 
 export function rulesMarkOf(labels: Labels): RulesMark | undefined {
-  const [rulesMs, noRulesMs] = [timeOf(labels, 'rules'), timeOf(labels, 'noRules')];
+  const rulesMs = timeOf(labels, 'rules');
+  const noRulesMs = timeOf(labels, 'noRules');
   const atMs = Math.max(rulesMs, noRulesMs);
   return atMs < 0 ? undefined : { atMs, hasRules: rulesMs === atMs };
 }
@@ -63,6 +64,7 @@ export function rulesMarkOf(labels: Labels): RulesMark | undefined {
 export function withRulesMark(labels: Labels, mark: RulesMark | undefined): Labels {
   const rankOf = (of: RulesMark | undefined): number => (of ? 2 * of.atMs + Number(of.hasRules) : -1);
   if (mark === undefined || rankOf(mark) <= rankOf(rulesMarkOf(labels))) return labels;
+
   const marked = withTime(withoutRulesMark(labels), mark.hasRules ? 'rules' : 'noRules', mark.atMs);
   return labelsFit(marked) && rulesMarkOf(marked) !== undefined ? marked : labels;
 }

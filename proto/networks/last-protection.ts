@@ -120,18 +120,23 @@ export function mergeProtections(
   other: LastProtection | undefined,
 ): LastProtection | undefined {
   if (known === undefined || other === undefined) return known ?? other;
-  const [winner, loser] = supersedes(other, known) ? [other, known] : [known, other];
+
+  const otherWins = supersedes(other, known);
+  const winner = otherWins ? other : known;
+  const loser = otherWins ? known : other;
+
   const merged = withOmittedOptions(mergeInheritedOptions(winner, loser), loser.labels);
   return withFixedLabels(merged, loser.labels);
 }
 
 function mergeInheritedOptions(winner: LastProtection, loser: LastProtection): LastProtection {
   if (winner.revision >= UNTIMED_REVISION) return winner;
+
   const later = withLaterOptions(winner.labels, loser.labels, winner.revision === loser.revision);
   const labels = withRulesMark(later, rulesMarkOf(loser.labels));
-  return labels === winner.labels || !labelsFit(labels)
-    ? winner
-    : { ...winner, labels, revision: winner.revision + 1 };
+  if (labels === winner.labels || !labelsFit(labels)) return winner;
+
+  return { ...winner, labels, revision: winner.revision + 1 };
 }
 
 /** A total order of the versions of one removal, so that all hosts keep the same version. */

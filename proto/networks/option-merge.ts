@@ -44,6 +44,7 @@ export function mergeVersions(known: MadeNetwork, other: MadeNetwork): MadeNetwo
   const merged = mergeOptions(known, other);
   const source = [known, other].find(({ encrypted }) => encrypted);
   if (source === undefined || merged.encrypted) return merged;
+
   const next = { ...merged, encrypted: true, mtu: source.mtu };
   const { labels } = merged.made;
   const marked = { ...labels, ...onlyLabels(source.made.labels, [ENCRYPTED_LABEL]) };
@@ -55,11 +56,15 @@ function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
   const order = lead || compareBytes(unmarkedBytes(known), unmarkedBytes(other));
   // Most calls get a copy of the known version.
   if (order === 0 && known.made.labels[TIMES_LABEL] === other.made.labels[TIMES_LABEL]) return known;
-  const [winner, loser] = order > 0 ? [other, known] : [known, other];
+
+  const winner = order > 0 ? other : known;
+  const loser = order > 0 ? known : other;
   const { revision, labels: own } = winner.made;
   if (revision >= UNTIMED_REVISION && lead !== 0) return winner;
+
   const labels = withLaterOptions(own, loser.made.labels, lead === 0);
   const marked = withRulesMark(labels, rulesMarkOf(loser.made.labels));
+
   // Hosts of 0.4.0 compare the marks too, so they may have chosen the other version.
   const isTie = lead === 0 && order !== 0 && TIMES_LABEL in marked;
   if (labels !== own || isTie) return revised(winner, marked) ?? winner;
@@ -68,7 +73,7 @@ function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
 
 /**
  * Returns `own` with the options that `other` has changed later, or `own` itself. Between two versions with
- * one revision and equal times, the stricter mode or guard wins.
+ * one revision and equal times, the stricter value of a protection wins.
  */
 export function withLaterOptions(own: Labels, other: Labels, isSameRevision: boolean): Labels {
   return TIMED_OPTIONS.reduce((labels, option) => {
@@ -81,11 +86,8 @@ export function withLaterOptions(own: Labels, other: Labels, isSameRevision: boo
 /** Copies one option with its time. */
 export function withOptionOf(labels: Labels, from: Labels, option: TimedOption): Labels {
   const keys = STORED_OPTIONS[option].labels;
-  return withTime(
-    { ...withoutLabels(labels, keys), ...onlyLabels(from, keys) },
-    option,
-    timeOf(from, option),
-  );
+  const copied = { ...withoutLabels(labels, keys), ...onlyLabels(from, keys) };
+  return withTime(copied, option, timeOf(from, option));
 }
 
 /**
@@ -100,10 +102,12 @@ export function revised(network: MadeNetwork, wanted: Labels): MadeNetwork | und
   const hasLostOption = needsHostGateway(made) && !needsHostGateway({ labels: wanted });
   const all = hasLostOption ? { ...wanted, [RESERVED_GATEWAY_LABEL]: BOTH_FAMILIES } : wanted;
   const labels = labelsFit(all) ? all : withoutTimes(all);
+
   const losesTimes = TIMES_LABEL in { ...made.labels, ...all } && !(TIMES_LABEL in labels);
   const revision = Math.max(made.revision + 1, losesTimes ? UNTIMED_REVISION : 0);
   if (!labelsFit(labels) || revision > REVISION_MAX) return undefined;
   if (!needsHostGateway({ labels })) return { ...network, made: { ...made, revision, labels } };
+
   const gateway6 = made.gateway6 || firstAddress(made.subnet6);
   const chosen = { ...made.chosen, subnet: false };
   return {

@@ -93,10 +93,12 @@ export class NetworkRegistry {
     const { id } = network.made;
     if (this.#gone.has(id)) return false;
     if (!isSound(network)) return this.#refuse('bad-network');
+
     const known = this.#made.get(id);
     if (known === undefined && this.#made.size >= NETWORKS_MAX) return this.#refuse('networks-full');
     const merged = known === undefined ? network : mergeVersions(known, network);
     if (merged === known) return false;
+
     this.#made.set(id, merged);
     this.#version++;
     return true;
@@ -104,11 +106,14 @@ export class NetworkRegistry {
 
   /** Runs `change`, and undoes it if it throws. */
   atomically(change: () => void): void {
-    const before = [new Map(this.#made), new Map(this.#gone)] as const;
+    const madeBefore = new Map(this.#made);
+    const goneBefore = new Map(this.#gone);
+
     try {
       change();
     } catch (error) {
-      [this.#made, this.#gone] = before;
+      this.#made = madeBefore;
+      this.#gone = goneBefore;
       this.#goneByName.clear();
       for (const gone of this.#gone.values()) this.#index(gone);
       this.#version++;
@@ -123,6 +128,7 @@ export class NetworkRegistry {
   remove(id: string, gone: GoneNetwork, nowMs: number): boolean {
     const isOld = nowMs - gone.atMs > GONE_KEEP_MS;
     const isKnown = this.#made.has(id);
+
     const before = this.#gone.get(id);
     if (before !== undefined) {
       const protection = mergeProtections(before.protection, gone.protection);
@@ -131,6 +137,7 @@ export class NetworkRegistry {
       return true;
     }
     if (isOld && !isKnown) return false;
+
     const protection = this.#completedProtection(id, gone);
     // The removal of a known network must not be dropped as the oldest one.
     if (isKnown) this.#limitGone(GONE_MAX - 1);
@@ -139,6 +146,7 @@ export class NetworkRegistry {
     this.#setGone(id, { ...gone, atMs, ...(protection && { protection }) });
     this.#made.delete(id);
     this.#limitGone(GONE_MAX);
+
     // Another host may still announce the removal that a full registry has dropped.
     if (!this.#gone.has(id)) return false;
     this.#version++;
@@ -163,10 +171,12 @@ export class NetworkRegistry {
   #completedProtection(id: string, gone: GoneNetwork): GoneNetwork['protection'] {
     const known = this.#made.get(id);
     if (known === undefined) return gone.protection;
+
     const options = this.#mergedOptions(known.made, gone);
     const labels = fixedProtectionLabels(known);
-    if (options !== undefined || Object.keys(labels).length === 0)
-      return options && withFixedLabels(options, labels);
+    if (options !== undefined) return withFixedLabels(options, labels);
+    if (Object.keys(labels).length === 0) return undefined;
+
     // The network may be an alias, so a new generation could displace the options of another removal.
     const [last] = lastProtections(this.removalsOf(gone.name), gone.name);
     return { generation: last?.generation ?? 0, revision: 0, labels };
@@ -174,10 +184,12 @@ export class NetworkRegistry {
 
   #mergedOptions(known: MadeNetwork['made'], { name, protection }: GoneNetwork): GoneNetwork['protection'] {
     const own = nextProtection(this.removalsOf(name), name, known);
-    // A definition without options or times may be an alias, whose options are those of another definition.
     const isUntimed = protection !== undefined && known.revision >= UNTIMED_REVISION;
     if (isUntimed) return withOmittedOptions(protection, own.labels);
+
+    // A definition without options or times may be an alias, whose options are those of another definition.
     if (Object.keys(own.labels).length === 0) return protection;
+
     const isLater = protection === undefined || known.revision > protection.revision;
     return mergeProtections(protection, isLater ? own : { ...own, generation: protection.generation });
   }

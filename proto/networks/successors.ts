@@ -27,6 +27,7 @@ export function withMissedUpdates(
 ): MadeNetwork | undefined {
   const { hlc, revision } = network.made;
   if (revision >= UNTIMED_REVISION) return undefined;
+
   const createdMs = hlcMs(hlc);
   const isEarlier = ({ atMs }: GoneNetwork): boolean => atMs <= createdMs;
   // The labels of an unchanged list are not read again.

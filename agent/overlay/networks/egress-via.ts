@@ -23,6 +23,7 @@ const UNREADABLE = EVERYTHING.map((destination) => ({ destination, hosts: [] }))
 /** Returns the canonical text of the option's value. Throws OverlaydError. */
 export function parseEgressVia(text: string): string {
   if (text.trim().toLowerCase() === NO_EGRESS_HOSTS) return NO_EGRESS_HOSTS;
+
   const items = (text.match(/[^\s,+]+/g) ?? [text]).map((item) => {
     const parsed = parseItem(item);
     if (parsed !== undefined) return parsed.join('@');
@@ -31,6 +32,7 @@ export function parseEgressVia(text: string): string {
       exitCode: 2,
     });
   });
+
   const list = [...new Set(items)].join('+');
   if (list.length <= LABEL_TEXT_MAX) return list;
   throw new OverlaydError('OVL_USAGE', `the option egress-via is limited to ${LABEL_TEXT_MAX} characters`, {
@@ -42,6 +44,7 @@ export function parseEgressVia(text: string): string {
 function parseItem(item: string): [destination: string, host: string] | undefined {
   const [, destination = '', host = ''] = /^([^@]+)@([\w.-]{1,128})$/.exec(item) ?? [];
   if (destination.toLowerCase() === INTERNET) return [INTERNET, host];
+
   const cidr = exactCidr(destination);
   return cidr === undefined ? undefined : [cidr, host];
 }
@@ -49,11 +52,15 @@ function parseItem(item: string): [destination: string, host: string] | undefine
 export function egressRoutes(labels: Labels = {}): readonly EgressRoute[] {
   const text = labels[STORED_OPTIONS.egressVia.label] ?? NO_EGRESS_HOSTS;
   if (text === NO_EGRESS_HOSTS) return [];
+
   const routes = new Map<string, string[]>();
   for (const item of text.split('+').map(parseItem)) {
     if (item === undefined) return UNREADABLE;
-    getOrInsert(routes, item[0], () => []).push(item[1]);
+
+    const [destination, host] = item;
+    getOrInsert(routes, destination, () => []).push(host);
   }
+
   return Array.from(routes, ([destination, hosts]) => ({ destination, hosts }));
 }
 

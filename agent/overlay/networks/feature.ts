@@ -59,12 +59,14 @@ export class NetworksFeature implements Feature {
     this.open = open;
     const { definitions, egress } = open;
     this.losses = new LostProtections(definitions, options.log);
+
     this.#unwatch = unwatchAll(
       options.clusterRecords.watch((changes) => definitions.handleChanges(changes)),
       polled(() => definitions.role.networks).watch(() => definitions.touch()),
     );
     // Records may have arrived while the networks were opened.
     definitions.touch();
+
     const joined = () => open.joined.list();
     const passive = () => open.joined.passive().map(({ index, definition }) => ({ ...definition, index }));
     this.fdb = new FdbView({ ...options, networks: () => [...joined(), ...passive()] });
@@ -107,6 +109,7 @@ export class NetworksFeature implements Feature {
     const conflicts = resolution.conflicts.filter(
       ({ rejected }) => rejected.made || role.mayUse(rejected.name),
     );
+
     return [
       ...checkDefinitions(conflicts, (id) => definitions.isInUse(id)),
       ...this.open.inheritance.findings(),
@@ -167,6 +170,7 @@ export class NetworksFeature implements Feature {
     const taps = this.view
       .list()
       .flatMap(({ name, tap, encrypted }) => (tap === undefined ? [] : [{ network: name, tap, encrypted }]));
+
     return {
       dataPathAddr,
       underlayMtu: underlay === undefined ? undefined : await thisMachine.mtu(underlay),
@@ -216,6 +220,7 @@ export async function firstRecords({ passive, announced, known }: RecordCounts):
     const isMissing = ({ sinceMs, definition: { vni } }: PassiveNetwork): boolean =>
       now - sinceMs < NEW_MS && known(vni) < announced(vni);
     if (!passive().some(isMissing)) return;
+
     await pause(backoffMs(PAUSE_MS.min, check, PAUSE_MS.max));
   }
 }

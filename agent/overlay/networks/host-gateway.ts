@@ -61,8 +61,12 @@ export function hostGatewayOf(network: Addressing, family: 4 | 6): string | unde
  */
 export function hostAddressOf(network: Addressing, family: 4 | 6): string | undefined {
   if (!optionOf(network, 'hostGateway')) return undefined;
+
+  const gateway = gatewayOf(network, family);
+  if (gateway !== undefined) return gateway;
+
   const subnet = subnetOf(network, family);
-  return gatewayOf(network, family) ?? (subnet === undefined ? undefined : firstAddress(subnet));
+  return subnet === undefined ? undefined : firstAddress(subnet);
 }
 
 /**

@@ -28,9 +28,11 @@ export function specOf({ subnets = [], gateways = [], ...request }: NetworkCreat
   const options = withLabelOptions(request, request.labels ?? {});
   const labels = request.labels && { ...plainLabels(request.labels), ...requestLabels(options) };
   const rest = { ...request, vni: options.vni, mtu: options.mtu, encrypted: options.encrypted, labels };
+
   const [subnet, subnet6] = byFamily('subnet', subnets);
   const [gateway, gateway6] = byFamily('gateway', gateways);
   checkHostGateway(rest.name, optionsOf(rest), rest.internal ?? false);
+
   const given = { ...rest, subnet, subnet6, gateway, gateway6 };
   return Object.fromEntries(
     Object.entries(given).filter(([, value]) => value !== undefined),
@@ -54,6 +56,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
   refuseUnguardedPolicy(spec.name, spec);
   checkGateway(spec.gateway, spec.subnet, 4);
   checkGateway(spec.gateway6, spec.subnet6, 6);
+
   const { encrypted = false, mtu, labels = {} } = spec;
   if (encrypted && !limits.hasKeyring) {
     throw new OverlaydError(
@@ -65,6 +68,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
       },
     );
   }
+
   const largest = limits.largestMtu(encrypted);
   if (mtu !== undefined && mtu > largest) {
     throw invalid(`mtu ${mtu} does not fit the underlay of this host; the maximum is ${largest}`);
@@ -72,6 +76,7 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
   if (spec.subnet6 !== undefined && (mtu ?? largest) < IPV6_MTU_MIN) {
     throw invalid(`mtu ${mtu ?? largest} is too small for IPv6; the minimum is ${IPV6_MTU_MIN}`);
   }
+
   if (!labelsFit(labels)) {
     throw invalid(`a network has at most ${LABELS_MAX} labels, with ${LABEL_BYTES_MAX} bytes in total`);
   }
@@ -84,6 +89,7 @@ function checkForm({ name, vni, mtu, labels, ...rest }: NetworkSpec): void {
   const given = { name, vni, mtu, labels, subnets, gateways };
   const result = networkCreateSchema.safeParse(given);
   if (result.success) return;
+
   const messages = result.error.issues.map(({ path: [key], message }) => `${String(key)}: ${message}`);
   throw invalid(messages.join('; '));
 }
@@ -115,12 +121,14 @@ export function differences(spec: NetworkSpec, network: NetworkDefinition): stri
       found.push(`${key} is ${network[key] ?? 'not set'}, not ${wanted}`);
     }
   }
+
   for (const [key, wanted] of Object.entries(spec.labels ?? {})) {
-    const is = Object.hasOwn(network.labels, key) ? network.labels[key] : undefined;
+    const actual = Object.hasOwn(network.labels, key) ? network.labels[key] : undefined;
     const isDefault =
-      is === undefined &&
+      actual === undefined &&
       Object.values(NETWORK_OPTIONS).some((row) => row.label === key && `${row.default}` === wanted);
-    if (is !== wanted && !isDefault) found.push(`label ${key} is ${is ?? 'not set'}, not ${wanted}`);
+    if (actual !== wanted && !isDefault) found.push(`label ${key} is ${actual ?? 'not set'}, not ${wanted}`);
   }
+
   return found;
 }

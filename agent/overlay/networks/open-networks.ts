@@ -84,18 +84,21 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
   // This host may have moved to another interface since the start.
   const largestMtu = (encrypted: boolean): number =>
     defaultTapMtu(parts.running.now.underlayMtu, family, encrypted);
+
   const file = new StateFile(config.stateDir, NETWORK_FILE, log);
   const stored = file.peek()?.made ?? [];
   const createdHere = stored.flatMap(({ subnet, made }) =>
     made.creator === config.nodeName ? [subnet, made.subnet6].filter(Boolean) : [],
   );
   const ownSubnets = new OwnSubnets(config.stateDir, createdHere, log);
+
   const others = otherHostsOf(parts);
   const storedUses = new StoredUses(config.stateDir, others, state.clock.read(), log);
   const hosts: ClusterHosts = {
     names: () => [config.nodeName, ...parts.otherHosts()],
     capabilitiesOf: (host) => others.capabilitiesOf(host) ?? storedUses.capabilitiesOf(host),
   };
+
   const definitions = new NetworkDefinitions({
     self: config.nodeName,
     state,
@@ -114,6 +117,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     protections: new ProtectionFile(config.stateDir, log),
     log,
   });
+
   const joined = new JoinedNetworks({
     config,
     state,
@@ -127,6 +131,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     selectTracked: (...host) => definitions.selectTracked(...host),
   });
   followVnis(state, definitions, joined);
+
   const ports = new TapPorts({
     dataplane,
     firstPort: config.networks.length,
@@ -134,6 +139,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     log,
   });
   tapMtus.changing.watch(({ network, mtu }) => ports.setMtu(network, mtu));
+
   const local = new LocalNetworks({
     definitions,
     joined,
@@ -146,6 +152,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     macQuota: MAC_QUOTA,
     log,
   });
+
   const configured = new ConfiguredNetworks({
     networks: config.networks,
     joined,
@@ -157,6 +164,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     macQuota: MAC_QUOTA,
     log,
   });
+
   const close = (): void => {
     local.close();
     definitions.close();
@@ -168,6 +176,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     close();
     throw error;
   }
+
   const networkd = new Networkd({ taps: () => joined.list().flatMap(({ tap }) => tap ?? []), log });
   return {
     definitions,
@@ -198,9 +207,11 @@ function followVnis(state: State, definitions: NetworkDefinitions, joined: Joine
     const networks = new Map(all.map(({ name, vni }) => [`${name} ${vni}`, { name, vni }]));
     const text = [...networks.keys()].sort().join();
     if (text === told) return;
+
     told = text;
     state.setNetworkVnis(monotonicMs(), [...networks.values()]);
   };
+
   definitions.resolved.watch(tell);
   joined.changed.watch(tell);
   tell();

@@ -145,6 +145,7 @@ export function optionTexts(network: Labelled): string[] {
 export function refuseUnguardedPolicy(name: string, network: Labelled): void {
   const mode = optionOf(network, 'policy');
   if (mode === 'off' || optionOf(network, 'guard') !== 'off') return;
+
   throw new OverlaydError(
     'OVL_POLICY_OBSTACLE',
     `network "${name}" cannot have both policy=${mode} and guard=off: without the guard, a container can use the address of another`,
@@ -158,13 +159,15 @@ export function refuseUnguardedPolicy(name: string, network: Labelled): void {
  */
 export function guardOf(network: Labelled): GuardMode {
   const guard = optionOf(network, 'guard');
-  return guard === 'off' && optionOf(network, 'policy') !== 'off' ? undefined : guard;
+  const isOverridden = guard === 'off' && optionOf(network, 'policy') !== 'off';
+  return isOverridden ? undefined : guard;
 }
 
 /** Call before a network gets a TAP that machines share, or such a machine. Throws OverlaydError. */
 export function refuseSharedTap(network: Labelled & { readonly name: string }): void {
   const mode = optionOf(network, 'policy');
   if (mode === 'off') return;
+
   throw new OverlaydError(
     'OVL_POLICY_OBSTACLE',
     `network "${network.name}" has policy=${mode}, so it cannot have a shared TAP or machines on one: they can use any address`,

@@ -69,18 +69,22 @@ export class OwnRole {
 export function createCommand(spec: NetworkSpec): string {
   const flag = (name: string, ...values: (string | number | undefined)[]): string[] =>
     values.flatMap((value) => (value === undefined ? [] : `--${name} ${quoted(`${value}`)}`));
-  return [
+
+  const parts = [
     `overlayd networks create ${spec.name}`,
     ...flag('subnet', spec.subnet, spec.subnet6),
     ...flag('gateway', spec.gateway, spec.gateway6),
     ...flag('vni', spec.vni),
     ...flag('mtu', spec.mtu),
-    ...(spec.encrypted === undefined ? [] : [spec.encrypted ? '--encrypted' : '--opt encrypted=false']),
-    ...(spec.internal === true ? ['--internal'] : []),
-    ...Object.entries(spec.labels ?? {}).flatMap(([key, value]) => {
-      const option = Object.values(NETWORK_OPTIONS).find(({ label }) => label === key);
-      if (option === undefined || option.isDriverOnly) return flag('label', `${key}=${value}`);
-      return flag('opt', `${option.name}=${value}`);
-    }),
-  ].join(' ');
+  ];
+  if (spec.encrypted !== undefined) parts.push(spec.encrypted ? '--encrypted' : '--opt encrypted=false');
+  if (spec.internal === true) parts.push('--internal');
+
+  for (const [key, value] of Object.entries(spec.labels ?? {})) {
+    const option = Object.values(NETWORK_OPTIONS).find(({ label }) => label === key);
+    if (option === undefined || option.isDriverOnly) parts.push(...flag('label', `${key}=${value}`));
+    else parts.push(...flag('opt', `${option.name}=${value}`));
+  }
+
+  return parts.join(' ');
 }

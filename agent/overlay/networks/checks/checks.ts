@@ -34,6 +34,7 @@ export const ROUTING_LIMIT_FIX =
 export function checkUntracked(unread: readonly string[]): Finding[] {
   const [first] = unread;
   if (first === undefined) return [];
+
   return [
     {
       check: 'routed',
@@ -78,9 +79,12 @@ export function checkDuplicates(entries: readonly FdbEntry[]): Finding[] {
       holders.set(key, [...(holders.get(key) ?? []), entry]);
     }
   }
+
   const findings = [...holders].flatMap(([key, found]): Finding | [] => {
     if (found.length < 2) return [];
-    const [{ network }, ip] = [found[0]!, key.split(' ')[1]!];
+
+    const { network } = found[0]!;
+    const ip = key.split(' ')[1]!;
     const users = found.map(({ mac, name = mac, owner }) => `${name} on ${owner ?? 'a static peer'}`);
     return {
       check: 'duplicate-ip',

@@ -57,12 +57,15 @@ export class InheritanceReport {
     this.#definitions = definitions;
     this.#file = new StateFile(stateDir, FILE, log);
     this.#entries = this.#file.read();
+
     const add = (name: string, added: readonly Entry[]): void => {
       const isReplaced = ({ id, key }: Entry): boolean =>
         added.some((each) => each.id === id && each.key === key);
       if (added.length > 0) this.#store([...this.#entries.filter((entry) => !isReplaced(entry)), ...added]);
+
       for (const entry of added) logFinding(log, findingOf(name, entry), { network: name });
     };
+
     definitions.inherited.watch(({ network: { id, name }, changes }) =>
       add(
         name,
@@ -99,6 +102,7 @@ export class InheritanceReport {
   #nameIfCurrent({ id, key, value, merge }: Entry): string | undefined {
     const network = this.#definitions.resolve(id)?.made;
     if (network === undefined || valueTextOf(network.made.labels, key) !== value) return undefined;
+
     if (merge === undefined || key === 'encrypted') return network.name;
     return merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
   }
@@ -110,15 +114,19 @@ export class InheritanceReport {
 }
 
 function valueTextOf(labels: Labels, key: Entry['key']): string {
-  return `${(key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key)) ?? 'default'}`;
+  const value = key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key);
+  return `${value ?? 'default'}`;
 }
 
 /** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
 function entriesOfMerge({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
   return TIMED_OPTIONS.flatMap((key) => {
-    const [former, value] = [valueTextOf(before.labels, key), valueTextOf(after.labels, key)];
+    const former = valueTextOf(before.labels, key);
+    const value = valueTextOf(after.labels, key);
     const isWeaker = losesOption(before.labels, after.labels, key);
-    if (kind === 'updates' ? !isWeaker : former === value) return [];
+    const isReported = kind === 'updates' ? isWeaker : former !== value;
+    if (!isReported) return [];
+
     return { id: after.id, key, former, value, merge: { kind, atMs: timeOf(after.labels, key) } };
   });
 }
@@ -132,10 +140,13 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       cure: `If you do not want that, ${recreation(name, 'the option encrypted=false')} Otherwise ${encryptCommand(name)} on this host ends this note.`,
     };
   }
+
   const { name: option, default: unset = 'default' } = NETWORK_OPTIONS[key];
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${option}=${quoted(to)}"`;
   const check = key === 'policy' || key === 'guard' ? key : 'network';
-  if (merge?.kind === 'successor' && key === 'egressVia' && former === unset) {
+
+  const gotEgressHostsLate = merge?.kind === 'successor' && key === 'egressVia' && former === unset;
+  if (gotEgressHostsLate) {
     return {
       check,
       severity: 'warn',
@@ -143,6 +154,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       cure: `To keep the option, run ${update(value)}. Otherwise run ${update(former)}.`,
     };
   }
+
   if (merge !== undefined) {
     return {
       check,
@@ -151,6 +163,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       cure: `Run ${update(former)}. If the change is intended, run ${update(value)}.`,
     };
   }
+
   if (value === former) {
     return {
       check,
@@ -162,6 +175,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
           : `If you do not want that, run ${update(`${unset}`)}.`,
     };
   }
+
   return {
     check,
     severity: 'warn',

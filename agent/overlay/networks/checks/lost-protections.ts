@@ -51,6 +51,7 @@ export class LostProtections {
     this.#definitions = definitions;
     this.#log = log;
     this.#logging = new CoalescedTask(() => this.#logNew(), { delayMs });
+
     const check = (): void => {
       this.#losses = this.#find();
       if (this.#losses.some(({ key }) => !this.#logged.has(key))) this.#logging.schedule();
@@ -102,11 +103,13 @@ function findingOf(
     lost === 'encrypted'
       ? `Run ${encryptCommand(name)}.`
       : `Remove its containers, and run "overlayd networks rm ${name} && ${createCommand(protectedSpec(network, all))}". If a Compose file or manifest creates the network, correct that instead.`;
+  const subject = all.length > 1 ? 'all its changes are' : 'the change is';
+
   return {
     check: 'lost-protection',
     severity: 'warn',
     what: `network "${name}" ${PROTECTIONS[lost].loss}`,
-    cure: `${fix} If ${all.length > 1 ? 'all its changes are' : 'the change is'} intended, run "overlayd networks update ${name} --confirm".`,
+    cure: `${fix} If ${subject} intended, run "overlayd networks update ${name} --confirm".`,
   };
 }
 
@@ -130,7 +133,8 @@ function optionFinding({ name, key, labels }: LostOption): Finding {
 /** The network with its lost protections, and without the options that these protections rule out. */
 function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtection[]): NetworkSpec {
   const { mtu, gateway: _gateway, gateway6: _gateway6, ...kept } = network;
-  const [gateway, gateway6] = [userGatewayOf(network, 4), userGatewayOf(network, 6)];
+  const gateway = userGatewayOf(network, 4);
+  const gateway6 = userGatewayOf(network, 6);
 
   const gatewayLabels = GATEWAY_OPTIONS.flatMap((key) => NETWORK_OPTIONS[key].labels);
   const labels = withoutLabels(network.labels, [...gatewayLabels, RESERVED_GATEWAY_LABEL]);

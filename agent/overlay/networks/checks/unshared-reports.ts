@@ -56,9 +56,12 @@ export function checkReports(state: Pick<StateNode, 'records'>, definitions: Def
     const { updates = [], isLasting = false } = parseReport(value) ?? {};
     const lacking = updates.flatMap(([id, update]) => {
       const network = definitions.find(id);
-      const stricter = network && stricterSettings(update, network);
-      return network && stricter && settingsText(stricter) !== '' ? { network, stricter } : [];
+      if (network === undefined) return [];
+
+      const stricter = stricterSettings(update, network);
+      return settingsText(stricter) === '' ? [] : { network, stricter };
     });
+
     if (isLasting && lacking.length === 0) others.push(owner);
     for (const { network, stricter } of lacking) {
       const command = updateCommand(definitions, network, stricter);
@@ -70,6 +73,7 @@ export function checkReports(state: Pick<StateNode, 'records'>, definitions: Def
       });
     }
   }
+
   if (others.length > 0)
     findings.set('', {
       check: 'roles',
@@ -77,6 +81,7 @@ export function checkReports(state: Pick<StateNode, 'records'>, definitions: Def
       what: `these workers have changes that no administrator has: ${listed(others.sort())}`,
       cure: 'Run "overlayd doctor --all", which names the changes and their fixes.',
     });
+
   return limited([...findings.values()]);
 }
 
@@ -100,11 +105,13 @@ function settingsOf({ encrypted, ...options }: NetworkUpdate): string[] {
 
 /** The settings of the update that protect more than those of the network. */
 function stricterSettings(update: NetworkUpdate, { encrypted, labels }: NetworkDefinition): NetworkUpdate {
-  const keys = UPDATABLE_KEYS.filter(
-    (key) =>
-      key in update &&
-      strictness({ [NETWORK_OPTIONS[key].label]: `${update[key]}` }, key) > strictness(labels, key),
-  );
+  const keys = UPDATABLE_KEYS.filter((key) => {
+    if (!(key in update)) return false;
+
+    const updated = { [NETWORK_OPTIONS[key].label]: `${update[key]}` };
+    return strictness(updated, key) > strictness(labels, key);
+  });
+
   return {
     ...(update.encrypted && !encrypted && { encrypted: true }),
     ...Object.fromEntries(keys.map((key) => [key, update[key]])),

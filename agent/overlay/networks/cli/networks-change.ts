@@ -73,12 +73,14 @@ export function createCommand(context: CliContext): Command {
           CLI_CHOICES.map(({ text, help }) => `${text}: ${help}`).join('; '),
       ).argParser(collect),
     );
+
   return withOptionFlags(create).action(async (name: string, _: unknown, command: Command) => {
     const options: ClientOptions & CreateFlags = command.optsWithGlobals();
     const spec = createSpec(name, options);
     const network = await withClient(options.socket, (client) =>
       client.ask(networksApi.create, { body: spec }),
     );
+
     for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
     if (options.output === 'json') printJson(context, network);
     else {
@@ -87,9 +89,11 @@ export function createCommand(context: CliContext): Command {
       context.out(
         printable(`network ${network.name}: VNI ${vni}, subnet ${subnets || 'none'}, MTU ${mtu}`) + '\n',
       );
+
       // Scripts parse the line above, so it keeps its form.
       const encryption = network.encrypted ? 'encrypted' : 'not encrypted';
-      context.err(`The network is ${encryption}${network.internal === true ? ', and is internal' : ''}.\n`);
+      const internalNote = network.internal === true ? ', and is internal' : '';
+      context.err(`The network is ${encryption}${internalNote}.\n`);
       context.err(outboundNote(network) + dockerAdvice(network));
     }
   });
@@ -98,7 +102,9 @@ export function createCommand(context: CliContext): Command {
 /** A network may also have inherited its list. */
 export function outboundNote({ allowOut, policy = 'off' }: NetworkDetail): string {
   if (allowOut === undefined) return '';
-  const effect = policy === 'off' || policy === 'audit' ? `, which the mode ${policy} does not enforce` : '';
+
+  const isUnenforced = policy === 'off' || policy === 'audit';
+  const effect = isUnenforced ? `, which the mode ${policy} does not enforce` : '';
   const rules = allowOut.map((rule) => (rule === '*' ? "* (the network's containers)" : rule));
   return `All its containers have the outbound list${effect}: ${printable(rules.join(', '))}\n`;
 }
@@ -108,6 +114,7 @@ function dockerAdvice({ docker }: NetworkDetail): string {
   if (docker === undefined || docker.exists) return '';
   if (docker.pending === true)
     return 'The network will appear in Docker by itself when Docker runs on this host.\n';
+
   const problem = docker.problem === undefined ? '' : `warning: ${printable(docker.problem)}\n`;
   return `${problem}To use the network with Docker, run this on each host:\n  ${printable(docker.command)}\n`;
 }
@@ -125,6 +132,7 @@ export function removeCommand(context: CliContext): Command {
     .action(async (names: string[], _: unknown, command: Command) => {
       const options: ClientOptions & { readonly force?: true } = command.optsWithGlobals();
       const query = { force: String(options.force ?? false) };
+
       await forEachName(context, options, names, {
         async ask(client, name) {
           const removal = await client.ask(networksApi.remove, { parameters: { name }, query });
@@ -155,6 +163,7 @@ export function attachCommand(context: CliContext): Command {
           body: options.tap === undefined ? {} : { tap: options.tap },
         }),
       );
+
       if (options.output === 'json') printJson(context, network);
       else {
         const { tap = '-', mtu = '-' } = network;
@@ -176,6 +185,7 @@ export function detachCommand(context: CliContext): Command {
       const network = await withClient(options.socket, (client) =>
         client.ask(networksApi.detach, { parameters: { name }, body: { force } }),
       );
+
       if (options.output === 'json') printJson(context, network);
       else context.out(`network ${printable(network.name)} is detached from this host\n`);
     });
@@ -213,6 +223,7 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
     Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   );
   if (result.success) return result.data;
+
   const messages = result.error.issues.map(({ path: [key], message }) => `${flagOf(key)}: ${message}`);
   throw new OverlaydError('OVL_USAGE', messages.join('\n'), { exitCode: 2 });
 }
@@ -220,7 +231,9 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
 /** Returns undefined if the flags leave encryption to the cluster's default. */
 function encryptionOf({ encrypted }: CreateFlags, opts: readonly Opt[]): boolean | undefined {
   const values = opts.flatMap(([key, value]) => (key === 'encrypted' ? [value || 'true'] : []));
-  const [value, ...others] = new Set([...values, ...(encrypted === true ? ['true'] : [])]);
+  if (encrypted === true) values.push('true');
+
+  const [value, ...others] = new Set(values);
   if (value === undefined) return undefined;
   if (others.length === 0 && ['true', 'false'].includes(value)) return value === 'true';
   throw new OverlaydError('OVL_USAGE', '--opt encrypted: expected either true or false', { exitCode: 2 });

@@ -50,6 +50,7 @@ export function updateCommand(context: CliContext): Command {
   )
     .argument('<NETWORK>', 'name or ID of the network')
     .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect));
+
   return withOptionFlags(update)
     .option('--encrypted', 'encrypt traffic between hosts from now on; this cannot be undone')
     .option('--confirm', 'accept that the network lacks a protection of a removed one, such as encryption')
@@ -59,6 +60,7 @@ export function updateCommand(context: CliContext): Command {
       const network = await withClient(options.socket, (client) =>
         client.ask(networksApi.update, { parameters: { name }, body }),
       );
+
       for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
       if (options.output === 'json') return printJson(context, network);
 
@@ -85,6 +87,7 @@ export function updateOf({ encrypted, confirm, allowOut, ...flags }: UpdateFlags
   if (encrypted === true) updates.push({ encrypted });
   if (allowOut !== undefined) updates.push({ allowOut });
   if (confirm === true) updates.push({ confirm });
+
   if (updates.length > 0) return Object.assign({}, ...updates);
   throw new OverlaydError('OVL_USAGE', 'no option to change was specified', {
     hint: 'Use --opt KEY=VALUE, --policy MODE, --allow-out RULES or --encrypted.',

@@ -41,6 +41,7 @@ export function networksCommand(context: CliContext, further: readonly Command[]
     const networks = await withClient(options.socket, (client) => client.ask(networksApi.list));
     printRows(context, options, networks, NETWORK_COLUMNS);
   };
+
   const networks = clientVerb('networks', "manage the cluster's networks, from any host", [
     'overlayd networks',
     'overlayd networks create blue',
@@ -52,6 +53,7 @@ export function networksCommand(context: CliContext, further: readonly Command[]
     if (unknown === undefined) return list(options);
     return networks.error(`error: unknown command '${unknown}'${didYouMean(unknown, VERBS)}`);
   });
+
   networks.addCommand(
     clientVerb('ls', 'list networks', ['overlayd networks ls -o json']).action(
       (_: unknown, command: Command) => list(command.optsWithGlobals()),
@@ -64,6 +66,7 @@ export function networksCommand(context: CliContext, further: readonly Command[]
   networks.addCommand(detachCommand(context));
   networks.addCommand(removeCommand(context));
   for (const command of further) networks.addCommand(command);
+
   return networks;
 }
 

@@ -41,12 +41,14 @@ export class NetworkView {
   list(): NetworkSummary[] {
     const macs = this.#parts.macs();
     const rows = this.#parts.joined().map((joined) => this.#summaryOfJoined(joined, macs));
+
     const known = new Set(rows.map(({ name, id }) => `${name} ${id}`));
     const { networks, apart } = this.#parts.definitions.resolution;
     for (const network of [...networks, ...apart]) {
       const summary = this.#summary(network);
       if (!known.has(`${summary.name} ${summary.id}`)) rows.push(summary);
     }
+
     return rows;
   }
 
@@ -55,15 +57,18 @@ export class NetworkView {
     const joined = this.#parts.joined().find(({ name, id }) => name === nameOrId || id === nameOrId);
     const resolved = (joined && this.#resolvedOf(joined)) ?? definitions.resolve(nameOrId);
     if (joined === undefined && resolved === undefined) return undefined;
+
     const macs = this.#parts.macs();
     const here = joined ?? this.#parts.joined().find((own) => this.#resolvedOf(own) === resolved);
     const summary = here === undefined ? this.#summary(resolved!) : this.#summaryOfJoined(here, macs);
     const { name, vni } = summary;
+
     const unrouted = definitions.routing.refused.filter(({ network }) => network === resolved);
     const warnings = [
       ...overlapWarnings(summary, running.now.isKubernetes),
       ...unrouted.map(describeRefused).map(overlapText),
     ];
+
     return {
       ...summary,
       ...(warnings.length > 0 && { warnings }),
@@ -87,13 +92,15 @@ export class NetworkView {
     const { definitions } = this.#parts;
     const definition = definitionOf(network);
     const { labels, createdBy } = definition;
+
     // A host becomes the gateway of a configured network only for containers of the Docker driver.
     const defaultOf = (family: 4 | 6): string | undefined =>
       createdBy === '' ? undefined : hostGatewayOf(definition, family);
     const { gateway = defaultOf(4), gateway6 = defaultOf(6) } = definition;
-    const defaultGateways = [gateway, gateway6].flatMap((ip) =>
-      ip === undefined || ip === definition.gateway || ip === definition.gateway6 ? [] : ip,
-    );
+    const defaultGateways = [gateway, gateway6]
+      .filter((ip) => ip !== undefined)
+      .filter((ip) => ip !== definition.gateway && ip !== definition.gateway6);
+
     return {
       ...(defaultGateways.length > 0 && { defaultGateways }),
       ...gatewayOf(gateway ?? gateway6),
@@ -112,6 +119,7 @@ export class NetworkView {
     const { name, vni, tap, mtu, subnet, encrypted } = joined;
     const resolved = this.#resolvedOf(joined);
     const rest = resolved && this.#summary(resolved);
+
     return {
       ...(rest ?? { id: joined.id, internal: false, status: 'conflict' as const }),
       name,
@@ -135,6 +143,7 @@ export class NetworkView {
 
   #summary(network: ResolvedNetwork): NetworkSummary {
     const { id, name, vni, mtu, subnet, subnet6, encrypted, internal, labels } = definitionOf(network);
+    const firstSubnet = subnet ?? subnet6;
     const hasConflict = conflictsOf(network, this.#parts.definitions.resolution).length > 0;
     const options = optionTexts({ labels });
     const egressHosts = egressHostsOf(labels);
@@ -143,7 +152,7 @@ export class NetworkView {
       name,
       vni,
       mtu,
-      ...(subnet === undefined && subnet6 === undefined ? {} : { subnet: subnet ?? subnet6! }),
+      ...(firstSubnet !== undefined && { subnet: firstSubnet }),
       ...(subnet !== undefined && subnet6 !== undefined && { subnet6 }),
       encrypted,
       id,

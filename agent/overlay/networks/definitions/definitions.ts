@@ -132,6 +132,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const { self, state, file, log } = options;
     this.role = new OwnRole(options);
     this.#reporter = new ConflictReporter(log);
+
     this.#keeper = new NetworkKeeper(monotonicMs(), {
       self,
       state,
@@ -144,6 +145,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       absentUses: (uses) => options.storedUses?.note(uses) ?? [],
       onMerge: (merge) => this.#merges.push(merge),
     });
+
     const afterStep = (): void => this.#afterStep();
     this.#timer = new RecordTimer({ protocol: this.#keeper, file, subject: 'networks', afterStep, log });
     this.#timer.step();
@@ -215,12 +217,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     );
     const mesh = this.#options.isIngress === true ? this.mesh : [];
     const viewed = this.#granted([...this.#requested.reading].flatMap((id) => this.resolve(id) ?? []));
+    const wanted = [...served, ...mesh, ...viewed];
+
     const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
-    const { tracked, untracked } = selectTracked(routing, attachedIds, trackedIds, this.#keeper.uses, most, [
-      ...served,
-      ...mesh,
-      ...viewed,
-    ]);
+    const { uses } = this.#keeper;
+    const { tracked, untracked } = selectTracked(routing, attachedIds, trackedIds, uses, most, wanted);
     return { tracked: tracked.map(definitionOf), untracked: untracked.map(definitionOf) };
   }
 
@@ -319,6 +320,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const { networks, apart } = this.resolution;
     const named = networks.find(({ value }) => value.name === nameOrId);
     if (named !== undefined || nameOrId.length < SHORT_ID_MIN) return named;
+
     const wanted = nameOrId.toLowerCase();
     const found = [...networks, ...apart].filter(({ id, aliases }) =>
       [id, ...aliases].some((known) => known.startsWith(wanted)),
@@ -330,6 +332,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   mustResolve(nameOrId: string): ResolvedNetwork {
     const found = this.resolve(nameOrId);
     if (found !== undefined) return found;
+
     const names = this.resolution.networks.map(({ value }) => value.name);
     throw networkNotFound(nameOrId, names);
   }
@@ -343,18 +346,22 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const definition = definitionOf(network);
     const { name } = definition;
     this.role.checkUse(name);
+
     // The configuration of this host decides what a name means on it.
     if (name !== nameOrId || network.definers.includes(this.#options.self)) return definition;
+
     for (const { reason, owner, rejected } of this.resolution.conflicts) {
       const isRival = reason === 'same-name' && rejected.name === name;
       const lost = isRival ? lostProtectionText(rejected, definition) : undefined;
       if (lost === undefined) continue;
+
       throw new OverlaydError(
         'OVL_NETWORK_AMBIGUOUS',
         `two networks have the name "${name}", and only that of ${owner} is ${lost}`,
         { hint: '"overlayd doctor" shows the fix. Until then, use an ID from "overlayd networks ls".' },
       );
     }
+
     return definition;
   }
 
@@ -367,26 +374,28 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   create(spec: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
     checkSpec(spec, this.#options.limits);
     this.refresh();
+
     const standing = this.find(spec.name);
     if (standing !== undefined) {
       refuseDifferent(spec, standing);
       if (spec.isRestored !== true) this.confirmSubnets(listSubnets(spec));
       return standing;
     }
+
     if (this.role.isWorker) {
       // The command has no flag that adds a chosen IPv4 subnet to a given IPv6 one.
       const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
       this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
     }
     if (spec.isRestored !== true && this.#options.hosts) checkEgressHosts(spec, [], this.#options.hosts);
+
     const { request, changes } = this.#inherit(spec);
     // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
     // check is repeated.
-    const complete = {
-      ...request,
-      encrypted: request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false,
-    };
+    const encrypted = request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false;
+    const complete = { ...request, encrypted };
     checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
+
     try {
       const network = this.#newNetwork(complete);
       beforeStoring?.();
@@ -405,6 +414,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
     this.#timer.afterCommand();
+
     const made = definitionOf(this.mustResolve(spec.name));
     if (changes.length > 0) this.inherited.emit({ network: made, changes });
     logOverlaps(made, this.#options.log);
@@ -412,6 +422,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       if (refused.network.id !== made.id) continue;
       this.#options.log.warn({ network: made.name }, overlapText(describeRefused(refused)));
     }
+
     return made;
   }
 
@@ -427,11 +438,13 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   update(nameOrId: string, update: NetworkUpdate, agreed?: MadeNetwork): NetworkDefinition {
     this.#timer.step();
     this.checkUpdate(nameOrId, update);
-    const network =
-      onlyConfirms(update) || this.role.isWorker
-        ? definitionOf(this.mustResolve(nameOrId))
-        : this.#update(nameOrId, update, agreed);
+
+    const keepsRecord = onlyConfirms(update) || this.role.isWorker;
+    const network = keepsRecord
+      ? definitionOf(this.mustResolve(nameOrId))
+      : this.#update(nameOrId, update, agreed);
     if (update.confirm === true) this.#confirmLosses(network.name);
+
     this.updated.emit({ network, update });
     return network;
   }
@@ -439,6 +452,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** Throws OverlaydError on a worker, unless the update would change nothing for other hosts. */
   checkUpdate(nameOrId: string, update: NetworkUpdate): void {
     if (!this.role.isWorker) return;
+
     const network = definitionOf(this.mustResolve(nameOrId));
     const { name } = network;
     const confirms = update.confirm === true && this.#keeper.unconfirmedRemovals(name).length > 0;
@@ -489,19 +503,23 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 
     const hasLostOption = this.lostOptions().some(({ name }) => name === definition.name);
     const isAgreed = network.made === agreed && !hasLostOption;
-    if (!isChange(definition, update) && (!setsOptions(update) || isAgreed)) return definition;
+    const isRedundant = !isChange(definition, update) && (!setsOptions(update) || isAgreed);
+    if (isRedundant) return definition;
+
     let record = network.made;
     if (update.encrypted === true && !record.encrypted) {
       const mtu = encryptedMtu(record.mtu, this.#options.limits.largestMtu(true));
       checkEncryption(definition, mtu, update, this.routing);
       record = { ...record, encrypted: true, mtu };
     }
+
     const wallMs = this.#options.state.clock.read();
     const next = updatedRecord(definition, record, update, wallMs);
     if (update.egressVia !== undefined && this.#options.hosts) {
       const attached = this.usesOf(network).map(({ host }) => host);
       checkEgressHosts({ name: next.name, labels: next.made.labels }, attached, this.#options.hosts);
     }
+
     this.#keeper.revise(monotonicMs(), next);
     this.#options.log.info({ network: definition.name }, 'the options of a network were set');
     this.#timer.afterCommand();
@@ -513,6 +531,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const network = this.mustResolve(nameOrId);
     const { name } = network.value;
     this.role.checkAdministrator(`remove network "${name}"`);
+
     if (network.definers.length > 0) {
       const hosts = network.definers.join(', ');
       const byDefault =
@@ -527,10 +546,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         },
       );
     }
+
     const used = this.usersOf(network);
     const unseen = this.#options.storedUses?.unknownHosts(hlcMs(originOf(network)!.hlc)) ?? [];
     const unknown = unseen.filter((host) => this.role.mayUse(name, host));
     if (used.length + unknown.length > 0 && !force) throw inUseError(name, used, unknown);
+
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
     this.#timer.afterCommand();
@@ -556,10 +577,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   /** The hosts that are attached to the network, including absent ones, sorted by name. */
   usesOf({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
     const ids = new Set([id, ...aliases]);
-    const isUseOfNetwork = (use: HostUse): boolean =>
-      use.isReading !== true &&
-      this.role.mayUse(value.name, use.owner) &&
-      (use.id === undefined ? use.vni === value.vni && definers.includes(use.owner) : ids.has(use.id));
+    const isUseOfNetwork = (use: HostUse): boolean => {
+      if (use.isReading === true || !this.role.mayUse(value.name, use.owner)) return false;
+      if (use.id !== undefined) return ids.has(use.id);
+      return use.vni === value.vni && definers.includes(use.owner);
+    };
+
     const here = this.#keeper.uses.filter(isUseOfNetwork).map((use) => useOf(use, false));
     const away = (this.#options.storedUses?.absent ?? [])
       .filter(isUseOfNetwork)
@@ -572,9 +595,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
    */
   otherUsersOfVni({ id, aliases, value }: ResolvedNetwork): Set<string> {
     const ids = new Set([id, ...aliases]);
-    const others = this.#keeper.uses.filter(
-      (use) => use.vni === value.vni && use.id !== undefined && (use.isReading === true || !ids.has(use.id)),
-    );
+    const others = this.#keeper.uses.filter((use) => {
+      if (use.vni !== value.vni || use.id === undefined) return false;
+      return use.isReading === true || !ids.has(use.id);
+    });
     return new Set(others.map(({ owner }) => owner));
   }
 
@@ -597,6 +621,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const last = lastProtections(removals, name).map(({ labels }) => labels);
     const restored = RESTORED_OPTIONS.map((key) => lastOptionLabels(removals, name, key));
     const lost = this.#options.protections?.lostLabelsOf(name) ?? [];
+
     return {
       last: [...last, ...restored, ...lost],
       all: [...distinctLabels(removals), ...lost],
@@ -611,15 +636,19 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
         hint: 'Choose another VNI, or omit --vni.',
       });
     }
+
     const encrypted = spec.encrypted ?? false;
     const choosesSubnet = spec.subnet === undefined && subnet6 === undefined;
+    const addsIpv4Subnet = spec.subnet === undefined && spec.isDualStack === true;
     const subnet =
-      choosesSubnet || (spec.subnet === undefined && spec.isDualStack === true)
+      choosesSubnet || addsIpv4Subnet
         ? this.#choose('subnet', this.#keeper.chooseSubnet(name), '--subnet')
         : (spec.subnet ?? '');
+
     // If the hosts must be the gateway, the record names their address, and the subnet is never renumbered.
     const isGateway = needsHostGateway({ labels });
     const gatewayIn = (cidr: string): string => (isGateway ? firstAddress(cidr) : '');
+
     return {
       name,
       vni: vni ?? this.#choose('VNI', this.#keeper.chooseVni(name), '--vni'),
@@ -658,8 +687,10 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.#options.protections?.follow(this.#keeper.registry);
     for (const merge of this.#merges.splice(0)) this.merged.emit(merge);
     this.resolved.emit();
+
     const now = JSON.stringify([this.all(), this.role.networks]);
     if (now === this.#signalledState) return this.#newIds.clear();
+
     this.#signalledState = now;
     this.changed.emit();
     this.#newIds.clear();
@@ -669,8 +700,12 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
 export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefinition {
   const { ipv4, ipv6 } = subnetsOf(value);
   const origin = value.made ?? made?.made;
-  const [gateway, gateway6] = value.gateway.includes(':') ? ['', value.gateway] : [value.gateway, ''];
-  const other6 = value.made?.gateway6 ?? value.gateway6 ?? '';
+
+  const isIpv6Gateway = value.gateway.includes(':');
+  const secondGateway = value.made?.gateway6 ?? value.gateway6 ?? '';
+  const gateway = isIpv6Gateway ? '' : value.gateway;
+  const gateway6 = isIpv6Gateway ? value.gateway : secondGateway;
+
   return {
     id,
     name: value.name,
@@ -678,7 +713,7 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
     ...(ipv4 !== undefined && { subnet: ipv4 }),
     ...(ipv6 !== undefined && { subnet6: ipv6 }),
     ...(gateway !== '' && { gateway }),
-    ...(gateway6 + other6 !== '' && { gateway6: gateway6 || other6 }),
+    ...(gateway6 !== '' && { gateway6 }),
     mtu: value.mtu,
     encrypted: value.encrypted,
     internal: origin?.internal ?? false,
@@ -690,6 +725,7 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
 function refuseDifferent(spec: NetworkSpec, standing: NetworkDefinition): void {
   const different = differences(spec, standing);
   if (different.length === 0) return;
+
   const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
   const encrypt = spec.encrypted && !standing.encrypted ? ` ${encryptCommand(spec.name)} encrypts it.` : '';
   throw new OverlaydError('OVL_NETWORK_EXISTS', message, {

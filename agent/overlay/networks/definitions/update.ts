@@ -41,15 +41,19 @@ export function updatedRecord(
 ): MadeNetwork {
   let { labels } = record.made;
   if (record.encrypted && !network.encrypted) labels = { ...labels, [ENCRYPTED_LABEL]: 'true' };
+
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
     const value = update[key] === DEFAULT_WORD ? undefined : update[key];
     labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
     if (value === optionOf(network, key)) continue;
+
     if (isSet(key, value)) checkHostsAreGateway(network, key);
     labels = { ...withoutLabels(labels, NETWORK_OPTIONS[key].labels), ...optionLabels({ [key]: value }) };
   }
+
   // A merge can combine a mode with guard=off, which must not block the other options.
   if ((update.policy ?? update.guard) !== undefined) refuseUnguardedPolicy(network.name, { labels });
+
   const next = revised(record, labels);
   if (next !== undefined) return next;
   throw new OverlaydError(

@@ -89,6 +89,7 @@ export class LocalNetworks implements Networks {
     const { definitions, joined, reconciler, log } = options;
     this.changed = definitions.changed;
     this.role = definitions.role;
+
     options.dataplane.events.watch((event) => {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
@@ -171,6 +172,7 @@ export class LocalNetworks implements Networks {
       const definition = definitionOf(this.#options.definitions.mustResolve(id));
       const { name } = definition;
       this.role.checkUse(name);
+
       const joinedNetwork = this.joinedAs(id);
       if (joinedNetwork?.tap !== undefined) {
         if (wanted === undefined || wanted === joinedNetwork.tap) return joinedNetwork;
@@ -179,6 +181,7 @@ export class LocalNetworks implements Networks {
           hint: `Use that TAP, or run "overlayd networks detach ${name}" first.`,
         });
       }
+
       return this.#attach(definition, tapFor(definition, wanted), true);
     });
   }
@@ -200,6 +203,7 @@ export class LocalNetworks implements Networks {
       }
       if (!force) this.#refuseDetach(joinedNetwork);
       this.#taps.checkWritable();
+
       await this.#taps.close(joinedNetwork.index);
       this.detached.emit(id);
       this.#leaveIfUnused(joinedNetwork.index);
@@ -211,6 +215,7 @@ export class LocalNetworks implements Networks {
     const { first } = this.#options.reconciler.locals(vni, own.size + 1, tapMac);
     const other = first.find(({ mac }) => !own.has(mac));
     if (other === undefined) return;
+
     const example = other.name || other.ips[0] || 'one with an unknown address';
     throw new OverlaydError('OVL_NETWORK_IN_USE', `containers are on ${tap}, such as ${example}`, {
       hint: `Stop them, or run "overlayd networks detach ${name} --force", which also removes their interfaces.`,
@@ -225,6 +230,7 @@ export class LocalNetworks implements Networks {
         hint: 'Give this network another TAP with --tap.',
       });
     }
+
     const { index } = this.#join(definition);
     try {
       this.#taps.open(joined.byIndex(index)!, tap, byHand);
@@ -254,8 +260,9 @@ export class LocalNetworks implements Networks {
   join(nameOrId: string, user: NetworkUser): JoinedNetwork {
     const definition = definitionOf(this.#options.definitions.mustResolve(nameOrId));
     const joinedNetwork = this.joinedAs(definition.id);
-    if (joinedNetwork !== undefined && this.#users.get(joinedNetwork.index)?.has(user) === true)
-      return joinedNetwork;
+    const hasJoined = joinedNetwork !== undefined && this.#users.get(joinedNetwork.index)?.has(user) === true;
+    if (hasJoined) return joinedNetwork;
+
     const other = this.#userWithTap(user.tap);
     if (other !== undefined || this.#taps.isTap(user.tap)) {
       const use = other ? `belongs to endpoint ${other.name()}` : 'is the macvlan parent of a network';
@@ -263,6 +270,7 @@ export class LocalNetworks implements Networks {
         hint: 'Choose another interface name.',
       });
     }
+
     const network = this.#join(definition);
     getOrInsert(this.#users, network.index, () => new Set()).add(user);
     return network;
@@ -285,6 +293,7 @@ export class LocalNetworks implements Networks {
   #tapGone(port: number): void {
     const tap = this.#taps.markDeleted(port);
     if (tap === undefined) return;
+
     const fix =
       'free its name, run "overlayd networks detach NETWORK" and "overlayd networks attach NETWORK", and restart its containers';
     this.#options.log.error({ tap }, `the TAP of a network was deleted and cannot be recreated: ${fix}`);
@@ -306,6 +315,7 @@ export class LocalNetworks implements Networks {
         "changes of the cluster's networks could not be applied; retrying",
       );
     }
+
     clearTimeout(this.#retry);
     if (!isDone && !this.#isClosed)
       this.#retry = setTimeout(() => void this.#followAll(), this.#options.retryMs ?? RETRY_MS);
@@ -326,6 +336,7 @@ export class LocalNetworks implements Networks {
     const gone: JoinedNetwork[] = [];
     for (const network of joined.list()) {
       if (network.isConfigured) continue;
+
       const definition = definitions.find(network.id);
       if (definition === undefined) {
         // A network from another host's configuration exists only while that host does.
@@ -334,11 +345,13 @@ export class LocalNetworks implements Networks {
       else if (joined.follow(network.index, definition))
         log.info({ network: definition.name, vni: definition.vni }, 'the VNI of a network has changed');
     }
+
     this.#restoreWaiting();
     reconciler.setVniResolver(vniResolverOf(definitions.resolution));
     joined.announce();
     joined.updateTracked();
     this.#followOptions();
+
     const results = await Promise.all(gone.map((network) => this.#disconnect(network)));
     if (this.#options.joinAll) this.#attachAll();
     return this.#joinPermanent() && results.every(Boolean);
@@ -360,6 +373,7 @@ export class LocalNetworks implements Networks {
         this.#options.log.error({ err, network: definition!.name }, 'a network cannot be joined; retrying');
       this.permanentFailure = err as Error;
     }
+
     return this.permanentFailure === undefined;
   }
 
@@ -370,6 +384,7 @@ export class LocalNetworks implements Networks {
   #followOptions(): void {
     const before = this.#labels;
     this.#labels = new Map(this.list().map(({ id, labels }) => [id, JSON.stringify(labels)]));
+
     const isChanged = [...this.#labels].some(([id, labels]) => (before.get(id) ?? labels) !== labels);
     if (isChanged) this.#options.joined.optionsChanged();
   }
@@ -393,8 +408,10 @@ export class LocalNetworks implements Networks {
         .catch((err: unknown) => log.warn({ err, tap }, 'an interface could not be removed'));
       return false;
     }
+
     const definition = definitions.find(id);
     if (definition === undefined) return true;
+
     let network: JoinedNetwork | undefined;
     try {
       network = this.#join(definition);
@@ -413,19 +430,27 @@ export class LocalNetworks implements Networks {
     return this.#queue.run(id, async () => {
       const { log, joined } = this.#options;
       if (joined.byIndex(index)?.id !== id) return true;
+
       const endpoints = this.#usersOf(index);
       const tap = this.#taps.tapOf(index);
-      if ((endpoints.length > 0 || tap !== undefined) && !this.#loggedFailures.has(id)) {
+      const hasInterfaces = endpoints.length > 0 || tap !== undefined;
+      if (hasInterfaces && !this.#loggedFailures.has(id)) {
         const fields = { network: name, vni, count: endpoints.length, ...(tap !== undefined && { tap }) };
         const what = this.role.mayUse(name) ? 'a network was removed' : 'this worker has lost a network';
         log.warn(fields, `${what}; removing its interfaces on this host`);
         this.#loggedFailures.add(id);
       }
+
       let isDone = true;
-      for (const user of endpoints)
-        isDone = (await this.#removeInterface(name, user.tap, () => user.disconnect())) && isDone;
-      if (tap !== undefined)
-        isDone = (await this.#removeInterface(name, tap, () => this.#taps.close(index))) && isDone;
+      for (const user of endpoints) {
+        const isRemoved = await this.#removeInterface(name, user.tap, () => user.disconnect());
+        if (!isRemoved) isDone = false;
+      }
+      if (tap !== undefined) {
+        const isRemoved = await this.#removeInterface(name, tap, () => this.#taps.close(index));
+        if (!isRemoved) isDone = false;
+      }
+
       if (isDone) this.#loggedFailures.delete(id);
       this.#leaveIfUnused(index);
       return isDone;
@@ -454,6 +479,7 @@ export class LocalNetworks implements Networks {
       const { id, name, vni } = definition;
       if (!this.role.mayUse(name)) continue;
       if (this.joinedAs(id)?.tap !== undefined || optionOf(definition, 'policy') !== 'off') continue;
+
       try {
         this.#attach(definition, tapFor(definition, undefined), false);
         this.#loggedFailures.delete(id);
@@ -471,6 +497,7 @@ export class LocalNetworks implements Networks {
     this.role.checkUse(definition.name);
     const known = this.joinedAs(definition.id);
     if (known !== undefined) return known;
+
     const joined = this.#options.joined.join(definition);
     // The host that created the network could check for overlaps only with its own routes.
     logOverlaps(definition, this.#options.log);
@@ -485,17 +512,20 @@ export class LocalNetworks implements Networks {
     const { definitions, joined } = this.#options;
     const found = joined.get(id);
     if (found !== undefined) return found;
+
     const resolved = definitions.resolve(id);
     if (resolved === undefined) return undefined;
+
     const ids = new Set([resolved.id, ...resolved.aliases]);
     return joined.list().find((network) => ids.has(network.id));
   }
 
   #leaveIfUnused(index: number): void {
     if (this.#taps.has(index) || this.#users.has(index)) return;
+
     const permanent = this.#permanent();
-    if (permanent === undefined || this.joinedAs(permanent.id)?.index !== index)
-      this.#options.joined.leave(index);
+    const isPermanent = permanent !== undefined && this.joinedAs(permanent.id)?.index === index;
+    if (!isPermanent) this.#options.joined.leave(index);
   }
 }
 

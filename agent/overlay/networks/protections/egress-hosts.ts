@@ -23,22 +23,27 @@ export function checkEgressHosts(
 ): void {
   const named = egressHostsOf(network.labels);
   if (named.length === 0) return;
+
   const refuse = (obstacle: string, hint: string): never => {
     const message = `network "${network.name}" cannot have these egress hosts: ${obstacle}`;
     throw new OverlaydError('OVL_EGRESS_OBSTACLE', message, { hint, exitCode: 2 });
   };
+
   if (!optionOf(network, 'masquerade'))
     refuse('it has masquerade=false, and an egress host needs NAT', 'Use a network without that option.');
+
   const names = hosts.names();
   const isNode = (host: string): boolean => ((hosts.capabilitiesOf(host) ?? 0) & CAPABILITY.node) !== 0;
   if (network.name === POD_NETWORK && names.some(isNode))
     refuse("ClusterIPs need the kernel of a pod's own Node", 'Use a network other than that of the pods.');
+
   const unknown = named.find((host) => !names.includes(host));
   if (unknown !== undefined)
     refuse(
       `this host knows no member "${unknown}"${didYouMean(unknown, names)}`,
       'Use a name from "overlayd peers", or repeat this when that host has joined.',
     );
+
   const old = [...new Set([...named, ...attached])].filter((host) => ignoresEgressHosts(hosts, host));
   if (old.length > 0)
     refuse(`the release of overlayd on ${listedHosts(old)} would ignore them`, 'Upgrade overlayd there.');
