@@ -8,21 +8,25 @@ import { quoted } from '../platform/base/shell.ts';
 import type { Stranded, StoppedContainers } from '../overlay/networks/schemas.ts';
 
 export function strandedWarnings(name: string, { ports, stopped, unknownHosts }: Stranded): string[] {
-  return [
+  const warnings = [
     ...portWarnings(name, ports),
     ...stopped.map((containers) => stoppedWarning(name, containers)),
-    ...(unknownHosts.length === 0
-      ? []
-      : [
-          `it is unknown whether stopped containers on ${listedHosts(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down, or if it runs 0.4.0 or earlier. Check there with "docker ps -a --filter network=${name}".`,
-        ]),
   ];
+
+  if (unknownHosts.length > 0) {
+    warnings.push(
+      `it is unknown whether stopped containers on ${listedHosts(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down, or if it runs 0.4.0 or earlier. Check there with "docker ps -a --filter network=${name}".`,
+    );
+  }
+
+  return warnings;
 }
 
 /** Adds the warnings to the refusal to remove a network, so that the operator can act before the removal. */
 export function withStranded(error: unknown, warnings: readonly string[]): unknown {
-  if (!(error instanceof OverlaydError) || error.code !== 'OVL_NETWORK_IN_USE' || warnings.length === 0)
-    return error;
+  const isInUse = error instanceof OverlaydError && error.code === 'OVL_NETWORK_IN_USE';
+  if (!isInUse || warnings.length === 0) return error;
+
   const message = `${error.message}\n  Also note:\n    ${warnings.map(printable).join('\n    ')}`;
   const { hint = '', details } = error;
   return new OverlaydError(error.code, message, { hint, details: { ...details, warnings } });
@@ -35,8 +39,10 @@ function portWarnings(name: string, ports: Stranded['ports']): string[] {
     const text = `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`;
     getOrInsert(byService, service, () => []).push(text);
   }
+
   return Array.from(byService, ([service, texts]) => {
-    return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish ${quoted(service)} ${texts.length > 50 ? 'PORT' : texts.join(' ')}".`;
+    const portArguments = texts.length > 50 ? 'PORT' : texts.join(' ');
+    return `the published ports of ${service} end with network "${name}": ${listed(texts, 50)}. To open them on a new network, run "overlayd services publish ${quoted(service)} ${portArguments}".`;
   });
 }
 
@@ -44,7 +50,9 @@ function stoppedWarning(
   name: string,
   { host, runtime, keepsNetwork, names, total }: StoppedContainers,
 ): string {
-  const shown = names.join(', ') + (total > names.length ? ` and ${total - names.length} more` : '');
+  const more = total > names.length ? ` and ${total - names.length} more` : '';
+  const shown = names.join(', ') + more;
+
   if (runtime === 'podman')
     return `stopped Podman containers on ${host} cannot start until a network "${name}" exists again: ${shown}.`;
   if (keepsNetwork)

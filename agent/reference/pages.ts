@@ -18,6 +18,7 @@ const NOTE = '<!-- Generated from the code by "npm run docs". -->\n\n';
 export async function renderPages(): Promise<ReadonlyMap<string, string>> {
   const page = (text: string): string => `${NOTE}${text}\n`;
   const reasons = readFileSync(new URL('core-wasm/memory/reason.ts', PROGRAM_ROOT), 'utf8');
+
   return new Map([
     ['docs/reference/cli.md', page(await cliPage())],
     ['docs/reference/configuration.md', page(configurationPage())],

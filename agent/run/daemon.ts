@@ -43,25 +43,31 @@ export async function startDaemon(
   openKubernetes?: OpenKubernetes,
 ): Promise<Daemon> {
   const features = new FeatureStack(log);
+
   try {
     const group = socketGroup(config.socketGroup);
     const platform = openPlatform({ config, descriptors, features, log });
     const upgrade = await readUpgrade(config.stateDir, log);
     const credentials = await readCredentials(platform);
+
     const predecessor = await Predecessor.find(config, descriptors, log);
     if (predecessor !== undefined) features.add(releaseAtClose(predecessor, descriptors));
+
     const datapath = await openDatapath(platform, credentials.keys.isClosed, predecessor !== undefined);
     beginStartPhase(datapath.dataplane);
+
     // The port is bound before other hosts learn of this one. A later conflict would look to them like a
     // crash.
     const metrics = features.add(
       await MetricsListener.open(config.metricsAddr, { metrics: new Metrics(), log }),
     );
+
     const recovered = await recoverRuntimes(datapath);
     const cluster = await openCluster(datapath, credentials);
     const takeover = predecessor && features.add(new Takeover(predecessor, cluster));
     const overlay = await openOverlay(cluster, recovered, upgrade);
     takeover?.watch(overlay);
+
     const runtimes = await openRuntimes(overlay, recovered, openKubernetes);
     const inspect = openInspect(runtimes, group?.id);
     openCommands(inspect);
@@ -71,25 +77,30 @@ export async function startDaemon(
     const takenOver = takeover?.finish();
 
     const { names } = overlay;
-    const hasDockerContainers = recovered.runtimes[0].hasContainers;
+    const [dockerRuntime] = recovered.runtimes;
+    const hasDockerContainers = dockerRuntime.hasContainers;
     if (hasDockerContainers || names.isWaitingForSync) {
       const synced = waitForFirstSync(cluster.gossip, cluster.state, names).then(() => names.markSynced());
       if (hasDockerContainers) await synced;
     }
+
     // A command must not be confirmed while the tables of the previous run are in use.
     await takenOver;
     features.add(watchLateness(cluster.swim.lag, log));
+
     const daemon = daemonOf(runtimes);
     metrics.serve(features.metrics, {
       health: { heartbeatAgeMs: () => daemon.heartbeatAgeMs(), notReady: runtimes.notReady },
       site: new Page(features.routes, features.metrics),
     });
+
     const routes = listedRoutes(features.routes).map((route) =>
       respondingAfterWrites(route, config.stateDir),
     );
     await writerOf(config.stateDir).drained();
     features.add(await startApi(routes, config.socket, log));
     if (group !== undefined) await openToGroup(config.socket, group, log);
+
     return daemon;
   } catch (error) {
     await features.close().catch(() => undefined);
@@ -110,6 +121,7 @@ function releaseAtClose(predecessor: Predecessor, descriptors: DescriptorStore):
 
 function daemonOf(layers: RuntimesLayer): Daemon {
   const { running, features, failed, dataplane, fastPath, keyring, cluster, networks, docker } = layers;
+
   return {
     failed,
     isReady: () => layers.notReady() === undefined,
@@ -133,7 +145,8 @@ function daemonOf(layers: RuntimesLayer): Daemon {
     stop: (closing) => features.close(closing),
     handover() {
       const isMember = layers.swim.self.state !== 'left' && layers.identities.revokedSelf() === undefined;
-      return isMember && !layers.clone.isCopy ? new FrozenRun(layers) : undefined;
+      const canHandOver = isMember && !layers.clone.isCopy;
+      return canHandOver ? new FrozenRun(layers) : undefined;
     },
   };
 }

@@ -146,6 +146,7 @@ export class ForwardingView {
     this.#peers = new PeerTable(options.peerMax ?? PEER_MAX, options.maxPayload, (row) =>
       this.#changes.push(row),
     );
+
     for (const record of source.records(0, TABLE.vtep)) this.#refreshVtepKey(toHex(record.key));
   }
 
@@ -159,11 +160,13 @@ export class ForwardingView {
         this.#removeNetwork(vni);
         continue;
       }
+
       table.setPassive(next.isPassive === true);
       if (next.encrypted === encrypted) continue;
       table.setEncrypted(next.encrypted);
       this.#notePeer(this.#self);
     }
+
     for (const [vni, own] of wanted) if (!this.#networks.has(vni)) this.#addNetwork(now, vni, own);
     this.#placeStatics(this.#staticConfig);
   }
@@ -179,7 +182,8 @@ export class ForwardingView {
   handleChange(now: number, change: StateChange): void {
     if (isEndpointChange(change)) {
       const table = this.#networks.get(change.scope);
-      const mac = (change.table === TABLE.endpoint ? macOfKeyHex : macOfAliasKeyHex)(change.keyHex);
+      const macOf = change.table === TABLE.endpoint ? macOfKeyHex : macOfAliasKeyHex;
+      const mac = macOf(change.keyHex);
       if (table !== undefined && mac !== undefined) this.#refreshMac(now, change.scope, table, mac);
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
       this.#refreshVtepKey(change.keyHex);
@@ -374,6 +378,7 @@ export class ForwardingView {
       this.#addEvent({ type: 'reassigned-ip', network, ip, mac }),
     );
     this.#networks.set(vni, table);
+
     this.#refreshInterest(vni);
     for (const mac of this.#macsOf(vni, table)) this.#refreshMac(now, vni, table, mac);
   }
@@ -392,10 +397,12 @@ export class ForwardingView {
     const table = this.#networks.get(vni)!;
     this.#placeStatics(this.#statics.filter((s) => s.vni !== vni));
     for (const winner of table.winners().values()) this.#noteEndpoint(table, winner);
+
     this.#networks.delete(vni);
     this.#interested.delete(vni);
     this.#readers.delete(vni);
     this.#foreign.delete(vni);
+
     for (const winner of table.winners().values()) this.#reportAddresses(vni, winner);
     this.#changes.push({ op: 'network-del', network: table.own.network });
   }
@@ -411,11 +418,13 @@ export class ForwardingView {
       const candidate = this.#decode(vni, mac, claim);
       if (candidate !== undefined) candidates.push(candidate);
     }
+
     const before = table.winner(mac);
     const after = this.#damp(now, vni, mac, before, candidates);
     this.#noteEndpoint(table, before);
     table.setWinner(mac, after);
     this.#noteEndpoint(table, after);
+
     this.#reportAddresses(vni, before);
     this.#reportAddresses(vni, after);
   }
@@ -443,6 +452,7 @@ export class ForwardingView {
     const best = candidates[0];
     if (best === undefined || before === undefined || best.owner === before.owner) return best;
     if (isVirtualRouterMac(mac)) return best;
+
     const key = `${vni} ${mac}`;
     if (this.#damper.isFrozen(now, key)) return candidates.find((c) => c.owner === before.owner) ?? best;
     if (this.#damper.moved(now, key)) {
@@ -462,6 +472,7 @@ export class ForwardingView {
       const { owner, held, hlc } = claim;
       const { name, ports = [], role, digest } = value;
       const aliases = readAliases(this.#source, { vni, mac, owner }, value);
+
       const winner = {
         owner,
         held,
@@ -486,6 +497,7 @@ export class ForwardingView {
     const claims = this.#source.claims(0, TABLE.vtep, keyHex);
     const before = this.#ownersOfVtepKey.get(keyHex) ?? new Set();
     const after = new Set<string>();
+
     for (const owner of before) this.#notePeer(owner);
     for (const { owner, value } of claims) {
       this.#notePeer(owner);
@@ -501,6 +513,7 @@ export class ForwardingView {
         this.#count('bad-vtep');
       }
     }
+
     for (const owner of before) if (!after.has(owner)) this.#setVtep(owner, undefined, 0);
     if (after.size > 0) this.#ownersOfVtepKey.set(keyHex, after);
     else this.#ownersOfVtepKey.delete(keyHex);
@@ -519,7 +532,8 @@ export class ForwardingView {
 
   /** A host that is reached at its local address shares the private network with this one. */
   #isAcrossRouter(ip: string, announcedIp = ''): boolean {
-    return isStandIn(ip) || (this.#isBehindRouter && (ip === announcedIp || this.#oneWay.has(announcedIp)));
+    if (isStandIn(ip)) return true;
+    return this.#isBehindRouter && (ip === announcedIp || this.#oneWay.has(announcedIp));
   }
 
   /** Changes a host's VTEP address: adds the new peer, updates the rows, then deletes the old peer. */
@@ -528,19 +542,23 @@ export class ForwardingView {
     const ip = announcedIp && (this.#localIps.get(announcedIp) ?? announcedIp);
     const isSame = ip === before?.ip && announcedIp === before?.announcedIp;
     if (isSame && (ip === undefined || port === before?.port)) return;
-    const peer =
-      ip === undefined
-        ? undefined
-        : this.#peers.acquire(ip, port, false, this.#isAcrossRouter(ip, announcedIp));
-    if (ip !== undefined && peer === undefined) this.#count('peer-table-full');
+
+    let peer: number | undefined;
+    if (ip !== undefined) {
+      peer = this.#peers.acquire(ip, port, false, this.#isAcrossRouter(ip, announcedIp));
+      if (peer === undefined) this.#count('peer-table-full');
+    }
+
     if (ip === undefined || announcedIp === undefined) this.#vteps.delete(owner);
     else this.#vteps.set(owner, { ip, announcedIp, port, peer });
+
     for (const [vni, table] of this.#networks) {
       table.refreshOwner(owner);
       if (this.#interested.get(vni)?.has(owner) !== true) continue;
       if (peer !== undefined) table.holdFlood(peer, 1);
       if (before?.peer !== undefined) table.holdFlood(before.peer, -1);
     }
+
     if (before?.peer !== undefined) this.#peers.release(before.peer, false);
   }
 
@@ -549,13 +567,17 @@ export class ForwardingView {
     const known = getOrInsert(this.#heldByInterestKey, keyHex, () => new Map<string, boolean>());
     const claims = this.#source.claims(0, TABLE.interest, keyHex, owners);
     const current = new Map(claims.map(({ owner, held }) => [owner, held]));
+
     for (const owner of owners ?? [...known.keys(), ...current.keys()])
       if (update(known, owner, current.get(owner))) this.#notePeer(owner);
     if (known.size === 0) this.#heldByInterestKey.delete(keyHex);
   }
 
   #refreshMembers(now: number, vni: number, table: NetworkTable, owners?: ReadonlySet<string>): void {
-    if (!this.#refreshInterest(vni, owners?.has(this.#self) === true ? undefined : owners)) return;
+    const concernsAll = owners?.has(this.#self) === true;
+    const haveForeignChanged = this.#refreshInterest(vni, concernsAll ? undefined : owners);
+    if (!haveForeignChanged) return;
+
     this.#notePeer(this.#self);
     for (const mac of this.#macsOf(vni, table)) this.#refreshMac(now, vni, table, mac);
   }
@@ -565,32 +587,33 @@ export class ForwardingView {
     const table = this.#networks.get(vni)!;
     const hostsIn = (byVni: Map<number, Set<string>>): Set<string> =>
       getOrInsert(byVni, vni, () => new Set());
-    const [attached, readers, foreign] = [
-      hostsIn(this.#interested),
-      hostsIn(this.#readers),
-      hostsIn(this.#foreign),
-    ];
-    const claims = this.#source.claims(
-      0,
-      TABLE.interest,
-      interestKeyHex(vni),
-      owners && [this.#self, ...owners],
-    );
+    const attached = hostsIn(this.#interested);
+    const readers = hostsIn(this.#readers);
+    const foreign = hostsIn(this.#foreign);
+
+    const claimants = owners && [this.#self, ...owners];
+    const claims = this.#source.claims(0, TABLE.interest, interestKeyHex(vni), claimants);
     const values = new Map(claims.map(({ owner, value }) => [owner, value]));
+
     const own = values.get(this.#self);
     const ours = own && this.#resolveVni(vni, this.#self, own);
     values.delete(this.#self);
+
     let hasChanged = false;
-    for (const owner of owners ?? new Set([...values.keys(), ...attached, ...readers, ...foreign])) {
+    const hosts = owners ?? new Set([...values.keys(), ...attached, ...readers, ...foreign]);
+    for (const owner of hosts) {
       const value = values.get(owner);
       const theirs = value && this.#resolveVni(vni, owner, value);
       const isForeign = ours !== undefined && theirs !== undefined && theirs !== ours;
-      const group = isForeign ? foreign : value && (isReaderOnly(value) ? readers : attached);
+      const sharesNetwork = value !== undefined && !isForeign;
+      const isReader = sharesNetwork && isReaderOnly(value);
+      const isAttached = sharesNetwork && !isReader;
+
       if (toggle(foreign, owner, isForeign)) hasChanged = true;
-      if (toggle(readers, owner, group === readers)) this.#notePeer(owner);
-      if (toggle(attached, owner, group === attached))
-        this.#holdFlood(table, owner, group === attached ? 1 : -1);
+      if (toggle(readers, owner, isReader)) this.#notePeer(owner);
+      if (toggle(attached, owner, isAttached)) this.#holdFlood(table, owner, isAttached ? 1 : -1);
     }
+
     return hasChanged;
   }
 
@@ -611,18 +634,22 @@ export class ForwardingView {
     this.#notePeer(this.#self);
     const before = this.#statics;
     this.#statics = [];
+
     for (const config of peers) {
       const table = this.#networks.get(config.vni);
       if (table === undefined) continue;
+
       const peer = this.#peers.acquire(config.addr, config.port, true);
       if (peer === undefined) {
         this.#count('peer-table-full');
         continue;
       }
+
       this.#statics.push({ ...config, peer });
       table.holdFlood(peer, 1);
       for (const mac of config.macs) table.pin(mac, peer);
     }
+
     const kept = new Map(this.#statics.flatMap((s) => s.macs.map((mac) => [`${s.vni} ${mac}`, s.peer])));
     for (const old of before) {
       const table = this.#networks.get(old.vni)!;

@@ -65,9 +65,11 @@ export class AddressMap {
   set(publicIp: string, localIp: string, isOneWay = false): void {
     this.#remove(publicIp);
     this.#remove(this.toAnnounced(localIp));
+
     this.#localOf.set(publicIp, localIp);
     this.#publicOf.set(localIp, publicIp);
     if (isOneWay) this.#oneWay.add(publicIp);
+
     this.changed.emit();
   }
 

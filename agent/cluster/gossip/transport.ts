@@ -61,6 +61,7 @@ export async function openGossipTransport(options: GossipTransportOptions): Prom
     await transport.close();
     throw error;
   }
+
   transport.kick();
   return transport;
 }
@@ -97,6 +98,7 @@ export class GossipTransport {
   /** Binds to another address of this host. On failure throws OverlaydError and changes nothing. */
   async setAddress(bindAddr: string): Promise<void> {
     if (bindAddr === this.#bindAddr) return;
+
     const udp = await openUdp(bindAddr, this.port);
     try {
       if (!this.#servers.has(bindAddr)) await this.#listen(bindAddr);
@@ -104,11 +106,13 @@ export class GossipTransport {
       udp.close();
       throw error;
     }
+
     const before = { addr: this.#bindAddr, udp: this.#udp };
     this.#bindAddr = bindAddr;
     this.#udp = udp;
     this.#watch(udp);
     this.#streams.setAddress(bindAddr);
+
     before.udp.close();
     this.#unlisten(before.addr);
     this.kick();
@@ -121,21 +125,30 @@ export class GossipTransport {
   async setPort(port: number, isReachable: () => Promise<boolean>): Promise<boolean> {
     const bindAddr = this.#bindAddr;
     this.#closeSpare([...this.#spare]);
+
     const udp = await openUdp(bindAddr, port);
     this.#spare.add(udp);
     this.#watch(udp);
+
     let server: Server;
     try {
-      this.#spare.add((server = await this.#openServer(bindAddr, port)));
-      if (!(await isReachable()) || this.#isClosed || bindAddr !== this.#bindAddr) return false;
+      server = await this.#openServer(bindAddr, port);
+      this.#spare.add(server);
+
+      const mayMove = (await isReachable()) && !this.#isClosed && bindAddr === this.#bindAddr;
+      if (!mayMove) return false;
       this.#spare.clear();
     } finally {
       this.#closeSpare([...this.#spare]);
     }
-    const [former, addresses] = [[this.#udp, ...this.#servers.values()], [...this.#servers.keys()]];
+
+    const former = [this.#udp, ...this.#servers.values()];
+    const addresses = [...this.#servers.keys()];
     for (const socket of former) this.#spare.add(socket);
     setTimeout(() => this.#closeSpare(former), FORMER_PORT_MS).unref();
-    [this.port, this.#udp] = [port, udp];
+
+    this.port = port;
+    this.#udp = udp;
     this.#servers.clear();
     this.#servers.set(bindAddr, server);
     await this.listenAlso(addresses);
@@ -149,6 +162,7 @@ export class GossipTransport {
   async listenAlso(addresses: readonly string[]): Promise<void> {
     const wanted = new Set([this.#bindAddr, ...addresses]);
     for (const addr of this.#servers.keys()) if (!wanted.has(addr)) this.#unlisten(addr);
+
     for (const addr of wanted) {
       if (this.#servers.has(addr)) continue;
       await this.#listen(addr).catch((err: unknown) => {
@@ -161,6 +175,7 @@ export class GossipTransport {
   kick(): void {
     // An event listener may give commands and kick; the loop that is already running handles them.
     if (this.#isPumping || this.#isClosed) return;
+
     this.#isPumping = true;
     const { swim, clock } = this.#options;
     try {
@@ -171,6 +186,7 @@ export class GossipTransport {
     } finally {
       this.#isPumping = false;
     }
+
     if (!this.#isClosed) this.#timer.arm(swim.nextDeadline());
   }
 
@@ -178,9 +194,11 @@ export class GossipTransport {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+
     this.#timer.stop();
     this.#streams.closeAll();
     this.#closeSpare([...this.#spare]);
+
     const sockets = [this.#udp, ...this.#servers.values()];
     await Promise.all(sockets.map((socket) => new Promise<void>((done) => void socket.close(() => done()))));
   }
@@ -211,6 +229,7 @@ export class GossipTransport {
       this.#streams.accept(socket, from, bindAddr === this.#bindAddr ? undefined : bindAddr);
     });
     server.maxConnections = MAX_CONNECTIONS;
+
     try {
       const listening = once(server, 'listening');
       server.listen({ port, host: bindAddr, exclusive: true });
@@ -218,6 +237,7 @@ export class GossipTransport {
     } catch (error) {
       throw gossipBindError(error, 'TCP', { bindAddr, port });
     }
+
     return server.on('error', (error) => {
       if (server === this.#servers.get(this.#bindAddr)) this.#fail(error);
     });
@@ -232,16 +252,20 @@ export class GossipTransport {
   /** True if there was something to do, which may have produced more work. */
   #pumpOnce(): boolean {
     const { swim, onEvent } = this.#options;
+
     const transmit = swim.pollTransmit();
     if (transmit !== undefined) this.#send(transmit.to, transmit.bytes);
+
     const action = swim.pollStream();
     if (action?.type === 'dial') {
       // A host that listens on several addresses has not chosen one yet, so the route to the issuer decides.
       const isAnySource = action.isFromNewcomer === true && this.#servers.size > 1;
       this.#streams.perform({ ...action, to: this.#translated(action.to) }, isAnySource);
     } else if (action !== undefined) this.#streams.perform(action);
+
     const event = swim.pollEvent();
     if (event !== undefined) onEvent(event);
+
     return transmit !== undefined || action !== undefined || event !== undefined;
   }
 
@@ -266,6 +290,7 @@ export class GossipTransport {
   #send(to: Address, bytes: Uint8Array): void {
     const { ip, port } = this.#translated(to);
     if (this.#options.addressMap?.withholds.value?.(ip) === true) return;
+
     const isMapped = this.#bindAddr.includes(':') && !ip.includes(':');
     sendDatagram(this.#udp, bytes, { ip: isMapped ? `::ffff:${ip}` : ip, port }, (error) => {
       if (error !== null) this.#warnOfSend(error, `${ip}:${port}`);
@@ -275,6 +300,7 @@ export class GossipTransport {
   /** Send errors such as a missing route are left to the failure detector, and logged now and then. */
   #warnOfSend(error: Error, addr: string): void {
     if (this.#isClosed) return;
+
     const now = this.#options.clock.now();
     if (now - this.#lastSendWarningMs < SEND_WARNING_EVERY_MS) return;
     this.#lastSendWarningMs = now;
@@ -317,8 +343,10 @@ function gossipBindError(
 ): OverlaydError {
   const { code } = cause as NodeJS.ErrnoException;
   const details = { bindAddr, port, transport };
+
   if (code === 'EADDRINUSE') {
-    const holder = describeHolders((transport === 'UDP' ? udpPortHolders : tcpPortHolders)(port));
+    const holders = transport === 'UDP' ? udpPortHolders(port) : tcpPortHolders(port);
+    const holder = describeHolders(holders);
     const who = holder ?? 'another process';
     return new OverlaydError(
       'OVL_PORT_TAKEN',
@@ -330,6 +358,7 @@ function gossipBindError(
       },
     );
   }
+
   if (code === 'EADDRNOTAVAIL') {
     return new OverlaydError('OVL_ADDRESS_UNAVAILABLE', `this host has no address ${bindAddr}`, {
       hint: `Set ${setting('advertise-addr')} to an address that "ip address" shows.`,
@@ -337,6 +366,7 @@ function gossipBindError(
       cause,
     });
   }
+
   return new OverlaydError(
     'OVL_GOSSIP_BIND',
     `cannot bind gossip to ${bindAddr}:${port}/${transport}: ${reasonOf(cause)}`,

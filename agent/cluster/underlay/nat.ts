@@ -38,6 +38,7 @@ export class NatFeature implements Feature {
     const { running, gossip, cluster, encryption, log } = parts;
     const map = gossip.addressMap;
     this.#parts = parts;
+
     const peers = new PrivatePeers({
       map,
       members: () => otherMembers(gossip.swim),
@@ -47,11 +48,14 @@ export class NatFeature implements Feature {
       now: monotonicMs,
       log,
     });
+
     const rng = systemRng();
     const own = new PublicAddress({
       config: () => running.now,
-      members: () =>
-        cluster.node.phase === 'member' && gossip.swim.self.state !== 'left' ? otherMembers(gossip.swim) : [],
+      members: () => {
+        const isMember = cluster.node.phase === 'member' && gossip.swim.self.state !== 'left';
+        return isMember ? otherMembers(gossip.swim) : [];
+      },
       standIn: () => cluster.node.standIn,
       map,
       ask: (query) => new Promise((resolve) => cluster.node.askAddress(monotonicMs(), query, resolve)),
@@ -64,6 +68,7 @@ export class NatFeature implements Feature {
             publicAddr: ip === undefined ? undefined : { ip, interfaceName },
           });
         this.#save();
+
         // Gossip may not reach the witness, which may still have to learn its own public address.
         if (gossip.swim.self.state !== 'left') gossip.swim.join(monotonicMs(), [witness]);
       },
@@ -75,6 +80,7 @@ export class NatFeature implements Feature {
     });
     this.publicAddress = own;
     map.withholds.set((ip) => own.mayCrossRouter(ip));
+
     const update = new CoalescedTask(
       () => {
         peers.update();
@@ -100,6 +106,7 @@ export class NatFeature implements Feature {
       watchBatched([], () => peers.probe(), { isPending: () => peers.hasCandidates }),
       watchBatched([], () => own.update(), { isPending: () => own.isDue }),
     );
+
     this.#saving.schedule();
   }
 
@@ -107,8 +114,10 @@ export class NatFeature implements Feature {
   async findings(): Promise<Finding[]> {
     const own = this.publicAddress;
     const config = this.#parts.running.now;
-    if (own.problem !== undefined || (config.publicAddr !== undefined && !isBehindRouter(config)))
-      await Promise.race([own.check(), sleep(DOCTOR_MS, undefined, { ref: false })]);
+    const needsCheck =
+      own.problem !== undefined || (config.publicAddr !== undefined && !isBehindRouter(config));
+    if (needsCheck) await Promise.race([own.check(), sleep(DOCTOR_MS, undefined, { ref: false })]);
+
     const { problem } = own;
     if (problem === undefined) return [];
     return [{ check: 'address', ...problem, ...(problem.severity === 'error' && { id: CAUSE.noAddress }) }];
@@ -123,6 +132,7 @@ export class NatFeature implements Feature {
   #save(): void {
     const { running, gossip, addressFile, log } = this.#parts;
     const { entries, oneWay } = gossip.addressMap;
+
     const listOf = (isOneWay: boolean): [string, string][] | undefined => {
       const list = [...entries].filter(([ip]) => oneWay.has(ip) === isOneWay);
       return list.length === 0 ? undefined : list;
@@ -132,6 +142,7 @@ export class NatFeature implements Feature {
       privatePeers: listOf(false),
       oneWayPeers: listOf(true),
     };
+
     addressFile.update(changes, (err) => {
       if (err === undefined) return;
       log.warn({ err }, 'cannot store the addresses behind NAT; this host finds them again after a restart');

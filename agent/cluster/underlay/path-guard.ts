@@ -84,22 +84,26 @@ export class PathGuard implements Feature {
   constructor(options: PathGuardOptions) {
     const { running, gossip, fastPath, stored, log } = options;
     const { dataPathAddr, dataPort, isAddrChosen } = running.now;
+
     this.#options = options;
     this.#failure = new LastFailure(log, 'cannot keep the traffic between hosts on its interface');
     this.#ip = dataPathAddr;
     this.#formerIp = bindAddress(running.now, dataPathAddr);
     this.#dataPortTable = new DataPortTable(dataPort, options.descriptors.take(TABLE_SOCKET)[0]);
+
     const home = interfaceWith(thisMachine, dataPathAddr) ?? stored?.dataPath.interfaceName ?? LOOPBACK;
     const isConfigured = !isAddrChosen.advertise || !isAddrChosen.dataPath;
+    // A configured address on another interface is a new choice of the operator.
+    const isNewChoice = isConfigured && home !== stored?.dataPath.interfaceName;
     this.#paths = new PeerPaths({
       home,
-      // A configured address on another interface is a new choice of the operator.
-      paths: isConfigured && home !== stored?.dataPath.interfaceName ? [] : (stored?.paths ?? []),
+      paths: isNewChoice ? [] : (stored?.paths ?? []),
       routeTo: (ip) => this.#routeTo(ip),
       probe: (peer, onAnswer) => this.#probe(peer, onAnswer),
       onChange: () => this.#task.schedule(0),
       log,
     });
+
     const lookAgain = (): void => {
       this.#forgetRoutes();
       this.#task.schedule(SETTLE_MS + gossip.swim.upCount);
@@ -110,6 +114,7 @@ export class PathGuard implements Feature {
       generation = foreignGeneration();
       if (before === undefined || before !== generation) this.#task.schedule();
     });
+
     this.#unwatch = unwatchAll(
       monitorNetlink(['links', 'addresses', 'routes', 'rules'], lookAgain, concernsHost).unwatch,
       nftables.unwatch,
@@ -117,13 +122,15 @@ export class PathGuard implements Feature {
       gossip.addressMap.changed.watch(() => this.#task.schedule(0)),
       fastPath.changed.watch(() => this.#refresh()),
       watchAddresses(gossip, (members) => {
-        if (members?.every((member) => this.#addCovered(member)) !== true) this.#refresh();
+        const areAllCovered = members?.every((member) => this.#addCovered(member)) === true;
+        if (!areAllCovered) this.#refresh();
       }),
       watchBatched([], () => this.#refresh(), {
         isPending: () =>
           this.#paths.diverted().length > 0 || (this.#failure.error !== undefined && nftables.isSupported),
       }),
     );
+
     this.#refresh();
   }
 
@@ -138,7 +145,11 @@ export class PathGuard implements Feature {
 
   /** Call before the data path is bound to another address. */
   setAddress(ip: string): void {
-    if (ip !== this.#ip) [this.#formerIp, this.#ip] = [this.#ip, ip];
+    if (ip !== this.#ip) {
+      this.#formerIp = this.#ip;
+      this.#ip = ip;
+    }
+
     this.#forgetRoutes();
     this.#findHome();
     this.#refresh();
@@ -151,6 +162,7 @@ export class PathGuard implements Feature {
 
   findings(): Finding[] {
     if (this.#failure.error === undefined) return this.#paths.findings();
+
     return [
       {
         check: 'isolation',
@@ -173,6 +185,7 @@ export class PathGuard implements Feature {
       const { socket } = this.#dataPortTable;
       if (socket !== undefined) options?.handOver?.(TABLE_SOCKET, [socket]);
       if (socket !== undefined || options?.handOver === undefined) this.#dataPortTable.close();
+
       if (options?.removeTaps === true && this.#options.fastPath.mode === 'on') this.#fastPathTable.remove();
     } catch (err) {
       this.#options.log.warn({ err }, 'cannot remove an nftables table of overlayd');
@@ -182,6 +195,7 @@ export class PathGuard implements Feature {
   /** Never throws. */
   #refresh(): void {
     if (this.#unwatch === undefined) return;
+
     try {
       const members = otherMembers(this.#options.gossip.swim).filter(({ state }) => state !== 'left');
       // The operator may have moved the address, for example to a bridge.
@@ -192,6 +206,7 @@ export class PathGuard implements Feature {
     } catch (error) {
       this.#failure.record(error as Error);
     }
+
     this.changed.emit();
   }
 
@@ -199,18 +214,22 @@ export class PathGuard implements Feature {
     const { running, fastPath, log } = this.#options;
     const { dataPort, fastPathPort } = running.now;
     const facts = { ip: this.#ip, home: this.home, paths: this.paths };
+
     const peerPorts = members.flatMap(({ meta }) => decodeMeta(meta)?.vtep?.port ?? []);
     const ports = [...new Set([dataPort, ...peerPorts])].sort((a, b) => a - b);
     this.#ports = ports;
+
     const passesEchoes = this.#paths.diverted().some((peer) => this.#probeFor(peer) === 'echo');
     const sources = [...new Set([this.#ip, this.#formerIp])];
     this.#dataPortTable.sync(dataPortRules({ ...facts, sources, ports, passesEchoes }));
+
     if (fastPath.mode === 'on') {
-      if (this.#fastPathTable.sync(fastPathRules({ ...facts, port: fastPathPort })))
-        log.warn({}, repairMessage(['the nftables table inet overlayd-vx']));
+      const isRepaired = this.#fastPathTable.sync(fastPathRules({ ...facts, port: fastPathPort }));
+      if (isRepaired) log.warn({}, repairMessage(['the nftables table inet overlayd-vx']));
+    } else if (findDevice() === undefined) {
+      // A device that exists belongs to another daemon, or is about to be deleted.
+      this.#fastPathTable.remove();
     }
-    // A device that exists belongs to another daemon, or is about to be deleted.
-    else if (findDevice() === undefined) this.#fastPathTable.remove();
   }
 
   /** Later entries replace earlier ones with the same address, so the members that are up come last. */
@@ -220,6 +239,7 @@ export class PathGuard implements Feature {
     const names = new Set(members.map(({ name }) => name));
     // Of a former member only the gossip address is known.
     const former = advertiseAddr === dataPathAddr ? known.hosts.filter(({ name }) => !names.has(name)) : [];
+
     return [
       ...former.map(({ name, ip }) => ({ name, ip: gossip.addressMap.toLocal(ip), isProbed: true })),
       ...staticPeers.map(({ ip }) => ({ name: ip, ip, isProbed: false })),
@@ -238,12 +258,11 @@ export class PathGuard implements Feature {
   /** Adds a member that the present rules cover. Returns false for any other. */
   #addCovered(member: Member): boolean {
     const peer = this.#peerOf(member);
+    if (peer === undefined) return false;
+
     try {
-      return (
-        peer !== undefined &&
-        this.#ports.includes(decodeMeta(member.meta)!.vtep!.port) &&
-        this.#paths.add(peer)
-      );
+      const { port } = decodeMeta(member.meta)!.vtep!;
+      return this.#ports.includes(port) && this.#paths.add(peer);
     } catch {
       // The refresh repeats the route lookup, and reports its error.
       return false;
@@ -256,11 +275,14 @@ export class PathGuard implements Feature {
     const member = gossip.swim.member(name);
     if (!isProbed || member === undefined || !isUp(member)) return undefined;
     if (gossip.addressMap.toLocal(member.addr.ip) !== ip) return 'echo';
+
     const { advertiseAddr, isAddrChosen } = running.now;
     if (advertiseAddr === this.#ip) return 'ping';
     // Gossip is about to follow the data path to a new address.
     if (isAddrChosen.dataPath) return undefined;
-    const [ofGossip, ofFrames] = [this.#routeTo(ip, advertiseAddr), this.#routeTo(ip)];
+
+    const ofGossip = this.#routeTo(ip, advertiseAddr);
+    const ofFrames = this.#routeTo(ip);
     return ofGossip?.interfaces.join() === ofFrames?.interfaces.join() ? 'ping' : 'echo';
   }
 
@@ -284,10 +306,12 @@ export class PathGuard implements Feature {
   #routeTo(to: string, from = this.#ip): PeerRoute | undefined {
     const route = lookUpNextHops({ to, from });
     if (route === undefined) return undefined;
+
     const interfaces = route.devices
       .map((index) => getOrInsert(this.#interfaceNames, index, () => linkName(index) ?? ''))
       .sort();
     if (interfaces.includes('')) return undefined;
+
     // The prefixes 0.0.0.0/1 and 128.0.0.0/1 are a common way to override a default route.
     return { interfaces, isDefault: route.prefixLength <= 1 };
   }

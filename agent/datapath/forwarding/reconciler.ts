@@ -79,6 +79,7 @@ export class Reconciler {
     this.#dataplane = dataplane;
     this.#notices = options.notices;
     this.#log = options.log;
+
     const { self, maxPayload } = options;
     const onAddress = (vni: number, ip: string): void => this.addressChanged.emit({ vni, ip });
     this.view = new ForwardingView({ self, maxPayload, onAddress }, state);
@@ -91,9 +92,11 @@ export class Reconciler {
       },
       state,
     );
+
     dataplane.apply(options.networks.map((network) => ({ op: 'network-put', ...network })));
     this.view.setStaticPeers(options.staticPeers);
     this.#setNetworks(options.networks);
+
     dataplane.events.watch((event) => {
       this.#handleEvent(event);
     });
@@ -114,6 +117,7 @@ export class Reconciler {
     const members = networks.filter(({ isPassive }) => isPassive !== true);
     const vnis = new Set(members.map(({ vni }) => vni));
     for (const vni of this.#vnis.values()) if (!vnis.has(vni)) this.#announcer.removeNetwork(now, vni);
+
     this.#vnis.clear();
     for (const { network, vni } of members) this.#vnis.set(network, vni);
     this.view.setNetworks(now, networks);
@@ -270,9 +274,11 @@ export class Reconciler {
       );
       return;
     }
+
     // The VNI is undefined if this host has just left the network.
     const vni = 'network' in event ? this.#vnis.get(event.network) : undefined;
     if (vni === undefined) return;
+
     switch (event.type) {
       case 'mac-learned':
         this.#announcer.handleMacLearned(now, vni, event.mac);
@@ -291,6 +297,7 @@ export class Reconciler {
       default:
         return;
     }
+
     this.#settle();
   }
 
@@ -299,6 +306,7 @@ export class Reconciler {
     for (const { type, vni, mac, ip } of events) {
       const network = networks.get(vni);
       if (network === undefined) continue;
+
       if (type === 'probe') this.#dataplane.solicit(network, ip, mac);
       else {
         this.#dataplane.forgetIp(network, ip, mac);
@@ -313,11 +321,14 @@ export class Reconciler {
   #settle(): void {
     const changes = this.view.takeChanges();
     if (changes.length > 0) this.#dataplane.apply(changes);
+
     for (let event = this.view.pollEvent(); event !== undefined; event = this.view.pollEvent()) {
       if (event.type === 'duplicate-mac') this.#reportDuplicate(event);
       else this.#dataplane.announce(event.network, event.ip, event.mac);
     }
+
     this.#timer.arm(Math.min(this.view.nextDeadline(), this.#announcer.nextDeadline()));
+
     for (const kind of this.view.takeChangedKinds()) {
       if (kind === 'peers') this.#signals.peers.emit(this.view.takeChangedPeers());
       else this.#signals[kind].emit();
@@ -333,6 +344,7 @@ export class Reconciler {
       what: `MAC ${macText(mac)} of VNI ${vni} moves back and forth between ${owners.join(' and ')}; it is pinned to the first`,
       cure: 'Give one of the containers or machines another MAC. Docker may derive the MAC from the IP address. The pin and this finding then end within four minutes.',
     };
+
     // A pinned MAC does not move, so the event repeats only after the window.
     this.#notices?.note(monotonicMs(), finding, { isOver, quietMs: MOVE_WINDOW_MS + 60_000 });
     this.#log.warn(
@@ -348,8 +360,10 @@ export class Reconciler {
   audit(): void {
     const actual = this.#dataplane.settledFdb();
     if (actual === undefined) return this.#auditTimer.armWithin(AUDIT_RETRY_MS);
+
     const differences = fdbDifferences(this.view, actual);
     if (differences.length === 0) return;
+
     this.#repairs += differences.length;
     this.#log.warn(
       { rows: differences.length, reason: listed(differences.map(({ text }) => text)) },

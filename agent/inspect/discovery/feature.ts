@@ -61,9 +61,11 @@ export class DiscoveryFeature implements Feature {
   constructor(options: DiscoveryOptions) {
     this.#options = options;
     this.#log = new FindingLog(options.log);
+
     const textsFor = (network: string, host: string): Map<string, string> => this.#textsFor(network, host);
     this.#exchange = new DescriptionExchange({ ...listingTransport(options), textsFor });
     options.gossip.onMessages(this.#exchange);
+
     this.#unwatch = unwatchAll(
       options.networks.definitions.changed.watch(() => this.#sync.schedule()),
       everySeconds(60, () => this.#served.forEach(({ socket }) => socket.dropIdleView())),
@@ -76,8 +78,10 @@ export class DiscoveryFeature implements Feature {
     const isWorker = (host: string): boolean => state.rights.isWorker(host);
     const isOlder = (host: string): boolean =>
       hostState(gossip, host, CAPABILITY.discovery) === 'older-version';
+
     const omissions = [...this.#served.values()].flatMap(({ network, socket: { view } }): Finding[] => {
-      if (view === undefined || !networks.joined.untracked.some(({ id }) => id === network.id))
+      const isOverLimit = view !== undefined && networks.joined.untracked.some(({ id }) => id === network.id);
+      if (!isOverLimit)
         return omissionFindings({
           network,
           endpoints: this.#endpointsOf(network) ?? [],
@@ -85,6 +89,7 @@ export class DiscoveryFeature implements Feature {
           isWorker,
           isOlder,
         });
+
       const what = `the Docker API of network "${network.name}" lists nothing, because this host has reached its limit for networks on which it has no container`;
       return [
         {
@@ -95,6 +100,7 @@ export class DiscoveryFeature implements Feature {
         },
       ];
     });
+
     return [...this.#failures, ...omissions];
   }
 
@@ -110,18 +116,24 @@ export class DiscoveryFeature implements Feature {
     const { definitions } = this.#options.networks;
     // The name comes from another host, and becomes part of a path.
     const wanted = definitions.list().filter((each) => this.#isFor(each) && NAME_PATTERN.test(each.name));
+
     for (const [name, served] of this.#served) {
       const { id, vni } = served.network;
       const current = wanted.find((network) => network.id === id && network.vni === vni);
-      served.network = current ?? served.network;
-      if (current !== undefined) continue;
+      if (current !== undefined) {
+        served.network = current;
+        continue;
+      }
+
       this.#served.delete(name);
       await served.socket.close();
       this.#trackViewed();
     }
+
     const failures: Finding[] = [];
     for (const network of wanted)
       if (!this.#served.has(network.name)) failures.push(...(await this.#open(network)));
+
     this.#failures = this.#log.replace(failures);
     if (failures.length > 0) setTimeout(() => this.#sync.schedule(), RETRY_MS).unref();
   }
@@ -137,6 +149,7 @@ export class DiscoveryFeature implements Feature {
     });
     const served: Served = { network, socket };
     this.#served.set(network.name, served);
+
     try {
       await socket.listen(path, groupId);
       log.info({ network: network.name, path }, 'serving the Docker API of a network');
@@ -144,6 +157,7 @@ export class DiscoveryFeature implements Feature {
     } catch (error) {
       this.#served.delete(network.name);
       await socket.close();
+
       const what = `cannot serve the Docker API of network "${network.name}" at ${path}: ${reasonOf(error)}`;
       return [
         { check: 'discovery', severity: 'error', what, cure: 'Free that path. overlayd keeps trying.' },
@@ -154,6 +168,7 @@ export class DiscoveryFeature implements Feature {
   #openView(served: Served): NetworkView {
     const { gossip, reconciler, state } = this.#options;
     const { id } = served.network;
+
     return new NetworkView({
       network: () => served.network,
       records: () => this.#recordsOf(served.network),
@@ -193,7 +208,9 @@ export class DiscoveryFeature implements Feature {
       ...networks.joined.list(),
       ...networks.joined.passive().map(({ definition }) => definition),
     ];
-    return here.some((each) => each.id === id && each.vni === vni) ? reconciler.view.winners(vni) : undefined;
+    const isReceived = here.some((each) => each.id === id && each.vni === vni);
+
+    return isReceived ? reconciler.view.winners(vni) : undefined;
   }
 
   /** Whether the network has the option, and this host or the given one may use it. */
@@ -208,9 +225,13 @@ export class DiscoveryFeature implements Feature {
     const { definitions } = this.#options.networks;
     const network = definitions.find(networkId);
     if (network === undefined || !this.#isFor(network, host)) return new Map();
+
     // An endpoint may have the ID of a network that was merged into this one.
     const ids = [network.id, ...definitions.mustResolve(network.id).aliases];
     const own = this.#options.endpoints.list().filter((endpoint) => ids.includes(endpoint.network));
-    return new Map(own.flatMap(({ description: each }) => (each?.text ? [[each.digest, each.text]] : [])));
+
+    const texts = new Map<string, string>();
+    for (const { description } of own) if (description?.text) texts.set(description.digest, description.text);
+    return texts;
   }
 }

@@ -78,10 +78,10 @@ const WHY_MISSING = {
  * How to shorten a list that is too long. A suggestion reads the flows of all networks, whichever it is for.
  */
 export function narrowingAdvice({ subject, network }: FlowsRequest, isSuggestion: boolean): string {
-  const choices = [
-    ...(network === undefined && !isSuggestion ? ['one network'] : []),
-    ...(subject === 'flows' ? ['a shorter time'] : []),
-  ];
+  const choices: string[] = [];
+  if (network === undefined && !isSuggestion) choices.push('one network');
+  if (subject === 'flows') choices.push('a shorter time');
+
   return choices.length === 0 ? '' : ` Select ${choices.join(' or ')}.`;
 }
 
@@ -139,6 +139,7 @@ export class FlowsFeature implements Feature {
       throw badRequest(`${JSON.stringify(since)} is not a duration, such as 30m or 24h`);
     if (!requestSchema.shape.name.safeParse(name).success)
       throw badRequest('a name has at most 255 characters');
+
     return {
       network: network === undefined ? undefined : this.#options.networks.nameOf(network),
       name: name === undefined ? undefined : (canonicalIp(name) ?? name),
@@ -149,9 +150,11 @@ export class FlowsFeature implements Feature {
   async #flows(filter: Filter, isSuggestion = false): Promise<FlowListing> {
     const { name, network } = filter;
     const { hosts, missing } = await this.#collect({ subject: 'flows', ...filter }, lineSchema, isSuggestion);
+
     const lines = hosts.flatMap(({ rows, offsetMs }) => rows.map((line) => shifted(line, offsetMs)));
     const logging = this.#networks(undefined).flatMap((each) => (each.mode === 'off' ? [] : each.name));
     const flows = await mergeLines(lines, new Set(logging));
+
     return {
       rows: flows.filter(({ from, to }) => name === undefined || isCalled(from, name) || isCalled(to, name)),
       networks: this.#networks(network),
@@ -163,6 +166,7 @@ export class FlowsFeature implements Feature {
 
   async #policies(network: string | undefined): Promise<PolicyListing> {
     const { hosts, missing } = await this.#collect({ subject: 'policies', network }, containerPolicySchema);
+
     const { compare } = new Intl.Collator('en', { numeric: true });
     const rows = hosts
       .flatMap((host) => host.rows)
@@ -176,11 +180,14 @@ export class FlowsFeature implements Feature {
     withDeclined: boolean,
   ): Promise<Suggestion> {
     if (network === undefined) throw badRequest('a suggestion needs a network');
+
     const { rules, networks } = this.#options;
     const { lost, missing, ...evidence } = await this.#evidence(network, { withinMs });
+
     rules.refresh();
     rules.refuseMissing(network);
     const { entries, declined } = rules.get(network) ?? {};
+
     const resolved = networks.open.definitions.resolve(network);
     const { added: _, ...suggested } = await suggest({
       ...evidence,
@@ -192,6 +199,7 @@ export class FlowsFeature implements Feature {
       hostsWithoutDnsRules: resolved && networks.open.networkHosts.attachedWithout(resolved, 'dnsRules'),
       storedOf: (name) => rules.get(name)?.rules ?? NO_STORED_RULES,
     });
+
     const { mode = 'off', configured } = this.#networks(network)[0] ?? {};
     return { network, mode, configured, ...suggested, lost, missing };
   }
@@ -201,6 +209,7 @@ export class FlowsFeature implements Feature {
     const others = policies.missing.filter(
       ({ reason }) => !flows.missing.some((gap) => gap.reason === reason),
     );
+
     return {
       flows: flows.rows,
       containers: policies.rows,
@@ -230,6 +239,7 @@ export class FlowsFeature implements Feature {
       const sorted = wanted.sort((a, b) => a.port - b.port);
       return { rows: sorted.map((each) => [each.port, containerPolicyOf(this.#options, each)]), lost: 0 };
     }
+
     const log = this.#recorder.read();
     const sinceMs = wallMs() - withinMs;
     // The other end's host may know more names of a container, so the requester filters by name again.
@@ -237,12 +247,12 @@ export class FlowsFeature implements Feature {
       name === undefined ||
       isCalled(end, name) ||
       (end.network !== undefined && end.workload === undefined && end.policyName === undefined);
-    const rows = [...log.lines()].filter(
-      ([, { from, to, lastMs }]) =>
-        lastMs >= sinceMs &&
-        (network === undefined || from.network === network || to.network === network) &&
-        (mayBeCalled(from) || mayBeCalled(to)),
-    );
+    const isOnNetwork = (end: FlowEnd): boolean => network === undefined || end.network === network;
+    const isWanted = ({ from, to, lastMs }: Line): boolean =>
+      lastMs >= sinceMs && (isOnNetwork(from) || isOnNetwork(to)) && (mayBeCalled(from) || mayBeCalled(to));
+
+    const rows = [...log.lines()].filter(([, line]) => isWanted(line));
+
     return { rows, lost: log.lost(network, sinceMs), losses: log.losses(network, sinceMs) };
   }
 
@@ -254,18 +264,21 @@ export class FlowsFeature implements Feature {
     const { gossip, otherHosts } = this.#options;
     const stateOf = (host: string): ReturnType<typeof hostState> =>
       hostState(gossip, host, CAPABILITY.policy);
+
     const attached = this.#attachedHosts(request);
     // A host keeps its log after its last container has left a network.
     const hasMode = this.#networks(request.network).some(({ mode }) => mode !== 'off');
     const others = request.subject === 'flows' && hasMode ? otherHosts() : [];
     const asked = [...new Set([...attached.keys(), ...others])].filter((host) => stateOf(host) === 'answers');
     const { hosts, failed } = await this.#exchange.collect(asked, request, schema);
+
     const absent = new Map<keyof typeof WHY_MISSING, string[]>();
     for (const [host, isExpected] of attached) {
       const state = stateOf(host);
       if (isExpected && state !== 'answers') getOrInsert(absent, state, () => []).push(host);
     }
     for (const [host, reason] of failed) getOrInsert(absent, reason, () => []).push(host);
+
     const what = request.subject === 'flows' ? 'flows' : 'containers';
     const gaps = Array.from(absent, ([reason, names]): Gap => {
       const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more hosts` : '';
@@ -273,6 +286,7 @@ export class FlowsFeature implements Feature {
       const advice = reason === 'too-many' ? narrowingAdvice(request, isSuggestion) : '';
       return { reason, message: `${what} on ${listed} are missing: ${WHY_MISSING[reason]}${advice}` };
     });
+
     const { rows, lost, losses } = this.#local(request);
     const own = { rows: Array.from(rows, ([, row]) => row as R), lost, losses, offsetMs: 0 };
     return { hosts: [own, ...hosts], missing: [...notReadyGaps(this.#options), ...gaps] };
@@ -285,21 +299,27 @@ export class FlowsFeature implements Feature {
     const { networks, self } = this.#options;
     const { definitions } = networks.open;
     const hosts = new Map<string, boolean>();
+
     for (const { name, mode } of this.#networks(network)) {
       const resolved = definitions.resolution.networks.find(({ value }) => value.name === name);
-      for (const { host, endpoints } of resolved === undefined ? [] : definitions.usesOf(resolved)) {
+      if (resolved === undefined) continue;
+
+      for (const { host, endpoints } of definitions.usesOf(resolved)) {
         const isExpected = endpoints !== 0 && (subject === 'policies' || mode !== 'off');
         if (host !== self) hosts.set(host, hosts.get(host) === true || isExpected);
       }
     }
+
     return hosts;
   }
 }
 
 function shifted(line: Line, offsetMs: number): Line {
-  return offsetMs === 0
-    ? line
-    : { ...line, firstMs: Math.max(0, line.firstMs + offsetMs), lastMs: Math.max(0, line.lastMs + offsetMs) };
+  if (offsetMs === 0) return line;
+
+  const firstMs = Math.max(0, line.firstMs + offsetMs);
+  const lastMs = Math.max(0, line.lastMs + offsetMs);
+  return { ...line, firstMs, lastMs };
 }
 
 export function flagOf(query: Query, name: string): boolean {

@@ -43,6 +43,7 @@ export function withOutboundList<N extends NetworkSummary>(network: N, rules: Pi
 export function withList(entries: readonly RuleEntry[], list: readonly string[]): RuleEntry[] {
   const { value: rules, error } = parseRules(list.join());
   if (error !== undefined) throw invalidRules({ ...error, message: `the outbound list: ${error.message}` });
+
   const needless = rules.find(({ peer }) => peer.kind === 'name' && peer.network === undefined);
   if (needless !== undefined) {
     const meant = dnsRuleFor(needless);
@@ -51,6 +52,7 @@ export function withList(entries: readonly RuleEntry[], list: readonly string[])
       fix: meant === undefined ? 'Remove the rule.' : `For a DNS name, write "${meant}".`,
     });
   }
+
   const present = entryJson(entries.find(isForAll) ?? { name: EVERY_CONTAINER });
   const changed = validEntries([{ ...present, allowOut: ['*', ...rules.map(formatRule)] }]);
   const all = sortBy([...changed, ...entries.filter((entry) => !isForAll(entry))], ({ name }) => name);
@@ -63,11 +65,15 @@ export function withList(entries: readonly RuleEntry[], list: readonly string[])
  * request names. Throws OverlaydError.
  */
 export function modeForList(wanted: PolicyMode | undefined, present: PolicyMode): PolicyMode | undefined {
-  if (wanted !== 'off') return wanted ?? (isEnforcing(present) ? undefined : 'labels');
-  throw new OverlaydError('OVL_POLICY_OBSTACLE', 'the policy mode off would ignore the outbound list', {
-    hint: 'Omit the mode, or use the mode audit to only log what the list would deny.',
-    exitCode: 2,
-  });
+  if (wanted === 'off') {
+    throw new OverlaydError('OVL_POLICY_OBSTACLE', 'the policy mode off would ignore the outbound list', {
+      hint: 'Omit the mode, or use the mode audit to only log what the list would deny.',
+      exitCode: 2,
+    });
+  }
+
+  if (wanted !== undefined) return wanted;
+  return isEnforcing(present) ? undefined : 'labels';
 }
 
 /** Names the running containers that may reach more than the list. */
@@ -76,10 +82,11 @@ export function listWarnings(stored: StoredRules, containers: readonly Container
   const namesOf = (test: (each: ContainerPolicy) => unknown): string =>
     listed(containers.filter(test).map(({ name }) => name));
   const isPod = ({ runtime }: ContainerPolicy): boolean => runtime === 'kubernetes';
+  const hasOtherRules = (container: ContainerPolicy): boolean =>
+    judge.listsOf(container).out?.some((rule) => rule.stored?.entry !== EVERY_CONTAINER) === true;
+
   const pods = namesOf(isPod);
-  const wider = namesOf(
-    (each) => !isPod(each) && judge.listsOf(each).out?.some((rule) => rule.stored?.entry !== EVERY_CONTAINER),
-  );
+  const wider = namesOf((each) => !isPod(each) && hasOtherRules(each));
   return [
     pods && `the list does not confine the Kubernetes pods ${pods}, which keep to NetworkPolicy.`,
     wider && `the list adds to the other outbound rules of ${wider}. "overlayd policy ls" shows them.`,

@@ -33,7 +33,8 @@ export function ourKeys(labels: Readonly<Record<string, unknown>>): string[] {
 /** A protection without effect is an error. */
 export function severityOf(keys: readonly string[]): 'error' | 'warn' {
   const names = keys.map((key) => key.replace(PREFIX, ''));
-  return names.some((name) => /^allow/i.test(name) || nearest(name, PROTECTIONS)) ? 'error' : 'warn';
+  const hasProtection = names.some((name) => /^allow/i.test(name) || nearest(name, PROTECTIONS));
+  return hasProtection ? 'error' : 'warn';
 }
 
 /** Lists the keys after `what`, unless there are none. */

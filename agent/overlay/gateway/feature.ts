@@ -107,19 +107,23 @@ export class GatewayFeature implements Feature {
     const { underlayMtu, dataPathAddr, hasHostLink, hasHairpin, isKubernetes } = running.now;
     this.#options = options;
     this.#isOn = hasHostLink;
+
     this.#missing = new MissingRoutes({
       ...options.networks,
       endpoints: options.endpoints,
       isKubernetes,
       defaultNetwork: () => running.now.networks.find(({ isDefault }) => isDefault),
     });
+
     const mtu = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), false);
     this.#link = new HostLink({ dataplane, mtu, routes: this.#routes, log });
+
     const whyNoGateway = (id: string): Cause | undefined =>
       this.#isOn ? this.whyNoGateway(id) : NO_HOST_LINK;
     const portRules = (family: 4 | 6): NatRule[] => natRulesOf(this.#portChains(family));
     this.conntrack = new HostConntrack({ portRules, linked: () => this.#routes.linked(), log });
     this.#dns = new GatewayDns({ ...options, link: this.#link, conntrack: this.conntrack, whyNoGateway });
+
     const source = (): string => running.now.advertiseAddr;
     const shared = { link: this.#link, dns: this.#dns, conntrack: this.conntrack, isolation, source, log };
     this.#egress = FAMILIES.map(
@@ -182,6 +186,7 @@ export class GatewayFeature implements Feature {
   whyUnrouted(id: string, family: 4 | 6, ips: readonly string[]): Cause | undefined {
     if (this.#options.networks.egress.working(id).includes(family))
       return this.#missing.overridesOf(id, ips)[0];
+
     const network = this.#allNetworks().find((each) => each.id === id);
     const { failure } = this.#egress[FAMILIES.indexOf(family)]!;
     return network && failure && failureCause(network, failure);
@@ -192,23 +197,28 @@ export class GatewayFeature implements Feature {
    */
   whyNoGateway(id: string): Cause | undefined {
     if (this.#options.networks.egress.working(id).length > 0) return undefined;
+
     const own = this.#allNetworks().filter((network) => network.id === id);
     const name = own[0]?.name ?? id;
     const [refusal] = this.refusalsOf(id);
     if (refusal !== undefined) return refusal;
+
     for (const network of outbound(own)) {
       const { gateway, userGateway } = network;
       if (userGateway !== undefined) return userGatewayCause(network, this.#isHeld(id, userGateway));
-      const failure =
-        gateway === undefined ? undefined : this.#egress[FAMILIES.indexOf(ipFamily(gateway))]?.failure;
+      if (gateway === undefined) continue;
+
+      const failure = this.#egress[FAMILIES.indexOf(ipFamily(gateway))]?.failure;
       if (failure !== undefined) return failureCause(network, failure);
     }
+
     return noGatewayCause(name);
   }
 
   async findings(): Promise<Finding[]> {
     // Rules that were just lost would look like the fault of another program.
     if (this.#isOn) await this.#audit();
+
     const { endpoints, running, networks } = this.#options;
     const isEgressHost = (id: string): boolean =>
       egressHostsOf(networks.definitions.find(id)?.labels).includes(running.now.nodeName);
@@ -222,6 +232,7 @@ export class GatewayFeature implements Feature {
       ({ id, userGateway }) =>
         userGateway !== undefined && hasContainers(endpoints, id) && !this.#isHeld(id, userGateway),
     );
+
     return [
       ...(await this.conntrack.findings()),
       ...this.#missing.findings(isEgressHost),
@@ -242,6 +253,7 @@ export class GatewayFeature implements Feature {
     this.conntrack.close();
     await this.#task.close();
     if (options?.removeTaps !== true) return;
+
     for (const egress of this.#egress) await egress.sync([]);
     // The data path removes only the interfaces that this run has opened.
     const { taps, hostLink } = this.#options.dataplane;
@@ -267,19 +279,23 @@ export class GatewayFeature implements Feature {
   #watch(): Unwatch {
     const { dataplane, gossip, reconciler, networks, endpoints, runtimeNetworks, log } = this.#options;
     const refresh = (): void => void this.refresh();
+
     dataplane.events.watch((event) => {
       if (event.type !== 'tap-gone' || event.port !== dataplane.hostLink.port) return;
       this.#link
         .release()
         .then(refresh, (err: unknown) => log.warn({ err }, 'cannot close the port of the deleted host link'));
     });
-    const [kernel, conflict] = [new KernelWatch(), new Signal()];
+
+    const kernel = new KernelWatch();
+    const conflict = new Signal();
     this.#routes.isWatched = kernel.isSupported;
     const isPending = (): boolean =>
       !kernel.isSupported ||
       this.#missing.refused.length > 0 ||
       this.#egress.some(({ isSettled }) => !isSettled) ||
       this.#link.hasLostNeighbour();
+
     return unwatchAll(
       () => kernel.close(),
       kernel.changed.watch(() => this.#routes.forget()),
@@ -326,8 +342,9 @@ export class GatewayFeature implements Feature {
     const isDnsChanged = dnsKeyOf(before) !== dnsKeyOf(after);
     if (isDnsChanged) this.#dns.handleEndpoint((after ?? before)!.id, after);
     if (isAttached || isDnsChanged) await this.refresh();
-    if (after === undefined && before !== undefined && before.link !== 'shared')
-      await this.conntrack.containerLeft(before.ips);
+
+    const isRemoved = after === undefined && before !== undefined;
+    if (isRemoved && before.link !== 'shared') await this.conntrack.containerLeft(before.ips);
   }
 
   #allNetworks(): GatewayNetwork[] {
@@ -353,9 +370,11 @@ export class GatewayFeature implements Feature {
     const networks = this.networks();
     this.#synced = JSON.stringify(networks);
     const plan = this.#plan(networks);
+
     const links = this.#isOn ? [...plan.links, ...(this.#ports?.addresses ?? []).map(addressLink)] : [];
     for (const egress of this.#egress) await egress.sync(links);
     if (!this.#isOn && hostLinkExists()) await this.#removeLeftover();
+
     const working = this.#egress.flatMap((egress) => egress.working);
     this.#writeRows(plan.rows, working);
     this.#options.networks.egress.set(
@@ -366,14 +385,13 @@ export class GatewayFeature implements Feature {
   }
 
   #plan(networks: readonly GatewayNetwork[]): GatewayPlan {
-    const {
-      gossip,
-      running,
-      endpoints,
-      networks: { ownSubnets },
-    } = this.#options;
-    const [routes, linked] = [this.#routes.local(), this.#routes.linked()];
+    const { gossip, running, endpoints } = this.#options;
+    const { ownSubnets } = this.#options.networks;
+
+    const routes = this.#routes.local();
+    const linked = this.#routes.linked();
     this.#remember(linked);
+
     const configured = running.now.networks.flatMap((each) => (each.isDefault ? [] : listSubnets(each)));
     const plan = planGateways(networks, {
       routes,
@@ -385,6 +403,7 @@ export class GatewayFeature implements Feature {
       linked: this.#planned ?? linked.map((subnet) => inheritedLink(subnet, networks, endpoints)),
       known: this.#known,
     });
+
     this.#planned = plan.links;
     this.#missing.update(networks, plan, routes);
     return plan;
@@ -413,12 +432,12 @@ export class GatewayFeature implements Feature {
         .filter(({ network }) => present.has(network))
         .map((row) => [`${row.network} ${row.subnet}`, row]),
     );
+
     // A deletion removes the network's rows of both families. The remaining one is written again below.
-    const gone = new Set(
-      [...this.#rows].flatMap(([key, { network }]) =>
-        present.has(network) && !rows.has(key) ? network : [],
-      ),
-    );
+    const gone = new Set<number>();
+    for (const [key, { network }] of this.#rows)
+      if (present.has(network) && !rows.has(key)) gone.add(network);
+
     const { dataplane, running } = this.#options;
     dataplane.apply([
       ...[...gone].map((network) => ({ op: 'gateway-del', network }) as const),

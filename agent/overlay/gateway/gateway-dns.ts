@@ -70,16 +70,20 @@ export class GatewayDns {
   async update(family: 4 | 6, links: readonly Link[]): Promise<readonly Chain[]> {
     const { endpoints, link, conntrack } = this.#options;
     const clients = this.#clients[family];
+
     const { added, removed } = clients.update(links, () => endpoints.list());
     for (const { ip } of removed) this.resolver.value?.removeClient(ip);
     for (const { ip, endpoint } of added) this.resolver.value?.addClient(ip, endpoint);
+
     const before = this.#redirects.get(family);
     if (clients.size === 0 || !this.#changeTable(family, added, removed)) this.#removeTable(family);
     if (clients.size === 0) this.#failures.delete(family);
     else await this.#openTable(family, link.addAddress(family));
+
     const now = this.#redirects.get(family);
     const redirected = now === before ? added : clients.list();
     await conntrack.natChanged(family, rulesOf(now, redirected), rulesOf(before, removed));
+
     return now === undefined ? [] : [dnsChain(now.address, now.ports)];
   }
 
@@ -92,6 +96,7 @@ export class GatewayDns {
       what: `containers get no DNS responses from their IPv${family} gateway address: ${why}`,
       cure: fix,
     });
+
     const blocked = [...this.#redirects].flatMap(([family, { address, ports }]) => {
       const blocker = new ForeignChains(family).inputBlocker({
         family,
@@ -106,9 +111,11 @@ export class GatewayDns {
         ? unanswered(family, `${firewallName(blocker)} drops their queries`, dnsAdvice(blocker))
         : [];
     });
+
     const fix =
       'Use Linux 5.12 or newer with the modules nft_nat and nft_limit. overlayd tries again every minute.';
     const refused = Array.from(this.#failures, ([family, { message }]) => unanswered(family, message, fix));
+
     return [...noDnsFindings(endpoints.list(), whyNoGateway), ...blocked, ...refused];
   }
 
@@ -136,6 +143,7 @@ export class GatewayDns {
   async #openTable(family: 4 | 6, address: string): Promise<void> {
     const ports = await this.resolver.value?.listen(address);
     if (ports === undefined || this.#redirects.has(family)) return;
+
     try {
       const table = new DnsTable(address, ports, this.#clients[family].list(), this.#options.descriptors);
       this.#redirects.set(family, { table, address, ports });

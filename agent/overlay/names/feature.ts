@@ -140,9 +140,14 @@ export class NamesFeature implements Feature {
   constructor(options: NamesOptions) {
     this.#options = options;
     this.#kept = new KeptSockets(options.descriptors);
+
     const endpoints = options.endpoints.list();
-    if (endpoints.some(({ netns }) => netns !== undefined))
-      this.#pendingNames = new Promise((resolve) => (this.#releaseQueries = resolve));
+    if (endpoints.some(({ netns }) => netns !== undefined)) {
+      this.#pendingNames = new Promise((resolve) => {
+        this.#releaseQueries = resolve;
+      });
+    }
+
     this.gatewayResolver = new GatewayResolver({
       answer: (id, query, transport) => this.#answerAtGateway(id, query, transport),
       routerOf: (id, closed) => {
@@ -156,6 +161,7 @@ export class NamesFeature implements Feature {
       log: options.log,
     });
     this.metrics = namesMetrics({ counts: this.#counts, containers: () => this.#containerCount() });
+
     this.restored = Promise.all(
       endpoints.map((after) => this.#handleChange({ before: undefined, after }, true)),
     );
@@ -170,7 +176,7 @@ export class NamesFeature implements Feature {
 
   /** Whether the resolver of a container is still being opened. */
   get isOpening(): boolean {
-    return this.#all().some(({ resolver, failure }) => (resolver ?? failure) === undefined);
+    return this.#all().some(({ resolver, failure }) => resolver === undefined && failure === undefined);
   }
 
   /** Whether queries for unknown names wait for `markSynced`. */
@@ -196,12 +202,14 @@ export class NamesFeature implements Feature {
       severity: 'warn',
       what: `containers cannot resolve the names of containers on other hosts (${failures.length} affected): ${message}`,
     }));
+
     const clients = [...this.#endpoints.values()].flatMap((endpoints) => {
       const client = endpoints.findLast(({ dns, hasGatewayDns }) => dns !== undefined || hasGatewayDns);
       const name = client?.workload?.name;
       return client && name ? { name, networks: this.networksOf(client) } : [];
     });
     const ambiguous = ambiguousNames(clients, this.#options);
+
     return [
       ...limited(findings),
       ...this.gatewayResolver.findings(),
@@ -219,10 +227,12 @@ export class NamesFeature implements Feature {
   async close(options?: CloseOptions): Promise<void> {
     this.#isClosed = true;
     this.#unwatch();
+
     this.#sockets.close();
     this.gatewayResolver.suspend();
     for (const { resolver } of this.#all()) resolver?.suspend();
     this.markSynced();
+
     if (options?.removeTaps === true) await Promise.all(this.#all().map((each) => this.#stop(each)));
   }
 
@@ -258,26 +268,32 @@ export class NamesFeature implements Feature {
   /** Never rejects: a container starts even if it cannot resolve names. */
   async #handleChange({ before, after }: EndpointChange, isRestart = false): Promise<void> {
     const id = (after ?? before)?.id;
-    if (before === undefined && after !== undefined && !isRestart) this.#noteArrival(after.network);
+    const isNew = before === undefined && after !== undefined && !isRestart;
+    if (isNew) this.#noteArrival(after.network);
+
     const updates = [...new Set([before?.netns, after?.netns])].flatMap((netns) => {
       if (netns === undefined) return [];
+
       const others = this.#endpoints.get(netns)?.filter((endpoint) => endpoint.id !== id) ?? [];
       const endpoints = after?.netns === netns ? [...others, after] : others;
       if (endpoints.length === 0) this.#endpoints.delete(netns);
       else this.#endpoints.set(netns, endpoints);
+
+      if (isRestart) return this.#update(netns, endpoints, 'restart');
       const isAttach = before !== undefined && before.netns !== netns;
-      return this.#update(netns, endpoints, isRestart ? 'restart' : isAttach ? 'attach' : 'change');
+      return this.#update(netns, endpoints, isAttach ? 'attach' : 'change');
     });
     await Promise.all(updates);
   }
 
   #noteArrival(network: string): void {
-    const arrival = this.#arrivals.has(network) ? undefined : this.#options.arrivalOf?.(network);
-    if (arrival !== undefined)
-      this.#arrivals.set(
-        network,
-        arrival.then(() => void this.#arrivals.delete(network)),
-      );
+    if (this.#arrivals.has(network)) return;
+
+    const arrival = this.#options.arrivalOf?.(network);
+    if (arrival === undefined) return;
+
+    const arrived = arrival.then(() => void this.#arrivals.delete(network));
+    this.#arrivals.set(network, arrived);
   }
 
   /** What a query for an unknown name from this namespace must wait for, if anything. */
@@ -291,19 +307,25 @@ export class NamesFeature implements Feature {
     const dns = endpoints.findLast((endpoint) => endpoint.dns)?.dns;
     const container = containerOf(endpoints);
     const current = this.#interceptions.get(netns);
+
     if (current !== undefined && isReusable(current, dns, container)) {
       if (hasRuntimeRestarted(current.container, container)) this.#followUpstream(current);
       current.container = container;
       current.resolver?.setAccess(this.#accessOf(current));
       return;
     }
+
     if (current !== undefined) void this.#stop(current);
     if (dns === undefined) return;
+
     const next: Interception = { netns, dns, container, sinceMs: monotonicMs() };
     if (isProvisional(next) && occasion === 'change') return;
+
     this.#interceptions.set(netns, next);
-    const opening = (next.opening = this.#open(next));
+    const opening = this.#open(next);
+    next.opening = opening;
     if (container !== undefined) return;
+
     // The container is about to start, and its first process may send a query at once.
     if (occasion === 'attach') void opening.then(() => this.#retryFast(next));
     await Promise.race([opening, sleep(ATTACH_WAIT_MS, undefined, { ref: false })]);
@@ -323,11 +345,10 @@ export class NamesFeature implements Feature {
    */
   async #retryFast(interception: Interception): Promise<void> {
     const endMs = monotonicMs() + FAST_RETRY_MS;
-    while (
-      interception.failure !== undefined &&
-      interception.container === undefined &&
-      monotonicMs() < endMs
-    ) {
+    const needsRetry = (): boolean =>
+      interception.failure !== undefined && interception.container === undefined;
+
+    while (needsRetry() && monotonicMs() < endMs) {
       await sleep(FAST_RETRY_PAUSE_MS, undefined, { ref: false });
       if (this.#isClosed || !this.#isCurrent(interception) || interception.failure === undefined) return;
       await this.#open(interception);
@@ -336,7 +357,8 @@ export class NamesFeature implements Feature {
 
   #retryAndExpire(): void {
     for (const each of this.#all()) {
-      if (isProvisional(each) && monotonicMs() - each.sinceMs > PROVISIONAL_MS) void this.#stop(each);
+      const isExpired = isProvisional(each) && monotonicMs() - each.sinceMs > PROVISIONAL_MS;
+      if (isExpired) void this.#stop(each);
       else if (each.failure !== undefined) void this.#open(each);
     }
   }
@@ -357,6 +379,7 @@ export class NamesFeature implements Feature {
     const { netns, dns } = interception;
     const name = (): string => this.#endpoints.get(netns)?.at(-1)?.workload?.name ?? netns;
     delete interception.failure;
+
     try {
       const sockets = this.#kept.take(netns) ?? (await this.#sockets.open(netns, 'names'));
       const resolver = await ContainerResolver.open(sockets, {
@@ -390,6 +413,7 @@ export class NamesFeature implements Feature {
             'cannot delete the stale conntrack entries of DNS queries in a container',
           ),
       });
+
       // The endpoints may have left the namespace while the resolver was being opened.
       if (!this.#isCurrent(interception) || interception.failure !== undefined) await resolver.close();
       else if (this.#isClosed) await this.#release(netns, resolver);
@@ -431,14 +455,17 @@ export class NamesFeature implements Feature {
 
   /** The endpoints of a namespace whose networks have a policy mode. */
   #policedIn(netns = ''): PolicedEndpoint[] {
-    const all = this.#endpoints.get(netns)?.flatMap(({ id }) => this.#options.policy.get(id) ?? []) ?? [];
+    const endpoints = this.#endpoints.get(netns) ?? [];
+    const all = endpoints.flatMap(({ id }) => this.#options.policy.get(id) ?? []);
     return all.filter(({ mode }) => mode !== 'off');
   }
 
   /** While policy limits the names of a container, Docker's resolver gets only those on its bridges. */
   #accessOf({ netns, container }: Interception): ResolverAccess {
     if (judgeName(this.#policedIn(netns), '') === 'open') return 'all';
-    return container?.searchOrder?.some((network) => 'names' in network) === true ? 'marked' : 'none';
+
+    const hasBridge = container?.searchOrder?.some((network) => 'names' in network) === true;
+    return hasBridge ? 'marked' : 'none';
   }
 
   #networksAtGateway(id: string, runtime = this.runtimeNames.value?.(id)): NamedNetwork[] {
@@ -450,6 +477,7 @@ export class NamesFeature implements Feature {
     const networks = this.#networksAtGateway(id, runtime);
     const isComplete = this.#pendingNamesIn(this.#options.endpoints.get(id)?.netns) === undefined;
     const domain = runtime && { name: runtime.domain, isComplete };
+
     return answerQuery(query, networks, Math.random(), transport, domain);
   }
 

@@ -110,11 +110,13 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     const { view } = options.reconciler;
     const dataplane = options.dataplane.policy;
     this.#options = options;
+
     this.#file = new StateFile(options.stateDir, POLICY_FILE, log);
     const saved = this.#file.read();
     this.#saved = saved;
     this.#modes = saved.modes;
     this.#definitions = new Map(Object.entries(saved.sets));
+
     this.#hosts = options.hosts;
     this.#index = new NameIndex(state, view, (vni, key) => this.#sets.markName(vni, key));
     this.#sets = new Sets({
@@ -132,6 +134,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       onChange: () => this.changed.emit(),
     });
     this.#ports = new PolicedPorts({ links, networks, sets: this.#sets, state, dataplane, log });
+
     this.#journal = new LookupJournal(options.lookupsFile, log);
     this.lookups = new Lookups({
       endpoints: () => this.list(),
@@ -144,6 +147,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     });
     this.limitCounters = [this.lookups.failures];
     this.settled = new EarlyVerdicts({ dataplane, policy: this, flushSets: () => this.#sets.flush() });
+
     this.#followNetworks();
     this.#unwatch = unwatchAll(
       everySeconds(SWEEP_SECONDS, () => this.lookups.sweep()),
@@ -191,15 +195,18 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     // Only the own network, which is the first, has containers with addresses outside its subnets.
     const inSubnet = reached.find(({ subnets }) => isInAny(subnets, address));
     const network = inSubnet ?? reached[0];
+
     const holder = network && reconciler.view.endpointWith(network.vni, address);
     if (network !== undefined && holder !== undefined) {
       const names = this.#index.namesOf(network.vni, address) ?? {};
       return { kind: 'container', network: network.name, host: holder.owner, name: holder.name, names };
     }
+
     if (inSubnet !== undefined)
       return inSubnet.gateways.includes(address)
         ? { kind: 'host' }
         : { kind: 'subnet', network: inSubnet.name };
+
     if (linkAddresses.includes(address)) return { kind: 'host' };
     const host = this.#hosts.addresses.get(address);
     return host === undefined ? { kind: classOf(address) } : { kind: 'host', host };
@@ -207,8 +214,10 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   projectsWith(network: string, service: string): string[] {
     const vni = this.#options.policyNetworks.find(network)?.network.vni;
+    if (vni === undefined) return [];
+
     const projects = new Set<string>();
-    for (const { names } of vni === undefined ? [] : this.#index.holders(vni, service).values())
+    for (const { names } of this.#index.holders(vni, service).values())
       if (names.compose === service && names.project !== undefined) projects.add(names.project);
     return [...projects].sort();
   }
@@ -219,13 +228,17 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
   hostsIgnoringRules(nameOrId: string): string[] {
     const { policyNetworks, rules } = this.#options;
-    const { entries = [] } = rules.get(policyNetworks.find(nameOrId)?.network.name ?? '') ?? {};
+    const name = policyNetworks.find(nameOrId)?.network.name ?? '';
+    const entries = rules.get(name)?.entries ?? [];
+
     return entries.length === 0 ? [] : this.#attachedWithout(nameOrId, 'storedRules');
   }
 
   hostsWithoutDnsRules(nameOrId: string): string[] {
     const { policyNetworks, rules } = this.#options;
-    const stored = rules.get(policyNetworks.find(nameOrId)?.network.name ?? '')?.rules;
+    const name = policyNetworks.find(nameOrId)?.network.name ?? '';
+    const stored = rules.get(name)?.rules;
+
     return stored?.hasDnsRules === true ? this.#attachedWithout(nameOrId, 'dnsRules') : [];
   }
 
@@ -242,6 +255,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     if (isDeepStrictEqual(definition, this.#definitions.get(key))) return;
     if (definition === undefined) this.#definitions.delete(key);
     else this.#definitions.set(key, definition);
+
     this.#sets.mark(key);
     this.#saving.schedule();
   }
@@ -264,6 +278,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.#unwatchCluster?.();
     this.settled.close();
     this.#journal.close();
+
     await Promise.all([this.#sets.close(), this.#saving.close(), this.#addressReading.close()]);
     this.#save();
   }
@@ -290,18 +305,22 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   #followNetworks(): void {
     const { policyNetworks, dataplane } = this.#options;
     const networks = policyNetworks.withMode();
+
     if (networks.length > 0) this.#unwatchCluster ??= this.#watchCluster();
     else {
       this.#unwatchCluster?.();
       this.#unwatchCluster = undefined;
     }
+
     dataplane.policy.setMembers(HOST_LINK_FORBIDDEN, hostLinkForbidden(networks));
     this.#index.setNetworks(new Set(networks.map(({ vni }) => vni)));
     this.#gateways.clear();
     this.#sets.markAll('all');
     this.#sets.flush();
+
     this.#ports.refreshAll();
     this.#closeSharedTaps();
+
     this.#noteModes(networks);
     this.changed.emit();
   }
@@ -314,12 +333,15 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     const { policyNetworks, networks, dataplane, log } = this.#options;
     const before = new Set(this.#closedTaps.map(({ tap }) => tap));
     this.#closedTaps = [];
+
     for (const { id, vni, name: network, tap } of networks.joined.list()) {
       if (tap === undefined) continue;
+
       const isClosed = isEnforcing(policyNetworks.behind({ id, vni })?.mode ?? 'off');
       if (isClosed) this.#closedTaps.push({ network, tap });
       for (const [port, { name }] of dataplane.taps)
         if (name === tap) dataplane.policy.setPort(port, isClosed ? closedPort('deny') : undefined);
+
       if (isClosed && !before.has(tap))
         log.error(
           { network, tap },

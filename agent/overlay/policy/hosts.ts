@@ -121,16 +121,22 @@ export class Hosts implements Watchable<HostChanges> {
   /** An address that a host loses or shares may belong to another one, which only a full reading finds. */
   #hasOnlyGained(host: string): boolean {
     const { swim } = this.#options;
-    const [member, ips] = [swim.member(host), this.#ipsOf(host)];
-    if (host === swim.self.name || !member || member.state === 'left' || !decodeMeta(member.meta))
-      return false;
+    const member = swim.member(host);
+    const ips = this.#ipsOf(host);
+    const isOtherMember = host !== swim.self.name && member !== undefined && member.state !== 'left';
+    if (!isOtherMember || !decodeMeta(member.meta)) return false;
+
     const isOwn = (ip: string): boolean => ips.includes(ip) && (this.#names.get(ip) ?? host) === host;
-    return [...ips, ...(this.#ips.get(host) ?? [])].every(isOwn);
+    const formerIps = this.#ips.get(host) ?? [];
+    return [...ips, ...formerIps].every(isOwn);
   }
 
   #ipsOf(host: string): string[] {
-    const [member, vtep] = [this.#options.swim.member(host), this.#options.view.vteps().get(host)];
-    const ips = [vtep?.ip, vtep?.announcedIp, member?.addr.ip, member && decodeMeta(member.meta)?.localIp];
+    const member = this.#options.swim.member(host);
+    const vtep = this.#options.view.vteps().get(host);
+    const localIp = member && decodeMeta(member.meta)?.localIp;
+
+    const ips = [vtep?.ip, vtep?.announcedIp, member?.addr.ip, localIp];
     return ips.filter((ip) => ip !== undefined);
   }
 
@@ -139,6 +145,7 @@ export class Hosts implements Watchable<HostChanges> {
     const vteps = [...view.vteps()];
     const names = new Map(known.hosts.map(({ name, ip }) => [ip, name]));
     for (const [host, { ip, announcedIp }] of vteps) names.set(ip, host).set(announcedIp, host);
+
     const peers = new Map(vteps.map(([host, { peer }]) => [host, peer]));
     const capabilities = new Map([...this.#capabilities].filter(([host]) => peers.has(host)));
     for (const { name, addr, meta, state } of swim.members()) {
@@ -151,10 +158,15 @@ export class Hosts implements Watchable<HostChanges> {
 
     this.#unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
     for (const ip of this.#own) names.set(ip, swim.self.name);
+
     const changed = { addresses: differ(names, this.#names), peers: differ(peers, this.#peers) };
-    [this.#names, this.#peers, this.#capabilities] = [names, peers, capabilities];
+    this.#names = names;
+    this.#peers = peers;
+    this.#capabilities = capabilities;
+
     this.#ips.clear();
     for (const [ip, host] of names) getOrInsert(this.#ips, host, () => []).push(ip);
+
     return { ...changed, capabilities: true };
   }
 }

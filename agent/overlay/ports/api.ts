@@ -31,10 +31,12 @@ const servicePortSchema = z.object({
   changed: z.boolean().optional().describe('In a response: the command has changed this port'),
 });
 named('ServicePort', servicePortSchema);
+
 /** The limit of ports in one command. */
 export const COMMAND_PORTS_MAX = 256;
 const servicePortsSchema = z.array(servicePortSchema).min(1).max(COMMAND_PORTS_MAX);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
+
 const changeSchema = z.strictObject({
   network: z.string().optional().describe('Required if several networks have the name'),
   ports: servicePortsSchema,
@@ -42,13 +44,14 @@ const changeSchema = z.strictObject({
 named('ServicePortsChange', changeSchema);
 const parameters = { name: 'The name or alias of the containers' };
 
+function portCount(texts: readonly string[]): number {
+  return texts.reduce((sum, text) => sum + (parsePortRange(text)?.count ?? 0), 0);
+}
+
 /** The ranges are counted before they are expanded, because another host may have sent them. */
 export const portRangesSchema = z
   .array(z.string().refine((text) => parsePortRange(text) !== undefined, 'expected a port or a range'))
-  .refine(
-    (texts) => texts.reduce((sum, text) => sum + (parsePortRange(text)?.count ?? 0), 0) <= MESH_PORTS_MAX,
-    `expected at most ${MESH_PORTS_MAX} ports`,
-  )
+  .refine((texts) => portCount(texts) <= MESH_PORTS_MAX, `expected at most ${MESH_PORTS_MAX} ports`)
   .describe(`Ports and ranges such as 443/udp or 8000-8010/tcp, with at most ${MESH_PORTS_MAX} ports in all`);
 
 /** Expands ranges that `portRangesSchema` has accepted. */
@@ -62,6 +65,7 @@ export const closedRangeSchema = z.object({
   reason: z.string().max(64).describe(CLOSED_REASONS),
 });
 export type ClosedRange = z.infer<typeof closedRangeSchema>;
+
 const checkSchema = z.object({
   closed: z.array(closedRangeSchema.extend({ host: z.string() })),
   unknown: z.array(
@@ -70,6 +74,7 @@ const checkSchema = z.object({
 });
 export type MeshPortCheck = z.infer<typeof checkSchema>;
 named('MeshPortCheck', checkSchema);
+
 const claimedSchema = z.array(
   named(
     'ClaimedPort',
@@ -80,6 +85,7 @@ const claimedSchema = z.array(
     }),
   ),
 );
+
 const rangesSchema = named('PortRanges', z.strictObject({ ports: portRangesSchema }));
 
 export const portsApi = {

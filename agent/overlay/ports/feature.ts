@@ -104,12 +104,14 @@ export class PortsFeature implements Feature {
       list: () => this.published(),
       claim: async (ports) => {
         await this.publisher.claim(ports);
+
         const closureOf = this.publisher.closures();
         const stateOf = (port: HostPort): string =>
           mesh.ports.has(keyOfPort(port)) ? (closureOf(port)?.reason ?? 'open') : 'unpublished';
         return ports.map((port) => ({ ...port, state: stateOf(port) }));
       },
     });
+
     const schedule = (): void => this.publisher.schedule();
     const copyRules = (): void => this.publisher.setClientRules(clientRulesOf(options.policy));
     copyRules();
@@ -172,12 +174,15 @@ export class PortsFeature implements Feature {
     // The survey may have to wait for a sync of many ports, and the requester does not wait that long.
     void this.publisher.survey();
     const closureOf = this.publisher.closures(this.publisher.foreignPorts());
+
     const { mesh, role } = this.#options;
     // A worker's own port gives way to the mesh port, whose record may arrive after this question.
-    const yielding = (role.isWorker ? this.publisher.endpoints() : [])
+    const workerEndpoints = role.isWorker ? this.publisher.endpoints() : [];
+    const yielding = workerEndpoints
       .filter(({ network }) => mesh.hasOption(network))
       .flatMap(({ published }) => published.filter(canBeMeshPort).map(keyOfPort))
       .filter((key) => !mesh.ports.has(key));
+
     const known = ports.filter((port) => !yielding.includes(keyOfPort(port)) || mesh.whyLeftOut(port));
     return groupClosed(known, closureOf).flatMap(({ closure: { reason }, ranges }) =>
       ranges.map((range) => ({ ports: range, reason })),
@@ -188,6 +193,7 @@ export class PortsFeature implements Feature {
   whyMeshPortIsClosed({ protocol, port: hostPort }: PortConnection): Cause | undefined {
     const key = portKey(protocol, hostPort);
     if (!this.#options.mesh.ports.has(key)) return undefined;
+
     const closure = this.publisher.closures()({ protocol, hostPort });
     return closure && causeOf(closure, [key]);
   }
@@ -219,11 +225,17 @@ export class PortsFeature implements Feature {
     const before = [...this.#options.mesh.ports].filter(([, { network }]) => network.name === name);
     const network = before[0]?.[1].network;
     if (network === undefined) return [];
-    const endpoints = network.endpoints.flatMap((each) =>
-      each.host !== host ? each : isGranted ? { ...each, ports: [] } : [],
-    );
+
+    const endpoints = network.endpoints.flatMap((each) => {
+      if (each.host !== host) return each;
+      return isGranted ? { ...each, ports: [] } : [];
+    });
     const after = meshPorts([{ ...network, endpoints }]);
-    return before.map(([key, { backends }]) => [key, backends.size > 0 && !after.get(key)?.backends.size]);
+
+    return before.map(([key, { backends }]) => {
+      const isOrphaned = backends.size > 0 && !after.get(key)?.backends.size;
+      return [key, isOrphaned];
+    });
   }
 
   /**
@@ -233,12 +245,16 @@ export class PortsFeature implements Feature {
     const { networks, ports } = this.#options.mesh;
     const { services, hasOption } = networks.find(({ name }) => name === network) ?? {};
     if (services === undefined) return undefined;
+
     const sharing: SharedPorts['sharing'] = ({ protocol, hostPort, hostAddress }, host) => {
-      if (protocol === 'sctp' || hostAddress !== undefined || (host !== undefined && !hasOption)) return {};
+      if (protocol === 'sctp' || hostAddress !== undefined) return {};
+      if (host !== undefined && !hasOption) return {};
       if (host === this.#options.self && this.#options.role.isWorker) return {};
+
       const holder = ports.get(portKey(protocol, hostPort))?.network.name ?? network;
       return { everywhere: true, ...(holder !== network && { conflict: holder }) };
     };
+
     const opened: SharedPorts['opened'] = (name) =>
       services
         .filter((service) => service.name === name)
@@ -246,6 +262,7 @@ export class PortsFeature implements Feature {
           const range = { protocol, hostPort, port, count: 1 };
           return { ...range, ...sharing(range) };
         });
+
     return { opened, sharing };
   }
 
@@ -263,18 +280,22 @@ export class PortsFeature implements Feature {
     const endpoints = this.publisher.endpoints();
     await this.publisher.survey();
     await gateway.refresh();
+
     const unlinked = [...new Set(endpoints.map((each) => each.network))].flatMap((id) => {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
+
     const { mesh, occupied, unread, source, upgrade } = this.#options;
     const upgradeFile = upgrade.copiesMeshRules ? upgrade.path : undefined;
     const forwarded = { 4: this.#forwarded(4), 6: this.#forwarded(6) };
-    const [rules, rules6] = [await this.#rules(4, forwarded[4]), await this.#rules(6, mesh.shown(6).ports)];
+    const rules = await this.#rules(4, forwarded[4]);
+    const rules6 = await this.#rules(6, mesh.shown(6).ports);
     const blockingRules = forwarded[4].flatMap((port) => {
       const found = findBlockingRule(rules, port);
       return found === undefined ? [] : { ...found, port };
     });
+
     const found = portsFindings({
       unpublished: this.#options.endpoints.list().flatMap((each) => this.#unpublished(each) ?? []),
       unreserved: this.publisher.unreserved,
@@ -286,11 +307,13 @@ export class PortsFeature implements Feature {
       unread: unread(),
       blockingRules,
     });
+
     const reported = new Set(
       blockingRules.flatMap(({ port, isForSomeClients }) => (isForSomeClients ? [] : port.name)),
     );
     const ofPolicy = policyFindings(this.#options.policy.list(), mesh.ports);
     const unreported = forwarded[4].filter(({ name }) => !reported.has(name));
+
     return [
       ...found,
       ...(occupied.failure === undefined ? [] : [findingOf('published-ports', occupied.failure)]),
@@ -314,12 +337,14 @@ export class PortsFeature implements Feature {
   #forwarded(family: 4 | 6): ForwardedPort[] {
     const { virtualIp, ports } = this.#shown(family);
     const shown = new Map(ports.map((each) => [portKey(each.protocol, each.hostPort), each]));
+
     return this.publisher.reserved().flatMap(({ ips, published }) => {
       const ip = ips.find((each) => ipFamily(each) === family);
       return published.flatMap((each) => {
         const { protocol, hostPort, port } = each;
         const name = portKey(protocol, hostPort);
         if (ip === undefined || !isForwarded(family, each)) return [];
+
         return {
           name,
           protocol,
@@ -356,14 +381,17 @@ export class PortsFeature implements Feature {
 
   #logUnpublished({ before, after }: EndpointChange): void {
     if (after === undefined) this.#logged.delete(before?.id ?? '');
+
     // A container that ends leaves its networks one by one, and the one with its ports may be the first.
     if (after?.published !== undefined && before?.published === undefined) {
       for (const { id, netns } of this.#options.endpoints.list())
         if (netns === after.netns) this.#logged.add(id);
     }
+
     if (after === undefined || after.workload === before?.workload || this.#logged.has(after.id)) return;
     const found = this.#unpublished(after);
     if (found === undefined) return;
+
     const { container, network, ports, why } = found;
     this.#logged.add(after.id);
     this.#options.log.warn({ container, network }, `published ports (-p) are not open: ${ports}; ${why}`);

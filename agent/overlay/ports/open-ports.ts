@@ -50,6 +50,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
   const { view, changed } = parts.namesCache;
   const { nodeName: self, stateDir, isIngress, hasHostLink, hasHairpin, dockerSocket } = running.now;
   const { definitions, joined, local, egress } = networks;
+
   const services = new KeptServicePorts({
     self,
     state,
@@ -58,6 +59,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     clusterRecords: gossip.changed.clusterRecords,
     log,
   });
+
   const trackPublished = (): void => {
     const ids = services.list().flatMap((port) => (port.isStandalone ? port.network : []));
     definitions.requestTracking('ports', ids);
@@ -65,6 +67,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
   };
   services.changed.watch(trackPublished);
   trackPublished();
+
   const rows = new ServiceRows({ dataplane, ...ROWS });
   const file = new StateFile(stateDir, MESH_FILE, log);
   const occupied = new OccupiedPorts({
@@ -94,6 +97,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     occupied,
     file,
   });
+
   const ports = new PortsFeature({
     self,
     role: definitions.role,
@@ -128,6 +132,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     upgrade: parts.upgrade,
     log,
   });
+
   return { ports, servicePorts: services };
 }
 

@@ -38,9 +38,11 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
   const { definitions, joined } = networks.open;
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
   const naming = { self: config.nodeName, policy: below.policy, attachedBy: below.attachedBy };
+
   features.add(
     new CaptureFeature({ dataplane, fastPath: below.fastPath, networks: () => joined.list(), nameOf }),
   );
+
   const listing = {
     gossip,
     identities: state.identities,
@@ -50,6 +52,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
     log,
   };
   const listings = features.add(new ListingsFeature({ ...listing, services, ports: below.ports }));
+
   features.add(
     new DiscoveryFeature({
       ...listing,
@@ -62,6 +65,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       hasFoundHosts: () => hasFirstSync(gossip, state) && !below.namesCache.view.isAwaitingRecords,
     }),
   );
+
   features.add(
     new ExplainFeature({
       ...naming,
@@ -86,6 +90,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       log,
     }),
   );
+
   const flows = features.add(
     new FlowsFeature({
       ...listing,
@@ -98,6 +103,11 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
     }),
   );
 
+  const meshNetworks = (): string[] =>
+    services.list().flatMap(({ network, members, ports = [] }) => {
+      const allPorts = [...ports, ...members.flatMap((member) => member.ports)];
+      return allPorts.some(({ everywhere }) => everywhere) ? network : [];
+    });
   features.add(
     new StatusFeature({
       running,
@@ -118,14 +128,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       cluster: () => cluster.info(),
       admitted: (name) => cluster.node.members().get(name),
       hostsBehindRouters: () => cluster.node.hostsBehindRouters(),
-      meshNetworks: () =>
-        services
-          .list()
-          .flatMap(({ network, members, ports = [] }) =>
-            [...ports, ...members.flatMap((member) => member.ports)].some(({ everywhere }) => everywhere)
-              ? network
-              : [],
-          ),
+      meshNetworks,
       gossipEncryption: () => keyring.summary(),
       identity: () => {
         const revoked = identities.revokedSelf();
@@ -136,6 +139,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       joinProblems: gossip.joinProblems,
     }),
   );
+
   features.add({ findings: () => interfaceFindings(below.interfaces, below.endpointLinks) });
   features.add({
     findings() {
@@ -147,6 +151,9 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       });
     },
   });
+
+  const hasOpenInvitation = (): boolean =>
+    cluster.invitations.list().some((each) => each.state === 'open' && each.issuers.includes(swim.self.name));
   const closedPorts = (): Finding[] =>
     ownPortFindings({
       config: running.now,
@@ -154,14 +161,11 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       members: otherMembers(swim).filter((member) => member.state !== 'left'),
       toLocal: (ip) => gossip.addressMap.toLocal(ip),
       isOpen: cluster.info().access === 'open',
-      isInviting:
-        cluster.info().id !== undefined &&
-        cluster.invitations
-          .list()
-          .some((each) => each.state === 'open' && each.issuers.includes(swim.self.name)),
+      isInviting: cluster.info().id !== undefined && hasOpenInvitation(),
     });
   features.add({ findings: closedPorts, routes: [route(clusterApi.firewall, closedPorts)] });
   features.add({ routes: [route(configApi.show, () => running.now.settings)] });
+
   const otherHosts = new OtherHosts({
     ...listingTransport(listing),
     hosts: below.otherHosts,
@@ -170,10 +174,12 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
     isWorker: (name) => state.rights.isWorker(name),
     async findings() {
       const why = notReady();
-      return [...(why === undefined ? [] : [notReadyFinding(why)]), ...(await features.findings())];
+      const readiness = why === undefined ? [] : [notReadyFinding(why)];
+      return [...readiness, ...(await features.findings())];
     },
   });
   gossip.onMessages(otherHosts);
+
   features.add({ findings: () => checkDescriptorStore(below.descriptors) });
   features.add({
     routes: [

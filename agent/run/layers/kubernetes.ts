@@ -29,6 +29,7 @@ export function openKubernetes(
   const networks = below.networks.open.local;
   const { account, api, nodes, serviceCidrs, secret, objects } = watched;
   features.add(api);
+
   const { services, pods } = objects.collections;
   const serviceSubnets = features.add(
     new ServiceSubnets({ serviceCidrs, services, state, gossip, networks }),
@@ -41,6 +42,7 @@ export function openKubernetes(
     nodes: nodes.objects,
     serviceSubnets: () => serviceSubnets.list(),
   });
+
   const host = clusterHost({
     ...below,
     keyHex: below.identities.keyHex,
@@ -49,24 +51,27 @@ export function openKubernetes(
   const pools = (): NetworkPool[] => addresses.pools().filter(({ network }) => network.name === POD_NETWORK);
   const podCidr = new PodCidr({ host, pools, nodes: nodes.objects, stateDir: config.stateDir, log });
   addresses.podCidrs.set(podCidr);
-  const gossipPort =
-    config.isGossipPortChosen === true
-      ? features.add(
-          new GossipPort({
-            host,
-            nodes: nodes.objects,
-            gossip,
-            announce: below.announceGossipPort,
-            ask: (query) => new Promise((resolve) => cluster.node.askAddress(monotonicMs(), query, resolve)),
-            rng: systemRng(),
-            log,
-          }),
-        )
-      : undefined;
+
+  let gossipPort: GossipPort | undefined;
+  if (config.isGossipPortChosen === true) {
+    gossipPort = features.add(
+      new GossipPort({
+        host,
+        nodes: nodes.objects,
+        gossip,
+        announce: below.announceGossipPort,
+        ask: (query) => new Promise((resolve) => cluster.node.askAddress(monotonicMs(), query, resolve)),
+        rng: systemRng(),
+        log,
+      }),
+    );
+  }
+
   const policies = features.add(
     new PodPolicies({ network: POD_NETWORK, objects, endpoints, networks, policy, log }),
   );
   plugins.pods.set(policies);
+
   const kubernetes = features.add(
     new KubernetesFeature({
       api,
@@ -85,24 +90,31 @@ export function openKubernetes(
       networks,
       gateway,
       localPods: new LocalPods({ self: host.name, pods, endpoints, naming: policies, now: monotonicMs, log }),
-      installPlugin: async (isRepair) =>
-        config.installsCni
-          ? installOnNode({
-              network: POD_NETWORK,
-              namespace: account.namespace,
-              socket: config.socket,
-              isRepair,
-            })
-          : { written: [], rival: undefined },
+      async installPlugin(isRepair) {
+        if (!config.installsCni) return { written: [], rival: undefined };
+
+        return installOnNode({
+          network: POD_NETWORK,
+          namespace: account.namespace,
+          socket: config.socket,
+          isRepair,
+        });
+      },
       log,
     }),
   );
+
   features.add(
     new ServiceAliases({ slices: objects.collections.endpointslices, endpoints, attachments, log }),
   );
+
   return {
     ...below,
-    notReady: () => below.notReady() ?? (kubernetes.isReady ? undefined : 'no-pod-network'),
+    notReady() {
+      const why = below.notReady();
+      if (why !== undefined) return why;
+      return kubernetes.isReady ? undefined : 'no-pod-network';
+    },
     podServices: new PodServices(objects.collections, () => {
       const found = networks.find(POD_NETWORK);
       return [found?.subnet, found?.subnet6].filter((subnet) => subnet !== undefined);

@@ -88,21 +88,24 @@ export async function openOverlay(
   recovered: RecoveredEndpoints,
   upgrade: Upgrade,
 ): Promise<OverlayLayer> {
-  const { running, features, log, dataplane, state, gossip, known, downHosts, keyring, identities, clone } =
-    below;
+  const { running, features, log, dataplane } = below;
+  const { state, gossip, known, downHosts, keyring, identities, clone } = below;
   const { reconciler } = below.forwarding;
   const { stateDir } = below.config;
+
   const parts = await openEndpoints(below, recovered);
   const { addresses } = parts;
   const { definitions, joined } = parts.networks.open;
+
   features.add(new ClusterSubnets(definitions, dataplane, log));
-  features.add({ findings: () => below.tapFilter.check(joined.list().flatMap(({ tap }) => tap ?? [])) });
+  const sharedTaps = (): string[] => joined.list().flatMap(({ tap }) => tap ?? []);
+  features.add({ findings: () => below.tapFilter.check(sharedTaps()) });
   const isolation = features.add(new IsolationFeature({ running, gossip, downHosts, known, joined, log }));
+
   const removal = features.add(
     new RemovalFeature({ state, gossip, identities, keyring, addresses, definitions, stateDir, log }),
   );
-  // kube-proxy opens NodePorts on every Node.
-  const isIngressHost = (): boolean => below.config.isKubernetes || hasMeshRoute();
+
   features.add(
     new PolicyReport({
       policy: parts.policy,
@@ -117,6 +120,9 @@ export async function openOverlay(
       log,
     }),
   );
+
+  // kube-proxy opens NodePorts on every Node.
+  const isIngressHost = (): boolean => below.config.isKubernetes || hasMeshRoute();
   // The stop is announced while gossip and the data path still run. Calls from Docker have ended by then.
   features.add(
     announceDeparture({
@@ -129,6 +135,7 @@ export async function openOverlay(
     }),
   );
   features.add(downHosts);
+
   const disconnections = features.add(
     new Disconnections({
       endpoints: parts.endpoints,
@@ -140,15 +147,18 @@ export async function openOverlay(
     }),
   );
   features.add(new EphemeralFeature({ ...below, removal, disconnections }));
+
   const opened = { ...below, ...parts, isolation, removal };
-  return { ...opened, ...(await openTraffic(opened, recovered, upgrade)) };
+  const traffic = await openTraffic(opened, recovered, upgrade);
+  return { ...opened, ...traffic };
 }
 
-/** Opens the networks, their address pools, the endpoint store and network policy. */
+/** Opens the networks, their egress hosts and address pools, the endpoint store and network policy. */
 async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints): Promise<EndpointParts> {
   const { config, running, descriptors, features, log, dataplane, tapMtus } = below;
   const { state, swim, gossip, forwarding, keys, cluster, links } = below;
   const { reconciler } = forwarding;
+
   const networks = features.add(
     await NetworksFeature.open({
       clusterRecords: gossip.changed.clusterRecords,
@@ -178,6 +188,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
   const egressHosts = features.add(
     new EgressHostsFeature({ ...below, hosts, reconciler, networks: networks.open }),
   );
+
   const { definitions, configured, joined } = networks.open;
   const isConfigured = (name: string): boolean => configured.has(name);
   const nameOf = (nameOrId: string): string => networks.nameOf(nameOrId);
@@ -194,6 +205,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
+
   const rules = features.add(
     new KeptRules({
       self: config.nodeName,
@@ -205,6 +217,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
     }),
   );
   const policyNetworks = new PolicyNetworks(definitions, rules);
+
   const { endpoints, links: endpointLinks } = features.add(
     new EndpointsFeature({
       ...recovered,
@@ -224,6 +237,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
+
   const policy = features.add(
     new PolicyFeature({
       stateDir: config.stateDir,
@@ -241,8 +255,10 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
       log,
     }),
   );
+
   // These MACs have no names, so they come after the endpoints, whose first records must be complete.
   forwarding.restore(joined.list());
+
   return { networks, addresses, endpoints, endpointLinks, egressHosts, policy, policyNetworks, rules };
 }
 
@@ -252,10 +268,11 @@ async function openTraffic(
   { runtimeNetworks }: RecoveredEndpoints,
   upgrade: Upgrade,
 ): Promise<TrafficParts> {
-  const { config, running, features, log, dataplane, state, swim, gossip, networks, endpoints, isolation } =
-    below;
+  const { config, running, features, log, dataplane } = below;
+  const { state, swim, gossip, networks, endpoints, isolation } = below;
   const { reconciler } = below.forwarding;
   const { definitions, joined, local } = networks.open;
+
   const namesCache = features.add(
     new NamesCache({
       self: config.nodeName,
@@ -269,10 +286,12 @@ async function openTraffic(
       log,
     }),
   );
+
   const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
   const { descriptors } = below;
   const gateway = features.add(new GatewayFeature({ ...shared, descriptors, runtimeNetworks, isolation }));
   const egressReport = features.add(new EgressReport({ ...below, ...shared }));
+
   const { ports, servicePorts } = openPorts({
     ...shared,
     state,
@@ -282,6 +301,7 @@ async function openTraffic(
     upgrade,
   });
   features.add(ports);
+
   const services = features.add(
     new ServicesFeature({
       cache: namesCache,
@@ -298,6 +318,7 @@ async function openTraffic(
       dataplane,
     }),
   );
+
   const arrivalOf = (id: string): Promise<void> | undefined => {
     const network = local.joinedAs(id);
     return network && waitForNetwork(state, network.vni);
@@ -316,16 +337,19 @@ async function openTraffic(
     }),
   );
   gateway.resolver.set(names.gatewayResolver);
+
   // The gateway removes the rules of ports that are not reserved, which would reset their connections.
   await ports.publisher.sync();
   // With outbound access but without the redirect, Docker would ask outside DNS servers for the names of
   // containers.
   await names.restored;
   await gateway.start();
+
   // The DNS queries that have waited for this run need the gateway's rows, and so do their responses.
   await dataplane.releaseQueues();
   reconciler.startChecks();
   names.gatewayResolver.start();
+
   features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
   features.add(new NeighbourLimitsFeature(config.raisesNeighbourLimits, log));
   features.add(new ProbeTuning(endpoints, log));
@@ -340,6 +364,7 @@ async function openTraffic(
       touch: () => below.gossip.touch(),
     }),
   );
+
   const admission = new NetworkAdmission({
     ...networks.open,
     self: config.nodeName,
@@ -351,6 +376,7 @@ async function openTraffic(
     log,
   });
   below.cluster.joined.watch(() => admission.handleJoined());
+
   return { gateway, egressReport, ports, servicePorts, services, names, namesCache, admission };
 }
 
@@ -378,13 +404,16 @@ export function announceDeparture(parts: DepartureParts): Feature {
     joined.endpointCount(vni) > 0 ||
     reconciler.locals(vni, 1).first.some(({ ips }) => ips.length > 0) ||
     (tap !== undefined && parts.mayHaveChildren(tap));
+
   return {
     async close(closing) {
       if (closing === undefined) return;
+
       // A host without containers may still be a relay.
       const isNeeded = closing.handOver !== undefined || joined.list().some(isUsed) || forwardsForOthers();
       const isInUse = isNeeded && !closing.removeTaps && !isCopy();
-      await (isInUse ? gossip.announceStop() : gossip.leave(isCopy()));
+      if (isInUse) await gossip.announceStop();
+      else await gossip.leave(isCopy());
     },
   };
 }

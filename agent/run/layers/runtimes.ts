@@ -50,12 +50,15 @@ export type OpenKubernetes = (below: RuntimesLayer, runtime: PodRuntime) => Runt
  */
 export async function recoverRuntimes(below: DatapathLayer): Promise<RecoveredRuntimes> {
   const { config, descriptors, features, log } = below;
+
   const journal = features.add(new EndpointJournal(config.stateDir));
   const docker = features.add(openDockerRuntime(config, journal, log));
   adoptReleasedMachines(config.stateDir, journal, log);
   const attachments = features.add(openAttachmentsRuntime(config.stateDir, journal, log));
+
   const tapRecovery = features.add(new TapRecovery({ descriptors, log }));
   await tapRecovery.recoverAll(journal.restored);
+
   return { journal, tapRecovery, runtimes: [docker, attachments], runtimeNetworks: docker.store };
 }
 
@@ -68,6 +71,7 @@ export async function openRuntimes(
   const { networks, endpoints, addresses, isolation, services, gateway } = below;
   const { joined, local, definitions } = networks.open;
   const [dockerRuntime, attachmentsRuntime] = recovered.runtimes;
+
   const machines = new Machines({
     self: config.nodeName,
     endpoints,
@@ -75,6 +79,7 @@ export async function openRuntimes(
     joined: () => joined.list(),
     checkUse: (name) => local.role.checkUse(name),
   });
+
   const docker = features.add(
     await openDocker({
       runtime: dockerRuntime,
@@ -96,6 +101,7 @@ export async function openRuntimes(
       log,
     }),
   );
+
   const attachments = features.add(
     new AttachmentsFeature({ runtime: attachmentsRuntime, endpoints, addresses, networks: local, log }),
   );
@@ -103,6 +109,7 @@ export async function openRuntimes(
   below.names.runtimeNames.set((endpoint) => bridgeNames.namesOf(endpoint));
   await attachments.start();
   features.add(reportOtherInterfaces(attachmentsRuntime.namespaces, below.policy, log));
+
   const podman = features.add(
     new HealthWatcher({ socket: config.podmanSocket, attachments, endpoints, log }),
   );
@@ -118,6 +125,7 @@ export async function openRuntimes(
       log,
     }),
   );
+
   features.add({ routes: machineRoutes(machines) });
   recovered.tapRecovery.closeUnused(endpoints.list());
 

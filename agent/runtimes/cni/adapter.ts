@@ -67,6 +67,7 @@ export class CniAdapter implements PluginAdapter {
     const [command = '', container = '', netns = '', interfaceName = '', args = ''] = fields;
     const json = parseInput(input);
     checkCommand(command, checkInput(versionSchema, json).cniVersion);
+
     const { name, network = name } = checkInput(networkSchema, json);
     if (command === 'STATUS') return this.#status(network, json);
     if (command === 'GC') return this.#collectGarbage(network, json);
@@ -78,14 +79,15 @@ export class CniAdapter implements PluginAdapter {
       await this.#deps.attachments.remove(key);
       return undefined;
     }
+
     checkVariable('CNI_NETNS', netns, /^\//);
     const config = checkInput(configSchema, json);
     // Nomad destroys a running allocation whose CHECK fails, so only ADD refuses unknown keys.
     if (command === 'ADD') refuseUnknownKeys(json as object);
+
     try {
-      return await (command === 'ADD'
-        ? this.#add(key, netns, args, config)
-        : this.#check(key, netns, config));
+      if (command === 'ADD') return await this.#add(key, netns, args, config);
+      return await this.#check(key, netns, config);
     } catch (error) {
       if (!isUnusable(error)) throw error;
       const { message, hint } = error as OverlaydError;
@@ -102,13 +104,17 @@ export class CniAdapter implements PluginAdapter {
     const { attachments, podman } = this.#deps;
     const request = attachRequestOf(key, netns, args, config);
     if (request.runtime === PODMAN) request.health = podman.initialHealth();
+
     const pods = this.pods.value?.network === key.network ? this.pods.value : undefined;
     const pod = pods && podOf(args);
-    const { name = request.name, policy } = (pod && pods.describe(pod)) ?? {};
+    const described = pod && pods.describe(pod);
+    const { name = request.name, policy } = described ?? {};
+
     // The specification requires an error if the interface exists, even if an earlier ADD has created it.
     const attachment = await attachments.add({ ...request, name }, !isRetry(args), policy);
     // The pod's containers start after this call, and should find a working network.
     if (pod) await pods.whenPoliced(attachment.id);
+
     // The result repeats the namespace as the runtime has spelled it.
     return resultOf({ ...attachment, netns }, config);
   }
@@ -120,6 +126,7 @@ export class CniAdapter implements PluginAdapter {
       const subject = `${key.interface} of container ${key.container}`;
       throw cniError('unknownContainer', `${subject} is not attached to network "${key.network}"`);
     }
+
     await attachments.check(key, expectationOf(attachment, netns, config)).catch((error: unknown) => {
       if (!(error instanceof OverlaydError) || isUnusable(error)) throw error;
       throw cniError(CHECK_FAILURES[error.code] ?? 'tryAgainLater', error.message, error.hint);
@@ -134,6 +141,7 @@ export class CniAdapter implements PluginAdapter {
     } catch (error) {
       throw error instanceof OverlaydError ? cniError('notAvailable', error.message, error.hint) : error;
     }
+
     const reason = this.#deps.attachments.whyNotReady(network);
     if (reason !== undefined) throw cniError('notAvailable', reason);
     return undefined;
@@ -144,6 +152,7 @@ export class CniAdapter implements PluginAdapter {
     // cnitool sends no list. No attachment is then known to be stale, and those without a namespace are
     // removed anyway.
     if (lists.length === 0) return undefined;
+
     const valid = lists.flatMap((list) => list ?? []);
     const kept = valid.map(({ containerID, ifname }) => ({ container: containerID, interface: ifname }));
     await this.#deps.attachments.keepOnly(CNI, network, kept);
@@ -154,8 +163,10 @@ export class CniAdapter implements PluginAdapter {
 function checkCommand(command: string, version: string): void {
   const since = COMMANDS.get(command);
   if (since === undefined) throw cniError('invalidEnvironment', `CNI_COMMAND: unknown command "${command}"`);
+
   const usable = CNI_VERSIONS.slice(CNI_VERSIONS.indexOf(since));
   if (usable.includes(version)) return;
+
   const message = `${command} is not supported with cniVersion "${version}"`;
   throw cniError('incompatibleVersion', message, `Use one of these versions: ${usable.join(', ')}.`);
 }
@@ -169,20 +180,21 @@ function refuseUnknownKeys(config: Pick<CniConfig, 'ipam'>): void {
     const message = `unsupported field ipam.type: "${config.ipam.type}"`;
     throw cniError('unsupportedField', message, 'Remove "ipam", because overlayd allocates the addresses.');
   }
-  const [key, value] =
-    [
-      ...Object.entries(config).filter(
-        ([each]) => !CONFIG_KEYS.includes(each) && !each.startsWith(RESERVED_PREFIX),
-      ),
-      ...Object.entries(config.ipam ?? {}).flatMap(([each, text]) =>
-        each === 'type' ? [] : [[`ipam.${each}`, text] as const],
-      ),
-    ][0] ?? [];
-  if (key === undefined) return;
+
+  const unknown: [key: string, value: unknown][] = Object.entries(config).filter(
+    ([key]) => !CONFIG_KEYS.includes(key) && !key.startsWith(RESERVED_PREFIX),
+  );
+  for (const [key, value] of Object.entries(config.ipam ?? {}))
+    if (key !== 'type') unknown.push([`ipam.${key}`, value]);
+  if (unknown.length === 0) return;
+
+  const [key, value] = unknown[0]!;
   const name = key.slice(0, SHOWN_MAX_CHARS);
+  const shownValue = JSON.stringify(value).slice(0, SHOWN_MAX_CHARS);
+  const suggestion = didYouMean(name, ['network', 'dns', 'capabilities']);
   throw cniError(
     'unsupportedField',
-    `unsupported field ${name}: ${JSON.stringify(value).slice(0, SHOWN_MAX_CHARS)}${didYouMean(name, ['network', 'dns', 'capabilities'])}`,
+    `unsupported field ${name}: ${shownValue}${suggestion}`,
     'Remove it. Settings such as the subnet, the MTU and encryption belong to the network: give them to "overlayd networks create", or run "overlayd networks update NAME --encrypted".',
   );
 }

@@ -19,11 +19,15 @@ export function remainingOptions(
   records: readonly NetworkRecord[],
   ownOrigin?: (id: string) => NetworkOrigin | undefined,
 ): Finding[] {
-  return [...new Set(records.flatMap(({ overlay }) => overlay?.id ?? []))].flatMap((id) => {
+  const ids = new Set(records.flatMap(({ overlay }) => overlay?.id ?? []));
+
+  return [...ids].flatMap((id) => {
     const origin = ownOrigin?.(id);
     if (origin?.labels[DOCKER_LABEL] !== 'true') return [];
+
     const own = records.filter(({ overlay }) => overlay?.id === id);
     if (own.some(({ sinceMs, awaitsLabels }) => sinceMs <= hlcMs(origin.hlc) || awaitsLabels)) return [];
+
     const { name } = own[0]!.overlay!;
     return UPDATABLE_KEYS.flatMap((key): Finding | [] => {
       const value = optionOf(origin, key);
@@ -35,6 +39,7 @@ export function remainingOptions(
       );
       const isUpdated = timeOf(origin.labels, key) >= 0;
       if (isRequested || isUpdated) return [];
+
       const option = optionText(key, value);
       const undo = optionText(key, defaultText(key));
       const update = (text: string): string => `"overlayd networks update ${quoted(name)} --opt ${text}"`;

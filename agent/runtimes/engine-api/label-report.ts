@@ -36,11 +36,13 @@ export class LabelReport {
   /** Also logs the new findings. Never rejects. */
   async findings(): Promise<Finding[]> {
     try {
-      const [{ api }, signal] = [this.#deps, AbortSignal.timeout(LISTING_MS)];
+      const { api } = this.#deps;
+      const signal = AbortSignal.timeout(LISTING_MS);
       const [all, networks] = await Promise.all([
         api.labelled(undefined, signal),
         api.networks(undefined, signal),
       ]);
+
       const ofContainers = await this.#examine(all.filter(isRunning));
       return limited(this.#log.replace([...ofContainers, ...networks.flatMap(foreignOptions)]));
     } catch (error) {
@@ -52,6 +54,7 @@ export class LabelReport {
   /** The attributes of an event include the container's labels. A short job may have ended already. */
   handleEvent({ Action, Actor: { ID, Attributes } }: DockerEvent): void {
     if (Action === 'create' && BUILT_IN_DRIVERS.includes(Attributes['type'] ?? '')) void this.findings();
+
     if (Action !== 'start' || ourKeys(Attributes).length === 0) return;
     this.#deps.api
       .labelled([ID])
@@ -65,10 +68,10 @@ export class LabelReport {
 }
 
 function foreignOptions({ Name, Driver, Options, Labels }: DockerNetwork): Finding[] {
+  if (!BUILT_IN_DRIVERS.includes(Driver)) return [];
+
   return ignoredKeysFinding(
-    BUILT_IN_DRIVERS.includes(Driver)
-      ? [...OWN_OPTIONS.filter((key) => key in Options), ...ourKeys(Labels)]
-      : [],
+    [...OWN_OPTIONS.filter((key) => key in Options), ...ourKeys(Labels)],
     `network "${Name}" has the driver ${Driver}, which ignores these options and labels of overlayd`,
     'Recreate the network with the driver overlayd, or without them.',
     'docker-option',
@@ -81,5 +84,7 @@ export function isRunning({ State }: LabelledContainer): boolean {
 
 /** A name with a second slash is a link (--link) from another container. */
 export function nameOf({ Id, Names }: LabelledContainer): string {
-  return Names?.map((name) => name.replace(/^\//, '')).find((name) => !name.includes('/')) ?? Id.slice(0, 12);
+  const names = Names?.map((name) => name.replace(/^\//, ''));
+  const ownName = names?.find((name) => !name.includes('/'));
+  return ownName ?? Id.slice(0, 12);
 }

@@ -42,18 +42,21 @@ export class PluginsFeature implements Feature {
 
   constructor(options: PluginsOptions) {
     this.#options = options;
+
     const unencrypted = new UnencryptedNetworks(options.stateDir, options.networks, options.log);
     this.#unencrypted = unencrypted;
     this.#unwatch = options.networks.requested.watch((spec) => unencrypted.noteRequested(spec));
+
     this.#adapters = {
       cni: new CniAdapter(options),
       netavark: new NetavarkAdapter({ ...options, unencrypted }),
     };
+
     this.#missed = new MissedCalls(options.socket, (...call) => this.#applyMissed(...call), options.log);
     void this.#missed.apply();
   }
 
-  /** Makes CNI calls for pods subject to NetworkPolicy. */
+  /** The hook that makes CNI calls for pods subject to NetworkPolicy. */
   get pods(): CniAdapter['pods'] {
     return this.#adapters.cni.pods;
   }
@@ -76,17 +79,21 @@ export class PluginsFeature implements Feature {
   async #applyMissed(protocol: Protocol, call: string): Promise<void> {
     const adapter = this.#adapters[protocol];
     if (!call.startsWith(`${adapter.removalVerb}\0`)) return;
+
     const { exitCode, output } = await this.#dispatch(adapter, call);
     if (exitCode === 0) return;
+
     const reason = JSON.stringify(output);
     this.#options.log.warn({ reason }, 'a removal that was requested while overlayd was down has failed');
   }
 
   async #dispatch(adapter: PluginAdapter, call: string): Promise<PluginReply> {
     const parts = call.split('\0');
+    const fields = parts.slice(0, adapter.fieldCount);
     const input = parts.slice(adapter.fieldCount).join('\0');
+
     try {
-      return { exitCode: 0, output: await adapter.handle(parts.slice(0, adapter.fieldCount), input) };
+      return { exitCode: 0, output: await adapter.handle(fields, input) };
     } catch (error) {
       return { exitCode: 1, output: adapter.errorOutput(this.#reportable(error), input) };
     } finally {

@@ -47,43 +47,53 @@ export function refuseDifferences(
     if (asked !== undefined && asked !== has)
       differences.push(`${what} ${asked} was requested, but it has ${has ?? 'none'}`);
   };
+
   compare('VNI', options.vni, there.vni);
   compare('MTU', options.mtu, there.mtu);
+
   for (const key of OPTION_KEYS) {
-    const [asked, has] = [options[key], optionOf(there, key)];
+    const asked = options[key];
+    const has = optionOf(there, key);
+    if (asked === undefined || asked === has) continue;
     // `host-gateway=false` needs no agreement, because it can also apply to this host alone.
-    if (asked === undefined || asked === has || (key === 'hostGateway' && asked === false)) continue;
+    if (key === 'hostGateway' && asked === false) continue;
+
     differences.push(
       has === NETWORK_OPTIONS[key].default
         ? `it does not have --opt ${optionText(key, asked)}`
         : `it has --opt ${optionText(key, has)}`,
     );
   }
+
   if (options.encrypted !== undefined && options.encrypted !== there.encrypted) {
     differences.push(there.encrypted ? 'it is encrypted' : 'encryption was requested, but it is unencrypted');
   }
+
   // The network behind the Docker network was removed, and another one has its name now. A Docker
   // network with its own `host-gateway=false` keeps that protection on this host.
   const former = overlay && { ...overlay, ...(options.hostGateway === false && { hostGateway: true }) };
   const lost = former && lostProtectionText({ ...former, labels: optionLabels(former) }, there);
   if (lost !== undefined) differences.push(`it is not ${lost}, unlike the network that had this name before`);
-  for (const [plan, family] of [
-    [plan4, 4],
-    [plan6, 6],
-  ] as const) {
+
+  for (const family of [4, 6] as const) {
+    const plan = family === 4 ? plan4 : plan6;
     if (plan === undefined) continue;
+
     const subnet = subnetOf(there, family);
     if (subnet === undefined && plan === plan6)
       differences.push('IPv6 was requested, but it has no IPv6 subnet');
     else if (plan.isGiven) compare('subnet', plan.cidr, subnet);
+
     if (!plan.isGatewayGiven) continue;
     const gateway = gatewayOf(there, family);
     // The user may mean a router of their own, which cannot take an address that is reserved for the hosts.
     const isReserved = isGatewayReserved(there, family) && !needsHostGateway(there);
-    if (scope === 'local')
-      compare('gateway', plan.gateway, isReserved ? undefined : (gateway ?? hostGatewayOf(there, family)));
-    else if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
+    if (scope !== 'local') {
+      if (gateway !== undefined) compare('gateway', plan.gateway, gateway);
+    } else if (isReserved) compare('gateway', plan.gateway, undefined);
+    else compare('gateway', plan.gateway, gateway ?? hostGatewayOf(there, family));
   }
+
   if (differences.length === 0) return;
 
   const updatable = UPDATABLE_KEYS.map((key) => NETWORK_OPTIONS[key].name).join(', ');
