@@ -89,8 +89,8 @@ const RACES: readonly Move[] = [
   `update H N ${OPTION} ${AND} update O N ${OPTION}`,
   `(encrypt H N|divert H N O) ${AND} update (H|O) N ${OPTION}`,
   // An outbound list waits only if it turns the policy on, and another host uses the network.
-  'update H N policy=off; run O N BOX; wait 2; confine H N PORT & (rules H N PORT|rules H N PORT|project H N)',
-  `rules H N PORT ${AND} (rules|confine) O N PORT`,
+  'update H N policy=off; run O N BOX; wait 2; confine H N PORT & rules H N PORT',
+  `(rules H N PORT|project H N) ${AND} (rules|confine) O N PORT`,
   `${PUBLISH}; publish H N PORT ${AND} (publish H N PORT|publish O N PORT|unpublish H N)`,
   `run H N BOX ${AND} run (H|O) N BOX`,
   `update H N policy=deny ${AND} run (H|O) N BOX`,
