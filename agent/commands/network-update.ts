@@ -64,7 +64,7 @@ const ENCRYPTION: ExpectedSetting = {
 const NO_ROOM_FOR_TIMES =
   'the labels of this network leave no room for the time of the update, so another update during a partition can undo it. To prevent that, create the network again with fewer labels and all its other settings.';
 
-/** Rejects with OverlaydError, and then nothing has changed. */
+/** Rejects with OverlaydError. A request that is refused changes nothing. */
 export async function runUpdate(
   parts: UpdateParts,
   nameOrId: string,

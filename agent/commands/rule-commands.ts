@@ -95,6 +95,7 @@ export class RuleCommands {
     const { rules } = this.#options;
     const { name: network } = this.#find(nameOrId);
     if (!isPrevious) rules.refuseMissing(network);
+
     const set = isPrevious ? rules.previous(network) : rules.get(network);
     if (isPrevious && set === undefined)
       throw new OverlaydError(
@@ -104,6 +105,7 @@ export class RuleCommands {
           hint: 'Ask a host that was running before the last change. "overlayd policy rm" undoes the first rules.',
         },
       );
+
     return {
       network,
       entries: set?.entries.map(entryJson) ?? [],
@@ -121,9 +123,11 @@ export class RuleCommands {
     const network = definitions.mustResolve(nameOrId);
     refuseConfigured(network);
     if (entries.length > 0) obstacles.checkStoredRules(network, new StoredRules(entries));
+
     const { name } = network.value;
     const evidence = await evidenceOf(name);
     const leftOut = await this.#leftOut(name, request, evidence);
+
     return this.#change({ name, network }, request, evidence, (earlier, changes) =>
       nextDeclined(earlier, changes, leftOut),
     );
@@ -202,10 +206,12 @@ export class RuleCommands {
     const { reports } = this.#options;
     const { dryRun = false } = request;
     const mode = network === undefined ? 'off' : optionOf(definitionOf(network), 'policy');
+
     const scoped = this.#scoped(name, request, evidence);
     const { entries } = scoped;
     const before = this.#entriesOf(name);
     const staleness = this.#checkRevision(name, request);
+
     const { changes, revision, isChanged } = this.#write(name, entries, dryRun, declinedAfter);
     const unconfirmed = dryRun || network === undefined ? [] : await reports.confirmRules(network);
 
@@ -216,6 +222,7 @@ export class RuleCommands {
       warnings.push(
         `the stored rules are replaced as a whole, so this undoes another project's change that only ${listedHosts(unconfirmed)} may have.`,
       );
+
     const { lost = 0, missing } = evidence;
     return {
       network: name,
@@ -244,18 +251,22 @@ export class RuleCommands {
     const { entries: before = [], declined: earlier = [] } = rules.get(name) ?? {};
     const changes = changesOf(before, entries);
     const revision = revisionOf(entries);
+
     // A host that lacks the latest rules replaces them with whatever it writes.
     const gap = rules.gapOf(name);
     const isChanged = revision !== revisionOf(before) || gap === 'missing' || gap === 'outdated';
     const declined = declinedAfter(earlier, changes);
+
     const { role } = this.#options.definitions;
     if (!dryRun && isChanged) role.checkAdministrator(`change the rules of network "${name}"`);
     // An unchanged set is written too, so that it wins against an earlier change which has not arrived yet.
     if (dryRun || role.isWorker) rules.checkRoom({ network: name, entries, declined });
     else rules.change({ network: name, entries, declined });
+
     const changed = [...new Set(changes.map((each) => each.name))];
     if (!dryRun && changed.length > 0)
       log.info({ network: name }, `the stored rules of a network were changed: ${listed(changed)}`);
+
     return { changes, revision, isChanged };
   }
 
@@ -263,9 +274,11 @@ export class RuleCommands {
   #scoped(network: string, request: RulesRequest, { containers, missing }: Evidence): ScopedChange {
     const { rules } = this.#options;
     rules.refresh();
+
     // Such a change builds on the stored rules, and would remove the entries that this host lacks.
-    if ((request.project ?? request.fileProject) !== undefined || request.ifUnchanged === true)
-      rules.refuseGap(network);
+    const isForProject = (request.project ?? request.fileProject) !== undefined;
+    if (isForProject || request.ifUnchanged === true) rules.refuseGap(network);
+
     const stored = this.#entriesOf(network);
     return scopedChange(request, { stored, containers, isComplete: missing.length === 0 });
   }
@@ -273,13 +286,17 @@ export class RuleCommands {
   /** Returns the warning about a stale file. Throws OverlaydError if the request forbids such a file. */
   #checkRevision(network: string, { revision, ifUnchanged = false }: RulesRequest): string[] {
     const set = this.#options.rules.get(network);
-    if (revision === revisionOf(set?.entries ?? []) || (revision === undefined && !ifUnchanged)) return [];
+    const isCurrent = revision === revisionOf(set?.entries ?? []);
+    const isUnchecked = revision === undefined && !ifUnchanged;
+    if (isCurrent || isUnchecked) return [];
+
     const author = set ? `, last on ${set.by} at ${new Date(set.atMs).toISOString()}` : '';
     const stale = `the stored rules of network "${network}" have changed since the file was written${author}`;
     if (!ifUnchanged)
       return [
         `${stale}. The file replaces that change, and "overlayd policy show ${network} --previous" then prints it.`,
       ];
+
     throw new OverlaydError(
       'OVL_RULES_CHANGED',
       revision === undefined ? 'the file names no revision' : stale,
@@ -302,6 +319,7 @@ export class RuleCommands {
     );
     const others = mayCross ? await this.#options.allContainers() : [];
     const all = [...containers, ...others.filter((each) => each.network !== network && each.state !== 'off')];
+
     const matchesWith = (version: readonly RuleEntry[]): Matches => {
       const stored = new StoredRules(version);
       return new Matches(
@@ -309,8 +327,10 @@ export class RuleCommands {
         new FlowJudge(all, (name) => (name === network ? stored : this.#storedOf(name))),
       );
     };
-    const [present, next] = [matchesWith(before), matchesWith(entries)];
+    const present = matchesWith(before);
+    const next = matchesWith(entries);
     const opened = await openingsOf(all, mode, present, next);
+
     const unrestricted = DIRECTIONS.flatMap((direction) => {
       const names = opened.flatMap((each) =>
         each.isUnrestricted && each.direction === direction ? each.container : [],
@@ -321,6 +341,7 @@ export class RuleCommands {
         : `the change lifts all limits on the ${kind} connections of ${listed(names)}.`;
     });
     const lost = listOf(before) !== undefined && listOf(entries) === undefined ? [LOST_LIST] : [];
+
     return {
       denied: await deniedFlows(network, mode, flows, next.judge, present.judge),
       opened,
@@ -331,10 +352,12 @@ export class RuleCommands {
   #storageWarnings(network: string, revision: string, unconfirmed: readonly string[]): string[] {
     const { rules } = this.#options;
     const warnings: string[] = [];
+
     if (rules.gapOf(network) === 'unmarked')
       warnings.push(
         `the labels of network "${network}" leave no room to record that it has rules, so a host that lacks them leaves its containers open. To prevent that, create the network again with fewer labels.`,
       );
+
     const winner = rules.get(network);
     if (winner && revisionOf(winner.entries) !== revision)
       warnings.push(
@@ -344,6 +367,7 @@ export class RuleCommands {
       warnings.push(
         `the change is stored, but ${listedHosts(unconfirmed)} did not confirm it. A host applies it when it is reachable. Repeat this command to check.`,
       );
+
     return warnings;
   }
 
@@ -354,6 +378,7 @@ export class RuleCommands {
   async #leftOut(network: string, request: RulesRequest, evidence: Evidence): Promise<readonly NewRule[]> {
     const { reviewed, project } = request;
     if (reviewed === 'none') return [];
+
     const { entries, given } = this.#scoped(network, request, evidence);
     const isReviewed = ({ first, last }: Flow): boolean =>
       reviewed === undefined ||
@@ -362,8 +387,10 @@ export class RuleCommands {
     // The other flows still show which Compose projects share a name.
     const flows = evidence.flows.map((flow) => (isReviewed(flow) ? flow : { ...flow, answered: 0 }));
     const { added } = await suggest({ ...evidence, network, flows, entries, storedOf, withEgress: false });
+
     if (reviewed !== undefined)
       return added.filter(({ name }) => project === undefined || projectOf(name) === project.toLowerCase());
+
     const stored = new StoredRules(given);
     return added.filter(({ name, direction }) => stored.rulesOf(name.toLowerCase(), direction));
   }
@@ -399,7 +426,9 @@ async function deniedFlows(
     const sides = DIRECTIONS.filter((direction) => sideOf(flow, direction)[0].network === network);
     const direction = sides.find((each) => next.refuses(flow, each, mode));
     if (direction === undefined) continue;
+
     denied.push({ flow, direction, isAllowedNow: !sides.some((each) => present.refuses(flow, each, mode)) });
   }
+
   return denied.sort((a, b) => Number(b.isAllowedNow) - Number(a.isAllowedNow));
 }

@@ -30,7 +30,10 @@ interface OptionRow {
   readonly levelOf?: (text: string) => number;
   /** The value is a list, so no value that is on can stand in for another. */
   readonly isList?: true;
-  /** The option works only with the hosts as the network's gateway. `nat` also needs masquerading. */
+  /**
+   * The option works only with the hosts as the network's gateway. With `nat`, a network without masquerading
+   * cannot inherit it either, and the option's own checks must refuse a request for both.
+   */
   readonly needs?: 'gateway' | 'nat';
   /** The next network of the name inherits the option. That needs a letter. */
   readonly protection?: {
@@ -46,9 +49,9 @@ interface OptionRow {
 
 /** Listings and help texts have this order. */
 const ROWS = {
-  mesh: { name: 'mesh', letter: 'm', needs: 'gateway' },
   // The alias is the name in docker-drouter, whose networks work unchanged.
   routed: { name: 'routed', alias: 'drouter', letter: 'r', needs: 'gateway' },
+  mesh: { name: 'mesh', letter: 'm', needs: 'gateway' },
   policy: {
     name: 'policy',
     letter: 'p',

@@ -63,8 +63,8 @@ export function parseOption<K extends OptionKey>(key: K, text: string, code = 'O
   if (found !== undefined) return found;
 
   const texts = choices.map(String);
-  const alternatives = (): string => `${texts.slice(0, -1).join(', ')} or ${texts.at(-1)}`;
-  const demand = ifInvalid?.demand ?? `--opt ${name} must be ${alternatives()}`;
+  const alternatives = `${texts.slice(0, -1).join(', ')} or ${texts.at(-1)}`;
+  const demand = ifInvalid?.demand ?? `--opt ${name} must be ${alternatives}`;
   throw new OverlaydError(ifInvalid?.code ?? code, `${demand}, not "${text}"`, {
     hint: ifInvalid?.hint ?? `Use --opt ${optionText(key, choices[0])}, or omit the option.`,
     exitCode: 2,

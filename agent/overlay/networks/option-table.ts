@@ -59,19 +59,19 @@ export interface OptionRow<V> {
 const row = <V extends string | boolean | undefined>(option: OptionRow<V>): OptionRow<V> => option;
 
 export const OPTION_ROWS = {
-  mesh: row({
-    schema: z.boolean(),
-    default: false,
-    values: [{ value: true, help: 'published ports are open on every host', opens: true }],
-    page: 'ports.md#mesh-ports',
-    ifNoGateway: { code: 'OVL_MESH', refusal: 'cannot have mesh ports' },
-  }),
   routed: row({
     schema: z.boolean(),
     default: false,
     values: [{ value: true, help: 'containers can reach all other routed networks', opens: true }],
     page: 'routing.md',
     ifNoGateway: { code: 'OVL_ROUTED', refusal: 'cannot be routed to others' },
+  }),
+  mesh: row({
+    schema: z.boolean(),
+    default: false,
+    values: [{ value: true, help: 'published ports are open on every host', opens: true }],
+    page: 'ports.md#mesh-ports',
+    ifNoGateway: { code: 'OVL_MESH', refusal: 'cannot have mesh ports' },
   }),
   policy: row({
     schema: z.enum(POLICY_MODES),

@@ -2,6 +2,7 @@
  * Tracks what policy and egress hosts need to know about hosts: their addresses, their peer indexes, and
  * which of them enforce no policy. It follows the cluster only while a feature watches it.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { getOrInsert, update } from '../../../proto/maps.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
@@ -156,11 +157,13 @@ export class Hosts implements Watchable<HostChanges> {
       if (decoded.localIp !== undefined) names.set(decoded.localIp, name);
     }
 
-    this.#unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
+    const unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
     for (const ip of this.#own) names.set(ip, swim.self.name);
 
-    const changed = { addresses: differ(names, this.#names), peers: differ(peers, this.#peers) };
+    const addresses = differ(names, this.#names) || !isDeepStrictEqual(unannounced, this.#unannounced);
+    const changed = { addresses, peers: differ(peers, this.#peers) };
     this.#names = names;
+    this.#unannounced = unannounced;
     this.#peers = peers;
     this.#capabilities = capabilities;
 

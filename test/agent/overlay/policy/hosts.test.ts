@@ -82,10 +82,12 @@ void t.test(
   async (test) => {
     const { hosts, set } = cluster();
     set('self', 1);
-    hosts.setOwnAddresses(['192.0.2.1', '198.51.100.7']);
+    hosts.setOwnAddresses(['192.0.2.1', '192.0.2.7']);
     hosts.update();
 
     test.strictSame(hosts.announcedAddresses(), ['192.0.2.1']);
-    test.equal(hosts.addresses.get('198.51.100.7'), 'self');
+    test.equal(hosts.addresses.get('192.0.2.7'), 'self');
+
+    test.ok(hosts.update(set('self', 7)).addresses, 'this host now announces its other address');
   },
 );
