@@ -217,7 +217,7 @@ void tap.test('a recreated network is not more open than the old one', async (t)
     checkDocker(docker({ driver: 'overlayd', ipamDriver: 'overlayd', options: stale }), { ...OWN, known }),
     [
       {
-        cure: /overlayd -o host-gateway=false -o encrypted=true -o guard=strict -o policy=deny --internal --subnet 10.79/,
+        cure: /overlayd -o host-gateway=false -o encrypted=true -o policy=deny -o guard=strict --internal --subnet 10.79/,
       },
     ],
   );
