@@ -31,7 +31,7 @@ dockerTest('a bridge takes the default route', async (t) => {
     },
     follow: async (fix) => {
       await fix.do(/^Disconnect the container/, () => h1.type('docker network disconnect db app'));
-      await fix.do(/use an internal one/, () =>
+      await fix.do(/use an internal network/, () =>
         h1.type('docker network create --internal db2; docker network connect db2 app'),
       );
     },
