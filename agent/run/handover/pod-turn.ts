@@ -10,7 +10,7 @@
  * The asking process writes one byte, to say that it can take over a running data path (messages.ts).
  * Versions up to 0.6.0 write nothing, and need the port and the TAPs to be free.
  */
-import { writeFileSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { once } from 'node:events';
@@ -54,11 +54,12 @@ interface Turn {
 export class PodTurn {
   readonly #directory: string;
   readonly #recoveryMs: number;
+  /** The connections to the processes that this one has asked, by the date of their socket file. */
+  readonly #predecessors = new Map<number, Socket>();
   #turn: Turn | undefined;
   #mayAsk = true;
   #hasWaited = false;
   #hasAsked = false;
-  #predecessor: Socket | undefined;
   #successor: Socket | undefined;
   #readyTimer: NodeJS.Timeout | undefined;
 
@@ -90,6 +91,7 @@ export class PodTurn {
   async take(stop: Promise<void>, log: Log, isPrepared = (): boolean => true): Promise<boolean> {
     let isStopped = false;
     void stop.then(() => (isStopped = true));
+
     try {
       while (!(await this.#tryLock())) {
         await this.#wait(log, isPrepared);
@@ -102,12 +104,13 @@ export class PodTurn {
         cause,
       });
     }
+
     return !isStopped;
   }
 
   /** Takes or keeps the turn, unless another process runs the daemon or stands by. */
   async takeIfAlone(): Promise<boolean> {
-    return this.#predecessor === undefined && (await this.#tryLock().catch(() => false));
+    return this.#predecessors.size === 0 && (await this.#tryLock().catch(() => false));
   }
 
   /**
@@ -118,9 +121,12 @@ export class PodTurn {
   started(isReady: () => boolean, log: Log, settleMs = SETTLE_MS): void {
     const path = join(tmpdir(), MARKER);
     let sinceMs: number | undefined;
+
     const check = (): void => {
-      sinceMs = this.#hasWaited && !isReady() ? undefined : (sinceMs ?? monotonicMs());
+      const isWaiting = this.#hasWaited && !isReady();
+      sinceMs = isWaiting ? undefined : (sinceMs ?? monotonicMs());
       if (sinceMs === undefined || monotonicMs() - sinceMs < settleMs) return;
+
       clearInterval(this.#readyTimer);
       try {
         writeFileSync(path, '', { flag: 'wx' });
@@ -129,6 +135,7 @@ export class PodTurn {
           log.error({ err, path }, "cannot write the file that the pod's startup probe looks for");
       }
     };
+
     clearInterval(this.#readyTimer);
     this.#readyTimer = setInterval(check, READY_POLL_MS);
     check();
@@ -144,16 +151,18 @@ export class PodTurn {
 
   close(): void {
     this.release();
-    this.#predecessor?.destroy();
+    for (const socket of this.#predecessors.values()) socket.destroy();
     this.#successor?.destroy();
   }
 
   async #tryLock(): Promise<boolean> {
     if (this.#turn !== undefined) return true;
     if (this.#successor !== undefined) return false;
+
     makeDirectory(this.#directory);
     const unlock = lockDirectory(this.#directory);
     if (unlock === undefined) return false;
+
     this.#turn = await this.#listen(unlock);
     this.#mayAsk = false;
     return true;
@@ -163,14 +172,25 @@ export class PodTurn {
     if (this.#mayAsk && !this.#hasWaited)
       log.info({}, 'the daemon of another pod serves this node until this one has listed the API objects');
     this.#hasWaited = true;
-    // The holder may not listen yet, or may be handing over to a third process, which is then asked next.
-    if (this.#mayAsk && this.#predecessor === undefined && isPrepared()) {
-      if (!this.#hasAsked) log.info({}, 'taking over from the daemon of another pod on this node');
-      this.#hasAsked = true;
-      this.#predecessor = held(connect(this.#socket), () => (this.#predecessor = undefined));
-      this.#predecessor.write('1');
-    }
+
+    if (this.#mayAsk && isPrepared()) this.#askHolder(log);
     await sleep(this.#successor === undefined ? POLL_MS : READY_POLL_MS);
+  }
+
+  /**
+   * The holder may not listen yet. A third process may also get the lock, even from a holder that this one
+   * has asked. Each holder creates the socket file again, so its date tells them apart.
+   */
+  #askHolder(log: Log): void {
+    const holder = statSync(this.#socket, { throwIfNoEntry: false })?.mtimeMs;
+    if (holder === undefined || this.#predecessors.has(holder)) return;
+
+    if (!this.#hasAsked) log.info({}, 'taking over from the daemon of another pod on this node');
+    this.#hasAsked = true;
+
+    const socket = held(connect(this.#socket), () => this.#predecessors.delete(holder));
+    this.#predecessors.set(holder, socket);
+    socket.write('1');
   }
 
   async #listen(unlock: () => void): Promise<Turn> {
@@ -182,6 +202,7 @@ export class PodTurn {
           socket.destroy();
           return;
         }
+
         const timer = setTimeout(resolve, Math.max(GREETING_MS, earliestMs - monotonicMs()), 'handover');
         this.#successor = held(socket, () => {
           clearTimeout(timer);
@@ -189,6 +210,7 @@ export class PodTurn {
         });
       });
     });
+
     try {
       await claimSocket(this.#socket);
       await once(server.listen(this.#socket), 'listening');
@@ -196,6 +218,7 @@ export class PodTurn {
       unlock();
       throw error;
     }
+
     return { unlock, server, asked };
   }
 

@@ -95,6 +95,22 @@ void tap.test('of two new processes, each gets its turn', async (t) => {
   t.equal(new Set(await Promise.all(turns)).size, 2);
 });
 
+void tap.test('a process that has asked asks again if a third one gets the lock first', async (t) => {
+  const start = nodeFor(t);
+  const old = start();
+  await old.take(never, log);
+  const taken = start().take(never, log);
+  await old.asked;
+
+  old.release();
+  const third = start();
+  await third.take(never, log);
+  await until('the third process is asked', 10_000, () => third.canSuccessorTakeOver);
+
+  third.release();
+  t.ok(await taken);
+});
+
 void tap.test('the startup probe of a successor succeeds only when its daemon is ready', async (t) => {
   const start = nodeFor(t);
   const marker = join(tmpdir(), 'overlayd-has-taken-over');
