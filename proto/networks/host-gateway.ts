@@ -33,11 +33,16 @@ export function isGatewayReserved(network: Network, family: 4 | 6): boolean {
   return value === BOTH_FAMILIES || value === String(family) || needsHostGateway(network);
 }
 
+/** The gateway address in the definition, whether a user named it or not. */
+export function gatewayOf(network: Network, family: 4 | 6): string | undefined {
+  return family === 4 ? network.gateway : network.gateway6;
+}
+
 /** The gateway address that a user named, if any. */
 export function userGatewayOf(network: Network, family: 4 | 6): string | undefined {
   if (isGatewayReserved(network, family)) return undefined;
 
-  const gateway = family === 4 ? network.gateway : network.gateway6;
+  const gateway = gatewayOf(network, family);
   return gateway === '' ? undefined : gateway;
 }
 

@@ -28,7 +28,7 @@ interface OptionRow {
    * default, `true` has the level 1.
    */
   readonly levelOf?: (text: string) => number;
-  /** The value is a list, so no value that is on can stand in for another. */
+  /** The value is a list, so any change of it counts as a loss of the protection. */
   readonly isList?: true;
   /**
    * The option works only with the hosts as the network's gateway. With `nat`, a network without masquerading

@@ -5,14 +5,7 @@
  * That default is not written into the definition. So hosts of all releases agree on the record, and a chosen
  * subnet can still change.
  */
-import {
-  BOTH_FAMILIES,
-  RESERVED_GATEWAY_LABEL,
-  gatewayObstacle,
-  isGatewayReserved,
-  needsHostGateway,
-  userGatewayOf,
-} from '../../../proto/networks/host-gateway.ts';
+import { gatewayOf, userGatewayOf } from '../../../proto/networks/host-gateway.ts';
 import { GATEWAY_OPTIONS } from '../../../proto/networks/options.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -24,10 +17,11 @@ export {
   BOTH_FAMILIES,
   RESERVED_GATEWAY_LABEL,
   gatewayObstacle,
+  gatewayOf,
   isGatewayReserved,
   needsHostGateway,
   userGatewayOf,
-};
+} from '../../../proto/networks/host-gateway.ts';
 
 /** The address fields of a network in the cluster's records, the configuration or the admin API. */
 export type Addressing = {
@@ -41,11 +35,6 @@ export function subnetOf(network: Addressing, family: 4 | 6): string | undefined
 
 export function listSubnets({ subnet, subnet6 }: Addressing): string[] {
   return [subnet, subnet6].filter((each) => each !== undefined);
-}
-
-/** The gateway address in the definition, whether a user named it or not. */
-export function gatewayOf(network: Addressing, family: 4 | 6): string | undefined {
-  return family === 4 ? network.gateway : network.gateway6;
 }
 
 /**

@@ -100,6 +100,11 @@ export function optionOf<K extends OptionKey>({ labels = {} }: Labelled, key: K)
   return row.ifUnknown ?? row.default;
 }
 
+/** The network's value of the option, as an update would name it. */
+export function updateValueOf(network: Labelled, key: OptionKey): string | boolean {
+  return optionOf(network, key) ?? DEFAULT_WORD;
+}
+
 export function optionsOf(network: Labelled, keys: readonly OptionKey[] = OPTION_KEYS): GivenOptions {
   return Object.fromEntries(keys.map((key) => [key, optionOf(network, key)]));
 }

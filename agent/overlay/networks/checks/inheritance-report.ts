@@ -17,7 +17,7 @@ import { quoted } from '../../../platform/base/shell.ts';
 import { StateFile, listUnder } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
-import { NETWORK_OPTIONS, encryptCommand, optionOf } from '../options.ts';
+import { DEFAULT_WORD, NETWORK_OPTIONS, defaultText, encryptCommand, optionOf } from '../options.ts';
 import type { Labels } from '../options.ts';
 import { recreation } from '../subnets/route-overlaps.ts';
 
@@ -115,7 +115,7 @@ export class InheritanceReport {
 
 function valueTextOf(labels: Labels, key: Entry['key']): string {
   const value = key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key);
-  return `${value ?? 'default'}`;
+  return `${value ?? DEFAULT_WORD}`;
 }
 
 /** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
@@ -141,7 +141,8 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
     };
   }
 
-  const { name: option, default: unset = 'default' } = NETWORK_OPTIONS[key];
+  const { name: option } = NETWORK_OPTIONS[key];
+  const unset = defaultText(key);
   const update = (to: string): string => `"overlayd networks update ${name} --opt ${option}=${quoted(to)}"`;
   const check = key === 'policy' || key === 'guard' ? key : 'network';
 
@@ -172,7 +173,7 @@ function findingOf(name: string, { key, former, value, merge }: Entry): Finding 
       cure:
         key === 'policy'
           ? `If you do not want that, run ${update('off')}. Stored rules are kept too: see "overlayd policy show ${name}".`
-          : `If you do not want that, run ${update(`${unset}`)}.`,
+          : `If you do not want that, run ${update(unset)}.`,
     };
   }
 

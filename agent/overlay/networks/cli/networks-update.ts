@@ -16,6 +16,7 @@ import {
   optionOf,
   optionText,
   updateChoices,
+  updateValueOf,
 } from '../options.ts';
 import type { NetworkUpdate, OptionKey } from '../options.ts';
 import type { NetworkDetail } from '../schemas.ts';
@@ -73,10 +74,7 @@ export function updateCommand(context: CliContext): Command {
 function shownValues(network: NetworkDetail, update: NetworkUpdate): string[] {
   const used = UPDATABLE_KEYS.filter((key) => key in update || isSet(key, optionOf(network, key)));
   const shown = new Set([...ALWAYS_SHOWN, ...used]);
-  const values = Array.from(
-    shown,
-    (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? DEFAULT_WORD}`,
-  );
+  const values = Array.from(shown, (key) => `${NETWORK_OPTIONS[key].name}=${updateValueOf(network, key)}`);
 
   if (update.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
   return values;

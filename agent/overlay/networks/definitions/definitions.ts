@@ -501,8 +501,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
 
-    const hasLostOption = this.lostOptions().some(({ name }) => name === definition.name);
-    const isAgreed = network.made === agreed && !hasLostOption;
+    const hasLostOption = (): boolean => this.lostOptions().some(({ name }) => name === definition.name);
+    const isAgreed = network.made === agreed && !hasLostOption();
     const isRedundant = !isChange(definition, update) && (!setsOptions(update) || isAgreed);
     if (isRedundant) return definition;
 

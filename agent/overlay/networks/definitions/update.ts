@@ -15,6 +15,7 @@ import {
   optionLabels,
   optionOf,
   refuseUnguardedPolicy,
+  updateValueOf,
 } from '../options.ts';
 import type { NetworkUpdate, OptionKey } from '../options.ts';
 import { recreation } from '../subnets/route-overlaps.ts';
@@ -24,7 +25,7 @@ type UpdatableKey = (typeof UPDATABLE_KEYS)[number];
 /** Whether the network lacks any value of the update. */
 export function isChange(network: NetworkDefinition, update: NetworkUpdate): boolean {
   const differs = (key: UpdatableKey): boolean =>
-    update[key] !== undefined && update[key] !== (optionOf(network, key) ?? DEFAULT_WORD);
+    update[key] !== undefined && update[key] !== updateValueOf(network, key);
   return UPDATABLE_KEYS.some(differs) || (update.encrypted === true && !network.encrypted);
 }
 
