@@ -1,0 +1,19 @@
+/** What every step of a history (steps.ts) gets. */
+import type { Host } from './host.ts';
+import type { Promises } from './promises.ts';
+import type { World } from './world.ts';
+
+export interface Context {
+  readonly world: World;
+  readonly promises: Promises;
+  readonly host: Host;
+  readonly newHost: (name: string) => Host;
+}
+
+export type Actor = Pick<Context, 'world' | 'host'>;
+
+/** The result is shown in the trace. A Refusal means that the step was not executed. */
+export type Step = (context: Context, ...words: string[]) => unknown;
+
+export const clockOf = ({ scheduler }: World, { machine }: Host): number =>
+  scheduler.now + machine.clockErrorMs;
