@@ -29,13 +29,20 @@ netnsTest('every host that may use a network lists its containers', [], async (t
   await t.test('the option applies to running containers, also on a host without one', async (test) => {
     test.notOk(existsSync(viewer.view().socketPath));
     await admin('update', 'web', '--opt', 'discovery');
-    for (const each of [viewer, owner, worker]) await each.lists('app');
+    for (const each of [viewer, owner]) await each.lists('app');
     await viewer.lists('db', 'private');
     test.notOk(existsSync(worker.view('private').socketPath), 'a worker gets only its networks');
     const { text } = await viewer.view().ask('/containers/app/json');
     test.match(JSON.parse(text), { Config: { Labels: { route: 'app', 'overlayd.host': 'h2' } } });
     test.notMatch(text, /secret|private/);
     test.match(await viewer.daemon.client('networks', 'inspect', 'web'), { stdout: /^discovery +yes$/m });
+  });
+
+  await t.test('a worker lists its own containers, and its doctor does not miss them', async (test) => {
+    await worker.lists('app job');
+    const { stdout } = await worker.daemon.client('doctor', '--all');
+    test.match(stdout, /omits these containers.*trial/s);
+    test.notMatch(stdout, /job\s+on\s+h3/);
   });
 
   await t.test("the doctor's fix adds the containers of workers", (test) =>

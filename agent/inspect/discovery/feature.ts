@@ -74,8 +74,8 @@ export class DiscoveryFeature implements Feature {
   }
 
   findings(): Finding[] {
-    const { gossip, state, networks } = this.#options;
-    const isWorker = (host: string): boolean => state.rights.isWorker(host);
+    const { gossip, networks } = this.#options;
+    const isWorker = (host: string): boolean => this.#isOtherWorker(host);
     const isOlder = (host: string): boolean =>
       hostState(gossip, host, CAPABILITY.discovery) === 'older-version';
 
@@ -166,7 +166,7 @@ export class DiscoveryFeature implements Feature {
   }
 
   #openView(served: Served): NetworkView {
-    const { gossip, reconciler, state } = this.#options;
+    const { gossip, reconciler } = this.#options;
     const { id } = served.network;
 
     return new NetworkView({
@@ -178,12 +178,18 @@ export class DiscoveryFeature implements Feature {
         host === gossip.swim.self.name
           ? [...this.#textsFor(id, host).values()]
           : this.#exchange.ask(host, id, digests),
-      isWorker: (host) => state.rights.isWorker(host),
+      isWorker: (host) => this.#isOtherWorker(host),
       isRestarting(host) {
         const member = gossip.swim.member(host);
         return member?.state === 'alive' || member?.hasStopped === true;
       },
     });
+  }
+
+  /** A view trusts its own host, because a user who starts containers there already controls its proxy. */
+  #isOtherWorker(host: string): boolean {
+    const { gossip, state } = this.#options;
+    return host !== gossip.swim.self.name && state.rights.isWorker(host);
   }
 
   #trackViewed(): void {

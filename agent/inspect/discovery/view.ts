@@ -44,6 +44,7 @@ export interface ViewOptions {
   readonly endpoints: () => Iterable<Winner> | undefined;
   readonly changed: Watchable;
   readonly fetch: Fetch;
+  /** False for this host, whatever its role. */
   readonly isWorker: (host: string) => boolean;
   /** Whether a host whose records are held has announced the stop of its daemon, or is back already. */
   readonly isRestarting: (host: string) => boolean;
