@@ -2,7 +2,7 @@
  * Unchanged Traefik and Prometheus run on the first host, and find the containers of both hosts through the
  * Docker API of a network with `--opt discovery`. They mount its directory, and not Docker's socket.
  */
-import { statSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Test } from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
@@ -24,7 +24,6 @@ type Application = keyof typeof HOST_NAMES;
 const TRAEFIK_FLAGS = [
   '--providers.docker.endpoint=unix:///view/docker.sock',
   '--providers.docker.exposedbydefault=false',
-  '--providers.docker.allowemptyservices=true',
   '--providers.providersthrottleduration=100ms',
   '--entrypoints.http.address=:80',
   '--api.insecure',
@@ -125,13 +124,7 @@ class Tools {
     };
     return new Tools(
       await start('traefik', IMAGES.traefik.name, ...TRAEFIK_FLAGS),
-      await start(
-        'prometheus',
-        `--group-add=${statSync(hosts.daemon(0).socket).gid}`,
-        '-v',
-        `${config}:/etc/prometheus/prometheus.yml:ro`,
-        IMAGES.prometheus.name,
-      ),
+      await start('prometheus', '-v', `${config}:/etc/prometheus/prometheus.yml:ro`, IMAGES.prometheus.name),
     );
   }
 

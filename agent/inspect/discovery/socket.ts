@@ -3,7 +3,7 @@
  * clients. No client can make another one wait, or make the daemon buffer without a limit.
  */
 import { once } from 'node:events';
-import { chmod, lchown, mkdir } from 'node:fs/promises';
+import { chmod, chown, mkdir } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -56,17 +56,14 @@ export class DiscoverySocket {
     });
   }
 
-  /** The directory is never removed, because a container that has mounted it would not see its successor. */
+  /** `groupId` is the group of the admin socket, if that is not the daemon's own. */
   async listen(path: string, groupId: number | undefined): Promise<void> {
     const server = this.#server;
-    await mkdir(dirname(path), { recursive: true });
-    // The service's umask would keep a container's user out.
-    for (const directory of [dirname(path), dirname(dirname(path))]) await chmod(directory, 0o755);
+    await prepareDirectory(dirname(path), groupId);
     await claimSocket(path);
     const listener = { listen: () => once(server.listen(path), 'listening'), close: () => this.close() };
-    await listenOn(listener, path, 0o660);
+    await listenOn(listener, path, 0o666);
     server.on('error', (err) => this.#options.log.debug({ err, path }, 'a connection could not be accepted'));
-    if (groupId !== undefined) await lchown(path, -1, groupId);
   }
 
   /** Call about once a minute. */
@@ -135,4 +132,19 @@ export class DiscoverySocket {
     response.once('close', () => this.#streams.delete(response));
     if (monotonicMs() - this.#lastEvent.atMs < REPLAY_MS) response.write(this.#lastEvent.line);
   }
+}
+
+/**
+ * Any user may connect to a socket, and the parent of its directory keeps the users of the host out. A
+ * container's mount begins below that parent, so the container needs no group.
+ *
+ * The directory is never removed, because a container that has mounted it would not see its successor. Docker
+ * or an earlier run may have created both directories, so their permissions are always set.
+ */
+async function prepareDirectory(directory: string, groupId: number | undefined): Promise<void> {
+  const parent = dirname(directory);
+  await mkdir(directory, { recursive: true });
+  await chown(parent, process.geteuid!(), groupId ?? process.getegid!());
+  await chmod(parent, 0o750);
+  await chmod(directory, 0o755);
 }

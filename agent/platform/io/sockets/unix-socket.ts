@@ -85,8 +85,9 @@ export async function serveOn(
  */
 export async function listenOn(app: Listener, path: string, mode: number, key = 'socket'): Promise<void> {
   // The umask restricts the file from its creation on, before the chmod. It applies to the whole process, so
-  // it keeps the owner's permissions, which a directory that is created meanwhile needs.
-  const umask = process.umask(0o077 & ~mode);
+  // it keeps the owner's permissions, which a directory that is created meanwhile needs, and opens no such
+  // file to other users.
+  const umask = process.umask(0o007 | (0o070 & ~mode));
   try {
     await app.listen({ path });
     await chmod(path, mode);

@@ -1,6 +1,6 @@
 /** The Docker API of a network on its socket, with good, careless and stuck clients. */
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -16,9 +16,11 @@ import { Scene } from './scene.ts';
 
 const WAIT_MS = 30_000;
 
-async function serve(t: Test) {
+/** `prepare` gets the directory of the socket before the socket is opened. */
+async function serve(t: Test, prepare?: (directory: string) => void) {
   const directory = mkdtempSync(join(tmpdir(), 'ovd-view-'));
   const path = join(directory, 'discovery/web/docker.sock');
+  prepare?.(dirname(path));
   const scene = new Scene();
   const socket = new DiscoverySocket({
     network: () => scene.network,
@@ -127,9 +129,22 @@ await tap.test("a container's user can reach the socket despite the service's um
   const umask = process.umask(0o077);
   const { path } = await serve(t).finally(() => process.umask(umask));
   t.strictSame(
-    [path, dirname(path)].map((each) => statSync(each).mode & 0o777),
-    [0o660, 0o755],
+    [path, dirname(path), dirname(dirname(path))].map((each) => statSync(each).mode & 0o777),
+    [0o666, 0o755, 0o750],
   );
+});
+
+await tap.test('a directory of an earlier run stays, and its parent admits no earlier group', async (t) => {
+  let inode = 0;
+  const { path } = await serve(t, (directory) => {
+    mkdirSync(directory, { recursive: true });
+    chmodSync(dirname(directory), 0o755);
+    if (process.geteuid!() === 0) chownSync(dirname(directory), 4_242, 4_242);
+    inode = statSync(directory).ino;
+  });
+  t.equal(statSync(dirname(path)).ino, inode, "a container's mount stays valid");
+  const { mode, uid, gid } = statSync(dirname(dirname(path)));
+  t.strictSame([mode & 0o777, uid, gid], [0o750, process.geteuid!(), process.getegid!()]);
 });
 
 await tap.test('a client that subscribes after it has listed misses no change', async (t) => {
