@@ -11,7 +11,6 @@ services:
     command:
       - --providers.docker.endpoint=unix:///view/docker.sock
       - --providers.docker.exposedbydefault=false
-      - --providers.docker.allowemptyservices=true
       - --entrypoints.https.address=:443
       - --entrypoints.https.http.tls.certresolver=letsencrypt
       - --certificatesresolvers.letsencrypt.acme.tlschallenge=true
@@ -22,7 +21,6 @@ services:
   prometheus:
     image: prom/prometheus
     restart: unless-stopped
-    group_add: ['0'] # the output of: stat -c %g /run/overlayd/overlayd.sock
     ports: ['127.0.0.1:9090:9090']
     volumes: ['/run/overlayd/discovery/web:/view:ro', './prometheus.yml:/etc/prometheus/prometheus.yml:ro']
 
@@ -39,6 +37,7 @@ services:
       - overlayd.service=app
       - traefik.enable=true
       - traefik.http.routers.app.rule=Host(`app.example.org`)
+      - traefik.http.services.app.loadbalancer.server.port=8000
       - prometheus.scrape=true
 
 networks:
