@@ -2,11 +2,11 @@
  * Two hosts that have only systemd, Docker and a copy of the Debian package, for the commands that a document
  * gives with the prompts `a#` and `b#`.
  */
-import { readFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
-import { run } from '../../agent/demo/process.ts';
+import { run, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { testbedFor } from '../netns/cluster.ts';
@@ -18,6 +18,7 @@ import { engineProblem } from './engine.ts';
 
 export type HostName = 'a' | 'b';
 
+const WAIT_MS = 180_000;
 const BUILD_PACKAGE = fileURLToPath(new URL('packaging/deb.sh', PROGRAM_ROOT));
 const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp "$(command -v busybox)" bin &&
   for name in httpd mkdir ping sh sleep wget; do ln -s busybox bin/$name; done && tar -c bin | docker import - busybox`;
@@ -96,6 +97,20 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
 /** The output of a command line that may fail, including its standard error. */
 export function outputOf(host: SystemdHost, line: string): Promise<string> {
   return shell(host, `{ ${line}; } 2>&1 || true`);
+}
+
+/** Repeats a command line until its output matches. */
+export async function untilPrinted(host: SystemdHost, line: string, promised: RegExp): Promise<void> {
+  let output = '';
+  await until(line, WAIT_MS, async () => promised.test((output = await outputOf(host, line)))).catch(() => {
+    throw new Error(`${line}: expected ${promised}, but got: ${output}`);
+  });
+}
+
+/** Writes a file below the directory in which `shell` runs. */
+export function save({ directory }: SystemdHost, name: string, text: string): void {
+  mkdirSync(dirname(join(directory, name)), { recursive: true });
+  writeFileSync(join(directory, name), text);
 }
 
 /** Each command comes with the output that the document shows below it. */

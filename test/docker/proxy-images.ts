@@ -7,6 +7,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run, runNow } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import type { SystemdHost } from '../netns/systemd-host.ts';
+import { shell } from './bare-hosts.ts';
 
 export const IMAGES = {
   traefik: { name: 'traefik:v3.7', settings: ['ENTRYPOINT ["/bin/traefik"]', 'EXPOSE 80'] },
@@ -63,4 +65,9 @@ export async function prepareImage(
   if (status !== 0) throw new Error(`tar: ${stderr}`);
   const { name, settings } = IMAGES[program];
   return ['import', ...settings.flatMap((setting) => ['-c', setting]), `${root}.tar`, name];
+}
+
+export async function importImage(host: SystemdHost, program: Program, authority: string): Promise<void> {
+  const words = await prepareImage(program, host.directory, authority);
+  await shell(host, `docker ${words.map((word) => `'${word}'`).join(' ')}`);
 }

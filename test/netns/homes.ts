@@ -43,6 +43,14 @@ export async function addServer(testbed: HostTestbed): Promise<Host> {
   return host;
 }
 
+/** Starts a web server that responds with the address of its client. */
+export async function serveAddress(host: Host, port: number): Promise<void> {
+  const script = `http.createServer(({ socket }, response) => response.end(socket.remoteAddress))
+    .listen(${port}, '0.0.0.0', () => console.log('ready'))`;
+  const child = host.spawn([process.execPath, '-e', script]);
+  await until(`${host.name} listens`, WAIT_MS, () => child.log().includes('ready'));
+}
+
 export class Home {
   readonly router: Host;
   readonly subnet: string;

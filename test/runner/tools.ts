@@ -144,7 +144,8 @@ const RUNTIMES = [
   {
     name: 'dnsmasq',
     what: 'dnsmasq',
-    files: /^test\/(\w+\/(docker-)?dns-rules\b|docker\/podman\.|soak\/(nomad|docker-proxy-guide)\.)/,
+    files:
+      /^test\/(\w+\/(docker-)?dns-rules\b|docker\/podman\.|soak\/(nomad|docker-(proxy-guide|self-hosting))\.)/,
     script: 'unpack-packages.sh',
     args: ['dnsmasq-base'],
   },
@@ -189,14 +190,14 @@ const RUNTIMES = [
   {
     name: 'traefik',
     what: 'Traefik',
-    files: /^test\/(docker\/discovery|soak\/docker-proxy-guide)\./,
+    files: /^test\/(docker\/discovery|soak\/docker-(proxy-guide|self-hosting))\./,
     script: 'conda-program.sh',
     args: ['traefik=3', 'traefik'],
   },
   {
     name: 'caddy',
     what: 'Caddy',
-    files: /^test\/soak\/docker-proxy-guide\./,
+    files: /^test\/soak\/docker-(proxy-guide|self-hosting)\./,
     script: 'conda-program.sh',
     args: ['caddy', 'caddy'],
   },

@@ -3,16 +3,25 @@
  * examples/proxy. A third machine of the test bed is the DNS server and the client. It also stands in for
  * Let's Encrypt, with Caddy's ACME server and a local root certificate.
  */
-import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { copyFileSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { IMPORT_NGINX, bareHostsProblem, outputOf, shell, startBareHosts } from '../docker/bare-hosts.ts';
+import { ACME_SERVER, rootCertificateOf, startAcmeServer } from '../docker/acme-server.ts';
+import {
+  IMPORT_NGINX,
+  bareHostsProblem,
+  outputOf,
+  save,
+  shell,
+  startBareHosts,
+  untilPrinted,
+} from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
-import { prepareImage, programPath, programsProblem } from '../docker/proxy-images.ts';
+import { importImage, programsProblem } from '../docker/proxy-images.ts';
 import { dnsmasqProblem, startDnsmasq } from '../netns/dns-bed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import type { SystemdHost } from '../netns/systemd-host.ts';
@@ -21,7 +30,6 @@ import { tokenIn } from '../netns/tokens.ts';
 const PAGE = 'docs/guides/proxy.md';
 const WAIT_MS = 180_000;
 const SITE = 'app.example.org';
-const ACME_SERVER = 'acme-v02.api.letsencrypt.org';
 /** With a fair choice between two replicas, one gets all these requests once in 500 billion runs. */
 const REQUESTS = 40;
 /** The commands that are repeated until they print what the page promises. */
@@ -36,18 +44,6 @@ type Hosts = Record<HostName, SystemdHost>;
 
 const read = (path: string): string => readFileSync(new URL(path, PROGRAM_ROOT), 'utf8');
 const section = (heading: string): DocumentedCommands => new DocumentedCommands(PAGE, heading);
-
-function save({ directory }: SystemdHost, name: string, text: string): void {
-  mkdirSync(dirname(join(directory, name)), { recursive: true });
-  writeFileSync(join(directory, name), text);
-}
-
-async function untilPrinted(host: SystemdHost, line: string, promised: RegExp): Promise<void> {
-  let output = '';
-  await until(line, WAIT_MS, async () => promised.test((output = await outputOf(host, line)))).catch(() => {
-    throw new Error(`${line}: expected ${promised}, but got: ${output}`);
-  });
-}
 
 async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promise<void> {
   for (const [name, line] of commands.prompted()) {
@@ -68,34 +64,15 @@ class Outside {
 
   constructor(proxy: Host) {
     this.machine = proxy.testbed.addHost();
-    this.rootCertificate = join(this.machine.scratch, 'caddy/pki/authorities/local/root.crt');
+    this.rootCertificate = rootCertificateOf(this.machine);
     this.#proxy = proxy.ipv4;
   }
 
   async startServers(): Promise<void> {
-    const { ipv4, scratch } = this.machine;
+    const { ipv4 } = this.machine;
     const records = [`--host-record=${SITE},${this.#proxy}`, `--host-record=${ACME_SERVER},${ipv4}`];
     await startDnsmasq(this.machine, ipv4, records);
-    writeFileSync(
-      join(scratch, 'Caddyfile'),
-      `{
-        admin off
-        skip_install_trust
-      }
-      ${ACME_SERVER} {
-        tls internal
-        rewrite /directory /acme/local/directory
-        acme_server
-      }`,
-    );
-    // The server looks up the names that it validates, so it gets its own resolv.conf.
-    const script = `cd ${scratch} && echo nameserver ${ipv4} >resolv.conf && mount --bind resolv.conf /etc/resolv.conf &&
-      XDG_DATA_HOME=$PWD XDG_CONFIG_HOME=$PWD exec ${programPath('caddy')} run`;
-    const server = this.machine.spawn(['unshare', '--mount', 'sh', '-c', script]);
-    await until('the ACME server is up', WAIT_MS, () => {
-      if (!server.running) throw new Error(server.log());
-      return existsSync(this.rootCertificate) && server.log().includes('certificate obtained successfully');
-    });
+    await startAcmeServer(this.machine, ipv4);
   }
 
   /** A command that prints one line: the page of the site, or the error. */
@@ -127,10 +104,8 @@ async function prepare(hosts: Hosts, outside: Outside): Promise<void> {
   }
   await shell(hosts.b, `overlayd join ${tokenIn(await shell(hosts.a, 'overlayd init'))}`);
   await shell(hosts.a, IMPORT_NGINX);
-  for (const program of ['traefik', 'prometheus', 'caddy'] as const) {
-    const words = await prepareImage(program, hosts.a.directory, outside.rootCertificate);
-    await shell(hosts.a, `docker ${words.map((word) => `'${word}'`).join(' ')}`);
-  }
+  for (const program of ['traefik', 'prometheus', 'caddy'] as const)
+    await importImage(hosts.a, program, outside.rootCertificate);
 }
 
 /** Unlike the page's application, these replicas keep connections open for a connection pool. */

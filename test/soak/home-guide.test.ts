@@ -14,7 +14,7 @@ import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { ANSWER_SECONDS } from '../netns/answers.ts';
 import { nft } from '../netns/gateway-host.ts';
 import { missing, rootTest } from '../netns/guard.ts';
-import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf } from '../netns/homes.ts';
+import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf, serveAddress } from '../netns/homes.ts';
 import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 
@@ -174,14 +174,6 @@ async function checkLimits(
     /^rows$/m.test(await outputOf(home, fetch)),
   );
   t.match(await outputOf(server, 'overlayd networks attach data'), /may not use network "data"/);
-}
-
-/** Starts a web server that responds with the address of its client. */
-async function serveAddress(host: Host, port: number): Promise<void> {
-  const script = `http.createServer(({ socket }, response) => response.end(socket.remoteAddress))
-    .listen(${port}, '0.0.0.0', () => console.log('ready'))`;
-  const child = host.spawn([process.execPath, '-e', script]);
-  await until(`${host.name} listens`, WAIT_MS, () => child.log().includes('ready'));
 }
 
 /** nginx stands for the mail server. */
