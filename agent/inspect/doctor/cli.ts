@@ -15,6 +15,8 @@ import { DEFAULT_DOCKER_SOCKET } from '../../platform/config/defaults.ts';
 import type { Group, GroupedFinding } from './all-hosts.ts';
 
 const EFFECTS_SHOWN = 4;
+/** The doctor checks hosts, and cannot see a mistake such as a wrong port or a forgotten network. */
+const NEXT_STEP = 'If a connection fails, trace it with "overlayd explain FROM TO --port PORT".';
 const INDENT = ' '.repeat('[error] '.length);
 
 interface DoctorOptions extends ClientOptions {
@@ -97,7 +99,7 @@ function print(
   const [errors, warnings] = [count('error'), count('warn')];
   context.err(
     errors + warnings === 0
-      ? `overlayd: ${hasGaps ? 'not everything could be checked; see the notes' : 'no problems found'}\n`
+      ? `overlayd: ${hasGaps ? 'not everything could be checked; see the notes' : 'no problems found'}\n${NEXT_STEP}\n`
       : `overlayd: ${counted(errors, 'error')}, ${counted(warnings, 'warning')}\n`,
   );
 }

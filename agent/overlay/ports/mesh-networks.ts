@@ -93,6 +93,7 @@ function endpointsOf(
       isServing: isReported && isServing(backend),
       ...(endpoint.owner === self && { isLocal: true }),
       ...(backend.state === 'paused' && { isPaused: true }),
+      ...(backend.state === 'starting' && { isStarting: true }),
       ...(isAwaited(backend, (ip) => view.endpointWith(vni, ip)) && { isAwaited: true }),
     });
   }

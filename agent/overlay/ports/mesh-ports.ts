@@ -17,6 +17,8 @@ export interface MeshEndpoint {
   readonly ports: readonly PublishedPorts[];
   readonly isServing: boolean;
   readonly isPaused?: true;
+  /** The container awaits its first health check. */
+  readonly isStarting?: true;
   /** The container was serving when its host went down. */
   readonly isAwaited?: true;
   /** The container runs on this host. */
@@ -55,7 +57,10 @@ export interface MeshNetwork extends PortNetwork {
   readonly endpoints: readonly MeshEndpoint[];
 }
 
-export interface MeshBackend extends Pick<MeshEndpoint, 'isServing' | 'isPaused' | 'isAwaited' | 'isLocal'> {
+export interface MeshBackend extends Pick<
+  MeshEndpoint,
+  'isServing' | 'isPaused' | 'isStarting' | 'isAwaited' | 'isLocal'
+> {
   readonly ip: string;
   readonly port: number;
 }
@@ -191,7 +196,7 @@ class MeshTable {
     protocol: MeshProtocol,
     hostPort: number,
     port: number,
-    { ips, isServing, isPaused, isAwaited, isLocal }: MeshEndpoint,
+    { ips, isServing, isPaused, isStarting, isAwaited, isLocal }: MeshEndpoint,
   ): void {
     const backends = this.open(network, protocol, hostPort, port)?.backends;
     this.#backends++;
@@ -205,6 +210,7 @@ class MeshTable {
           port,
           isServing,
           ...(isPaused && { isPaused }),
+          ...(isStarting && { isStarting }),
           ...(isAwaited && { isAwaited }),
           ...(isLocal && { isLocal }),
         });

@@ -23,12 +23,14 @@ const check = 'services';
 export function servicesFindings(services: readonly NetworkService[]): Finding[] {
   const down = services.filter(({ service: { backends } }) => !backends.some(isServing));
   return limited(
-    down.map(({ network, service: { name, backends } }) => ({
-      check,
-      severity: 'warn',
-      what: `service "${name}" on network "${network}" has no healthy backend: ${statesOf(backends)}`,
-      ...adviceFor(name, backends),
-    })),
+    down.map(({ network, service: { name, backends } }): Finding => {
+      const service = `service "${name}" on network "${network}"`;
+      if (backends.length > 0 && backends.every(({ state }) => state === 'starting'))
+        return { check, severity: 'info', what: `the backends of ${service} await their first health check` };
+
+      const what = `${service} has no healthy backend: ${statesOf(backends)}`;
+      return { check, severity: 'warn', what, ...adviceFor(name, backends) };
+    }),
   );
 }
 

@@ -122,6 +122,11 @@ function conflictFindings({ protocol, hostPort, network, conflicts }: MeshPort):
 
 function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort): Finding[] {
   if ([...backends.values()].some(({ isServing }) => isServing)) return [];
+  if (backends.size > 0 && [...backends.values()].every(({ isStarting }) => isStarting)) {
+    const what = `the backends of port ${portKey(protocol, hostPort)} on network "${network.name}" await their first health check`;
+    return [{ check, severity: 'info', what }];
+  }
+
   const why = backends.size === 0 ? 'is running' : 'is healthy';
   const service = network.services.find((each) => each.protocol === protocol && each.hostPort === hostPort);
   const close = `"overlayd services unpublish ${quoted(service?.name ?? 'NAME')} ${portKey(protocol, hostPort)} --network ${network.name}"`;

@@ -90,7 +90,7 @@ void tap.test('a Docker that could not be examined gives no all-clear', async (t
     stdout: /Docker was not examined/,
     stderr: /not everything could be checked/,
   });
-  t.match(await doctor('none'), { status: 0, stderr: /no problems found/ });
+  t.match(await doctor('none'), { status: 0, stderr: /no problems found\n.*"overlayd explain / });
 });
 
 void tap.test('containers that Docker could not start without the daemon', async (t) => {

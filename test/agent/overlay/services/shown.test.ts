@@ -33,6 +33,14 @@ void t.test('the doctor names services without a healthy backend', async (test) 
   test.strictSame(others, []);
 });
 
+void t.test('a service is only a note while all its backends are starting', async (test) => {
+  const services = [service('web', 0, 'starting', 'starting'), service('api', 1, 'starting', 'unhealthy')];
+  test.match(servicesFindings(services), [
+    { severity: 'info', what: /service "web" .* await their first health check/, cure: undefined },
+    { severity: 'warn', what: /"api" .* 1 starting, 1 unhealthy/ },
+  ]);
+});
+
 void t.test('an outage outlasts the records of a dead host, but not a removal', async (test) => {
   const outages = new Outages();
   let isDown = false;
