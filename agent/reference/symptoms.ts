@@ -21,6 +21,10 @@ export const SYMPTOMS: readonly Symptom[] = [
     ],
     causes: [
       [
+        'A container is not listed, because it was started without `--network`, or Compose lacks `external: true`.',
+        'Run `docker network connect blue web`, or [correct the Compose file](docker.md#compose).',
+      ],
+      [
         'The containers are on different networks. Names resolve only within a network.',
         'Attach both to one network: `docker network connect blue web`.',
       ],
@@ -76,6 +80,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         "The container's outbound rules do not allow the destination. They can also keep [outside names](../reference/policy.md#dns-queries) from resolving.",
         '`overlayd flows --denied` lists the flow; [add a rule](policy.md#limit-outgoing-connections).',
       ],
+      [
+        'The address is in the subnet of an overlay network, which hides the outside machine.',
+        'Recreate that network with [another subnet](networks.md#choose-the-subnet).',
+      ],
       ['overlayd runs with `host-link: off`.', 'Remove that option and restart overlayd.'],
     ],
   },
@@ -85,10 +93,18 @@ export const SYMPTOMS: readonly Symptom[] = [
     commands: [
       ['overlayd services', 'is the port listed, and on which host?'],
       ['overlayd doctor', 'why is it not open on this host?'],
+      [
+        'overlayd explain 203.0.113.7 host-a --port 8080',
+        "does the host's firewall or a policy drop this client?",
+      ],
       ['docker exec web netstat -ltn', 'does the server listen on 0.0.0.0?'],
     ],
     causes: [
       ['The server listens on 127.0.0.1 inside the container.', 'Make it listen on `0.0.0.0`.'],
+      [
+        'The client is a container, and connects to `web:8080` for `-p 8080:80`.',
+        "Inside the network, use the container's port: `web:80`.",
+      ],
       [
         'The client connects to another host. A port opens only on the host of its container.',
         'Connect to that host, or open another port on all hosts with `overlayd services publish web 8081:80`; see [mesh ports](ports.md#mesh-ports).',

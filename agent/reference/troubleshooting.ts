@@ -10,7 +10,7 @@ import type { Symptom } from './symptoms.ts';
 export function troubleshootingPage(): string {
   return [
     '# Troubleshooting',
-    'Run `overlayd doctor` first, as root, on each host involved. It prints what is wrong and how to fix it. Then look for your symptom:',
+    'Run `overlayd doctor` first, as root, on each host involved. It prints what is wrong with the host, and how to fix it. For one connection that fails, run `overlayd explain FROM TO --port PORT`. Then look for your symptom:',
     SYMPTOMS.map(({ title }) => `- [${title}](#${anchorOf(title)})`).join('\n'),
     'The examples use the network `blue` and the containers `web` and `db`. With Podman, write `podman` for `docker`. The reference explains the [findings of the doctor](../reference/findings.md), the [causes that `explain` names](../reference/status-page.md#follow-a-packet) and the reasons for [dropped frames](../reference/drop-reasons.md).',
     ...SYMPTOMS.flatMap(symptomSection),

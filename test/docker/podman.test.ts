@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import type { Finding } from '../../agent/platform/base/findings/finding.ts';
+import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
@@ -118,6 +119,29 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     sub.equal(await attachmentOf('db', 'green'), undefined);
     sub.equal(await podman.sh(`podman exec db ${fetchPage('app')}`), app, 'names still resolve');
   });
+
+  await t.test(
+    '"explain" helps with a forgotten network, a missing one, and a published port',
+    async (sub) => {
+      const explain = (args: string): Promise<string> => podman.sh(`overlayd explain ${args} 2>&1 || true`);
+      const podmanCommand = (text: string): string =>
+        commandsIn(text).find(({ command }) => command.startsWith('podman'))!.command;
+
+      await podman.sh('podman run -d --name stray my-server');
+      const connect = podmanCommand(await explain('stray web'));
+      await podman.sh(connect.replace('NETWORK CONTAINER', 'green stray'));
+      await podman.untilPrints(`podman exec stray ${fetchPage('web')}`, /^[0-9a-f]{12}$/);
+      sub.match(await explain('stray web --port 8080'), /Fix: .*connect to port 80\./);
+
+      await docker.sh('overlayd networks create grey && docker run -d --network grey --name far my-server');
+      await podman.untilPrints('overlayd explain stray far || true', /If Podman .* lacks it/);
+      await podman.sh(`${podmanCommand(await explain('stray far'))} && podman network connect grey stray`);
+      await podman.untilPrints(`podman exec stray ${fetchPage('far')}`, /^[0-9a-f]{12}$/);
+
+      await podman.sh('podman rm -f -t 0 stray && podman network rm grey');
+      await docker.sh('docker rm -f far');
+    },
+  );
 
   await t.test('"podman network reload" keeps a fixed address', async (sub) => {
     const before = await attachmentOf('web', 'green');

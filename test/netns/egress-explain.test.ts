@@ -128,8 +128,15 @@ for (const encrypted of withSoak([true], [false]))
     await until('real traffic adds rows', WAIT_MS, async () => (await rowCount()) !== '0');
     t.match(
       await terminal.type(`overlayd explain app ${PUBLIC[0]}`),
-      /h1: sends the packet to h2.*\n.*h2: passes.*\n.*h2 is the egress host/,
+      /h1: sends the packet to h2.*\n.*h2: passes.*\n.*firewall of h2 lets.*\n.*h2 is the egress host/,
     );
+
+    const egress = new Terminal(server);
+    await egress.type(
+      `nft 'table inet mine { chain forward { type filter hook forward priority 0; policy drop; }; }'`,
+    );
+    await (await fails('h1 sent, h2 firewall'))[0].typeAll(egress);
+    await arrives();
 
     server.ip('-6', 'route', 'del', 'default');
     const [route] = await fails('h1 sent, h2 no-route', undefined, [PUBLIC[1]]);

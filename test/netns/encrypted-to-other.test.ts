@@ -69,7 +69,11 @@ netnsTest(
     const explained = async (ip: string): Promise<unknown> =>
       (await a.json<Explanation>('explain', ipv4, ip)).legs;
     t.match(await explained('fd81::9'), [
-      { outcome: 'refused', reason: 'not-routed', detail: /is on "plain"\. Only "secret" is encrypted/ },
+      {
+        outcome: 'refused',
+        reason: 'not-routed',
+        detail: /of "plain" hides outside.* Only "secret" is encrypted/,
+      },
     ]);
     t.match(await explained('10.83.0.9'), [{ cause: 'different-networks', detail: /"vault" is not routed/ }]);
 

@@ -190,6 +190,12 @@ async function check(t: Test, fastPath: 'on' | 'off', release?: 'a1cfed7'): Prom
       `translates ${FAR[0]}:80 to ${far.ips[0]}:80, and keeps the source address[^]*h2: delivers the packet to far`,
     ),
   );
+  const denial = `FORWARD -s ${client.ips[0]} -d ${far.ips[0]} -j DROP`;
+  await firewall(h1, 'iptables', `-I ${denial}`);
+  t.notSame(await seenAs(client.place, [{ host: FAR[0] }], SILENCE_MS), [client.ips[0]]);
+  t.match(await overlayd(explanation), /translates .* FORWARD.* drops the packet/);
+  await firewall(h1, 'iptables', `-D ${denial}`);
+
   await firewall(
     h1,
     'iptables',

@@ -1,4 +1,4 @@
-/** `explain` and published ports in a cluster with a host of release 0.3.0, which cannot follow them. */
+/** `explain` in a cluster with a host of an earlier release, which cannot trace all that a new host can. */
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -46,3 +46,42 @@ rootTest('a published port that policy closes is not reported as open', problem,
   await two.process.stop('SIGKILL');
   t.match(await explain(one, 'on-h1', 'h2'), { status: 1, stdout: /h2 (is down|has stopped answering)/ });
 });
+
+const BEFORE_FIREWALLS = 'ee1ccfb';
+
+rootTest(
+  'a host of release 0.6.0 does not vouch for its firewall, and learns what that of a new host drops',
+  testbedProblem()?.message ?? missing(['iptables']) ?? buildProblem(BEFORE_FIREWALLS),
+  async (t) => {
+    const { testbed, daemons, start } = await startPolicyBed(t, 1);
+    const current = daemons[0]!;
+    const old = await start(testbed.addHost(), { program: buildRelease(BEFORE_FIREWALLS) });
+    const far = testbed.addHost();
+    await Promise.all([current.ready(1), old.ready(1)]);
+    await createPoliced(current, 'front', 81, 'off');
+    await createPoliced(current, 'back', 82, 'off');
+    await until(
+      'h2 knows the networks',
+      WAIT_MS,
+      async () => (await old.client('networks', 'inspect', 'back')).status === 0,
+    );
+    for (const daemon of [current, old]) {
+      const { host } = daemon;
+      const netns = `/run/netns/${addNamespace(host, 'c').namespace}`;
+      await daemon.json('attach', 'front', '--netns', netns, '--name', `on-${host.name}`, '-p', '8080:80');
+      await host.exec(['iptables', '-I', 'FORWARD', '-p', 'tcp', '--dport', '80', '-j', 'DROP']);
+    }
+    const explain = (asked: Daemon, from: string, to: string): Promise<unknown> =>
+      asked.client('explain', from, to, '--port', '8080');
+
+    const unsure = { status: 0, stdout: /whether the firewall of h2 drops it[^]*arrives, unless/ };
+    for (const from of [far.ipv4, 'on-h1', 'on-h2'])
+      t.match(await explain(current, from, 'h2'), unsure, from);
+    t.match(await explain(current, 'on-h2', far.ipv4), { status: 0, stdout: /the firewall of h2 decide/ });
+    t.match(await explain(current, 'on-h2', '10.82.0.9'), { status: 1 }, 'an address without a container');
+
+    t.match(await explain(old, far.ipv4, 'h1'), { status: 1, stdout: /On h1, .* drops the packet/ });
+    t.match(await explain(old, 'on-h1', far.ipv4), { status: 0 });
+    t.match(await explain(old, 'on-h1', 'nobody'), { status: 5 });
+  },
+);

@@ -3,6 +3,7 @@
  * fix.
  */
 import { configuredId } from '../../../proto/networks/resolve.ts';
+import { cidrContains } from '../../../proto/prefix.ts';
 import type { MemberRights } from '../../../proto/state/interface.ts';
 import { includesNetwork } from '../../../proto/state/grant.ts';
 import type { Service } from '../../../proto/services/services.ts';
@@ -16,6 +17,7 @@ import { sessionCause } from '../../cluster/peers/session-causes.ts';
 import { NO_HOST_LINK } from '../../overlay/gateway/causes.ts';
 import { ROUTING_LIMIT_FIX } from '../../overlay/networks/checks/checks.ts';
 import type { ExplainNetwork } from './networks.ts';
+import { TEXT_MAX } from './schemas.ts';
 import type { Cause, Connection } from './schemas.ts';
 
 const HOST_LINK_FIX = 'Run "overlayd doctor" on that host, and follow its host-link finding.';
@@ -106,44 +108,78 @@ export function interfaceLost(label: string, network: string, name: string): Cau
 }
 
 export function unknownAddress(ip: string, network: ExplainNetwork): Cause {
+  const cause = 'unknown-address';
+  const detail = `No container or service on network "${network.name}" is known to have the address ${ip}.`;
+  const listing = '"overlayd containers" lists the containers with their addresses.';
+
+  const hidden = hiddenSubnet(ip, network);
+  if (hidden === undefined) return { cause, detail, fix: listing };
+  return { cause, detail: `${detail} ${hidden.detail}`, fix: `${listing} ${hidden.fix}` };
+}
+
+/** Undefined unless the address is in a subnet of the network. */
+export function hiddenSubnet(
+  ip: string,
+  network: ExplainNetwork,
+): Required<Omit<Cause, 'cause'>> | undefined {
+  const subnet = network.subnets.find((each) => cidrContains(each, ip));
+  if (subnet === undefined) return undefined;
+
+  const change = isConfigured(network)
+    ? `change the subnet of "${network.name}" in the configuration of every host, or remove that network there`
+    : `recreate "${network.name}" with another subnet`;
   return {
-    cause: 'unknown-address',
-    detail: `No container or service on network "${network.name}" is known to have the address ${ip}.`,
-    fix: '"overlayd containers" lists the containers with their addresses.',
+    detail: `The subnet ${subnet} of "${network.name}" hides outside machines that have such an address.`,
+    fix: `To reach an outside machine, ${change}.`,
   };
 }
 
-/** Explains why two networks cannot reach each other. Returns undefined if they are routed to each other. */
-export function differentNetworks(from: Party, to: Party): Cause | undefined {
-  const places = `${from.label} is on network "${from.network.name}" and ${to.label} is on "${to.network.name}"`;
-  const connect = `Attach ${from.label} to "${to.network.name}"`;
-
-  if (from.network.encrypted !== to.network.encrypted) {
-    const encrypted = from.network.encrypted ? from : to;
-    return {
-      cause: 'different-networks',
-      detail: `${places}. Only "${encrypted.network.name}" is encrypted, so they are never routed to each other.`,
-      fix: `${connect}.`,
-    };
-  }
+/**
+ * Explains why two networks cannot reach each other. Returns undefined if they are routed to each other.
+ * `attach` is the fix that attaches the source to the destination's network.
+ */
+export function differentNetworks(from: Party, to: Party, attach: string): Cause | undefined {
+  const why = whyNotConnected(from.network, to.network);
+  if (why === undefined) return undefined;
+  const detail = `${from.label} is on network "${from.network.name}" and ${to.label} is on "${to.network.name}". ${why}.`;
 
   const unrouted = [from.network, to.network].filter(({ routed }) => !routed);
-  if (unrouted.length === 0) return undefined;
-
-  const why = unrouted.length === 1 ? `"${unrouted[0]!.name}" is not routed` : 'Neither network is routed';
+  const mayBeRouted =
+    from.network.encrypted === to.network.encrypted &&
+    !unrouted.some((each) => each.internal || isConfigured(each));
   const commands = unrouted.map(({ name }) => `overlayd networks update ${name} --opt routed`);
-  return {
-    cause: 'different-networks',
-    detail: `${places}. ${why}.`,
-    fix: `${connect}. Or run "${commands.join(' && ')}", which lets the containers of all routed networks reach each other.`,
-  };
+  const both = `${attach} Or run "${commands.join(' && ')}", which connects all routed networks.`;
+  // A longer text would be cut, perhaps within the command.
+  return { cause: 'different-networks', detail, fix: mayBeRouted && both.length <= TEXT_MAX ? both : attach };
 }
 
-export function foreignService(from: Party, to: Party): Cause {
+/**
+ * The same for an address that no container has. The networks stay apart whichever container gets it, so the
+ * cause is still a denial.
+ */
+export function vacantAddress(from: ExplainNetwork, to: ExplainNetwork, ip: string): Cause | undefined {
+  const why = whyNotConnected(from, to);
+  const hidden = hiddenSubnet(ip, to);
+  if (why === undefined || hidden === undefined) return undefined;
+
+  const detail = `No container is known to have the address ${ip}. ${hidden.detail} ${why}.`;
+  return { cause: 'different-networks', detail, fix: hidden.fix };
+}
+
+function whyNotConnected(from: ExplainNetwork, to: ExplainNetwork): string | undefined {
+  if (from.encrypted !== to.encrypted)
+    return `Only "${(from.encrypted ? from : to).name}" is encrypted, so the networks are never routed to each other`;
+
+  const unrouted = [from, to].filter(({ routed }) => !routed);
+  if (unrouted.length === 0) return undefined;
+  return unrouted.length === 1 ? `"${unrouted[0]!.name}" is not routed` : 'Neither network is routed';
+}
+
+export function foreignService(from: Party, to: Party, attach: string): Cause {
   return {
     cause: 'different-networks',
     detail: `${from.label} is on network "${from.network.name}", and ${to.label} is a service of "${to.network.name}". A virtual IP works only within its network.`,
-    fix: `Attach ${from.label} to "${to.network.name}".`,
+    fix: attach,
   };
 }
 
@@ -285,11 +321,14 @@ export function droppedOnArrival(reason: string, from: string): Cause {
 export function ofDropReason(reason: string, network?: ExplainNetwork): Cause {
   if (reason !== 'router-unencrypted') return { cause: reason, detail: DROP_REASONS[reason] ?? reason };
 
-  const isConfigured = network !== undefined && network.id === configuredId(network);
   return {
     cause: reason,
     detail:
       'The network is not encrypted, and only encrypted traffic crosses the router between the two hosts.',
-    fix: unencryptedFix(network?.name ?? 'NETWORK', isConfigured),
+    fix: unencryptedFix(network?.name ?? 'NETWORK', network !== undefined && isConfigured(network)),
   };
+}
+
+function isConfigured(network: ExplainNetwork): boolean {
+  return network.id === configuredId(network);
 }

@@ -82,29 +82,45 @@ function render({ from, to, arrives, legs }: Explanation): string {
       ...(leg.policy ?? []).map(
         (each) => `    ${each.container} ${POLICY[each.direction][each.verdict]}: ${each.why}`,
       ),
+      ...firewallLines(leg),
       ...(leg === last || leg.detail === undefined ? [] : [`    ${leg.detail}`]),
     ]),
-    [conclusion(arrives, last), isAudited ? AUDITED : [], last?.detail ?? []].flat().join(' '),
+    [conclusion(arrives, legs), isAudited ? AUDITED : [], last?.detail ?? []].flat().join(' '),
     ...legs.flatMap(({ fix }) => (fix === undefined ? [] : `Fix: ${fix}`)),
   ];
   return `${lines.map(printable).join('\n')}\n`;
 }
 
-function conclusion(arrives: boolean, last: Leg | undefined): string {
+/** The conclusion describes a denial. */
+function firewallLines({ host, firewall }: Leg): string[] {
+  if (firewall === undefined || firewall.verdict === 'deny') return [];
+  if (firewall.verdict === 'allow')
+    return [`    The firewall of ${host} lets it pass. Security groups and routers are not checked.`];
+  return [`    overlayd cannot tell whether ${firewall.name ?? `the firewall of ${host}`} drops it.`];
+}
+
+function conclusion(arrives: boolean, legs: readonly Leg[]): string {
+  const last = legs.at(-1);
   if (last?.cause === 'old-host') return 'The trace is incomplete.';
   if (!arrives) return 'The packet does not arrive.';
-  if (last?.outcome !== 'to-host') return 'The packet arrives.';
+
+  const isUnsure = legs.some(({ firewall }) => firewall?.verdict === 'unknown');
+  if (last?.outcome !== 'to-host')
+    return isUnsure ? 'The packet arrives, unless a firewall drops it.' : 'The packet arrives.';
+  if (last.firewall?.verdict === 'allow')
+    return 'The packet leaves the overlay network, where the trace ends.';
   return `The packet leaves the overlay network. The routes and the firewall of ${last.host} decide what happens next.`;
 }
 
-function describe({ outcome, to, relay, encrypted, network, reason }: Leg): string {
+function describe({ outcome, to, relay, encrypted, network, reason, firewall }: Leg): string {
   const via = relay === undefined ? '' : ` via ${relay}`;
   const what: Record<Leg['outcome'], string> = {
     sent: `sends the packet to ${to}${via}, ${encrypted === true ? 'encrypted' : 'unencrypted'}`,
     delivered: `delivers the packet to ${to}`,
     'to-host': 'passes the packet to its own network stack',
     refused: 'rejects the packet and notifies the sender',
-    dropped: reason === undefined ? 'cannot deliver the packet' : 'drops the packet',
+    dropped:
+      reason === undefined && firewall === undefined ? 'cannot deliver the packet' : 'drops the packet',
   };
   const notes = [network && `network ${network}`, reason && `counted as ${reason}`].filter(Boolean);
   return `${what[outcome]}${notes.length === 0 ? '' : ` (${notes.join(', ')})`}`;

@@ -14,10 +14,11 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { explainApi } from './api.ts';
-import { hostSilent, interfaceLost, notGranted } from './causes.ts';
+import { hiddenSubnet, hostSilent, interfaceLost, notGranted } from './causes.ts';
 import { ExplainRpc } from './rpc.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { Endpoint } from './directory.ts';
+import { UNCHECKED } from './firewall.ts';
 import { HopTracer } from './hop-tracer.ts';
 import type { HopTracerOptions } from './hop-tracer.ts';
 import { HostPorts } from './host-ports.ts';
@@ -81,7 +82,10 @@ export class ExplainFeature implements Feature {
       const arrived = await this.#ask(hop.leg.to!, { arrival: hop.next });
       hops.push(...(arrived.stack ? await this.#hostPorts.follow(arrived, connection) : [arrived]));
     }
-    const legs = hops.map((hop) => shortened(hop).leg);
+    // A host that passes a packet to its own published port has judged its firewall in the next hop.
+    const isLeaving = ({ leg }: HopResult, i: number): boolean =>
+      leg.outcome === 'to-host' && hops[i + 1]?.leg.host !== leg.host;
+    const legs = hops.map((hop, i) => shortened(isLeaving(hop, i) ? withFirewallField(hop) : hop).leg);
     const last = legs.at(-1)!;
     const { outcome, cause } = last;
     const arrives = (outcome === 'delivered' || outcome === 'to-host') && cause === undefined;
@@ -141,6 +145,8 @@ export class ExplainFeature implements Feature {
         throw error;
       });
     const answer = await tryToAsk(connection);
+    if (answer?.leg.cause === 'different-networks' && (await this.#isVacant(to)))
+      return this.#withDownHosts(await ask({ ...connection, isVacant: true }));
     if (answer !== undefined && answer.leg.cause !== 'unknown-address') return answer;
     const found = await this.#locate(to, true);
     if (found === undefined) {
@@ -151,14 +157,25 @@ export class ExplainFeature implements Feature {
         throw this.#notFound('container or service', to, note);
       }
       if (answer === undefined) return ask({ ...connection, to: this.#hostIp(to), toName: to });
-      return {
-        ...answer,
-        leg: { ...answer.leg, detail: [answer.leg.detail, ...this.#downHostsNote()].join(' ') },
-      };
+      return this.#withDownHosts(answer);
     }
     const again = answer ?? (await ask({ ...connection, to: found.ip, toName: to }));
     const unreachable = again.leg.cause === 'unknown-address' ? this.#unreachable(found) : undefined;
     return { ...again, ...unreachable };
+  }
+
+  /** Whether the destination is an address in the subnet of a network, and nothing in the cluster has it. */
+  async #isVacant(to: string): Promise<boolean> {
+    const ip = canonicalIp(to);
+    if (ip === undefined || !this.#options.networks().some((network) => hasAddress(network, ip)))
+      return false;
+    return (await this.#locate(ip, true)) === undefined;
+  }
+
+  #withDownHosts(hop: HopResult): HopResult {
+    const notes = this.#downHostsNote();
+    if (notes.length === 0) return hop;
+    return { ...hop, leg: { ...hop.leg, detail: [hop.leg.detail ?? [], notes].flat().join(' ') } };
   }
 
   #hostNamed(name: string): ReturnType<typeof knownHosts>[number] | undefined {
@@ -230,8 +247,12 @@ export class ExplainFeature implements Feature {
 
   #notFound(what: string, name: string, ...notes: string[]): OverlaydError {
     const { code, message, hint = '', exitCode } = notFound(what, name);
+    const ip = canonicalIp(name);
+    const [hidden] = this.#options.networks().flatMap((network) => (ip && hiddenSubnet(ip, network)) || []);
+    const subnetNotes = hidden === undefined ? [] : [hidden.detail, hidden.fix];
+
     return new OverlaydError(code, message, {
-      hint: [...this.#downHostsNote(), ...notes, hint].join(' '),
+      hint: [...this.#downHostsNote(), ...notes, hint, ...subnetNotes].join(' '),
       exitCode,
     });
   }
@@ -255,7 +276,8 @@ export class ExplainFeature implements Feature {
     const reply = await (host === this.#options.self
       ? this.#handleRequest(request)
       : this.#rpc.ask(host, request));
-    if (reply !== undefined && 'leg' in reply) return reply;
+    if (reply !== undefined && 'leg' in reply)
+      return 'hostPort' in request || 'inbound' in request ? withFirewallField(reply) : reply;
     const isMember = this.#options.swim.member(host) !== undefined;
     if (isMember && !(await this.#paths.answersGossip(host)))
       return { leg: { host, outcome: 'dropped', ...(this.#paths.down(host) ?? hostSilent(host)) } };
@@ -276,7 +298,7 @@ export class ExplainFeature implements Feature {
       return { location: this.#locateHere(directory, request) ?? null };
     }
     if ('arrival' in request) return shortened(this.#tracer.fromPeer(request.arrival));
-    if ('inbound' in request) return shortened(this.#tracer.fromOutside(request.inbound));
+    if ('inbound' in request) return shortened(this.#tracer.toContainer(request.inbound));
     if ('hostPort' in request) return shortened(await this.#tracer.fromHostPort(request.hostPort));
     const first = await this.#tracer.fromContainer(request.connection);
     if (request.followsPorts === true) return shortened(first);
@@ -285,6 +307,11 @@ export class ExplainFeature implements Feature {
     const hops = await this.#hostPorts.follow(first, request.connection);
     return shortened({ ...hops.at(-1)!, from: first.from, to: first.to });
   }
+}
+
+/** For a hop that passes the firewall of its host. Hosts of release 0.6.0 and earlier do not check it. */
+function withFirewallField(hop: HopResult): HopResult {
+  return hop.leg.cause === undefined ? { ...hop, leg: { firewall: UNCHECKED, ...hop.leg } } : hop;
 }
 
 function locationOf({ name, ips, network, host, isLost }: Endpoint): Location {
@@ -297,11 +324,12 @@ function locationOf({ name, ips, network, host, isLost }: Endpoint): Location {
  */
 function shortened(result: HopResult, max = TEXT_MAX): HopResult {
   const cut = (text: string): string => (text.length > max ? `${text.slice(0, max - 3)}...` : text);
-  const { detail, fix, policy } = result.leg;
+  const { detail, fix, firewall, policy } = result.leg;
   const leg: Leg = {
     ...result.leg,
     ...(detail !== undefined && { detail: cut(detail) }),
     ...(fix !== undefined && { fix: cut(fix) }),
+    ...(firewall?.name !== undefined && { firewall: { ...firewall, name: cut(firewall.name) } }),
     ...(policy !== undefined && {
       policy: policy.map((each) => ({ ...each, container: cut(each.container), why: cut(each.why) })),
     }),

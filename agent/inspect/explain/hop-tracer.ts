@@ -13,7 +13,10 @@ import { readMac } from '../../platform/io/mac.ts';
 import type { PeerLinks } from '../../cluster/peers/links.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import type { PortConnection } from '../../overlay/ports/port-path.ts';
+import { attachFix } from './attach-fix.ts';
+import type { AttachOptions } from './attach-fix.ts';
 import * as causes from './causes.ts';
+import * as crossings from './crossings.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { DirectoryOptions, Endpoint } from './directory.ts';
 import {
@@ -25,9 +28,9 @@ import {
   whyNotForwarded,
 } from './egress.ts';
 import type { EgressOptions } from './egress.ts';
+import { withFirewall } from './firewall.ts';
 import { NOT_TRANSLATED_YET, translationOf, withRemark, withTranslation } from './hairpin.ts';
 import { behindNat, masqueradedAs, ownIps } from './hosts.ts';
-import { listenerRemark } from './listeners.ts';
 import { hasAddress, isVirtualIp, ofFamily } from './networks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Paths } from './paths.ts';
@@ -47,15 +50,22 @@ import {
   whyNotRouted,
 } from './target.ts';
 import type { Target } from './target.ts';
+import { portRemark, withPublishedPort } from './wrong-port.ts';
 
-export interface HopTracerOptions extends DirectoryOptions, PolicyOptions, EgressOptions {
+export interface HopTracerOptions extends DirectoryOptions, PolicyOptions, EgressOptions, AttachOptions {
   readonly hasHostLink: boolean;
   readonly hasHairpin: boolean;
   readonly interfaces: Pick<InterfaceWatch, 'troubles'>;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'dryRun' | 'hostLink'>;
-  readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named' | 'ipOwner' | 'vtep'>;
+  readonly view: Pick<
+    ForwardingView,
+    'endpoints' | 'winners' | 'named' | 'ipOwner' | 'endpointWith' | 'vtep'
+  >;
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
-  readonly ports: Pick<PortsFeature, 'pathOf' | 'meshNetworkOf' | 'whyMeshPortIsClosed'>;
+  readonly ports: Pick<
+    PortsFeature,
+    'pathOf' | 'meshNetworkOf' | 'meshMappingsOf' | 'shownBackendOf' | 'whyMeshPortIsClosed'
+  >;
   readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
 
@@ -87,11 +97,15 @@ export class HopTracer {
     if (typeof to !== 'string') return { leg: to };
 
     const resolved = targetOf(directory, senders, to, connection.toName ?? connection.to);
-    const target = { ...resolved, sender: await routedSender(this.#options, senders, resolved) };
+    const sender = await routedSender(this.#options, senders, resolved);
+    const { network = sender.network } = resolved;
+    const fix = network === sender.network ? undefined : attachFix(this.#options, sender, network);
+    const target = { ...resolved, sender, isVacant: connection.isVacant, attachFix: fix };
     const ends = { from: sourceOf(target), to: target.ip };
+    const packet = { ...connection, ...ends };
 
-    const sent = await this.#send(directory, target, { ...connection, ...ends });
-    const result = this.#withRights(target, sent);
+    const sent = await this.#send(directory, target, packet);
+    const result = this.#withRights(target, withPublishedPort(this.#options, directory, sent, packet));
     const traced = { ...ends, ...this.#through(directory, target.sender, result) };
     if (traced.leg.outcome !== 'to-host') return traced;
 
@@ -99,11 +113,13 @@ export class HopTracer {
     const isGateway = this.#isGateway(ends.to);
     const hasResolver = endpoints.list().some((each) => each.hasGatewayDns && each.ips.includes(ends.from));
     if (isGateway && hasResolver && connection.port === DNS_PORT)
-      return { ...traced, stack: { isLocal: true } };
+      return withFirewall({ ...traced, stack: { isLocal: true } }, () => crossings.toResolver(packet));
 
     const isLocal = isGateway || ownIps(swim).includes(ends.to);
     const source = isLocal || !target.sender.network.masquerade ? ends.from : masqueradedAs(swim, ends.to);
-    return { ...traced, stack: { isLocal, source } };
+    const leaving = { ...traced, stack: { isLocal, source } };
+    // The way to an address of this host depends on the port, which `fromHostPort` looks up.
+    return isLocal ? leaving : withFirewall(leaving, () => crossings.outbound(packet, source));
   }
 
   /** A packet between two networks needs the receiver's network on this host, and its reply the sender's. */
@@ -127,13 +143,21 @@ export class HopTracer {
    * container publishes the port.
    */
   async fromHostPort({ from, to: given, protocol, port }: Connection): Promise<HopResult> {
-    const { self: host, swim, ports } = this.#options;
+    const { self: host, swim, ports, networks } = this.#options;
     // A host's name stands for one address, which the client may be unable to use.
     const to = ipKind(from) === 'loopback' ? from : ofFamily([given, ...ownIps(swim)], from);
     if (to === undefined) throw lacksFamily({ name: host, ips: [] }, from);
-    if (protocol === 'icmp') return { from, to, leg: { host, outcome: 'to-host' } };
 
-    const arriving = { from, to: behindNat(swim, to), protocol, port };
+    const ends = { from, to: behindNat(swim, to) };
+    const toSocket = (remark?: Pick<Leg, 'detail' | 'fix'>): HopResult => {
+      const result: HopResult = { from, to, leg: { host, outcome: 'to-host', ...remark } };
+      // An open firewall would not help a mesh port that is closed.
+      if (remark !== undefined) return result;
+      return withFirewall(result, () => crossings.toSocket({ ...ends, protocol, port }, networks()));
+    };
+    if (protocol === 'icmp') return toSocket();
+
+    const arriving = { ...ends, protocol, port };
     const path = ports.pathOf(arriving, this.#isGateway(to));
     if (path === undefined) {
       const closed = ports.whyMeshPortIsClosed(arriving);
@@ -141,7 +165,7 @@ export class HopTracer {
         detail: `Mesh port ${port}/${protocol} is not open on ${host}: ${closed.why}.`,
         fix: `On ${host}: ${closed.fix}`,
       };
-      return { from, to, leg: { host, outcome: 'to-host', ...remark } };
+      return toSocket(remark);
     }
 
     const { connection, isMesh, proxy } = path;
@@ -153,10 +177,16 @@ export class HopTracer {
       return { from, to, leg: { host, outcome: protocol === 'tcp' ? 'refused' : 'dropped', ...cause } };
     }
 
-    const result = isMesh ? await this.#toMeshPort(connection) : this.fromOutside(connection);
+    const result = isMesh ? await this.#toMeshPort(connection) : this.#fromHostLink(connection);
     const backend = isMesh ? 'a backend of that mesh port' : formatHostPort(connection.to, connection.port);
     const remark = `${host} ${proxy === undefined ? 'forwards' : 'proxies'} port ${port} to ${backend}, with the source ${connection.from}.`;
-    return { ...withRemark(result, remark), from, to };
+    const shown = isMesh ? ports.shownBackendOf(connection) : undefined;
+    const checked = withFirewall(result, () => {
+      if (proxy === undefined) return crossings.inbound(arriving, connection, shown);
+      const toProxy = crossings.toProxy(arriving, networks());
+      return toProxy.length === 0 ? [] : [...toProxy, ...crossings.inbound(connection, connection, shown)];
+    });
+    return { ...withRemark(checked, remark), from, to };
   }
 
   async #toMeshPort(connection: PortConnection): Promise<HopResult> {
@@ -202,7 +232,13 @@ export class HopTracer {
     if (macAt(frame) === dataplane.hostLink.routerMac && (reason === undefined || UNROUTED.has(reason)))
       return this.#asEgressHost(location, network, frame, outcome);
 
-    const judged = (result: HopResult): HopResult => withPolicy(this.#options, result, outcome.verdicts);
+    const judged = (result: HopResult): HopResult =>
+      withPublishedPort(
+        this.#options,
+        directory,
+        withPolicy(this.#options, result, outcome.verdicts),
+        connectionIn(frame),
+      );
     const outdated = {
       cause: 'unknown-address',
       detail: `The container is not on this host. The records of ${from} are outdated.`,
@@ -224,7 +260,8 @@ export class HopTracer {
     { reason, written }: DryRunOutcome,
   ): HopResult {
     const { self, swim, dataplane, hasHostLink } = this.#options;
-    const { from, to } = readProbe(frame);
+    const packet = connectionIn(frame);
+    const { from, to } = packet;
     const stop = (cause: Cause): HopResult => dropped(location, cause, reason);
     if (network === undefined) return stop(egressPending(`${self} does not serve the network yet.`));
     if (!hasHostLink)
@@ -240,14 +277,29 @@ export class HopTracer {
     const source = isLocal ? from : masqueradedAs(swim, to);
     const cause = isLocal ? undefined : whyNotForwarded(self, network, to);
     const detail = `${self} is the egress host, and the packet has the source ${source} there.`;
-    return { to, leg: { ...location, outcome: 'to-host', detail, ...cause }, stack: { isLocal, source } };
+    const leg: Leg = { ...location, outcome: 'to-host', detail, ...cause };
+    const result = { to, leg, stack: { isLocal, source } };
+    return isLocal ? result : withFirewall(result, () => crossings.outbound(packet, source));
+  }
+
+  /** Traces a packet from this host or an outside address to a container's own port, published or not. */
+  toContainer(connection: Connection): HopResult {
+    const hop = this.#fromHostLink(connection);
+    const packet = { ...connection, to: hop.to ?? connection.to };
+    const result = withPublishedPort(this.#options, new Directory(this.#options), hop, packet);
+    if (crossings.isOwnAddress(connection.from))
+      return withFirewall(result, () => crossings.inbound(packet, packet));
+
+    const remark =
+      'A client outside the cluster needs a published port. To check one, give its host as the destination.';
+    return result.leg.cause === undefined ? withRemark(result, remark) : result;
   }
 
   /**
    * Traces a packet from an outside address, as the kernel passes it to the host link after the DNAT of a
    * published port.
    */
-  fromOutside(connection: Connection): HopResult {
+  #fromHostLink(connection: Connection): HopResult {
     const { self, dataplane, hasHostLink } = this.#options;
     const directory = new Directory(this.#options);
     const receiver = directory.find(connection.to).find(({ host }) => host === self);
@@ -318,7 +370,10 @@ export class HopTracer {
 
     const backend = { sender, ip: translated.to, label: translated.to, network: sender.network };
     const result = await this.#outcomeOf(directory, backend, { port, isPing: false }, outcome);
-    return withTranslation(withPolicy(this.#options, result, outcome.verdicts), connection, translated);
+    const checked = withFirewall(withPolicy(this.#options, result, outcome.verdicts), () =>
+      crossings.inbound(connection, translated),
+    );
+    return withTranslation(checked, connection, translated);
   }
 
   /**
@@ -479,10 +534,8 @@ export class HopTracer {
         },
       };
 
-    const endpoint = this.#options.endpoints.list().find(({ workload }) => workload?.name === receiver.name);
-    const pid = endpoint?.workload?.container?.pid;
-    if (pid === undefined || transport === undefined) return { leg };
-    return { leg: { ...leg, ...listenerRemark(pid, { name: receiver.name, ip, ...transport }) } };
+    if (transport === undefined) return { leg };
+    return { leg: { ...leg, ...portRemark(this.#options, receiver, { ip, ...transport }) } };
   }
 
   /**
@@ -515,6 +568,11 @@ function dropped(location: HopLocation, cause: Cause, reason?: string): HopResul
 
 function lost(endpoint: Endpoint): Cause {
   return causes.interfaceLost(labelOf(endpoint), endpoint.network.name, endpoint.name);
+}
+
+function connectionIn(frame: Uint8Array): Connection {
+  const { from, to, transport } = readProbe(frame);
+  return { from, to, protocol: 'icmp', port: 0, ...transport };
 }
 
 /** Reads the destination MAC of an Ethernet frame. */

@@ -38,18 +38,22 @@ export class HostPorts {
   /** Returns the hop and, if it leaves the overlay for a published port, the hop through that port. */
   async follow(first: HopResult, { protocol, port }: Connection): Promise<HopResult[]> {
     const { leg, stack, from = '', to = '' } = first;
-    if (leg.outcome !== 'to-host' || leg.cause !== undefined || protocol === 'icmp') return [first];
+    if (leg.outcome !== 'to-host' || leg.cause !== undefined) return [first];
+    if (protocol === 'icmp' && stack === undefined) return [first];
     if (stack !== undefined && stack.source === undefined) return [first];
     // The only address of a network that leads to the host is its gateway address.
     const isLocal = stack?.isLocal ?? this.#options.networks().some((network) => hasAddress(network, to));
     const connection = { from: stack?.source ?? from, to, protocol, port };
     // Only a host of release 0.3.0 or earlier omits `stack`.
     const unknown = stack === undefined ? { ...first, leg: { ...leg, ...oldHost(leg.host) } } : undefined;
+    // A ping reaches no published port, so only the firewall of this host remains to be checked.
+    if (protocol === 'icmp' && !isLocal) return [first];
     const hop = isLocal
       ? (unknown ?? (await this.#trace(leg.host, connection)))
       : await this.fromOutside(connection);
-    if (hop === undefined || (hop.leg.outcome === 'to-host' && (hop.leg.cause ?? hop.leg.fix) === undefined))
-      return [first];
+    if (hop === undefined) return [first];
+    if (hop.leg.outcome === 'to-host' && (hop.leg.cause ?? hop.leg.fix) === undefined)
+      return [isLocal ? { ...first, leg: { ...leg, firewall: hop.leg.firewall } } : first];
     if (unknown !== undefined) return [unknown];
     const { detail, ...bare } = leg;
     return [detail === NOT_TRANSLATED_YET ? { ...first, leg: bare } : first, hop];

@@ -21,8 +21,23 @@ export interface Destination {
  */
 export function listenerRemark(
   pid: number,
-  { name, ip, protocol, port }: Destination,
+  destination: Destination,
 ): Pick<Leg, 'detail' | 'fix'> | undefined {
+  const { name, ip, protocol, port } = destination;
+  const bound = boundAddresses(pid, destination);
+  const accepting = [ip, '::', ...(ipFamily(ip) === 4 ? ['0.0.0.0'] : [])];
+  if (bound === undefined || bound.some((address) => accepting.includes(address))) return undefined;
+
+  const where = `${protocol.toUpperCase()} port ${port}`;
+  if (bound.length === 0) return { detail: `No program in ${name} listens on ${where}.` };
+  return {
+    detail: `${name} listens on ${where} only at ${[...new Set(bound)].join(' and ')}, not at ${ip}.`,
+    fix: `Make the program listen on ${ipFamily(ip) === 4 ? '0.0.0.0' : '::'}.`,
+  };
+}
+
+/** The addresses at which programs listen on the port. Undefined if the socket tables cannot be read. */
+export function boundAddresses(pid: number, { ip, protocol, port }: Destination): string[] | undefined {
   const read = (file: string): string | undefined => readIfPossible(`/proc/${pid}/net/${file}`);
   // If overlayd runs in another PID namespace than Docker, `pid` is an unrelated process. So check that it
   // has the address.
@@ -30,17 +45,9 @@ export function listenerRemark(
   const entry = ipFamily(ip) === 4 ? `-- ${ip}\n` : Buffer.from(ipToBytes(ip) ?? []).toString('hex');
   const table = read(protocol);
   if (addresses?.includes(entry) !== true || table === undefined) return undefined;
-  const bound = listenersIn(`${table}${read(`${protocol}6`) ?? ''}`, protocol).flatMap((socket) =>
+  return listenersIn(`${table}${read(`${protocol}6`) ?? ''}`, protocol).flatMap((socket) =>
     socket.port === port ? (bytesToIp(procNetBytes(socket.address)) ?? []) : [],
   );
-  const accepting = [ip, '::', ...(ipFamily(ip) === 4 ? ['0.0.0.0'] : [])];
-  if (bound.some((address) => accepting.includes(address))) return undefined;
-  const where = `${protocol.toUpperCase()} port ${port}`;
-  if (bound.length === 0) return { detail: `No program in ${name} listens on ${where}.` };
-  return {
-    detail: `${name} listens on ${where} only at ${[...new Set(bound)].join(' and ')}, not at ${ip}.`,
-    fix: `Make the program listen on ${ipFamily(ip) === 4 ? '0.0.0.0' : '::'}.`,
-  };
 }
 
 function readIfPossible(path: string): string | undefined {

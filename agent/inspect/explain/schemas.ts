@@ -13,6 +13,7 @@ export const connectionSchema = z.object({
   to: text.describe('The destination: a container, a service, a host, a DNS name or any IP address'),
   toName: text.optional().describe('The name that the user gave, if `to` is its address'),
   isDnsName: z.boolean().optional().describe('Nothing in the cluster has the name `to`'),
+  isVacant: z.boolean().optional().describe('No container of the cluster has the address `to`'),
   protocol: z.enum(['tcp', 'udp', 'icmp']),
   port: z.int().min(0).max(65_535).describe('The destination port, or 0 for icmp'),
 });
@@ -37,6 +38,13 @@ export const legSchema = z.object({
     ),
   detail: text.optional().describe('A description of the cause, or a remark about a packet that arrives'),
   fix: text.optional().describe('How to fix the problem'),
+  firewall: z
+    .object({
+      verdict: z.enum(['allow', 'deny', 'unknown']),
+      name: text.optional().describe('The firewall or chain that drops the packet, or may drop it'),
+    })
+    .optional()
+    .describe("What the host's firewall does with the packet and its reply, if they pass it"),
   policy: z
     .array(
       z.object({
@@ -95,7 +103,8 @@ const hopResultSchema = z.object({
 
 /**
  * The requests between hosts. Earlier versions ignore `locate` and `inbound`. Release 0.3.0 ignores
- * `hostPort`, and the fields `followsPorts` and `isHost`. Release 0.4.0 ignores `isDnsName`.
+ * `hostPort`, and the fields `followsPorts` and `isHost`. Release 0.4.0 ignores `isDnsName`. Release 0.6.0
+ * ignores `isVacant`, and neither sends nor reads the field `firewall` of a hop.
  */
 export const requestSchema = z.union([
   z.object({ connection: connectionSchema, followsPorts: z.boolean().optional() }),

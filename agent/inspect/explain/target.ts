@@ -6,6 +6,9 @@ import { findName } from '../../../proto/names/lookup.ts';
 import { cidrContains } from '../../../proto/prefix.ts';
 import { canonicalIp, ipFamily } from '../../platform/config/address.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { HOST_LINK } from '../../platform/config/defaults.ts';
+import { interfaceIndex } from '../../platform/io/ifreq.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
 import { isDefault, localRoutes } from '../../overlay/networks/subnets/local-routes.ts';
 import * as causes from './causes.ts';
 import { labelOf } from './directory.ts';
@@ -18,6 +21,14 @@ import type { Cause } from './schemas.ts';
 const NOT_UNICAST = ['0.0.0.0/8', '127.0.0.0/8', '224.0.0.0/3', '::/64', 'ff00::/8'];
 export const isUnicast = (ip: string): boolean => !NOT_UNICAST.some((range) => cidrContains(range, ip));
 
+/** The usual reasons for which overlayd does not know the name of a container that exists. */
+const WHY_UNKNOWN = [
+  'If it was started without a network of overlayd, run "docker network connect NETWORK CONTAINER" or "podman network connect NETWORK CONTAINER".',
+  'In Compose, declare the network with "external: true". In Nomad, use the mode cni/NETWORK.',
+  "A pod is named POD.NAMESPACE.pod.cluster.local, and is unknown if it uses the host's network.",
+  'For a machine outside the cluster, or a host as the source, give its address.',
+];
+
 export interface Target {
   /** The interface that the container sends from. */
   readonly sender: Endpoint;
@@ -26,6 +37,10 @@ export interface Target {
   readonly label: string;
   /** The overlay network that the address belongs to, if any. */
   readonly network: ExplainNetwork | undefined;
+  /** The cluster was searched, and no container has the address. */
+  readonly isVacant?: boolean | undefined;
+  /** The fix that attaches the sender to `network`, if that is not its own. */
+  readonly attachFix?: string | undefined;
 }
 
 /**
@@ -83,21 +98,29 @@ function resolveAsSender(
   });
 }
 
+/** Other hosts match the first words of the message, so they must not change. */
 export function notFound(what: string, name: string): OverlaydError {
+  const hints = [
+    'overlayd knows only the running containers on its own networks, which "overlayd containers" lists.',
+    ...(canonicalIp(name) === undefined ? WHY_UNKNOWN : []),
+  ];
   return new OverlaydError('OVL_EXPLAIN', `there is no ${what} ${JSON.stringify(name)}`, {
-    hint: '"overlayd containers" lists the names and addresses. For a destination outside the cluster, give its address.',
+    hint: hints.join(' '),
     exitCode: 5,
   });
 }
 
 /** Returns a cause if the target is on another overlay network that the sender's network is not routed to. */
-export function whyIsolated({ sender, ip, label, network }: Target): Cause | undefined {
+export function whyIsolated(target: Target): Cause | undefined {
+  const { sender, ip, label, network, isVacant, attachFix = '' } = target;
   if (network === undefined || network === sender.network) return undefined;
   const [from, to] = [
     { label: labelOf(sender), network: sender.network },
     { label, network },
   ];
-  return hasVirtualIp(network, ip) ? causes.foreignService(from, to) : causes.differentNetworks(from, to);
+  if (hasVirtualIp(network, ip)) return causes.foreignService(from, to, attachFix);
+  if (isVacant === true) return causes.vacantAddress(sender.network, network, ip);
+  return causes.differentNetworks(from, to, attachFix);
 }
 
 /** Explains why this host's gateway has no route to the target. */
@@ -114,13 +137,19 @@ export function whyNotRouted(target: Target): Cause {
 
 /**
  * Returns a cause if a packet for another overlay network is passed to the host's network stack, where it
- * would be lost. Returns undefined if the host has its own route to the address.
+ * would be lost. Returns undefined if the host has its own route to the address, or if no container has the
+ * address and the host sends the packet to its router.
  */
 export function whyHostCannotDeliver(target: Target): Cause | undefined {
   if (target.sender.network.hostGateways.includes(target.ip)) return undefined;
   if (target.network === undefined) return undefined;
   const hasRoute = localRoutes().some(({ cidr }) => !isDefault(cidr) && cidrContains(cidr, target.ip));
-  return hasRoute ? undefined : whyNotRouted(target);
+  return hasRoute || (target.isVacant === true && leavesHost(target.ip)) ? undefined : whyNotRouted(target);
+}
+
+function leavesHost(ip: string): boolean {
+  const route = lookUpRoute({ to: ip });
+  return route !== undefined && route.device !== interfaceIndex(HOST_LINK);
 }
 
 /**

@@ -57,7 +57,8 @@ const PROTOCOLS = ['tcp', 'udp'] as const;
  * iptables' mangle (-150) and nat (-100) tables come before these priorities, and its filter table (0)
  * between.
  */
-const [BEFORE_FILTERS, AFTER_FILTERS] = [-99, 1_000];
+export const BEFORE_FILTERS = -99;
+const AFTER_FILTERS = 1_000;
 /**
  * Only the filter chains of INPUT would see the replies to this host's own clients, and they accept replies.
  */

@@ -12,7 +12,7 @@ import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
-import type { Endpoint, EndpointChange } from '../endpoints/endpoint.ts';
+import type { Endpoint, EndpointChange, PublishedPort } from '../endpoints/endpoint.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
@@ -206,6 +206,26 @@ export class PortsFeature implements Feature {
   /** The name of the network that has this mesh port. */
   meshNetworkOf({ protocol, port }: Pick<PortConnection, 'protocol' | 'port'>): string | undefined {
     return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
+  }
+
+  /** The mesh ports that lead to a container of a network, each with the container's port. */
+  meshMappingsOf(
+    network: string,
+    ips: readonly string[],
+    protocol: string,
+  ): Pick<PublishedPort, 'hostPort' | 'port'>[] {
+    return [...this.#options.mesh.ports.values()]
+      .filter((each) => each.network.name === network && each.protocol === protocol)
+      .flatMap(({ hostPort, backends }) =>
+        [...backends.values()].flatMap(({ ip, port }) => (ips.includes(ip) ? { hostPort, port } : [])),
+      );
+  }
+
+  /** The backend that the firewall sees in place of the virtual IP of a mesh port, if there is one. */
+  shownBackendOf({ to, protocol, port }: PortConnection): Pick<PortConnection, 'to' | 'port'> | undefined {
+    const { ports } = this.#shown(ipFamily(to));
+    const backend = ports.find((each) => each.protocol === protocol && each.hostPort === port);
+    return backend && { to: backend.ip, port: backend.port };
   }
 
   /** The network of each mesh port. A service's port is known also without the network's endpoint records. */

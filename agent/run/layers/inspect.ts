@@ -72,6 +72,10 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       dataplane,
       view: reconciler.view,
       networks: () => explainNetworks(networks.open, gateway.networks()),
+      isInDocker: (id) => {
+        const definition = definitions.find(id);
+        return definition !== undefined && docker.mirror?.stateOf(definition)?.exists === true;
+      },
       egressHosts: below.egressHosts,
       endpoints: below.endpoints,
       endpointLinks: below.endpointLinks,

@@ -37,6 +37,7 @@ export interface Opening {
 
 const UFW_PROFILE = '/etc/ufw/applications.d/overlayd';
 const FIREWALLD_POLICY = '/etc/firewalld/policies/overlayd-out.xml';
+const BUILT_IN_CHAIN = /^(PREROUTING|INPUT|FORWARD|OUTPUT|POSTROUTING)$/;
 const ZONE_CHAIN = /^(?:filter_)?IN_(?!policy_)(.+?)(?:_(?:pre|log|deny|allow|post))?$/;
 
 const calls = ({ called }: Blocker, name: RegExp): boolean => called.some((each) => name.test(each));
@@ -56,6 +57,17 @@ export function firewallName(blocker: Blocker): string {
   return typeof chain === 'string'
     ? `the ${chain} chain of ${iptablesProgram(family, 'legacy')}`
     : `the nftables chain "${chain.family} ${chain.table} ${chain.name}"`;
+}
+
+/** The command that lists the firewall's rules. */
+export function listingCommand(blocker: Blocker): string {
+  const { chain } = blocker;
+  if (isFirewalld(blocker)) return 'firewall-cmd --list-all-zones';
+  if (isUfw(blocker)) return 'ufw status verbose';
+
+  const isIptables =
+    typeof chain === 'string' || (chain.family !== 'inet' && BUILT_IN_CHAIN.test(chain.name));
+  return isIptables ? `${iptables(blocker)} -S` : `nft list table ${chain.family} ${quoted(chain.table)}`;
 }
 
 /** Lets the traffic of containers be forwarded. */

@@ -14,13 +14,22 @@ import {
   nftVerdict,
 } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import type { NftRule, NftTable, NftVerdict } from '../../../platform/io/netfilter/nft-ruleset.ts';
-import { matchExtension } from './probe.ts';
+import { TARGET_VERDICTS, matchExtension } from './probe.ts';
 import type { Action, Match, Probe, Step } from './probe.ts';
 
 /** An undefined byte is unknown. */
 type Bytes = (number | undefined)[];
 
-const META = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const;
+const META = {
+  protocol: 1,
+  iif: 4,
+  oif: 5,
+  iifname: 6,
+  oifname: 7,
+  nfproto: 15,
+  l4proto: 16,
+  oifkind: 27,
+} as const;
 const CT = { state: 0, direction: 1, status: 2, destinationPort: 12 } as const;
 const CT_STATE = { established: 2, new: 8 } as const;
 const CT_STATUS = { seenReply: 0x02, confirmed: 0x08, snat: 0x10, dnat: 0x20 } as const;
@@ -104,9 +113,12 @@ class Machine {
       case 'match':
         return matchExtension(textOf(data.get(1)), number(2) ?? 0, data.get(3) ?? Buffer.of(), this.#probe);
       case 'target':
-        return this.#decide(({ REJECT: 'drop', NFQUEUE: 'accept' } as const)[textOf(data.get(1))]);
+        return this.#decide(TARGET_VERDICTS[textOf(data.get(1))]);
       case 'queue':
-        return this.#decide('accept');
+        return this.#decide('unknown');
+      case 'nat':
+      case 'redir':
+        return this.#decide('translate');
       default:
         this.#registers.fill(undefined);
         return 'maybe';
@@ -121,7 +133,7 @@ class Machine {
   #lookUp(set: string, source: number | undefined, target: number | undefined, isInverted: boolean): Match {
     const found = nftLookup(this.#table, set, (length) => known(this.#load(source, length)));
     if (target === VERDICT_REGISTER && found !== 'missing')
-      this.action = found === 'unknown' ? 'accept' : actionOf(nftVerdict(found.data));
+      this.action = found === 'unknown' ? 'unknown' : actionOf(nftVerdict(found.data));
     else this.#store(target, undefined);
     if (found === 'unknown') return 'maybe';
     return (found === 'missing') === isInverted ? 'yes' : 'no';
@@ -178,10 +190,11 @@ function actionOf(verdict: NftVerdict | undefined): Action | undefined {
       : 'accept';
 }
 
-function metaOf(key: number | undefined, { family, from, to, protocol }: Probe): Bytes | undefined {
+function metaOf(key: number | undefined, { family, from, to, toKind, protocol }: Probe): Bytes | undefined {
   if (key === META.nfproto) return [family === 4 ? 2 : 10];
   if (key === META.protocol) return family === 4 ? [0x08, 0x00] : [0x86, 0xdd];
   if (key === META.l4proto) return [protocol];
+  if (key === META.oifkind) return toKind === undefined ? undefined : [...nftName(toKind)];
   const name = key === META.iif || key === META.iifname ? from : to;
   if (name === undefined) return undefined;
   if (key === META.iif || key === META.oif) return [...u32Bytes(interfaceIndex(name) ?? 0)];

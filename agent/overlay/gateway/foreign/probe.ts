@@ -1,20 +1,35 @@
 /**
- * Traces a simulated packet through firewall chains, to find a chain that certainly drops it.
+ * Traces a simulated packet through firewall chains, to find the verdicts that a chain may reach.
  *
  * If a rule's conditions cannot be evaluated, both outcomes are traced. So an unknown kind of rule can hide a
  * problem, but never causes a false alarm.
  */
 
-/** A packet that this host forwards or receives. A field that is left out can have any value. */
-export interface Probe {
+/** The fields of a packet that NAT changes. */
+export interface Header {
+  readonly source?: string;
+  readonly destination?: string;
+  readonly destinationPort?: number;
+  /** The destination is an address of this host, and not the unicast address of another machine. */
+  readonly isToHost?: boolean;
+}
+
+/**
+ * A packet that this host forwards, receives or sends, as the filter tables see it. A field that is left out
+ * can have any value.
+ */
+export interface Probe extends Header {
   readonly family: 4 | 6;
   /** Names of the incoming and the outgoing interface. */
   readonly from: string;
   readonly to?: string;
+  /** The kind of the outgoing interface, such as `bridge`. */
+  readonly toKind?: string;
   readonly protocol: number;
-  readonly source?: string;
-  readonly destination?: string;
-  readonly destinationPort?: number;
+  /** What the chains that precede DNAT see. */
+  readonly beforeDnat?: Header;
+  /** For a mesh port: what the chains that follow DNAT and precede mesh-table.ts see. */
+  readonly beforeMeshTable?: Header;
   readonly connection?: {
     readonly isReply: boolean;
     /** True for a connection to a published port, false for an outbound connection. */
@@ -26,7 +41,10 @@ export interface Probe {
 
 export type Match = 'yes' | 'no' | 'maybe';
 
-export type Action = 'accept' | 'drop' | 'return' | { readonly chain: string; readonly isGoto: boolean };
+/** `translate` is DNAT. The verdict is `unknown` if a program or an unreadable map chooses it. */
+export type Verdict = 'accept' | 'drop' | 'translate' | 'unknown';
+
+export type Action = Verdict | 'return' | { readonly chain: string; readonly isGoto: boolean };
 
 /** A rule that matches the packet, or may match it. */
 export interface Step {
@@ -35,19 +53,35 @@ export interface Step {
 }
 
 interface Outcome {
-  readonly mayAccept: boolean;
+  readonly mayMatch: boolean;
   readonly mayReturn: boolean;
 }
 
-/** Whether the base chain `start` drops the packet in every case. */
-export function isCertainlyDropped(
-  start: string,
-  dropsByDefault: boolean,
-  stepsOf: (chain: string) => Iterable<Step>,
+/** A base chain with the chains that it calls, as they apply to one packet. */
+export interface Ruleset {
+  readonly start: string;
+  readonly dropsByDefault: boolean;
+  readonly stepsOf: (chain: string) => Iterable<Step>;
+}
+
+/** The verdicts of iptables' target extensions. The other targets continue with the next rule. */
+export const TARGET_VERDICTS: Readonly<Record<string, Verdict>> = {
+  REJECT: 'drop',
+  NFQUEUE: 'unknown',
+  DNAT: 'translate',
+  REDIRECT: 'translate',
+};
+
+/** Whether the base chain can end with one of these verdicts, or with an unknown one. */
+export function mayEndWith(
+  verdicts: readonly Verdict[],
+  { start, dropsByDefault, stepsOf }: Ruleset,
 ): boolean {
   const outcomes = new Map<string, Outcome>();
   const follow = (action: Action): Outcome => {
-    if (typeof action === 'string') return { mayAccept: action === 'accept', mayReturn: action === 'return' };
+    if (action === 'return') return { mayMatch: false, mayReturn: true };
+    if (typeof action === 'string')
+      return { mayMatch: action === 'unknown' || verdicts.includes(action), mayReturn: false };
     const outcome = outcomes.get(action.chain) ?? walk(action.chain);
     outcomes.set(action.chain, outcome);
     return outcome;
@@ -56,16 +90,16 @@ export function isCertainlyDropped(
     let mayReturn = false;
     for (const { isCertain, action } of stepsOf(chain)) {
       const outcome = follow(action);
-      if (outcome.mayAccept) return outcome;
+      if (outcome.mayMatch) return outcome;
       const comesBack = typeof action === 'object' && !action.isGoto && outcome.mayReturn;
       if (comesBack) continue;
       mayReturn ||= outcome.mayReturn;
-      if (isCertain) return { mayAccept: false, mayReturn };
+      if (isCertain) return { mayMatch: false, mayReturn };
     }
-    return { mayAccept: false, mayReturn: true };
+    return { mayMatch: false, mayReturn: true };
   };
-  const { mayAccept, mayReturn } = walk(start);
-  return !mayAccept && (dropsByDefault || !mayReturn);
+  const { mayMatch, mayReturn } = walk(start);
+  return mayMatch || (mayReturn && verdicts.includes(dropsByDefault ? 'drop' : 'accept'));
 }
 
 /** Offsets and bits of struct xt_conntrack_mtinfo2 and 3. */
@@ -77,12 +111,15 @@ const STATE = { established: 0x02, new: 0x08, snat: 0x40, dnat: 0x80 } as const;
  */
 export function matchExtension(name: string, revision: number, data: Uint8Array, probe: Probe): Match {
   if (name === 'comment') return 'yes';
+  // No probe has an IPv6 routing header.
+  if (name === 'rt') return 'no';
   const { connection, destinationPort } = probe;
   const field = (at: number): number => data[at]! | (data[at + 1]! << 8);
   if (destinationPort !== undefined && ['tcp', 'udp', 'multiport'].includes(name))
     return name === 'multiport'
       ? matchPortList(revision, data, field, destinationPort)
       : matchPortRange(name === 'tcp', data, field, destinationPort);
+  if (name === 'addrtype' && revision === 1) return matchAddressType(field, probe);
   if (name !== 'conntrack' || revision < 2 || connection === undefined) return 'maybe';
   if (field(CONNTRACK.flags) % 0x2000 !== CONNTRACK.byState) return 'maybe';
   const nat = connection.isDnat ? STATE.dnat : connection.isReply ? STATE.snat : 0;
@@ -92,6 +129,25 @@ export function matchExtension(name: string, revision: number, data: Uint8Array,
 }
 
 type Field = (at: number) => number;
+
+/** Offsets and bits of struct xt_addrtype_info_v1. */
+const ADDRTYPE = {
+  source: 0,
+  destination: 2,
+  flags: 4,
+  invertsDestination: 2,
+  unicast: 2,
+  local: 4,
+} as const;
+
+function matchAddressType(field: Field, { isToHost }: Probe): Match {
+  const flags = field(ADDRTYPE.flags);
+  const hasMore = field(ADDRTYPE.source) !== 0 || (flags & ~ADDRTYPE.invertsDestination) !== 0;
+  if (isToHost === undefined || hasMore) return 'maybe';
+
+  const isListed = (field(ADDRTYPE.destination) & (isToHost ? ADDRTYPE.local : ADDRTYPE.unicast)) !== 0;
+  return isListed === (flags === 0) ? 'yes' : 'no';
+}
 
 /** Evaluates struct xt_tcp or struct xt_udp. The source port and TCP's flags and options are unknown. */
 function matchPortRange(isTcp: boolean, data: Uint8Array, field: Field, port: number): Match {

@@ -59,8 +59,9 @@ export interface NftTable {
 
 export interface NftChain extends NftTable {
   readonly name: string;
-  /** Only base chains have a hook, a type and a policy. */
+  /** Only base chains have a hook, a priority, a type and a policy. */
   readonly hook: number | undefined;
+  readonly priority: number;
   readonly type: string;
   readonly dropsByDefault: boolean;
 }
@@ -103,6 +104,7 @@ export function nftChains(family: NftFamily): NftChain[] {
       table: textOf(chain.get(1)),
       name: textOf(chain.get(3)),
       hook: networkU32(attributeMap(chain.get(4)).get(1)),
+      priority: (networkU32(attributeMap(chain.get(4)).get(2)) ?? 0) | 0,
       type: textOf(chain.get(7)),
       dropsByDefault: networkU32(chain.get(5)) === NFT_VERDICT.drop,
     }))

@@ -15,6 +15,7 @@ const [NAME_SIZE, CHAIN_NAME_SIZE] = [16, 32];
 /** The offsets in struct xt_entry_match and struct xt_entry_target. */
 const EXTENSION = { name: 2, revision: 31, data: 32 } as const;
 const [INVERT_IN, INVERT_OUT, INVERT_PROTOCOL] = [0x01, 0x02, 0x40];
+const INVERT_ADDRESS = { source: 0x08, destination: 0x10 } as const;
 /** Offsets in struct ipt_entry and struct ip6t_entry. */
 const LAYOUTS = {
   4: { interfaces: 16, protocol: 80, flags: 82, goto: 0x02, target: 88, size: 112 },
@@ -32,7 +33,8 @@ export interface LegacyTable {
 export interface LegacyRule {
   /** Offset of the next rule. */
   readonly next: number;
-  readonly hasAddresses: boolean;
+  /** Whether the rule's condition on an address holds. Undefined if that depends on an unknown `address`. */
+  fitsAddress(side: 'source' | 'destination', address: Uint8Array | undefined): boolean | undefined;
   /** Whether the rule's conditions on interfaces and protocol hold. */
   fits(from: string, to: string, protocol: number): boolean;
   readonly matches: readonly { readonly name: string; readonly revision: number; readonly data: Buffer }[];
@@ -114,7 +116,16 @@ export function legacyRule(family: 4 | 6, table: LegacyTable, offset: number): L
   const ruleProtocol = entry.readUInt16LE(layout.protocol);
   return {
     next: offset + entry.length,
-    hasAddresses: entry.subarray(0, layout.interfaces).some((byte) => byte !== 0),
+    fitsAddress(side, address) {
+      // The source and the destination come first, then their masks.
+      const length = layout.interfaces / 4;
+      const at = side === 'source' ? 0 : length;
+      const mask = entry.subarray(at + 2 * length, at + 3 * length);
+      if (address === undefined && mask.some((byte) => byte !== 0)) return undefined;
+
+      const isInside = mask.every((byte, i) => ((address?.[i] ?? 0) & byte) === entry[at + i]);
+      return isInside !== isInverted(INVERT_ADDRESS[side]);
+    },
     fits: (from, to, protocol) =>
       hasName(layout.interfaces, from) !== isInverted(INVERT_IN) &&
       hasName(layout.interfaces + NAME_SIZE, to) !== isInverted(INVERT_OUT) &&
