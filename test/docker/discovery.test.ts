@@ -9,6 +9,7 @@ import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
 import { rootTest } from '../netns/guard.ts';
 import { IS_SOAK, soakOk } from '../soak.ts';
+import { Parity } from './discovery-parity.ts';
 import { DriverHosts } from './driver-hosts.ts';
 import { IMAGE, engineProblem } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
@@ -93,6 +94,10 @@ async function ask<T>(container: DockerContainer, port: number, path: string): P
   return status === 0 ? (JSON.parse(stdout) as T) : undefined;
 }
 
+function viewDirectory(hosts: DriverHosts): string {
+  return join(dirname(hosts.daemon(0).socket), 'discovery', 'web');
+}
+
 class Tools {
   readonly traefik: DockerContainer;
   readonly prometheus: DockerContainer;
@@ -106,7 +111,7 @@ class Tools {
     const engine = hosts.engine(0);
     const config = join(engine.host.scratch, 'prometheus.yml');
     writeFileSync(config, PROMETHEUS_CONFIG, { mode: 0o644 });
-    const view = join(dirname(hosts.daemon(0).socket), 'discovery', 'web');
+    const view = viewDirectory(hosts);
     const start = async (name: 'traefik' | 'prometheus', ...words: string[]): Promise<DockerContainer> => {
       await engine.docker(...(await prepareImage(name, engine.host.scratch)));
       await engine.docker(
@@ -289,6 +294,10 @@ rootTest('Traefik and Prometheus find the containers of all hosts', problem, asy
       'each target has its host, container and Compose service',
     );
   });
+
+  await t.test('the API has the fields and the filters of a real Docker', (sub) =>
+    new Parity(a, join(viewDirectory(hosts), 'docker.sock')).check(sub),
+  );
 
   await t.test('a rolling update loses no request', async (sub) => {
     replicas = await rollingUpdate(sub, tools, replicas);

@@ -30,6 +30,8 @@ import { tokenIn } from '../netns/tokens.ts';
 const PAGE = 'docs/guides/proxy.md';
 const WAIT_MS = 180_000;
 const SITE = 'app.example.org';
+const NAMES = ['a', 'b'] as const;
+const PROJECTS = { a: 'proxy', b: 'other' };
 /** With a fair choice between two replicas, one gets all these requests once in 500 billion runs. */
 const REQUESTS = 40;
 /** The commands that are repeated until they print what the page promises. */
@@ -45,11 +47,28 @@ type Hosts = Record<HostName, SystemdHost>;
 const read = (path: string): string => readFileSync(new URL(path, PROGRAM_ROOT), 'utf8');
 const section = (heading: string): DocumentedCommands => new DocumentedCommands(PAGE, heading);
 
+/** Each host has the files in a directory with another name, after which Compose names the project. */
+function saveInProject(hosts: Hosts, host: HostName, name: string, text: string): void {
+  save(hosts[host], join(PROJECTS[host], name), text);
+}
+
+function compose(hosts: Hosts, host: HostName, words: string): Promise<string> {
+  return shell(hosts[host], `cd ${PROJECTS[host]} && docker compose ${words}`);
+}
+
+/** The text in backquotes that contains `part`, in a sentence of the page. */
+function inlineCode(part: string): string {
+  const prose = read(PAGE).replaceAll(/^```.*?^```/gms, '');
+  const found = prose.split('`').find((text, index) => index % 2 === 1 && text.includes(part));
+  if (found === undefined) throw new Error(`${PAGE} does not mention ${part}`);
+  return found;
+}
+
 async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promise<void> {
   for (const [name, line] of commands.prompted()) {
     const host = hosts[name as HostName];
     const [, promised] = [...PROMISED].find(([part]) => line.includes(part)) ?? [];
-    const command = `export CURL_CA_BUNDLE=root.crt no_proxy='*'; ${line}`;
+    const command = `export CURL_CA_BUNDLE=$PWD/root.crt no_proxy='*'; cd ${PROJECTS[name as HostName]}; ${line}`;
     await (promised === undefined ? shell(host, command) : untilPrinted(host, command, promised));
     if (line.includes('networks create')) await untilPrinted(hosts.b, 'docker network ls', / web +overlayd/);
     t.pass(`${name}: ${line}`);
@@ -76,9 +95,9 @@ class Outside {
   }
 
   /** A command that prints one line: the page of the site, or the error. */
-  curl(scheme: string, port: number): string {
+  curl(scheme: string, port: number, path = '/'): string {
     const flags = `-sS -m 30 --noproxy '*' --cacert ${this.rootCertificate} --resolve ${SITE}:${port}:${this.#proxy}`;
-    return `echo "page:" $(curl ${flags} ${scheme}://${SITE}:${port}/ 2>&1)`;
+    return `echo "page:" $(curl ${flags} ${scheme}://${SITE}:${port}${path} 2>&1)`;
   }
 
   /** The different responses to requests in a row. */
@@ -108,6 +127,80 @@ async function prepare(hosts: Hosts, outside: Outside): Promise<void> {
     await importImage(hosts.a, program, outside.rootCertificate);
 }
 
+async function checkUpdate(t: Test, hosts: Hosts, outside: Outside): Promise<void> {
+  const client = outside.machine.spawn([
+    'sh',
+    '-c',
+    `while sleep 0.05; do ${outside.curl('https', 443)}; done`,
+  ]);
+  const replicas = (): string[] => pagesIn(client.log()).filter((page) => page.startsWith('Hello from'));
+  await until('both replicas have responded', WAIT_MS, () => replicas().length === 2);
+
+  await type(t, hosts, section('Update the application'));
+  await until('both new replicas have responded', WAIT_MS, () => replicas().length === 4);
+  await client.stop();
+  t.strictSame(pagesIn(client.log()), replicas());
+}
+
+/** Routes one path to a server on the network of host b, and another to a server behind a VPN's container. */
+async function checkUnlisted(t: Test, hosts: Hosts, outside: Outside): Promise<void> {
+  const server = (name: string, network: string): string =>
+    `docker run -d --name ${name} --network ${network} busybox sh -c 'mkdir /www; echo ${name} >/www/${name}; httpd -f -p 8123 -h /www'`;
+  const route = (name: string): string[] => [
+    inlineCode('traefik.enable'),
+    `traefik.http.routers.${name}.rule=Host(\`${SITE}\`) && Path(\`/${name}\`)`,
+  ];
+
+  await shell(hosts.b, server('home', 'host'));
+  const url = inlineCode('server.url')
+    .replace('NAME', 'home')
+    .replace('HOST:PORT', `${hosts.b.host.ipv4}:8123`);
+  const override = { services: { traefik: { labels: [...route('home'), url] } } };
+  saveInProject(hosts, 'a', 'compose.override.yaml', JSON.stringify(override));
+  await compose(hosts, 'a', 'up -d traefik');
+
+  const labels = [...route('shared'), 'traefik.http.services.shared.loadbalancer.server.port=8123'];
+  const flags = labels.map((label) => `--label '${label}'`).join(' ');
+  await shell(hosts.b, `docker run -d --name vpn --network web ${flags} busybox sleep 86400`);
+  await shell(hosts.b, server('shared', 'container:vpn'));
+
+  for (const name of ['home', 'shared']) {
+    const curl = outside.curl('https', 443, `/${name}`);
+    await until(
+      curl,
+      WAIT_MS,
+      async () => (await outside.machine.exec(['sh', '-c', curl])).stdout === `page: ${name}\n`,
+    );
+    t.strictSame(await outside.responses(curl), [name]);
+  }
+  await shell(hosts.b, 'docker rm -f home shared vpn');
+}
+
+/** Prometheus runs as nobody, and keeps its mount during the restart. */
+async function checkGroup(t: Test, hosts: Hosts): Promise<void> {
+  const ping = (groups: string): Promise<string> =>
+    outputOf(
+      hosts.a,
+      `setpriv --reuid 65534 --regid 65534 ${groups} curl -sS --noproxy '*' --unix-socket /run/overlayd/discovery/web/docker.sock http://docker/_ping`,
+    );
+  t.match(await ping('--clear-groups'), /^curl: \(7\)/, 'a user of the host cannot connect');
+
+  await shell(hosts.a, 'groupadd --system overlayd && systemctl restart overlayd');
+  await shell(
+    hosts.b,
+    'docker run -d --name later --network web -l prometheus.scrape=true busybox sleep 86400',
+  );
+  await untilPrinted(
+    hosts.a,
+    "curl -sS --noproxy '*' http://127.0.0.1:9090/api/v1/targets",
+    /"container":"later"/,
+  );
+  await shell(hosts.b, 'docker rm -f later');
+
+  t.match(await ping('--clear-groups'), /^curl: \(7\)/, 'that user still cannot connect');
+  t.equal(await ping('--groups overlayd'), 'OK', 'a member of the group can');
+}
+
 /** Unlike the page's application, these replicas keep connections open for a connection pool. */
 async function startKeepAliveReplicas(hosts: Hosts): Promise<void> {
   const server = `require('http').createServer({ keepAliveTimeout: 0 }, (_, response) => response.end(process.argv[1])).listen(8000)`;
@@ -122,8 +215,8 @@ async function startKeepAliveReplicas(hosts: Hosts): Promise<void> {
 
 /** The control is the page's Caddyfile with its connection pool, for plain HTTP on port 81. */
 async function checkRecipes(t: Test, hosts: Hosts, outside: Outside, caddyfile: string): Promise<void> {
-  save(hosts.a, 'control/Caddyfile', caddyfile.replace(SITE, ':81').replace('keepalive off', ''));
-  await shell(hosts.a, 'docker run -d --network web -p 81:81 -v "$PWD/control:/etc/caddy:ro" caddy');
+  saveInProject(hosts, 'a', 'control/Caddyfile', caddyfile.replace(SITE, ':81').replace('keepalive off', ''));
+  await shell(hosts.a, 'docker run -d --network web -p 81:81 -v "$PWD/proxy/control:/etc/caddy:ro" caddy');
   const recipes = Object.entries({ Caddy: outside.curl('https', 443), nginx: outside.curl('http', 8080) });
   const control = outside.curl('http', 81);
   for (const curl of [...recipes.map(([, each]) => each), control])
@@ -165,31 +258,41 @@ rootTest('a reverse proxy and Prometheus for the containers of two hosts', probl
     for (const [index, name] of ['compose.yaml', 'prometheus.yml'].entries()) {
       const file = read(`examples/proxy/${name}`);
       sub.equal(commands.blocks('yaml')[index], file.replace(/^(#.*\n)*/, ''), `the page prints ${name}`);
-      for (const host of Object.values(hosts)) save(host, name, file);
+      for (const host of NAMES) saveInProject(hosts, host, name, file);
     }
     await type(sub, hosts, commands);
   });
 
-  await t.test('an update loses no request', async (sub) => {
-    const client = outside.machine.spawn([
-      'sh',
-      '-c',
-      `while sleep 0.05; do ${outside.curl('https', 443)}; done`,
-    ]);
-    const replicas = (): string[] => pagesIn(client.log()).filter((page) => page.startsWith('Hello from'));
-    await until('both replicas have responded', WAIT_MS, () => replicas().length === 2);
-    await type(sub, hosts, section('Update the application'));
-    await until('both new replicas have responded', WAIT_MS, () => replicas().length === 4);
-    await client.stop();
-    sub.strictSame(pagesIn(client.log()), replicas());
+  await t.test('an update loses no request', (sub) => checkUpdate(sub, hosts, outside));
+
+  await t.test('an update that changes and renames the router loses no request', async (sub) => {
+    const router = inlineCode('traefik.http.routers.');
+    const labels = [
+      'traefik.http.middlewares.mark.headers.customresponseheaders.X-Mark=new',
+      `${router}.middlewares=mark`,
+    ];
+    const file = read('examples/proxy/compose.yaml').replace(
+      /^( +- )traefik\.http\.routers\.app\./m,
+      [...labels, `${router}.`].map((label) => `$1${label}`).join('\n'),
+    );
+    for (const host of NAMES) saveInProject(hosts, host, 'compose.yaml', file);
+    await checkUpdate(sub, hosts, outside);
+    await untilPrinted(
+      hosts.b,
+      `curl -sSI --noproxy '*' --cacert root.crt https://${SITE}/`,
+      /^x-mark: new/im,
+    );
   });
+
+  await t.test('containers that the API does not list', (sub) => checkUnlisted(sub, hosts, outside));
+  await t.test('the group "overlayd" is created later', (sub) => checkGroup(sub, hosts));
 
   await t.test('Caddy and nginx', async (sub) => {
     const commands = section('Caddy and nginx');
-    save(hosts.a, 'caddy/Caddyfile', commands.code('caddyfile'));
-    save(hosts.a, 'nginx/app.conf', commands.code('nginx'));
+    saveInProject(hosts, 'a', 'caddy/Caddyfile', commands.code('caddyfile'));
+    saveInProject(hosts, 'a', 'nginx/app.conf', commands.code('nginx'));
     // The proxies start while the service has no replica.
-    await Promise.all(Object.values(hosts).map((host) => shell(host, 'docker compose rm -sf app')));
+    await Promise.all(NAMES.map((host) => compose(hosts, host, 'rm -sf app')));
     await type(sub, hosts, commands);
     await untilPrinted(hosts.a, 'docker top nginx', /nginx: worker/);
     await startKeepAliveReplicas(hosts);

@@ -1,74 +1,114 @@
 /** Responds to the requests of Docker's API that reverse proxies and Prometheus send. It changes nothing. */
 import type { ServerResponse } from 'node:http';
-import { z } from 'zod';
+import { unescape } from 'node:querystring';
+import { wallMs } from '../../platform/base/clock.ts';
 import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
-import { API_VERSION, INFO, VERSION, detailsOf, networkOf } from './docker-json.ts';
+import { ENGINE, SCOPE, VERSION, detailsOf, infoOf, networkOf } from './docker-json.ts';
+import { subscriptionOf } from './events.ts';
+import type { Subscription } from './events.ts';
+import { BadRequest, filtersOf } from './filters.ts';
+import { containerSelection, findContainer, networkPredicate } from './lists.ts';
 import type { Entry } from './view.ts';
 
 export interface ApiSource {
   readonly network: NetworkDefinition;
   /** Resolves to undefined if no complete list is available soon. */
   containers(isList: boolean): Promise<ReadonlyMap<string, Entry> | undefined>;
-  streamEvents(): void;
+  streamEvents(subscription: Subscription): void;
 }
 
-const HEADERS = { 'Api-Version': API_VERSION, Ostype: VERSION.Os, 'Content-Type': 'application/json' };
-const FILTER_LABELS_MAX = 64;
+interface ApiCall {
+  readonly response: ServerResponse;
+  readonly source: ApiSource;
+  readonly query: URLSearchParams;
+  /** The name or ID in the path. */
+  readonly key: string;
+}
+
+const HEADERS = {
+  'Api-Version': ENGINE.ApiVersion,
+  'Content-Type': 'application/json',
+  'Docker-Experimental': 'false',
+  Ostype: ENGINE.Os,
+  Server: `Docker/${ENGINE.Version} (${ENGINE.Os})`,
+};
+const PING_HEADERS = {
+  ...HEADERS,
+  'Builder-Version': '',
+  'Cache-Control': 'no-cache, no-store, must-revalidate',
+  'Content-Type': 'text/plain; charset=utf-8',
+  Pragma: 'no-cache',
+  Swarm: 'inactive',
+};
 const [OPEN, COMMA, CLOSE] = [Buffer.from('['), Buffer.from(','), Buffer.from(']')];
 
-/** Docker accepts the values of a filter as a list, and as the keys of an object. */
-const filtersSchema = z.strictObject({
-  label: z
-    .union([z.array(z.string()), z.record(z.string(), z.boolean()).transform(Object.keys)])
-    .refine(({ length }) => length <= FILTER_LABELS_MAX)
-    .default([]),
-});
+const ROUTES: readonly (readonly [path: RegExp, handle: (call: ApiCall) => void | Promise<void>])[] = [
+  [/^\/_ping$/, ({ response }): void => void response.writeHead(200, PING_HEADERS).end('OK')],
+  [/^\/version$/, ({ response }): void => send(response, VERSION)],
+  [/^\/info$/, showInfo],
+  [/^\/networks\/?$/, listNetworks],
+  [/^\/networks\/([^/]+)$/, inspectNetwork],
+  [/^\/containers\/json$/, listContainers],
+  [/^\/containers\/(\/?[^/]+)\/json$/, inspectContainer],
+  [/^\/events$/, streamEvents],
+];
 
 export async function respond(response: ServerResponse, source: ApiSource): Promise<void> {
   const { method, url = '' } = response.req;
-  const refuse = (status: number, message: string): void => send(response, { message }, status);
-  if (method !== 'GET' && method !== 'HEAD') return refuse(403, 'this Docker API of overlayd is read-only');
+  if (method !== 'GET' && method !== 'HEAD')
+    return refuse(response, 403, 'this Docker API of overlayd is read-only');
+
   const [, path = '', query] = /^(?:\/v1\.\d+)?([^?]*)\??(.*)/.exec(url) ?? [];
-  const { network } = source;
-  if (path === '/_ping')
-    return void response.writeHead(200, { ...HEADERS, 'Content-Type': 'text/plain' }).end('OK');
-  if (path === '/version') return send(response, VERSION);
-  if (path === '/info') return send(response, INFO);
-  if (path === '/networks') return send(response, [networkOf(network)]);
-  if ([network.id, network.name].some((key) => path === `/networks/${key}`))
-    return send(response, networkOf(network));
-
-  const isList = path === '/containers/json';
-  const [, key] = /^\/containers\/([^/]+)\/json$/.exec(path) ?? [];
-  if (!isList && key === undefined && path !== '/events')
-    return refuse(404, `this Docker API of overlayd has only the containers of network "${network.name}"`);
-  const labels = isList ? labelFilterOf(new URLSearchParams(query).get('filters')) : [];
-  if (labels === undefined)
-    return refuse(400, `the only valid filter is "label", with at most ${FILTER_LABELS_MAX} values`);
-  const containers = await source.containers(key === undefined);
-  if (containers === undefined)
-    return refuse(503, `overlayd does not have all containers of network "${network.name}" yet; try again`);
-  if (isList)
-    return sendList(
-      response,
-      [...containers.values()].filter((each) => hasLabels(each, labels)),
-    );
-  if (key === undefined) {
-    response.writeHead(200, HEADERS).flushHeaders();
-    return method === 'HEAD' ? void response.end() : source.streamEvents();
+  const [pattern, handle] = ROUTES.find(([each]) => each.test(path)) ?? [];
+  if (pattern === undefined || handle === undefined) {
+    const message = `this Docker API of overlayd has only the containers of network "${source.network.name}"`;
+    return refuse(response, 404, message);
   }
-  const [found, ...others] = containers.has(key) ? [containers.get(key)] : search(containers, key);
-  if (found === undefined) return refuse(404, `No such container: ${key}`);
-  if (others.length > 0) return refuse(400, `several containers match ${key}; use a full ID`);
-  return send(response, detailsOf(found, network));
+
+  const key = unescape(pattern.exec(path)?.[1] ?? '');
+  try {
+    await handle({ response, source, query: new URLSearchParams(query), key });
+  } catch (error) {
+    if (!(error instanceof BadRequest)) throw error;
+    refuse(response, 400, error.message);
+  }
 }
 
-function send(response: ServerResponse, body: object, status = 200): void {
-  response.writeHead(status, HEADERS).end(JSON.stringify(body));
+/** For a response that is of use without its containers, and so must not fail while they are incomplete. */
+async function knownContainers(source: ApiSource): Promise<Entry[]> {
+  return [...((await source.containers(true))?.values() ?? [])];
 }
 
-function sendList(response: ServerResponse, entries: readonly Entry[]): void {
-  const parts = [OPEN, ...entries.flatMap(({ summary }) => [COMMA, summary]).slice(1), CLOSE];
+async function showInfo({ response, source }: ApiCall): Promise<void> {
+  send(response, infoOf(await knownContainers(source), wallMs()));
+}
+
+async function listNetworks(call: ApiCall): Promise<void> {
+  const { response, source, query } = call;
+  const filters = filtersOf(query);
+  const passes = networkPredicate(filters, source.network);
+
+  const containers = filters.has('dangling') ? await source.containers(true) : new Map();
+  if (containers === undefined) return refuseIncomplete(call);
+  send(response, passes({ isUsed: containers.size > 0 }) ? [networkOf(source.network, [])] : []);
+}
+
+async function inspectNetwork({ response, source, query, key }: ApiCall): Promise<void> {
+  const { network } = source;
+  const isFound =
+    (key === network.name || network.id.startsWith(key)) && (query.get('scope') || SCOPE) === SCOPE;
+  if (!isFound) return refuse(response, 404, `network ${key} not found`);
+  send(response, networkOf(network, await knownContainers(source)));
+}
+
+async function listContainers(call: ApiCall): Promise<void> {
+  const { response, source, query } = call;
+  const select = containerSelection(query, source.network);
+  const containers = await source.containers(true);
+  if (containers === undefined) return refuseIncomplete(call);
+
+  const rows = select([...containers.values()]).flatMap(({ summary }) => [COMMA, summary]);
+  const parts = [OPEN, ...rows.slice(1), CLOSE];
   response.writeHead(200, {
     ...HEADERS,
     'Content-Length': parts.reduce((sum, { length }) => sum + length, 0),
@@ -78,26 +118,35 @@ function sendList(response: ServerResponse, entries: readonly Entry[]): void {
   response.end();
 }
 
-/** Returns undefined for an invalid or unsupported filter, because ignoring it would list too much. */
-function labelFilterOf(filters: string | null): string[] | undefined {
-  try {
-    return filtersSchema.parse(JSON.parse(filters || '{}')).label;
-  } catch {
-    return undefined;
-  }
+async function inspectContainer(call: ApiCall): Promise<void> {
+  const { response, source, key } = call;
+  const containers = await source.containers(false);
+  if (containers === undefined) return refuseIncomplete(call);
+
+  const found = findContainer(containers, key);
+  if (found === undefined) return refuse(response, 404, `No such container: ${key}`);
+  send(response, detailsOf(found, source.network));
 }
 
-/** Each wanted label is `KEY` or `KEY=VALUE`. */
-function hasLabels({ labels }: Entry, wanted: readonly string[]): boolean {
-  return wanted.every((label) => {
-    const [key = ''] = label.split('=', 1);
-    return Object.hasOwn(labels, key) && (label === key || label === `${key}=${labels[key]}`);
-  });
+async function streamEvents(call: ApiCall): Promise<void> {
+  const { response, source, query } = call;
+  const subscription = subscriptionOf(query);
+  if ((await source.containers(true)) === undefined) return refuseIncomplete(call);
+
+  response.writeHead(200, HEADERS).flushHeaders();
+  if (response.req.method === 'HEAD') response.end();
+  else source.streamEvents(subscription);
 }
 
-/** As in Docker, a name comes before the start of an ID. Containers of two hosts may have the same name. */
-function search(containers: ReadonlyMap<string, Entry>, key: string): Entry[] {
-  const all = [...containers.values()];
-  const named = all.filter(({ backend }) => backend.container === key);
-  return named.length > 0 ? named : all.filter(({ facts }) => facts.id.startsWith(key));
+function send(response: ServerResponse, body: object, status = 200): void {
+  response.writeHead(status, HEADERS).end(JSON.stringify(body));
+}
+
+function refuse(response: ServerResponse, status: number, message: string): void {
+  send(response, { message }, status);
+}
+
+function refuseIncomplete({ response, source }: ApiCall): void {
+  const message = `overlayd does not have all containers of network "${source.network.name}" yet; try again`;
+  refuse(response, 503, message);
 }

@@ -15,16 +15,14 @@ import { claimSocket, listenOn } from '../../platform/io/sockets/unix-socket.ts'
 import { waitUntil } from '../../cluster/enrolment/wait.ts';
 import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
 import { respond } from './docker-api.ts';
+import { EventStreams } from './event-streams.ts';
 import type { NetworkView } from './view.ts';
 
 const CONNECTIONS_MAX = 128;
-/** A client that has not read this much of its events is disconnected. It then reconnects and lists again. */
-const BACKLOG_MAX_BYTES = 256 << 10;
 /** A request waits this long for the first list. */
 const HOLD_MS = 5_000;
 /** A view outlasts its last client by more than the usual refresh intervals of Prometheus. */
 const IDLE_MS = 600_000;
-const REPLAY_MS = 60_000;
 const DRAIN_MS = { quiet: 250, max: 3_000 };
 
 export interface SocketOptions {
@@ -41,8 +39,7 @@ export class DiscoverySocket {
   readonly #server: Server = createServer((_, response) => this.#handle(response));
   /** The connection whose last request is the oldest comes first. */
   readonly #connections = new Set<Socket>();
-  readonly #streams = new Set<ServerResponse>();
-  #lastEvent = { line: '', atMs: -Infinity };
+  readonly #events = new EventStreams();
   #readMs = -Infinity;
   #isClosing = false;
 
@@ -68,9 +65,10 @@ export class DiscoverySocket {
 
   /** Call about once a minute. */
   dropIdleView(): void {
-    if (this.view === undefined || this.#streams.size > 0 || monotonicMs() - this.#readMs < IDLE_MS) return;
+    if (this.view === undefined || this.#events.hasClients || monotonicMs() - this.#readMs < IDLE_MS) return;
     this.view.close();
     this.view = undefined;
+    this.#events.forgetHistory();
     this.#options.onView();
   }
 
@@ -96,7 +94,7 @@ export class DiscoverySocket {
     respond(response, {
       network: this.#options.network(),
       containers: (isList) => this.#containers(isList),
-      streamEvents: () => this.#stream(response),
+      streamEvents: (subscription) => this.#events.add(response, subscription),
     }).catch((err: unknown) => {
       this.#options.log.debug({ err }, "a request for a network's Docker API has failed");
       connection.destroy();
@@ -113,24 +111,9 @@ export class DiscoverySocket {
 
   #openView(): NetworkView {
     this.view = this.#options.openView();
-    this.view.changed.watch((lines) => {
-      this.#lastEvent = { line: lines.at(-1)!, atMs: monotonicMs() };
-      const batch = Buffer.from(lines.join(''));
-      for (const stream of this.#streams) {
-        if (stream.writableLength > BACKLOG_MAX_BYTES) stream.destroy();
-        else stream.write(batch);
-      }
-    });
+    this.view.changed.watch((changes) => this.#events.publish(changes));
     this.#options.onView();
     return this.view;
-  }
-
-  /** Repeats a recent event, because Traefik subscribes after it has listed and would miss the change. */
-  #stream(response: ServerResponse): void {
-    if (response.destroyed) return;
-    this.#streams.add(response);
-    response.once('close', () => this.#streams.delete(response));
-    if (monotonicMs() - this.#lastEvent.atMs < REPLAY_MS) response.write(this.#lastEvent.line);
   }
 }
 

@@ -18,8 +18,10 @@ import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
 import { Descriptions } from './descriptions.ts';
 import type { Described, Fetch } from './descriptions.ts';
-import { eventOf, labelsOf, summaryOf } from './docker-json.ts';
+import { labelsOf, summaryOf } from './docker-json.ts';
 import type { ListedContainer } from './docker-json.ts';
+import { changesBetween } from './events.ts';
+import type { Change } from './events.ts';
 
 /**
  * The network's records that this host has:
@@ -62,8 +64,8 @@ interface Wait {
 }
 
 export class NetworkView {
-  /** Signals the lines of one or more events. The very first list has none. */
-  readonly changed = new Signal<readonly string[]>();
+  /** Signals one or more changes. The very first list has none. */
+  readonly changed = new Signal<readonly Change[]>();
   readonly descriptions: Descriptions;
   /** The endpoints that are omitted because their description has not arrived. */
   missing: readonly Described[] = [];
@@ -111,8 +113,8 @@ export class NetworkView {
     const before = this.#listed;
     this.#listed = this.#entriesOf(endpoints, network);
     this.#wait = undefined;
-    const events = before === undefined ? [] : eventsBetween(before, this.#listed);
-    if (events.length > 0) this.changed.emit(events);
+    const changes = before === undefined ? [] : changesBetween(before, this.#listed, wallMs());
+    if (changes.length > 0) this.changed.emit(changes);
   }
 
   /** The forwarding view handles records a moment after they arrive, so two updates must find all there. */
@@ -171,16 +173,4 @@ export function omitsHost(
 /** Containers with the same image and labels get the same routes from any proxy. */
 function replicaKey({ image, labels }: ContainerFacts): string {
   return JSON.stringify([image, Object.entries(labels).filter(([key]) => !OF_ONE_REPLICA.test(key))]);
-}
-
-function eventsBetween(before: ReadonlyMap<string, Entry>, after: ReadonlyMap<string, Entry>): string[] {
-  const events: string[] = [];
-  const placeOf = ({ backend }: Entry): string => [backend.container, ...backend.addresses].join();
-  for (const [id, old] of before) if (!after.has(id)) events.push(eventOf('die', old, wallMs()));
-  for (const [id, entry] of after) {
-    const old = before.get(id);
-    if (old === entry || (old?.isHealthy === entry.isHealthy && placeOf(old) === placeOf(entry))) continue;
-    events.push(eventOf(old?.isHealthy === true && !entry.isHealthy ? 'die' : 'start', entry, wallMs()));
-  }
-  return events;
 }

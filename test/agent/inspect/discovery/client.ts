@@ -12,6 +12,10 @@ export interface Row {
   readonly Labels: Record<string, string>;
 }
 
+export function queryOf(filters?: object): string {
+  return filters === undefined ? '' : `?filters=${encodeURIComponent(JSON.stringify(filters))}`;
+}
+
 export class ViewClient {
   readonly socketPath: string;
 
@@ -30,19 +34,18 @@ export class ViewClient {
     return JSON.parse(body) as T;
   }
 
-  /** The sorted names, each with a `!` if the container is unhealthy. Undefined if there is no list. */
+  /** The sorted names, each with a `!` unless the container is healthy. Undefined if there is no list. */
   async names(filters?: object): Promise<string | undefined> {
-    const query = filters === undefined ? '' : `?filters=${encodeURIComponent(JSON.stringify(filters))}`;
-    const rows = await this.json<Row[]>(`/v1.44/containers/json${query}`).catch(() => undefined);
+    const rows = await this.json<Row[]>(`/v1.44/containers/json${queryOf(filters)}`).catch(() => undefined);
     const names = rows?.map(
-      ({ Names, Status }) => Names[0]!.slice(1) + (/unhealthy/.test(Status) ? '!' : ''),
+      ({ Names, Status }) => Names[0]!.slice(1) + (Status === 'Up (healthy)' ? '' : '!'),
     );
     return names?.sort().join(' ');
   }
 
   /** Collects the events as `ACTION NAME`. */
-  async events(): Promise<{ lines: string[]; close: () => void }> {
-    const response = await this.#open('/events', 'GET');
+  async events(query = ''): Promise<{ lines: string[]; close: () => void; hasEnded: () => boolean }> {
+    const response = await this.#open(`/events${query}`, 'GET');
     if (response.statusCode !== 200) throw new Error(`/events: ${response.statusCode}`);
     const lines: string[] = [];
     createInterface({ input: response })
@@ -54,7 +57,7 @@ export class ViewClient {
         };
         lines.push(`${Action} ${Actor.Attributes.name}`);
       });
-    return { lines, close: () => response.destroy() };
+    return { lines, close: () => response.destroy(), hasEnded: () => response.readableEnded };
   }
 
   async #open(path: string, method: string): Promise<IncomingMessage> {

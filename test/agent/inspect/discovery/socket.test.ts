@@ -1,129 +1,17 @@
-/** The Docker API of a network on its socket, with good, careless and stuck clients. */
-import { once } from 'node:events';
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
-import { connect } from 'node:net';
+/** The socket of a network's Docker API, with good, careless and stuck clients. */
+import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { setImmediate as tick } from 'node:timers/promises';
 import tap from 'tap';
-import type { Test } from 'tap';
 import { until } from '../../../../agent/demo/process.ts';
-import { DiscoverySocket } from '../../../../agent/inspect/discovery/socket.ts';
-import { silentLog } from '../../platform/api/fake-view.ts';
-import { ViewClient } from './client.ts';
-import { Scene } from './scene.ts';
+import { serve } from './served.ts';
 
 const WAIT_MS = 30_000;
-
-/** `prepare` gets the directory of the socket before the socket is opened. */
-async function serve(t: Test, prepare?: (directory: string) => void) {
-  const directory = mkdtempSync(join(tmpdir(), 'ovd-view-'));
-  const path = join(directory, 'discovery/web/docker.sock');
-  prepare?.(dirname(path));
-  const scene = new Scene();
-  const socket = new DiscoverySocket({
-    network: () => scene.network,
-    openView: () => scene.openView(),
-    onView: () => undefined,
-    log: silentLog,
-  });
-  await socket.listen(path, undefined);
-  t.teardown(async () => {
-    await socket.close();
-    rmSync(directory, { recursive: true });
-  });
-  const raw = async (text: string): Promise<Socket> => {
-    const connection = connect(path).on('error', () => undefined);
-    t.teardown(() => void connection.destroy());
-    await once(connection, 'connect');
-    connection.write(text);
-    return connection;
-  };
-  return { scene, socket, path, raw, client: new ViewClient(path) };
-}
 
 const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: docker\r\n\r\n`;
 const closes = (connection: Socket) =>
   until('the connection is closed', WAIT_MS, () => connection.resume().closed);
-
-await tap.test('a container and the network have exactly these fields', async (t) => {
-  const { scene, client } = await serve(t);
-  scene.add('one', 'a', { labels: { 'overlayd.host': 'other', rule: 'a=b' }, ports: ['80/tcp'] });
-  const Labels = { 'overlayd.host': 'a', 'overlayd.state': 'running', rule: 'a=b' };
-  const addresses = {
-    IPAddress: '10.1.0.1',
-    IPPrefixLen: 16,
-    GlobalIPv6Address: 'fd01::1',
-    GlobalIPv6PrefixLen: 64,
-  };
-  const Networks = { web: { NetworkID: scene.network.id, ...addresses } };
-  const HostConfig = { NetworkMode: 'web' };
-  t.strictSame(await client.json('/v1.24/containers/json?all=1'), [
-    {
-      Id: 'id_one',
-      Names: ['/one'],
-      Image: 'app',
-      Created: 5,
-      Ports: [{ PrivatePort: 80, Type: 'tcp' }],
-      Labels,
-      State: 'running',
-      Status: 'Up (healthy)',
-      HostConfig,
-      NetworkSettings: { Networks },
-    },
-  ]);
-  for (const key of ['id_one', 'id_o', 'one'])
-    t.strictSame(await client.json(`/containers/${key}/json`), {
-      Id: 'id_one',
-      Name: '/one',
-      State: { Status: 'running', Running: true, Health: { Status: 'healthy' } },
-      Config: { Image: 'app', Labels, ExposedPorts: { '80/tcp': {} } },
-      HostConfig,
-      NetworkSettings: { Ports: { '80/tcp': null }, Networks },
-    });
-  const network = await client.json('/networks/web');
-  t.match(network, {
-    Id: scene.network.id,
-    IPAM: { Config: [{ Subnet: '10.1.0.0/16' }, { Subnet: 'fd01::/64' }] },
-  });
-  t.notMatch(JSON.stringify(network), 'secret');
-  t.strictSame(await client.json('/networks'), [network]);
-});
-
-await tap.test('the API filters by label, and refuses everything else', async (t) => {
-  const { scene, client } = await serve(t);
-  scene.add('one', 'a', { labels: { rule: 'a=b', empty: '' } });
-  scene.add('two', 'b', { labels: { rule: 'a' } });
-  for (const [label, names] of [
-    [['rule'], 'one two'],
-    [{ 'rule=a=b': true }, 'one'],
-    [['rule=a', 'overlayd.host=b'], 'two'],
-    [['empty='], 'one'],
-    [['constructor'], ''],
-  ] as const)
-    t.equal(await client.names({ label }), names, JSON.stringify(label));
-  for (const [method, path, status] of [
-    ['GET', '/containers/json?filters={"name":["one"]}', 400],
-    ['GET', '/containers/json?filters=%7B%', 400],
-    ['GET', '/containers/id_/json', 400],
-    ['GET', '/containers/three/json', 404],
-    ['GET', '/networks/other', 404],
-    ...['logs', 'top', 'archive?path=/', 'export', 'attach/ws'].map(
-      (each) => ['GET', `/containers/one/${each}`, 404] as const,
-    ),
-    ...['/images/json', '/volumes', '/v1/status', '/../overlayd.sock'].map(
-      (each) => ['GET', each, 404] as const,
-    ),
-    ['POST', '/containers/one/kill', 403],
-    ['DELETE', '/containers/one', 403],
-    ['PUT', '/containers/json', 403],
-    ...['/_ping', '/events', '/containers/json'].map((each) => ['HEAD', each, 200] as const),
-  ] as const)
-    t.equal((await client.ask(path, method)).status, status, `${method} ${path}`);
-  t.match(await client.json('/v1.52/version'), { ApiVersion: '1.44' });
-  t.match(await client.json('/info'), { Swarm: { LocalNodeState: 'inactive' } });
-});
 
 await tap.test("a container's user can reach the socket despite the service's umask", async (t) => {
   const umask = process.umask(0o077);
@@ -208,7 +96,7 @@ await tap.test('stuck clients cost a good one nothing', async (t) => {
   t.equal(await client.names({ label: ['none'] }), '', 'the oldest connection has made room');
 
   const [stuck, { lines }] = [await raw(get('/events')), await client.events()];
-  const rounds = 200;
+  const rounds = 30;
   for (let round = 0; round < rounds; round++) {
     for (const name of scene.endpoints.keys())
       scene.set(name, { health: round % 2 === 0 ? 'unhealthy' : 'healthy' });

@@ -2,6 +2,7 @@
 import { setImmediate as tick } from 'node:timers/promises';
 import tap from 'tap';
 import type { Test } from 'tap';
+import { subscriptionOf } from '../../../../agent/inspect/discovery/events.ts';
 import { omissionFindings } from '../../../../agent/inspect/discovery/findings.ts';
 import { describe, digestOf, factsOf } from '../../../../agent/overlay/endpoints/description.ts';
 import { descriptionOf } from '../../../../agent/runtimes/engine-api/description.ts';
@@ -16,9 +17,11 @@ function open(t: Test, scene: Scene) {
   const view = scene.openView();
   t.teardown(() => view.close());
   let events: string[] = [];
-  view.changed.watch((lines) => {
-    for (const { Action, id } of lines.map((line) => JSON.parse(line) as { Action: string; id: string }))
-      events.push(`${Action} ${id.slice(3)}`);
+  const subscription = subscriptionOf(new URLSearchParams());
+  view.changed.watch((changes) => {
+    for (const change of changes)
+      for (const action of subscription.actionsOf(change))
+        events.push(`${action} ${change.container.facts.id.slice(3)}`);
   });
   return {
     view,
