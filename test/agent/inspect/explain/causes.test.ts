@@ -8,7 +8,9 @@ import { ExplainFeature } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainOptions } from '../../../../agent/inspect/explain/feature.ts';
 import type { ExplainNetwork } from '../../../../agent/inspect/explain/networks.ts';
 import type { Explanation } from '../../../../agent/inspect/explain/schemas.ts';
-import { ofDropReason } from '../../../../agent/inspect/explain/causes.ts';
+import { attachFix } from '../../../../agent/inspect/explain/attach-fix.ts';
+import type { AttachOptions } from '../../../../agent/inspect/explain/attach-fix.ts';
+import { differentNetworks, ofDropReason } from '../../../../agent/inspect/explain/causes.ts';
 import { configuredId } from '../../../../proto/networks/resolve.ts';
 import { obstacleAdvice } from '../../../../agent/overlay/egress-hosts/advice.ts';
 import { Destinations } from '../../../../agent/overlay/egress-hosts/destinations.ts';
@@ -75,6 +77,7 @@ async function explain(
     self: 'a',
     hasHostLink: true,
     hasHairpin: false,
+    isInDocker: () => true,
     networks: () => [NETWORK, OTHER],
     egressHosts: {
       destinations: new Destinations({ own: [], hosts: [], shared: [] }),
@@ -188,6 +191,23 @@ void t.test('the obstacle of each egress host, also while the core still uses on
 void t.test('a network of the configuration cannot be encrypted in place', async (test) => {
   const configured = { ...NETWORK, id: configuredId(NETWORK) };
   test.match(ofDropReason('router-unencrypted', configured).fix, /networks create NAME --encrypted/);
+});
+
+void t.test('no fix routes a network that cannot be routed, or is cut within its command', async (test) => {
+  const fixFor = (more: Partial<ExplainNetwork>): string | undefined => {
+    const to = { label: 'cache', network: { ...OTHER, routed: false, ...more } };
+    return differentNetworks({ label: 'client', network: NETWORK }, to, 'Attach.')?.fix;
+  };
+  test.match(fixFor({}), /^Attach\. Or run "overlayd networks update red --opt routed"/);
+  for (const more of [{ id: configuredId(OTHER) }, { internal: true }, { name: 'x'.repeat(200) }])
+    test.equal(fixFor(more), 'Attach.');
+});
+
+void t.test('a pod is not told to join a second network', async (test) => {
+  const pod = { network: NETWORK, host: 'a', mac: 2, ips: ['10.1.0.2'], name: 'web', isLost: false };
+  const endpoint = { id: 'e', network: NETWORK.id, ips: pod.ips, policy: { names: { pod: {} } } };
+  const options = { self: 'a', endpoints: { list: () => [endpoint] }, attachedBy: () => 'cni' };
+  test.match(attachFix(options as unknown as AttachOptions, pod, OTHER), /attach the destination to "blue"/);
 });
 
 void t.test('the causes at a router', async (test) => {
