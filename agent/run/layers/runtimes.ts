@@ -1,4 +1,5 @@
 /** Opens the runtimes layer: the adapters that turn containers and machines into endpoints. */
+import { setTimeout as pause } from 'node:timers/promises';
 import { AttachmentsFeature } from '../../runtimes/attachments/feature.ts';
 import { reportOtherInterfaces } from '../../runtimes/attachments/other-interfaces.ts';
 import { openAttachmentsRuntime } from '../../runtimes/attachments/runtime.ts';
@@ -20,6 +21,9 @@ import { systemRng } from '../../platform/base/entropy.ts';
 import type { Status } from '../../inspect/status/schemas.ts';
 import type { DatapathLayer } from './datapath.ts';
 import type { OverlayLayer, RecoveredEndpoints } from './overlay.ts';
+
+/** Gossip carries a new record to all hosts within a few rounds. */
+const SPREAD_MS = 1_000;
 
 export interface RecoveredRuntimes extends RecoveredEndpoints {
   readonly runtimes: readonly [DockerRuntime, AttachmentsRuntime];
@@ -91,6 +95,7 @@ export async function openRuntimes(
         const origin = definitions.resolve(id)?.value.made;
         return origin?.creator === config.nodeName ? origin : undefined;
       },
+      untilSpread: () => pause(below.otherHosts().length > 0 ? SPREAD_MS : 0),
       networks: local,
       joined,
       endpoints,

@@ -51,7 +51,7 @@ type Plugin = { readonly path: string; readonly isDefault: boolean };
 
 export interface DockerOptions extends Pick<
   DriverDeps,
-  'endpoints' | 'networks' | 'addresses' | 'conntrack' | 'scope' | 'encryptionProblem' | 'log'
+  'endpoints' | 'networks' | 'addresses' | 'conntrack' | 'scope' | 'encryptionProblem' | 'untilSpread' | 'log'
 > {
   readonly runtime: DockerRuntime;
   /** The plugin's socket; undefined disables the driver. */

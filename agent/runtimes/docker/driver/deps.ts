@@ -48,6 +48,8 @@ export interface DriverDeps {
   readonly scope: 'local' | 'global';
   /** Why this host does not support encrypted networks; undefined if it does. */
   readonly encryptionProblem: () => string | undefined;
+  /** Resolves when the records that other hosts have written so far have probably arrived. */
+  readonly untilSpread?: () => Promise<void>;
   readonly rng: Rng;
   /** Wall clock. */
   readonly now: () => number;

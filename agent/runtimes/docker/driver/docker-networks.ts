@@ -87,6 +87,7 @@ export class DockerNetworks {
     const overlay = this.#deps.store.networks.get(id)?.overlay;
     if (overlay !== undefined) void this.#removeSoon(overlay.id, id);
     this.#deps.store.deleteNetwork(id);
+    this.#resolver.forget(id);
     return Promise.resolve({});
   }
 
@@ -103,6 +104,7 @@ export class DockerNetworks {
     if (store.poolsOf(id).length > 0) return {};
     const removal = overlay !== undefined && scope === 'local' && this.#remove(overlay.id, id);
     store.deleteNetwork(id);
+    this.#resolver.forget(id);
     await removal;
     return {};
   }

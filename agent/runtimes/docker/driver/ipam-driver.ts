@@ -120,7 +120,7 @@ export class IpamDriver {
     const network =
       pool.network === undefined
         ? onlyCandidate(pool, this.#deps.networks)
-        : await this.#resolver.resolve(pool.network);
+        : await this.#resolver.resolveForAddress(pool.network);
     void this.reservations.claim(pool, network);
     return this.#endpointAddress(pool, network, asked);
   }

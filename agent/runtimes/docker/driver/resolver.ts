@@ -10,6 +10,10 @@
  * Labels arrive the same way, and may contain options. With `--opt name` the overlayd network is created
  * during CreateNetwork. If its labels turn out to have options, it is replaced before any container uses it.
  *
+ * Hosts that create a network at the same time, as in a parallel "compose up", each propose another subnet.
+ * Their networks conflict, and one gets the name. Before its first container, a Docker network moves to that
+ * one, as if it had been created later.
+ *
  * Each network is resolved once at a time; other callers wait for the result.
  */
 import { setTimeout as pause } from 'node:timers/promises';
@@ -54,6 +58,11 @@ export class Resolver {
   readonly #abort = new AbortController();
   /** The IDs of the overlayd networks that were created before their labels were known. */
   readonly #provisional = new Set<string>();
+  /**
+   * The Docker networks with proposed subnets that have had no container yet. Each promise resolves when a
+   * rival of the same name would have arrived.
+   */
+  readonly #unusedNetworks = new Map<string, Promise<void>>();
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
@@ -73,6 +82,22 @@ export class Resolver {
     const started = this.#resolve(id, isCreating).finally(() => this.#running.delete(id));
     this.#running.set(id, started);
     return started;
+  }
+
+  /** The overlayd network from which a container gets its address. Throws OverlaydError. */
+  async resolveForAddress(id: string): Promise<NetworkDefinition> {
+    const definition = await this.resolve(id);
+    const rivalsKnown = this.#unusedNetworks.get(id);
+    if (rivalsKnown === undefined) return definition;
+
+    await rivalsKnown;
+    if (this.#unusedNetworks.delete(id)) await this.#yieldToRival(id);
+    return this.resolve(id);
+  }
+
+  /** Call when Docker has deleted the network. */
+  forget(id: string): void {
+    this.#unusedNetworks.delete(id);
   }
 
   /**
@@ -185,7 +210,39 @@ export class Resolver {
     const now = store.networks.get(id);
     if (now !== undefined) store.putNetwork({ ...now, overlay: snapshotOf(definition) });
     if (record.overlay === undefined) this.#reportWrongSubnets(record, definition);
+    const isProposed = [record.plan4, record.plan6].some((plan) => plan?.isGiven === false);
+    if (now !== undefined && record.overlay === undefined && isProposed) {
+      const spread = existing === undefined ? this.#deps.untilSpread?.() : undefined;
+      this.#unusedNetworks.set(id, spread ?? Promise.resolve());
+    }
     return definition;
+  }
+
+  /** Moves the Docker network to the overlayd network that has got its name, unless their settings differ. */
+  async #yieldToRival(id: string): Promise<void> {
+    const { store, networks, log } = this.#deps;
+    const record = store.networks.get(id);
+    const own = record?.overlay && networks.find(record.overlay.id);
+    const rival = own && networks.find(own.name);
+    if (record === undefined || own === undefined || rival === undefined || rival.id === own.id) return;
+
+    try {
+      this.checkUsable(record, rival);
+    } catch (error) {
+      // Both networks continue, and the doctor reports their conflict.
+      if (error instanceof OverlaydError) return;
+      throw error;
+    }
+
+    store.putNetwork({ ...record, overlay: snapshotOf(rival) });
+    log.info(
+      { network: own.name, peer: rival.createdBy },
+      'using the network that another host has created at the same time',
+    );
+    this.#reportWrongSubnets(record, rival);
+    // The removal fails if another host already has containers on the network.
+    if (own.labels[DOCKER_LABEL] === 'true')
+      await networks.remove(own.id, { force: false }).catch(() => undefined);
   }
 
   /** Earlier versions don't know the label, so it refuses nothing. */

@@ -58,6 +58,8 @@ export class PluginScene {
   isDockerThere = true;
   /** Docker answers a question about a network after this. */
   pace: () => Promise<void> = () => Promise.resolve();
+  /** The records of other hosts arrive during this. */
+  spread: () => Promise<void> = () => Promise.resolve();
   nowMs = 1_000_000;
   scope: 'local' | 'global' = 'local';
   exits: readonly (4 | 6)[] = [];
@@ -119,6 +121,7 @@ export class PluginScene {
       driverName: 'overlayd',
       scope: this.scope,
       encryptionProblem: () => this.encryptionProblem,
+      untilSpread: () => this.spread(),
       rng: new SeededRng(7),
       now: () => this.nowMs,
       log: this.#log,
