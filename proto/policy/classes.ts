@@ -6,41 +6,20 @@ import { contains, parseIp, parsePrefix } from '../prefix.ts';
 import type { Prefix } from '../prefix.ts';
 import { isEnforcing } from './compile.ts';
 import type { PolicyNetwork } from './compile.ts';
+import { ON_LINK, isPublic, notInternet } from './internet.ts';
+import type { HostSurroundings } from './internet.ts';
 import type { SetMember } from './rows.ts';
 
-/** What the classes of one network depend on. */
-export interface ClassFacts {
+/** What the classes of one network depend on. `hosts` includes the addresses of the host link. */
+export interface ClassFacts extends HostSurroundings {
   /** The networks that the network reaches, including itself. */
   readonly reached: readonly Pick<PolicyNetwork, 'subnets'>[];
   /** The gateway addresses of these networks, except those that a container has. */
   readonly gateways: readonly string[];
-  /** The addresses of hosts and of the host link. */
-  readonly hosts: readonly string[];
 }
 
 export const EVERYTHING = ['0.0.0.0/0', '::/0'];
-/** Containers use these among themselves: unspecified, multicast, broadcast and IPv6 link-local addresses. */
-const ON_LINK = ['0.0.0.0/32', '224.0.0.0/4', '255.255.255.255/32', '::/128', 'ff00::/8', 'fe80::/10'];
-/**
- * The ranges that are not globally reachable and may lead to a service nearby (RFC 6890). The two translation
- * prefixes embed IPv4 addresses, private ones too (RFC 8215, RFC 3056).
- */
-const NOT_PUBLIC = [
-  '0.0.0.0/8',
-  '10.0.0.0/8',
-  '100.64.0.0/10',
-  '127.0.0.0/8',
-  '169.254.0.0/16',
-  '172.16.0.0/12',
-  '192.0.0.0/24',
-  '192.168.0.0/16',
-  '240.0.0.0/4',
-  '::1/128',
-  '64:ff9b:1::/48',
-  '2002::/16',
-  'fc00::/7',
-  'fec0::/10',
-];
+const NO_LANS: readonly string[] = [];
 
 const member = (prefix: string): SetMember => ({ prefix });
 const exception = (prefix: string): SetMember => ({ prefix, isException: true });
@@ -65,11 +44,10 @@ export function classMembers(kind: 'host' | 'outside' | 'internet', facts: Class
   const subnets = facts.reached.flatMap((network) => network.subnets);
   // A container may have the same address as a host's interface on an unrelated network.
   if (kind === 'host') return [...hosts.filter((ip) => !isInAny(subnets, ip)), ...gateways].map(member);
-  const outside = [...EVERYTHING.map(member), ...[...subnets, ...ON_LINK].map(exception)];
-  return [
-    ...outside,
-    ...(kind === 'outside' ? gateways.map(member) : [...NOT_PUBLIC, ...hosts].map(exception)),
-  ];
+
+  const others = [...EVERYTHING.map(member), ...subnets.map(exception)];
+  if (kind === 'internet') return [...others, ...notInternet(facts).map(exception)];
+  return [...others, ...ON_LINK.map(exception), ...gateways.map(member)];
 }
 
 /**
@@ -89,10 +67,13 @@ export function thisHostMembers(
   return [...others, ...linkAddresses.filter(isOnlySource)].map(member);
 }
 
-/** The narrowest class of an address that belongs to no host and to no reached network. */
-export function classOf(ip: string): 'internet' | 'outside' | 'link' {
+/**
+ * The narrowest class of an address that belongs to no host and to no reached network. `lans` are the public
+ * LANs of the host that judges the address.
+ */
+export function classOf(ip: string, lans: readonly string[] = NO_LANS): 'internet' | 'outside' | 'link' {
   if (isInAny(ON_LINK, ip)) return 'link';
-  return isInAny(NOT_PUBLIC, ip) ? 'outside' : 'internet';
+  return isPublic(ip) && !isInAny(lans, ip) ? 'internet' : 'outside';
 }
 
 export function hostLinkForbidden(networks: readonly PolicyNetwork[]): SetMember[] {

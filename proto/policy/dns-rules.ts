@@ -4,13 +4,14 @@
  */
 import { classOf, isInAny } from './classes.ts';
 import type { CompiledPolicy } from './compile.ts';
+import { MACHINE_LOCAL } from './internet.ts';
 import { needsAllNames } from './rules.ts';
 import type { Rule } from './rules.ts';
 
 /**
  * No name opens these ranges. They lead to the host itself, to virtual IPs or to a cloud's metadata service.
  */
-const NEVER = ['0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '240.0.0.0/4', '::1/128'];
+const NEVER = ['0.0.0.0/8', '127.0.0.0/8', '240.0.0.0/4', '::1/128', ...MACHINE_LOCAL];
 
 type NamePolicy = Pick<CompiledPolicy, 'state' | 'rows' | 'dns'>;
 

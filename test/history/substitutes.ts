@@ -129,7 +129,9 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   },
   'platform/io/netlink/netlink-monitor': { monitorNetlink: inert },
   'platform/io/netns': { namespaceExists: (path: string) => current.machine.namespaces.has(path) },
-  'platform/io/netlink/rtnetlink': { rtnetlink: partly({ localIps: () => [], addresses: () => [] }) },
+  'platform/io/netlink/rtnetlink': {
+    rtnetlink: partly({ localIps: () => [], localCidrs: () => [], addresses: () => [] }),
+  },
   'platform/io/netlink/source-route': { removeSourceRules: nothing },
   'platform/io/tap/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
   'platform/store/checks': { checkStateDir: () => [] },

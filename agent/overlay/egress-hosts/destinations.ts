@@ -5,7 +5,8 @@
  * Two prefixes are either nested or disjoint. The decision is therefore the same for all addresses whose
  * longest match among the prefixes of the inputs is the same, and the set needs only those prefixes.
  */
-import { EVERYTHING, classMembers } from '../../../proto/policy/classes.ts';
+import { EVERYTHING } from '../../../proto/policy/classes.ts';
+import { MACHINE_LOCAL, notInternet, publicLans } from '../../../proto/policy/internet.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
 import { formatPrefix, isWithin, parsePrefixOrIp, prefixAround, widthOf } from '../../../proto/prefix.ts';
 import type { Prefix } from '../../../proto/prefix.ts';
@@ -32,30 +33,13 @@ const isInAny = (all: readonly Prefix[], prefix: Prefix): boolean =>
 const single = ({ family }: Prefix, value: bigint): Prefix =>
   prefixAround({ family, value }, widthOf(family));
 
-/** The link-local ranges, and the addresses outside them at which clouds serve a machine's credentials. */
-const MACHINE_LOCAL = parseAll([
-  '169.254.0.0/16',
-  'fe80::/10',
-  '100.100.100.200', // Alibaba Cloud
-  '168.63.129.16', // Azure
-  '192.0.0.192', // Oracle Cloud
-  'fd00:c1::a9fe:a9fe', // Oracle Cloud
-  'fd00:42::42', // Scaleway
-  'fd00:ec2::/32', // AWS
-  'fd00:a9fe:a9fe::1', // Linode
-  'fd20:ce::254', // Google Cloud
-]);
-const NOT_PUBLIC = parseAll(
-  classMembers('internet', { reached: [], gateways: [], hosts: [] }).flatMap(({ prefix, isException }) =>
-    isException === true ? prefix : [],
-  ),
-);
+const NEVER_DIVERTED = parseAll(MACHINE_LOCAL);
 
 /** Classifies destinations from the point of view of one host. */
 export class Destinations {
   /** The addresses at which this host's own sockets receive. */
   readonly #own: readonly Prefix[];
-  /** The ranges that do not belong to `internet`. */
+  /** The ranges that do not belong to `internet`. Neither do the addresses in `#hosts`, which can be many. */
   readonly #private: readonly Prefix[];
   readonly #hosts: ReadonlyMap<string, Prefix>;
   readonly #shared: readonly Prefix[];
@@ -67,18 +51,14 @@ export class Destinations {
       const group = each.last - each.first > 1n ? [each.family === 4 ? each.last : each.first] : [];
       return [each.address, ...group].map((value) => single(each, value));
     });
-    // An IPv6 LAN has public addresses. It is a /64 even if DHCPv6 has assigned a single address.
-    const lans = interfaces.flatMap(({ family, address: value, length }) =>
-      family === 6 ? prefixAround({ family, value }, Math.min(length, 64)) : [],
-    );
-    this.#private = [...NOT_PUBLIC, ...lans];
+    this.#private = parseAll(notInternet({ hosts: [], lans: publicLans(own) }));
     this.#hosts = new Map(parseAll(hosts).map((host) => [formatPrefix(host), host]));
     this.#shared = parseAll(shared);
   }
 
   /** The route for a prefix that no longer one divides. Undefined if its traffic takes the usual path. */
   routeOf<R extends OwnedRoute>(routes: readonly R[], prefix: Prefix): R | undefined {
-    if (isInAny(MACHINE_LOCAL, prefix)) return undefined;
+    if (isInAny(NEVER_DIVERTED, prefix)) return undefined;
     const rankOf = ({ destination }: R): number => {
       // The class is narrower than the prefix of all addresses, and gives way to every other.
       if (destination === INTERNET) return this.#isInternet(prefix) ? 0.5 : -1;
@@ -104,7 +84,7 @@ export class Destinations {
   /** The address set of a network with these routes. The core routes its subnets before it reads the set. */
   members(routes: readonly OwnedRoute[]): SetMember[] {
     const named = parseAll(routes.map(({ destination }) => destination));
-    const local = [...MACHINE_LOCAL, ...this.#own, ...this.#private, ...this.#shared];
+    const local = [...this.#own, ...this.#private, ...this.#shared];
     const prefixes = [...parseAll(EVERYTHING), ...named, ...local, ...this.#hosts.values()].sort(
       (a, b) => a.family - b.family || Number(a.first - b.first) || a.length - b.length,
     );

@@ -249,10 +249,7 @@ export class EgressHostsFeature implements Feature {
     const before = this.#surroundings;
 
     try {
-      // Each veth pair brings a link-local address, which changes no decision.
-      const own = rtnetlink
-        .addresses()
-        .flatMap(({ ip, prefixLength }) => (ip.startsWith('fe80:') ? [] : `${ip}/${prefixLength}`));
+      const own = rtnetlink.localCidrs();
       hosts.update();
       this.#surroundings = {
         own,

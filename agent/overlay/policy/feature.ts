@@ -13,6 +13,7 @@ import type { DescribedRule, PolicyNetwork } from '../../../proto/policy/compile
 import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
+import { addressOf } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -209,7 +210,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 
     if (linkAddresses.includes(address)) return { kind: 'host' };
     const host = this.#hosts.addresses.get(address);
-    return host === undefined ? { kind: classOf(address) } : { kind: 'host', host };
+    return host === undefined ? { kind: classOf(address, this.#hosts.lans) } : { kind: 'host', host };
   }
 
   projectsWith(network: string, service: string): string[] {
@@ -409,5 +410,5 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
 }
 
 function ownAddresses(): string[] {
-  return rtnetlink.localIps().filter((ip) => ipKind(ip) !== 'loopback' && !ip.startsWith('fe80:'));
+  return rtnetlink.localCidrs().filter((cidr) => ipKind(addressOf(cidr)) !== 'loopback');
 }

@@ -4,6 +4,8 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrInsert, update } from '../../../proto/maps.ts';
+import { publicLans } from '../../../proto/policy/internet.ts';
+import { addressOf } from '../../../proto/prefix.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
@@ -29,6 +31,8 @@ export class Hosts implements Watchable<HostChanges> {
   #capabilities = new Map<string, number>();
   #peers = new Map<string, number | undefined>();
   #own: readonly string[] = [];
+  #lans: readonly string[] = [];
+  #haveLansChanged = false;
   /** The addresses of this host that other hosts do not know. */
   #unannounced: ReadonlySet<string> = new Set();
   #names = new Map<string, string>();
@@ -67,6 +71,11 @@ export class Hosts implements Watchable<HostChanges> {
     return this.#own;
   }
 
+  /** The public subnets of this host's interfaces. */
+  get lans(): readonly string[] {
+    return this.#lans;
+  }
+
   /**
    * The owner of a set member on this host. Undefined if the host has no peer index, and so cannot be
    * reached.
@@ -87,9 +96,12 @@ export class Hosts implements Watchable<HostChanges> {
     return all.filter((peer) => !enforcing.has(peer));
   }
 
-  /** Sets the addresses of this host's interfaces, which count from the next full update. */
-  setOwnAddresses(addresses: readonly string[]): void {
-    this.#own = addresses;
+  /** Sets the addresses of this host's interfaces, in CIDR notation. They count from the next full update. */
+  setOwnAddresses(cidrs: readonly string[]): void {
+    const lans = publicLans(cidrs);
+    this.#haveLansChanged ||= !isDeepStrictEqual(lans, this.#lans);
+    this.#lans = lans;
+    this.#own = cidrs.map(addressOf);
   }
 
   /** Reads the members and their VTEPs, or just these `hosts`. Signals and returns what has changed. */
@@ -160,8 +172,10 @@ export class Hosts implements Watchable<HostChanges> {
     const unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
     for (const ip of this.#own) names.set(ip, swim.self.name);
 
-    const addresses = differ(names, this.#names) || !isDeepStrictEqual(unannounced, this.#unannounced);
+    const haveOwnChanged = this.#haveLansChanged || !isDeepStrictEqual(unannounced, this.#unannounced);
+    const addresses = haveOwnChanged || differ(names, this.#names);
     const changed = { addresses, peers: differ(peers, this.#peers) };
+    this.#haveLansChanged = false;
     this.#names = names;
     this.#unannounced = unannounced;
     this.#peers = peers;

@@ -22,7 +22,7 @@ import type { Sets } from './sets.ts';
 export interface LookupsOptions {
   readonly endpoints: () => readonly PolicedEndpoint[];
   readonly networks: Pick<PolicyNetworks, 'find'>;
-  readonly hosts: Pick<Hosts, 'addresses'>;
+  readonly hosts: Pick<Hosts, 'addresses' | 'lans'>;
   readonly sets: Pick<Sets, 'add' | 'renew'>;
   readonly dataplane: Pick<Policy, 'remoteAddresses'>;
   readonly journal: Pick<LookupJournal, 'read' | 'add' | 'delete'>;
@@ -130,8 +130,9 @@ export class Lookups implements ContainerLookups {
     const matching = lookups.filter((lookup) => countsFor(pattern, lookup));
     if (matching.length === 0) return [];
     const subnets = networks.find(network.id)?.reached.flatMap((each) => each.subnets) ?? [];
+    const isNearby = (ip: string): boolean => hosts.addresses.has(ip) || isInAny(hosts.lans, ip);
     return matching.flatMap(({ ip }) =>
-      isInAny(subnets, ip) || (isWildcard(pattern) && hosts.addresses.has(ip)) ? [] : ip,
+      isInAny(subnets, ip) || (isWildcard(pattern) && isNearby(ip)) ? [] : ip,
     );
   }
 

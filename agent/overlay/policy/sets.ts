@@ -23,7 +23,7 @@ import type { PolicyNetworks } from './networks.ts';
 export interface SetsOptions {
   readonly index: Pick<NameIndex, 'holders'>;
   readonly networks: Pick<PolicyNetworks, 'find' | 'withMode'>;
-  readonly hosts: Pick<Hosts, 'addresses' | 'ownAddresses' | 'ownerOf'>;
+  readonly hosts: Pick<Hosts, 'addresses' | 'ownAddresses' | 'lans' | 'ownerOf'>;
   /** The gateway addresses of a network that no container has. */
   readonly hostGateways: (network: PolicyNetwork) => string[];
   readonly linkAddresses: readonly string[];
@@ -198,6 +198,7 @@ export class Sets {
       reached,
       gateways: reached.flatMap(hostGateways),
       hosts: [...hosts.addresses.keys(), ...linkAddresses],
+      lans: hosts.lans,
     };
     return { fixed: classMembers(set.kind, facts) };
   }

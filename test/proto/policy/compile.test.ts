@@ -126,6 +126,7 @@ void t.test('each address is in the classes that the manual gives it', async (te
     reached: [networkOf('blue', 11, 'deny'), { subnets: ['198.51.100.0/24'] }],
     gateways: ['10.11.0.1'],
     hosts: ['203.0.113.7', '192.168.1.5', '10.11.0.200', '169.254.77.2'],
+    lans: [],
   };
   const expected = {
     '10.11.0.9': '',
@@ -152,7 +153,10 @@ void t.test('each address is in the classes that the manual gives it', async (te
   const classesOf = (ip: string): string =>
     (['host', 'outside', 'internet'] as const).filter((kind) => has(classMembers(kind, facts), ip)).join(' ');
   test.strictSame(Object.fromEntries(Object.keys(expected).map((ip) => [ip, classesOf(ip)])), expected);
-  test.strictSame(['203.0.113.8', '172.31.0.1', 'fe80::9'].map(classOf), ['internet', 'outside', 'link']);
+  test.strictSame(
+    ['203.0.113.8', '172.31.0.1', 'fe80::9'].map((ip) => classOf(ip)),
+    ['internet', 'outside', 'link'],
+  );
 });
 
 void t.test(

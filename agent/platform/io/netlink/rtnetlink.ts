@@ -177,6 +177,16 @@ export class Rtnetlink {
   }
 
   /**
+   * The addresses of all interfaces in CIDR notation, including tentative ones. IPv6 link-local addresses are
+   * omitted, because each veth pair brings one. Throws OverlaydError.
+   */
+  localCidrs(): string[] {
+    return this.addresses().flatMap(({ ip, prefixLength }) =>
+      ip.startsWith('fe80:') ? [] : `${ip}/${prefixLength}`,
+    );
+  }
+
+  /**
    * `isDeprecated` keeps the host from choosing an IPv6 address as a source while another one fits (RFC 6724,
    * rule 3).
    */

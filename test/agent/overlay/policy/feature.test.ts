@@ -122,7 +122,7 @@ void t.test('a member of a named set counts only from the host that owns it', as
   const sets = new Sets({
     index: { holders: () => holders },
     networks: policyNetworks,
-    hosts: { addresses: new Map(), ownAddresses: [], ownerOf: (host) => owners.get(host) },
+    hosts: { addresses: new Map(), ownAddresses: [], lans: [], ownerOf: (host) => owners.get(host) },
     hostGateways: () => [],
     linkAddresses: [],
     definitions: new Map(),

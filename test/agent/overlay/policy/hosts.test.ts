@@ -82,7 +82,7 @@ void t.test(
   async (test) => {
     const { hosts, set } = cluster();
     set('self', 1);
-    hosts.setOwnAddresses(['192.0.2.1', '192.0.2.7']);
+    hosts.setOwnAddresses(['192.0.2.1/24', '192.0.2.7/24']);
     hosts.update();
 
     test.strictSame(hosts.announcedAddresses(), ['192.0.2.1']);
@@ -91,3 +91,15 @@ void t.test(
     test.ok(hosts.update(set('self', 7)).addresses, 'this host now announces its other address');
   },
 );
+
+void t.test('a new prefix length of an own address is a change of the addresses', async (test) => {
+  const { hosts, set } = cluster();
+  set('self', 1);
+  hosts.setOwnAddresses(['192.0.2.1/32']);
+  hosts.update();
+
+  hosts.setOwnAddresses(['192.0.2.1/24']);
+  test.ok(hosts.update().addresses);
+  test.strictSame(hosts.lans, ['192.0.2.0/24']);
+  test.notOk(hosts.update().addresses);
+});

@@ -43,7 +43,7 @@ class Host {
     this.lookups = new Lookups({
       endpoints: () => [...this.endpoints.values()],
       networks: { find: () => PLACED as unknown as PlacedNetwork },
-      hosts: { addresses: new Map([[OF_HOST, 'h1']]) },
+      hosts: { addresses: new Map([[OF_HOST, 'h1']]), lans: ['192.0.2.0/24', '2001:db8:1::/64'] },
       sets: {
         add: (key, addresses) => addresses.forEach((ip) => this.#sets.get(key)!.add(ip)),
         renew: (keys) => this.#renew(keys),
@@ -109,12 +109,15 @@ void t.test(
     const host = new Host();
     host.put('exact', 'dns:a.example.com');
     host.put('wild', 'dns:*.example.com');
-    const own = ['10.0.0.1', '100.64.0.1', 'fd00::1', OF_HOST];
+    const own = ['10.0.0.1', '100.64.0.1', 'fd00::1', OF_HOST, '192.0.2.9', '2001:db8:1::9'];
     const never = [
       '10.88.0.5',
       '127.0.0.1',
       '0.0.0.0',
       '169.254.169.254',
+      '168.63.129.16',
+      '100.100.100.200',
+      'fd00:ec2::254',
       '224.0.0.1',
       '240.0.0.1',
       '::1',

@@ -4,7 +4,12 @@ import { classMembers } from '../../../../../proto/policy/classes.ts';
 import type { PolicyRule } from '../../../../../proto/policy/rows.ts';
 
 const CONTAINER = '10.81.0.2';
-const facts = { reached: [{ subnets: ['10.81.0.0/16'] }], gateways: ['10.81.0.1'], hosts: ['203.0.113.1'] };
+const facts = {
+  reached: [{ subnets: ['10.81.0.0/16'] }],
+  gateways: ['10.81.0.1'],
+  hosts: ['203.0.113.1'],
+  lans: [],
+};
 
 void tap.test('the proxy admits the clients that an ingress rule matches', async (t) => {
   const rules: PolicyRule[] = [
