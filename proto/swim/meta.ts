@@ -103,6 +103,8 @@ export const CAPABILITY = {
   standalonePorts: 134_217_728,
   /** Applies the option `egress-via`, for its own containers and as an egress host. */
   egressHosts: 268_435_456,
+  /** Has nothing on the default network (agent/overlay/networks/local/default-network.ts). */
+  defaultNetworkUnused: 536_870_912,
 } as const;
 
 const MAGIC_O = 0x4f;

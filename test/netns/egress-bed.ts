@@ -74,12 +74,13 @@ function addAddresses(place: Place, device: string, [ipv4, ipv6]: readonly strin
 }
 
 /** Gives the host a LAN with a server at NAS, which has no route beyond that LAN. */
-export async function addLan(host: Host): Promise<void> {
+export async function addLan(host: Host): Promise<Container> {
   const nas = addNamespace(host, 'nas');
   host.ip('link', 'add', 'lan0', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', nas.namespace);
   addAddresses(host, 'lan0', HOST_IN_LAN);
   addAddresses(nas, 'eth0', NAS);
   await serveAt(nas, NAS);
+  return nas;
 }
 
 export class EgressBed {
@@ -113,9 +114,15 @@ export class EgressBed {
     return this.#daemons.findLast((daemon) => daemon.host === host)!;
   }
 
-  async start(host: Host, args: readonly string[] = [], options: DaemonOptions = {}): Promise<Daemon> {
+  /** Does not wait for the daemon, which is not ready while all other hosts are down. */
+  async launch(host: Host, args: readonly string[] = [], options: DaemonOptions = {}): Promise<Daemon> {
     const daemon = await startHost(host, { join: [], open: false, args, ...options });
     this.#daemons.push(daemon);
+    return daemon;
+  }
+
+  async start(host: Host, args: readonly string[] = [], options: DaemonOptions = {}): Promise<Daemon> {
+    const daemon = await this.launch(host, args, options);
     await daemon.ready();
     return daemon;
   }

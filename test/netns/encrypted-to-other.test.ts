@@ -56,6 +56,11 @@ netnsTest(
       // The network of the configuration, which has no gateway.
       '10.42.9.9',
     ];
+    const user = router.addContainer();
+    await user.exec(['ping', '-c1', '-W1', '10.42.9.8']);
+    await until('h1 knows that the default network is used', 30_000, async () =>
+      (await a.fdb()).some(({ ips }) => ips.includes(user.ipv4)),
+    );
     for (const ip of [...OUTSIDE, ...targets]) router.ip('addr', 'add', ip, 'dev', 'lo');
     for (const ip of OUTSIDE) await until(`the container reaches ${ip}`, 30_000, () => pings(container, ip));
     await until('h1 knows all networks', 30_000, async () => (await a.status()).networks.length === 5);

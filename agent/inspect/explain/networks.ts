@@ -3,6 +3,7 @@ import { cidrContains } from '../../../proto/prefix.ts';
 import { servicePrefix } from '../../../proto/services/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { GatewayNetwork } from '../../overlay/gateway/plan.ts';
+import { isDefaultNetwork } from '../../overlay/networks/definitions/cluster-subnets.ts';
 import type { OpenNetworks } from '../../overlay/networks/open-networks.ts';
 import type { Labels } from '../../overlay/networks/options.ts';
 
@@ -35,10 +36,14 @@ export interface ExplainNetwork {
   readonly gateways: readonly string[];
 }
 
-/** Lists all networks, starting with those that this host is attached to. */
+/**
+ * Lists all networks, starting with those that this host is attached to. The unused default network has no
+ * subnet here, because its addresses lead outside.
+ */
 export function explainNetworks(
   { joined: networks, definitions, egress }: Pick<OpenNetworks, 'joined' | 'definitions' | 'egress'>,
   gateways: readonly GatewayNetwork[],
+  isDefaultUnused: boolean,
 ): ExplainNetwork[] {
   const [joined, passive] = [networks.list(), networks.passive()];
   const answered = gateways.filter(({ userGateway }) => userGateway === undefined);
@@ -56,6 +61,8 @@ export function explainNetworks(
       gateway6,
       internal = false,
     } = definitions.find(id) ?? {};
+    const resolved = definitions.resolve(id);
+    const isUnused = isDefaultUnused && resolved !== undefined && isDefaultNetwork(resolved);
     return {
       id,
       index,
@@ -68,7 +75,7 @@ export function explainNetworks(
       outbound: egress.working(id),
       masquerade: answered.some((row) => row.index === index && row.masquerade),
       tap,
-      subnets: present([subnet, subnet6]),
+      subnets: isUnused ? [] : present([subnet, subnet6]),
       hostGateways: internal
         ? []
         : present(answered.filter((row) => row.index === index).map((row) => row.gateway)),

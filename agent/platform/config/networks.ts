@@ -8,9 +8,8 @@ import type { RawNetwork, RawStaticPeer } from './schema.ts';
 import { defaultTapMtu } from './underlay.ts';
 
 export const DEFAULT_NETWORK = 'overlay';
-const DEFAULT_NETWORKS: readonly RawNetwork[] = [
-  { name: DEFAULT_NETWORK, vni: 4096, subnet: '10.42.0.0/16', tap: 'tap0' },
-];
+export const DEFAULT_DEFINITION = { name: DEFAULT_NETWORK, vni: 4096, subnet: '10.42.0.0/16' } as const;
+const DEFAULT_NETWORKS: readonly RawNetwork[] = [{ ...DEFAULT_DEFINITION, tap: 'tap0' }];
 
 export function resolveNetworks(
   raw: readonly RawNetwork[] = DEFAULT_NETWORKS,

@@ -71,7 +71,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       ...naming,
       dataplane,
       view: reconciler.view,
-      networks: () => explainNetworks(networks.open, gateway.networks()),
+      networks: () => explainNetworks(networks.open, gateway.networks(), below.defaultNetwork.isUnused),
       isInDocker: (id) => {
         const definition = definitions.find(id);
         return definition !== undefined && docker.mirror?.stateOf(definition)?.exists === true;

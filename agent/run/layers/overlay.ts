@@ -23,6 +23,7 @@ import { AddressesFeature } from '../../overlay/ipam/feature.ts';
 import { NamesFeature } from '../../overlay/names/feature.ts';
 import { NetworkAdmission } from '../../overlay/networks/admission.ts';
 import { ClusterSubnets } from '../../overlay/networks/definitions/cluster-subnets.ts';
+import { DefaultNetworkUse } from '../../overlay/networks/local/default-network.ts';
 import { NetworksFeature } from '../../overlay/networks/feature.ts';
 import { UnsharedRecords } from '../../overlay/networks/checks/unshared.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
@@ -79,6 +80,7 @@ interface TrafficParts {
 }
 
 export interface OverlayLayer extends ClusterLayer, EndpointParts, TrafficParts {
+  readonly defaultNetwork: DefaultNetworkUse;
   readonly isolation: IsolationFeature;
   readonly removal: RemovalFeature;
 }
@@ -97,7 +99,12 @@ export async function openOverlay(
   const { addresses } = parts;
   const { definitions, joined } = parts.networks.open;
 
-  features.add(new ClusterSubnets(definitions, dataplane, log));
+  const isInUse = (network: JoinedNetwork): boolean =>
+    isUsed({ joined, reconciler, mayHaveChildren }, network);
+  const defaultNetwork = features.add(
+    new DefaultNetworkUse({ ...parts.networks.open, running, gossip, reconciler, isInUse }),
+  );
+  features.add(new ClusterSubnets(definitions, defaultNetwork, dataplane, log));
   const sharedTaps = (): string[] => joined.list().flatMap(({ tap }) => tap ?? []);
   features.add({ findings: () => below.tapFilter.check(sharedTaps()) });
   const isolation = features.add(new IsolationFeature({ running, gossip, downHosts, known, joined, log }));
@@ -148,7 +155,7 @@ export async function openOverlay(
   );
   features.add(new EphemeralFeature({ ...below, removal, disconnections }));
 
-  const opened = { ...below, ...parts, isolation, removal };
+  const opened = { ...below, ...parts, defaultNetwork, isolation, removal };
   const traffic = await openTraffic(opened, recovered, upgrade);
   return { ...opened, ...traffic };
 }
@@ -397,20 +404,29 @@ interface DepartureParts {
   readonly isCopy: () => boolean;
 }
 
-export function announceDeparture(parts: DepartureParts): Feature {
-  const { gossip, joined, reconciler, forwardsForOthers, isCopy } = parts;
+/** Whether this host has a container or a machine on the network. */
+function isUsed(
+  parts: Pick<DepartureParts, 'joined' | 'reconciler' | 'mayHaveChildren'>,
+  { vni, tap }: JoinedNetwork,
+): boolean {
   // A TAP's own MAC counts only with an IP address, which is the host's or that of an ipvlan child.
-  const isUsed = ({ vni, tap }: JoinedNetwork): boolean =>
-    joined.endpointCount(vni) > 0 ||
-    reconciler.locals(vni, 1).first.some(({ ips }) => ips.length > 0) ||
-    (tap !== undefined && parts.mayHaveChildren(tap));
+  return (
+    parts.joined.endpointCount(vni) > 0 ||
+    parts.reconciler.locals(vni, 1).first.some(({ ips }) => ips.length > 0) ||
+    (tap !== undefined && parts.mayHaveChildren(tap))
+  );
+}
+
+export function announceDeparture(parts: DepartureParts): Feature {
+  const { gossip, joined, forwardsForOthers, isCopy } = parts;
+  const hasUsers = (): boolean => joined.list().some((network) => isUsed(parts, network));
 
   return {
     async close(closing) {
       if (closing === undefined) return;
 
       // A host without containers may still be a relay.
-      const isNeeded = closing.handOver !== undefined || joined.list().some(isUsed) || forwardsForOthers();
+      const isNeeded = closing.handOver !== undefined || hasUsers() || forwardsForOthers();
       const isInUse = isNeeded && !closing.removeTaps && !isCopy();
       if (isInUse) await gossip.announceStop();
       else await gossip.leave(isCopy());

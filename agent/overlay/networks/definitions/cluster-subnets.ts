@@ -2,15 +2,18 @@
  * Gives the packet core the subnets of all overlay networks in the cluster. The core refuses packets from an
  * encrypted network to these subnets unless it can route them encrypted. Without the rows it would take such
  * a packet for outbound traffic and hand it to the host, which would send it to its default router
- * unencrypted.
+ * unencrypted. The default network has no row while it is unused.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { subnetsOf } from '../../../../proto/networks/resolve.ts';
-import type { NetworkResolution } from '../../../../proto/networks/resolve.ts';
+import type { NetworkResolution, ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { addressText, parsePrefix } from '../../../../proto/prefix.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { limitFinding } from '../../../platform/base/findings/limits.ts';
 import type { Log } from '../../../platform/base/log.ts';
-import type { Unwatch } from '../../../platform/base/signal.ts';
+import { unwatchAll } from '../../../platform/base/signal.ts';
+import type { Unwatch, Watchable } from '../../../platform/base/signal.ts';
+import { DEFAULT_DEFINITION } from '../../../platform/config/networks.ts';
 import type { Dataplane, SubnetChange } from '../../../datapath/dataplane/dataplane.ts';
 import type { Feature } from '../../../platform/feature/feature.ts';
 import type { NetworkDefinitions } from './definitions.ts';
@@ -23,9 +26,15 @@ export const SUBNETS_MAX = 16_384;
 const TOO_MANY = `the cluster has more than ${SUBNETS_MAX} subnets, so encrypted networks have no outbound access`;
 const ALL_ADDRESSES = ['0.0.0.0/0', '::/0'];
 
+interface DefaultNetwork {
+  readonly isUnused: boolean;
+  readonly changed: Watchable;
+}
+
 export class ClusterSubnets implements Feature {
   readonly close: Unwatch;
   readonly #definitions: Pick<NetworkDefinitions, 'resolution'>;
+  readonly #defaultNetwork: DefaultNetwork;
   readonly #dataplane: Pick<Dataplane, 'apply'>;
   readonly #log: Log;
   /** The subnet in each row of the core; undefined for a free row. */
@@ -34,22 +43,28 @@ export class ClusterSubnets implements Feature {
 
   constructor(
     definitions: Pick<NetworkDefinitions, 'resolution' | 'resolved'>,
+    defaultNetwork: DefaultNetwork,
     dataplane: Pick<Dataplane, 'apply'>,
     log: Log,
   ) {
     this.#definitions = definitions;
+    this.#defaultNetwork = defaultNetwork;
     this.#dataplane = dataplane;
     this.#log = log;
-    // The signal `changed` would miss definitions that lost a conflict.
-    this.close = definitions.resolved.watch(() => this.#update());
+    this.close = unwatchAll(
+      // The signal `changed` would miss definitions that lost a conflict.
+      definitions.resolved.watch(() => {
+        if (definitions.resolution !== this.#installed) this.#update();
+      }),
+      defaultNetwork.changed.watch(() => this.#update()),
+    );
     this.#update();
   }
 
   #update(): void {
     const { resolution } = this.#definitions;
-    if (resolution === this.#installed) return;
     this.#installed = resolution;
-    const subnets = subnetsIn(resolution);
+    const subnets = subnetsIn(resolution, this.#defaultNetwork.isUnused);
     if (subnets.size <= SUBNETS_MAX) return this.#install(subnets);
     if (this.#rows.includes(ALL_ADDRESSES[0])) return;
     this.#log.error({ count: subnets.size }, `${TOO_MANY}; remove unused networks`);
@@ -83,8 +98,9 @@ export class ClusterSubnets implements Feature {
  * Includes definitions that lost a conflict, because containers may be attached to them. Virtual IPs never
  * reach the host link.
  */
-function subnetsIn({ networks, apart, conflicts }: NetworkResolution): Set<string> {
-  const values = [...networks, ...apart].map(({ value }) => value);
+function subnetsIn({ networks, apart, conflicts }: NetworkResolution, omitsDefault: boolean): Set<string> {
+  const standing = [...networks, ...apart].filter((network) => !omitsDefault || !isDefaultNetwork(network));
+  const values = standing.map(({ value }) => value);
   const subnets = new Set<string>();
   for (const value of [...values, ...conflicts.map(({ rejected }) => rejected)]) {
     for (const text of Object.values(subnetsOf(value))) {
@@ -93,4 +109,10 @@ function subnetsIn({ networks, apart, conflicts }: NetworkResolution): Set<strin
     }
   }
   return subnets;
+}
+
+/** Whether the network is only in configurations, and has the name, VNI and subnet of the default. */
+export function isDefaultNetwork({ value, made }: ResolvedNetwork): boolean {
+  const { name, vni, subnet, subnet6 = '' } = value;
+  return made === undefined && subnet6 === '' && isDeepStrictEqual({ name, vni, subnet }, DEFAULT_DEFINITION);
 }

@@ -29,7 +29,7 @@ void t.test('the core has the subnets of all definitions, and fails closed at it
   const { log, lines } = recordingLog();
   const first = resolutionOf(['10.1.0.0/16', 'fd01::/64', '', 'nonsense'], ['10.2.0.0/16']);
   const definitions = { resolution: first, resolved: new Signal() };
-  const subnets = new ClusterSubnets(definitions, { apply }, log);
+  const subnets = new ClusterSubnets(definitions, { isUnused: false, changed: new Signal() }, { apply }, log);
   test.teardown(subnets.close);
   const after = (resolution: NetworkResolution): string[] => {
     definitions.resolution = resolution;
