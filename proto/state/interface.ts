@@ -44,6 +44,7 @@ export const TABLE = {
   checkpointVote: 24,
   storedRules: 25,
   unshared: 26,
+  publicAddresses: 27,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

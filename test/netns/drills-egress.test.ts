@@ -28,10 +28,16 @@ netnsTest('an egress host that shares no LAN, is bypassed, and is removed', EGRE
   app.ip('link', 'add', 'eth9', 'up', 'type', 'veth', 'peer', 'name', 'eth10');
   app.ip('addr', 'add', '172.29.0.2/24', 'dev', 'eth9');
   app.ip('route', 'add', 'default', 'via', '172.29.0.1');
-  const bypass = /bypasses the egress host .* route to 192.168.1.0\/24 uses eth9/;
-  const list = `internet@h2+internet@h1+${LAN[0]}@h2`;
-  t.match(await h1.type(`overlayd networks update blue --opt egress-via=${list}`), bypass);
+  const bypass = /bypasses the egress host .* route to internet uses eth9/;
+  const update = (list: string) => h1.type(`overlayd networks update blue --opt egress-via=${list}`);
+  t.match(await update(`internet@h2+${LAN[0]}@h2`), bypass);
   await untilLogged(bypass);
+  t.notMatch(
+    await update(`internet@h2+internet@h1+${LAN[0]}@h2+10.9.0.0/16@h2`),
+    /bypasses/,
+    'a named prefix needs no default route',
+  );
+  await update(`internet@h2+internet@h1+${LAN[0]}@h2`);
   app.ip('link', 'del', 'eth9');
 
   t.match(await h1.type('overlayd peers rm h2'), 'warning: network "blue" names h2 as an egress host');

@@ -153,13 +153,14 @@ for (const encrypted of withSoak([true], [false]))
     const items = ['internet@h2', `${LAN[0]}@h2`];
     const shared: string[] = [];
     await bed.setOption(`egress-via=${items.join('+')}`);
-    for (const fix of await fails('h1 sent, h2 not-shared', 'deny', [...NAS, ...HOST_IN_LAN])) {
+    for (const fix of await fails('h1 sent, h2 not-shared', 'deny', [...NAS, HOST_IN_LAN[0]])) {
       await fix.do(/On h2, add (\S+) to (--share-lan)/, ([, ip, flag]) => shared.push(flag!, ip!));
       items.push(...(/Add (\S+) to the option egress-via/.exec(fix.text)?.slice(1) ?? []));
     }
     await bed.setOption(`egress-via=${items.join('+')}`);
     await restart(shared);
-    await arrives([...NAS, ...HOST_IN_LAN], [...HOST_IN_LAN, ...ips]);
+    await arrives([...NAS, HOST_IN_LAN[0]], [...HOST_IN_LAN, ips[0]!]);
+    await untilPath('h1 to-host', HOST_IN_LAN[1]);
 
     await bed.setOption('policy=deny');
     const job = addNamespace(home, 'job');
@@ -240,7 +241,7 @@ if (IS_SOAK) {
       await bed.setOption('mesh');
       await restart([...LAN, third.ipv4].flatMap((each) => ['--share-lan', each]));
       await untilSources(app, NAS, HOST_IN_LAN);
-      await fails('h1 sent, h2 not-shared', 'deny', HOST_IN_LAN);
+      await fails('h1 sent, h2 not-shared', 'deny', [HOST_IN_LAN[0]]);
       await untilSources(bed.internet, addressesOf(server), PUBLIC, HOST_PORT);
       await untilPath('h2 sent, h1 delivered', 'h2', { from: PUBLIC[0], port: HOST_PORT });
       await untilSources(app, [third.ipv4], [server.ipv4], HOST_PORT);

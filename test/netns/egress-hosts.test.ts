@@ -133,11 +133,7 @@ netnsTest('an egress host opens only what it shares, and ports keep working', EG
 
   await bed.setOption('egress-via=internet@h2');
   await untilSources(app, PUBLIC, addressesOf(home));
-  t.same(
-    await sourcesAt(app, [NAS[1], HOST_IN_LAN[1]], SILENCE_MS),
-    SILENT,
-    'an IPv6 LAN is not the Internet',
-  );
+  t.same(await sourcesAt(app, [NAS[1]], SILENCE_MS), ['silence'], 'an IPv6 LAN is not the Internet');
   await bed.setOption(`egress-via=internet@h2+${LAN[0]}@h2+${LAN[1]}@h2`);
   t.same(await sourcesAt(app, NAS, SILENCE_MS), SILENT, 'the option alone opens no LAN');
   share(...LAN);

@@ -19,7 +19,7 @@ const counts: Record<string, number> = {};
 try {
   const source = new SocketSource();
   const [netlink] = await source.open(namespace, 'routes');
-  const failure = setSourceRoute(netlink, { ip, gateway, table: 1 << 24 });
+  const failure = setSourceRoute(netlink, { ip, gateway, table: 1 << 24, prefixes: [] });
   if (failure !== undefined) throw new Error(failure);
   const sockets = await source.open(namespace, 'names');
   await ContainerResolver.open(sockets, {

@@ -23,6 +23,7 @@ netnsTest('a container that leaves a network loses its rules, and gets them agai
   const [endpoints, egress] = [new MemoryEndpoints(), new EgressTable()];
   egress.set([{ id: 'front', family: 4 }], []);
   const routing = new SourceRouting({
+    self: 'h1',
     endpoints,
     definitions: { find: () => network, changed: new Signal() },
     egress,

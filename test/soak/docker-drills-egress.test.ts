@@ -2,11 +2,17 @@
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from '../docker/driver-hosts.ts';
+import { IMAGE } from '../docker/engine.ts';
+import type { Engine } from '../docker/engine.ts';
 import { dockerTerminal, reaches } from '../drills/docker-terminal.ts';
 import { runDrill } from '../drills/drill.ts';
 import { PUBLIC } from '../netns/egress-bed.ts';
 
 tap.setTimeout(1_800_000);
+
+async function hasPriorities(engine: Engine): Promise<boolean> {
+  return Number.parseInt((await engine.query<{ Version: string }>('/version')).Version) >= 28;
+}
 
 dockerTest('a bridge takes the default route', async (t) => {
   const hosts = await DriverHosts.start(t, { hosts: 2, args: ['--ip-forward', 'on'] });
@@ -34,6 +40,11 @@ dockerTest('a bridge takes the default route', async (t) => {
       await fix.do(/use an internal network/, () =>
         h1.type('docker network create --internal db2; docker network connect db2 app'),
       );
+      if (!(await hasPriorities(hosts.engine(0)))) return;
+
+      await fix.do(/"(--network name=\S+)"/, async ([, flag]) => {
+        await h1.type(`docker rm -f app; docker run -d --name app --network db ${flag} ${IMAGE} sleep 600`);
+      });
     },
   });
 });

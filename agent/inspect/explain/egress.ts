@@ -42,8 +42,8 @@ export async function routedSender(
   if (withEgressHost === undefined) return sender;
 
   const own = options.endpoints.list().filter((each) => each.network === sender.network.id);
-  const netns = own.find(({ ips }) => ips.includes(sender.ips[0]!))?.netns;
-  const source = netns && (await routeSourceIn(netns, ip));
+  const endpoint = own.find(({ ips }) => ips.includes(sender.ips[0]!));
+  const source = endpoint?.netns && (await routeSourceIn(endpoint.netns, ip));
   if (!source) return sender;
 
   const routed = senders.find((each) => hasAddress(each.network, source));
@@ -54,6 +54,7 @@ export async function routedSender(
     network: withEgressHost.network.name,
     destination: ip,
     source,
+    hasPriorities: endpoint?.runtime === 'docker',
   });
   throw new OverlaydError('OVL_EXPLAIN', what, { hint: cure });
 }
@@ -83,13 +84,20 @@ export function egressPending(detail: string): Cause {
 
 /**
  * Why this host accepts only replies to the address. The sender's host may count an address as `internet`
- * that this host knows as its own or as a part of its IPv6 LAN. The option must then name that address.
+ * that this host knows as its own or as a part of its LAN. The option must then name that address.
  */
 export function whyClosed(options: EgressOptions, network: ExplainNetwork, ip: string): Cause {
   const { self, egressHosts } = options;
 
+  const route = egressRouteOf(options, network, ip);
+  if (route === undefined && egressHosts.destinations.publicAddresses.includes(ip)) {
+    const detail = `${ip} is a public address of ${self}, to which containers connect from their own host. That host does not know the address.`;
+    const fix = "Try again in a few seconds. If nothing changes, upgrade overlayd on the container's host.";
+    return { cause: 'not-shared', detail, fix };
+  }
+
   const steps = [];
-  if (egressRouteOf(options, network, ip)?.owner !== 'local')
+  if (route?.owner !== 'local')
     steps.push(`Add ${ip}@${self} to the option egress-via of network "${network.name}".`);
   if (!egressHosts.destinations.isOpen(parsePrefixOrIp(ip)!))
     steps.push(`On ${self}, add ${ip} to ${setting('share-lan')}, and restart overlayd.`);

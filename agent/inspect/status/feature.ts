@@ -35,6 +35,8 @@ export interface StatusFeatureOptions
   readonly joinProblems: Pick<JoinProblems, 'findings'>;
   /** The names of the networks that have a mesh port. */
   readonly meshNetworks: () => readonly string[];
+  /** The egress hosts of the network with this name. */
+  readonly egressHostsOf: (network: string) => readonly string[];
 }
 
 /** Hosts are probed in turn; after this time each live host was probed several times. */
@@ -78,7 +80,7 @@ export class StatusFeature implements Feature {
   }
 
   #unencrypted(peers: readonly Peer[]): Finding[] {
-    const { swim, networks, reconciler, meshNetworks } = this.#options;
+    const { swim, networks, reconciler, meshNetworks, egressHostsOf } = this.#options;
     if (!peers.some(({ routerPath }) => routerPath !== undefined)) return [];
     const meshed = meshNetworks();
     const unencrypted = networks()
@@ -91,6 +93,7 @@ export class StatusFeature implements Feature {
           [...reconciler.view.endpoints(vni)].flatMap(({ owner, ips }) => (ips.length > 0 ? owner : [])),
         ),
         hasMeshPort: meshed.includes(name),
+        egressHosts: egressHostsOf(name),
       }));
     return checkUnencrypted(swim.self.name, peers, unencrypted);
   }

@@ -15,6 +15,8 @@ export interface UnencryptedNetwork {
   /** The hosts that have containers on the network. */
   readonly hosts: ReadonlySet<string>;
   readonly hasMeshPort: boolean;
+  /** The hosts that the option `egress-via` names. */
+  readonly egressHosts?: readonly string[];
   /** No update can encrypt a network from the configuration. */
   readonly isConfigured?: boolean;
 }
@@ -46,7 +48,10 @@ export function separationFix(peers: readonly Peer[], isBehindRouter: boolean): 
     : undefined;
 }
 
-/** Every host is an ingress host of a mesh port, so such a network needs containers on only one side. */
+/**
+ * Every host is an ingress host of a mesh port, so such a network needs containers on only one side. So does
+ * a network whose egress host is on the other side.
+ */
 export function checkUnencrypted(
   self: string,
   peers: readonly Peer[],
@@ -54,12 +59,12 @@ export function checkUnencrypted(
 ): Finding[] {
   const across = peers.filter((peer) => isAcrossRouter(peer) && peer.state === 'alive');
 
-  return networks.flatMap(({ name, hosts, hasMeshPort, isConfigured }): Finding[] => {
+  return networks.flatMap(({ name, hosts, hasMeshPort, egressHosts = [], isConfigured }): Finding[] => {
+    const sendsTo = (from: string, to: string): boolean =>
+      hosts.has(from) && (hosts.has(to) || hasMeshPort || egressHosts.includes(to));
     const cutOff = across
       .map((peer) => peer.name)
-      .filter((peer) =>
-        hasMeshPort ? hosts.has(self) || hosts.has(peer) : hosts.has(self) && hosts.has(peer),
-      );
+      .filter((peer) => sendsTo(self, peer) || sendsTo(peer, self));
     if (cutOff.length === 0) return [];
     return [
       {

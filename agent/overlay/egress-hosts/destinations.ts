@@ -5,17 +5,27 @@
  * Two prefixes are either nested or disjoint. The decision is therefore the same for all addresses whose
  * longest match among the prefixes of the inputs is the same, and the set needs only those prefixes.
  */
+import { memoized } from '../../../proto/maps.ts';
 import { EVERYTHING } from '../../../proto/policy/classes.ts';
-import { MACHINE_LOCAL, notInternet, publicLans } from '../../../proto/policy/internet.ts';
+import { MACHINE_LOCAL, isPublic, notInternet, publicLans } from '../../../proto/policy/internet.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
-import { formatPrefix, isWithin, parsePrefixOrIp, prefixAround, widthOf } from '../../../proto/prefix.ts';
+import {
+  addressOf,
+  formatPrefix,
+  isWithin,
+  parsePrefixOrIp,
+  prefixAround,
+  widthOf,
+} from '../../../proto/prefix.ts';
 import type { Prefix } from '../../../proto/prefix.ts';
-import { INTERNET } from '../networks/egress-via.ts';
+import { INTERNET, isNamedPrefix } from '../networks/egress-via.ts';
 
 export interface OwnedRoute {
   readonly destination: string;
   /** The peer index of the egress host, `local` for this host, or undefined if no host is usable. */
   readonly owner: SetMember['owner'];
+  /** The announced public addresses of that host (public-addresses.ts). */
+  readonly hostAddresses?: readonly string[];
 }
 
 export interface Surroundings {
@@ -33,10 +43,16 @@ const isInAny = (all: readonly Prefix[], prefix: Prefix): boolean =>
 const single = ({ family }: Prefix, value: bigint): Prefix =>
   prefixAround({ family, value }, widthOf(family));
 
+const hostPrefixesOf = memoized((route: OwnedRoute) => parseAll(route.hostAddresses ?? []));
+
 const NEVER_DIVERTED = parseAll(MACHINE_LOCAL);
 
 /** Classifies destinations from the point of view of one host. */
 export class Destinations {
+  /** The public addresses of this host, except those that `share-lan` opens to the overlay. */
+  readonly publicAddresses: readonly string[];
+  /** Those exceptions. Other hosts divert them like any address of the Internet. */
+  readonly #sharedPublic: readonly Prefix[];
   /** The addresses at which this host's own sockets receive. */
   readonly #own: readonly Prefix[];
   /** The ranges that do not belong to `internet`. Neither do the addresses in `#hosts`, which can be many. */
@@ -54,20 +70,29 @@ export class Destinations {
     this.#private = parseAll(notInternet({ hosts: [], lans: publicLans(own) }));
     this.#hosts = new Map(parseAll(hosts).map((host) => [formatPrefix(host), host]));
     this.#shared = parseAll(shared);
+
+    const ownPublic = [...new Set(own.map(addressOf))].filter((ip) => isPublic(ip)).sort();
+    const isShared = (ip: string): boolean => this.isOpen(parsePrefixOrIp(ip)!);
+    this.publicAddresses = ownPublic.filter((ip) => !isShared(ip));
+    this.#sharedPublic = parseAll(ownPublic.filter(isShared));
   }
 
   /** The route for a prefix that no longer one divides. Undefined if its traffic takes the usual path. */
   routeOf<R extends OwnedRoute>(routes: readonly R[], prefix: Prefix): R | undefined {
     if (isInAny(NEVER_DIVERTED, prefix)) return undefined;
+    const isInternet = this.#isInternet(prefix) || isInAny(this.#sharedPublic, prefix);
     const rankOf = ({ destination }: R): number => {
       // The class is narrower than the prefix of all addresses, and gives way to every other.
-      if (destination === INTERNET) return this.#isInternet(prefix) ? 0.5 : -1;
+      if (destination === INTERNET) return isInternet ? 0.5 : -1;
       const named = parsePrefixOrIp(destination)!;
       return isWithin(prefix, named) ? named.length : -1;
     };
     const ranks = routes.map(rankOf);
     const route = routes[ranks.indexOf(Math.max(0, ...ranks))];
-    return route?.owner !== 'local' && isInAny(this.#own, prefix) ? undefined : route;
+    if (route === undefined || (route.owner !== 'local' && isInAny(this.#own, prefix))) return undefined;
+
+    const isForEgressHost = isInAny(hostPrefixesOf(route), prefix) && !isNamedPrefix(route.destination);
+    return isForEgressHost ? undefined : route;
   }
 
   /**
@@ -85,7 +110,8 @@ export class Destinations {
   members(routes: readonly OwnedRoute[]): SetMember[] {
     const named = parseAll(routes.map(({ destination }) => destination));
     const local = [...this.#own, ...this.#private, ...this.#shared];
-    const prefixes = [...parseAll(EVERYTHING), ...named, ...local, ...this.#hosts.values()].sort(
+    const hosts = [...this.#hosts.values(), ...routes.flatMap(hostPrefixesOf)];
+    const prefixes = [...parseAll(EVERYTHING), ...named, ...local, ...hosts].sort(
       (a, b) => a.family - b.family || Number(a.first - b.first) || a.length - b.length,
     );
     const members: SetMember[] = [];

@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { EVERYTHING } from '../../../proto/policy/classes.ts';
 import { EGRESS_MEMBERS_MAX, egressSetKey } from '../../../proto/policy/rows.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { wallMs } from '../../platform/base/clock.ts';
@@ -31,11 +32,13 @@ import { obstacleAdvice } from './advice.ts';
 import type { Advice, Obstacle } from './advice.ts';
 import { Destinations } from './destinations.ts';
 import type { OwnedRoute, Surroundings } from './destinations.ts';
+import { PublicAddresses } from './public-addresses.ts';
 
 export interface EgressHostsOptions {
   readonly running: RunningConfig;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'hosts' | 'previousLabels'>;
   readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
+  readonly state: Pick<StateNode, 'put' | 'delete' | 'claims'>;
   readonly downHosts: Pick<DownHosts, 'remembered'>;
   readonly hosts: Pick<Hosts, 'watch' | 'update' | 'announcedAddresses'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
@@ -67,7 +70,10 @@ export class EgressHostsFeature implements Feature {
   readonly optionChanged = new Signal();
   /** Current only while a network of this host has the option. */
   destinations = new Destinations({ own: [], hosts: [], shared: [] });
+  /** The networks that name this host as an egress host or a standby. */
+  served: readonly NetworkDefinition[] = [];
   readonly #options: EgressHostsOptions;
+  readonly #publicAddresses: PublicAddresses;
   readonly #unwatch: Unwatch;
   /** The sets by the index of their network. Networks without the option have an empty one. */
   #sets = new Map<number, WrittenSet>();
@@ -78,6 +84,7 @@ export class EgressHostsFeature implements Feature {
   constructor(options: EgressHostsOptions) {
     const { networks } = options;
     this.#options = options;
+    this.#publicAddresses = new PublicAddresses(options.running.now.nodeName, options.state);
     this.#sync();
     const signals = [networks.joined.changed, networks.definitions.changed];
     this.#unwatch = unwatchAll(...signals.map((signal) => signal.watch(() => this.#sync())));
@@ -92,12 +99,6 @@ export class EgressHostsFeature implements Feature {
     );
   }
 
-  /** Whether this host is an egress host or a standby of any network. */
-  get isNamed(): boolean {
-    const { nodeName } = this.#options.running.now;
-    return [...this.#sets.values()].some(({ network }) => egressHostsOf(network.labels).includes(nodeName));
-  }
-
   /** A standby serves its destination at all times, because hosts may disagree on which host is up. */
   routesOf({ name, labels }: Pick<NetworkDefinition, 'name' | 'labels'>): ChosenRoute[] {
     const { running, reconciler } = this.#options;
@@ -105,11 +106,11 @@ export class EgressHostsFeature implements Feature {
 
     return egressRoutes(labels).map((route) => {
       const usable = route.hosts.filter((host) => this.#obstacleOf(name, host) === undefined);
-      if (usable.includes(self)) return { ...route, host: self, owner: 'local' };
+      const host = usable.includes(self) ? self : usable[0];
+      if (host === undefined) return { ...route, host, owner: undefined };
 
-      const [host] = usable;
-      const owner = host === undefined ? undefined : (reconciler.view.vtep(host)?.peer ?? PENDING_PEER);
-      return { ...route, host, owner };
+      const owner = host === self ? 'local' : (reconciler.view.vtep(host)?.peer ?? PENDING_PEER);
+      return { ...route, host, owner, hostAddresses: this.#publicAddresses.of(host) };
     });
   }
 
@@ -155,7 +156,7 @@ export class EgressHostsFeature implements Feature {
   }
 
   #sync(): void {
-    const { networks, dataplane } = this.#options;
+    const { networks, dataplane, running } = this.#options;
     const passive = networks.joined.passive().map(({ index, definition: { id } }) => ({ index, id }));
     const definitions = new Map(networks.definitions.all().map((network) => [network.id, network]));
 
@@ -172,7 +173,10 @@ export class EgressHostsFeature implements Feature {
     for (const [index, { size }] of before)
       if (size > 0 && !this.#sets.has(index)) dataplane.policy.setMembers(egressSetKey(index), []);
 
-    const isInUse = [...this.#sets.values()].some(({ network }) => egressRoutes(network.labels).length > 0);
+    const own = Array.from(this.#sets.values(), ({ network }) => network);
+    this.served = own.filter(({ labels }) => egressHostsOf(labels).includes(running.now.nodeName));
+
+    const isInUse = own.some(({ labels }) => egressRoutes(labels).length > 0);
     if (isInUse) this.#unwatchCluster ??= this.#watchCluster();
     else {
       this.#unwatchCluster?.();
@@ -185,8 +189,9 @@ export class EgressHostsFeature implements Feature {
 
   #writeSets(): void {
     const { destinations } = this;
-    let room = EGRESS_MEMBERS_MAX;
+    this.#publicAddresses.announce(this.served.length > 0 ? destinations.publicAddresses : []);
 
+    let room = EGRESS_MEMBERS_MAX;
     for (const [index, set] of this.#sets) {
       const { network } = set;
       const routes = this.routesOf(network);
@@ -233,7 +238,7 @@ export class EgressHostsFeature implements Feature {
     return unwatchAll(
       monitor.unwatch,
       reconciler.changed.peers.watch(() => this.#writeSets()),
-      // Neither the end of FAILOVER_MS nor a grant of another host has a signal.
+      // The end of FAILOVER_MS, and the grant and public addresses of another host, have no signal.
       everySeconds(1, () => this.#writeSets()),
       hosts.watch((changes) => {
         if (changes.addresses) addresses.emit();

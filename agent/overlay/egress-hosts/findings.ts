@@ -26,6 +26,7 @@ import { egressBypassFinding } from '../endpoints/bypass.ts';
 import { nameOf } from '../endpoints/endpoint.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import { NO_HOST_LINK } from '../gateway/causes.ts';
+import type { SourceRouting } from '../gateway/source-routing.ts';
 import { INTERNET, egressHostsOf, egressRoutes } from '../networks/egress-via.ts';
 import type { EgressRoute } from '../networks/egress-via.ts';
 import { listSubnets, subnetOf } from '../networks/host-gateway.ts';
@@ -38,6 +39,7 @@ import type { ChosenRoute, EgressHostsFeature, EgressHostsOptions } from './feat
 interface Parts extends Pick<EgressHostsOptions, 'running' | 'networks' | 'gossip' | 'log'> {
   readonly egressHosts: EgressHostsFeature;
   readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
+  readonly sourceRouting: Pick<SourceRouting, 'applied'>;
 }
 
 /** A runtime has usually set up the other networks of a container within this time. */
@@ -169,7 +171,7 @@ export class EgressReport implements Feature {
     const { egressHosts, running } = this.#parts;
     const { sharedLans } = running.now;
 
-    // A public prefix can contain an IPv6 LAN. The hosts' own addresses are closed on purpose.
+    // A public prefix can contain a LAN of this host. The hosts' own addresses are closed on purpose.
     const inner = egressHosts.destinations
       .members([{ destination, owner: 'local' }])
       .map(({ prefix }) => prefix);
@@ -187,6 +189,8 @@ export class EgressReport implements Feature {
   }
 
   async #bypasses(networks: readonly Network[]): Promise<Finding[]> {
+    if (networks.length > 0) await this.#parts.sourceRouting.applied();
+
     const found: Finding[] = [];
     for (const network of networks)
       for (const endpoint of this.#parts.endpoints.list().filter((each) => each.network === network.id))
@@ -215,10 +219,9 @@ export class EgressReport implements Feature {
           if (['wireguard', 'tun'].includes(kind) && alias === '') continue;
 
           const container = nameOf(endpoint);
-          const { destination } = route;
-          return [
-            egressBypassFinding({ container, network: network.name, destination, source, device: name }),
-          ];
+          const bypass = { container, network: network.name, destination: route.destination, source };
+          const hasPriorities = endpoint.runtime === 'docker';
+          return [egressBypassFinding({ ...bypass, device: name, hasPriorities })];
         }
       return [];
     } finally {

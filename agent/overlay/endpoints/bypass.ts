@@ -25,6 +25,8 @@ export interface EgressBypass {
   /** The source address of the container's route to the destination. */
   readonly source: string;
   readonly device?: string;
+  /** The runtime lets a priority choose the default route, as Docker does. */
+  readonly hasPriorities?: boolean;
 }
 
 type BypassFinding = Finding & { readonly cure: string };
@@ -42,14 +44,15 @@ export function ruleBypassFinding(bypass: RuleBypass): BypassFinding {
 }
 
 export function egressBypassFinding(bypass: EgressBypass): BypassFinding {
-  const { container, network, destination, source, device } = bypass;
+  const { container, network, destination, source, device, hasPriorities = false } = bypass;
   const path = device === undefined ? `the address ${source}` : `${device} (${source})`;
+  const priority = `On Docker 28 or newer, you can instead give "${network}" the default route with "--network name=${network},gw-priority=1", or with "gw_priority: 1" in Compose.`;
 
   return {
     check: 'egress-hosts',
     severity: 'error',
     what: `container "${container}" bypasses the egress host of network "${network}": its route to ${destination} uses ${path}, which is on another network`,
-    cure: fixOf(1, ['use an internal network in its place']),
+    cure: `${fixOf(1, ['use an internal network in its place'])}${hasPriorities ? ` ${priority}` : ''}`,
   };
 }
 

@@ -41,6 +41,8 @@ export interface AttachRequest extends Pick<Endpoint, 'networkName' | 'dns' | 'n
 }
 
 export interface EndpointsOptions {
+  /** The name of this host. */
+  readonly self: string;
   readonly journal: Pick<EndpointJournal, 'restored' | 'put' | 'delete'>;
   readonly links: Pick<Links, 'restore' | 'open' | 'update' | 'close' | 'isOpen' | 'discardInterface'>;
   readonly networks: Pick<Networks, 'find'>;
@@ -148,7 +150,7 @@ export class Endpoints implements EndpointSource {
     const network = this.#options.networks.find(endpoint.network);
     const egress = gateways === undefined && network?.internal === false;
     const families = egress ? await this.#options.egress(endpoint.network) : [];
-    return interfaceConfig(endpoint, network, gateways === 'none' ? undefined : families);
+    return interfaceConfig(endpoint, network, gateways === 'none' ? undefined : families, this.#options.self);
   }
 
   /**

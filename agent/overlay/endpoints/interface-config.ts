@@ -1,6 +1,7 @@
 /** Decides the gateways, routes, DNS servers and MTU of a container's interface. */
 import { servicePrefix } from '../../../proto/services/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
+import { prefixesOf } from '../networks/egress-via.ts';
 import { gatewayFor } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -13,6 +14,8 @@ export interface InterfaceConfig {
    * and from containers whose default route is on another network.
    */
   readonly routes: readonly string[];
+  /** The named prefixes that the container reaches via the network's gateway and another host. */
+  readonly prefixes: readonly string[];
   /** The gateway addresses at which this host answers the container's DNS queries, IPv4 first. */
   readonly dnsServers: readonly string[];
   /** The network's MTU, which the TAP already has unless the underlay requires a smaller one. */
@@ -21,12 +24,13 @@ export interface InterfaceConfig {
 
 /**
  * `egress`: the address families for which this host is the gateway; undefined if the container gets no
- * gateway.
+ * gateway. `self` is the name of this host.
  */
 export function interfaceConfig(
   { ips, servicesVni, hasGatewayDns }: Endpoint,
   network: NetworkDefinition | undefined,
   egress: readonly (4 | 6)[] | undefined,
+  self: string,
 ): InterfaceConfig {
   const families = new Set(ips.map(ipFamily));
   const gateway = (family: 4 | 6): string | undefined =>
@@ -36,6 +40,7 @@ export function interfaceConfig(
     gateways: { 4: gateway(4), 6: gateway(6) },
     routes:
       servicesVni === undefined ? [] : Array.from(families, (family) => servicePrefix(servicesVni, family)),
+    prefixes: prefixesOf(network?.labels, self),
     dnsServers: dnsFamilies.flatMap((family) => gateway(family) ?? []),
     mtu: network?.mtu,
   };

@@ -1,7 +1,8 @@
 /**
  * Sets up source-based routing in containers that are on several networks, so that a reply leaves through the
  * network on which the request arrived. Otherwise the reply would follow the default route into another
- * network, where the source address guard drops it.
+ * network, where the source address guard drops it. New connections to the prefixes that a network's
+ * `egress-via` names leave through that network, whichever has the default route.
  *
  * The rules and routes are in the container's namespace. They are removed with their endpoint, and stay while
  * overlayd is down.
@@ -15,6 +16,7 @@ import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { Endpoint, EndpointChange, EndpointSource } from '../endpoints/endpoint.ts';
+import { prefixesOf } from '../networks/egress-via.ts';
 import { gatewayFor } from '../networks/host-gateway.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { close } from '../../platform/io/libc.ts';
@@ -25,6 +27,8 @@ import type { NetworkDefinitions } from '../networks/definitions/definitions.ts'
 import type { EgressTable } from '../networks/local/egress.ts';
 
 export interface SourceRoutingOptions {
+  /** The name of this host. */
+  readonly self: string;
   readonly endpoints: Pick<EndpointSource, 'list' | 'watch'>;
   readonly definitions: Pick<NetworkDefinitions, 'find' | 'changed'>;
   readonly egress: EgressTable;
@@ -35,6 +39,9 @@ interface Attempt {
   readonly name: string;
   /** The routes, as JSON. */
   readonly routes: string;
+  readonly hasSeveralNetworks: boolean;
+  /** Settles when the attempt has ended, and never rejects. */
+  done?: Promise<void>;
   failure?: Error;
 }
 
@@ -64,6 +71,7 @@ export class SourceRouting implements Feature {
     this.#sockets = sockets;
     this.#unwatch = unwatchAll(
       endpoints.watch((change) => this.#handleEndpoint(change)),
+      definitions.changed.watch(() => this.#task.schedule()),
       watchBatched([definitions.changed, egress.changed], () => this.#retry(), {
         seconds: RETRY_SECONDS,
         isPending: () => [...this.#attempts.values()].some(({ failure }) => failure !== undefined),
@@ -73,8 +81,8 @@ export class SourceRouting implements Feature {
 
   findings(): Finding[] {
     const failed = [...this.#containers().keys()].flatMap((netns) => {
-      const { name, failure } = this.#attempts.get(netns) ?? {};
-      return failure === undefined ? [] : { name, failure };
+      const { name, failure, hasSeveralNetworks } = this.#attempts.get(netns) ?? {};
+      return failure === undefined || hasSeveralNetworks !== true ? [] : { name, failure };
     });
     return limited(
       failed.map(({ name, failure }) => ({
@@ -86,6 +94,12 @@ export class SourceRouting implements Feature {
           'Make the network with the published ports its default route: "docker network connect --gw-priority 1", on Docker 28 or newer.',
       })),
     );
+  }
+
+  /** Resolves when the containers have the routes of the present options, or the attempts have failed. */
+  async applied(): Promise<void> {
+    await this.#task.run();
+    await Promise.all([...this.#attempts.values()].flatMap(({ done }) => done ?? []));
   }
 
   close(): void {
@@ -111,9 +125,11 @@ export class SourceRouting implements Feature {
   }
 
   /** Most containers have one network, and a change of their endpoint concerns no routes. */
-  #mayNeedSync({ id, netns, workload }: Endpoint): boolean {
+  #mayNeedSync(endpoint: Endpoint): boolean {
+    const { id, netns, workload } = endpoint;
     if (netns === undefined) return this.#attempts.size > 0;
     if (this.#attempts.has(netns) || workload?.container?.hasOtherNetworks === true) return true;
+    if (this.#prefixesOf(endpoint).length > 0) return true;
     return this.#options.endpoints.list().some((other) => other.netns === netns && other.id !== id);
   }
 
@@ -146,24 +162,37 @@ export class SourceRouting implements Feature {
     for (const netns of this.#attempts.keys()) if (!containers.has(netns)) this.#attempts.delete(netns);
     for (const [netns, endpoints] of containers) {
       const { name, container } = endpoints[0]!.workload!;
-      if (endpoints.length < 2 && container?.hasOtherNetworks !== true) continue;
+      const hasSeveralNetworks = endpoints.length > 1 || container?.hasOtherNetworks === true;
+      const before = this.#attempts.get(netns);
+      const hasPrefixes = endpoints.some((endpoint) => this.#prefixesOf(endpoint).length > 0);
+      if (!hasSeveralNetworks && !hasPrefixes && before === undefined) continue;
+
       const routes = endpoints.flatMap((endpoint) => this.#routesOf(endpoint));
-      const attempt: Attempt = { name, routes: JSON.stringify(routes) };
-      if (routes.length === 0 || this.#attempts.get(netns)?.routes === attempt.routes) continue;
+      const attempt: Attempt = { name, routes: JSON.stringify(routes), hasSeveralNetworks };
+      const isSame = before?.routes === attempt.routes && before.hasSeveralNetworks === hasSeveralNetworks;
+      if (routes.length === 0 || isSame) continue;
+
       this.#attempts.set(netns, attempt);
-      this.#set(netns, routes).catch((error: unknown) => {
+      attempt.done = this.#set(netns, routes).catch((error: unknown) => {
         attempt.failure = error as Error;
       });
     }
   }
 
-  #routesOf({ network, ips }: Endpoint): SourceRoute[] {
+  #prefixesOf({ network }: Endpoint): string[] {
+    const { self, definitions } = this.#options;
+    return prefixesOf(definitions.find(network)?.labels, self);
+  }
+
+  #routesOf(endpoint: Endpoint): SourceRoute[] {
+    const { network, ips } = endpoint;
     const { definitions, egress } = this.#options;
     const definition = definitions.find(network);
     if (definition === undefined) return [];
+    const [table, prefixes] = [sourceTableOf(definition.vni), this.#prefixesOf(endpoint)];
     return ips.flatMap((ip) => {
       const gateway = gatewayFor(definition, ipFamily(ip), egress.working(network));
-      return gateway === undefined ? [] : { ip, gateway, table: sourceTableOf(definition.vni) };
+      return gateway === undefined ? [] : { ip, gateway, table, prefixes };
     });
   }
 

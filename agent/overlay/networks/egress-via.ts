@@ -64,6 +64,18 @@ export function egressRoutes(labels: Labels = {}): readonly EgressRoute[] {
   return Array.from(routes, ([destination, hosts]) => ({ destination, hosts }));
 }
 
+/** False for `internet` and the prefixes of all addresses, which follow a container's default route. */
+export function isNamedPrefix(destination: string): boolean {
+  return destination !== INTERNET && !EVERYTHING.includes(destination);
+}
+
+/** The named prefixes that the containers on host `self` reach via another host. */
+export function prefixesOf(labels: Labels | undefined, self: string): string[] {
+  return egressRoutes(labels).flatMap(({ destination, hosts }) =>
+    isNamedPrefix(destination) && !hosts.includes(self) ? destination : [],
+  );
+}
+
 /** All hosts that a network's option names, including standbys. */
 export function egressHostsOf(labels: Labels | undefined): string[] {
   return [...new Set(egressRoutes(labels).flatMap(({ hosts }) => hosts))];

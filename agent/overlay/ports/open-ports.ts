@@ -26,7 +26,7 @@ import { KeptServicePorts } from './service-ports.ts';
 
 export interface PortsParts extends Pick<
   PortsOptions,
-  'endpoints' | 'gateway' | 'policy' | 'upgrade' | 'log'
+  'endpoints' | 'egressHosts' | 'gateway' | 'policy' | 'upgrade' | 'log'
 > {
   readonly running: RunningConfig;
   readonly state: StateNode;
@@ -103,6 +103,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     role: definitions.role,
     endpoints,
     egress,
+    egressHosts: parts.egressHosts,
     gateway,
     policy: parts.policy,
     mesh,

@@ -22,6 +22,7 @@ import type {
   PortRequest,
   PublishedPort,
 } from '../endpoints/endpoint.ts';
+import type { EgressHostsFeature } from '../egress-hosts/feature.ts';
 import type { GatewayFeature } from '../gateway/feature.ts';
 import type { EgressTable } from '../networks/local/egress.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
@@ -53,6 +54,7 @@ export interface PublisherOptions {
   readonly endpoints: EndpointSource;
   readonly gateway: Pick<GatewayFeature, 'refresh' | 'setPortForwarding'>;
   readonly egress: Pick<EgressTable, 'expected' | 'isUnrouted' | 'changed'>;
+  readonly egressHosts?: Pick<EgressHostsFeature, 'served'> | undefined;
   readonly mesh: Pick<
     Mesh,
     'isMeshPort' | 'readNetworks' | 'update' | 'targets' | 'shown' | 'choose' | 'whyLeftOut'
@@ -149,10 +151,13 @@ export class Publisher {
     });
   }
 
-  /** The subnets of this host's containers, whose connections to a published port get hairpin NAT. */
+  /**
+   * The subnets whose connections to a published port get hairpin NAT: those of this host's containers, and
+   * those whose egress host this host is.
+   */
   subnets(): Record<4 | 6, string[]> {
-    const { endpoints, network } = this.#options;
-    const used = new Set<string>();
+    const { endpoints, network, egressHosts } = this.#options;
+    const used = new Set(egressHosts?.served.map(({ id }) => id));
     for (const each of endpoints.list()) if (each.link !== 'shared') used.add(each.network);
     return {
       4: [...used].flatMap((id) => network(id)?.subnet ?? []),

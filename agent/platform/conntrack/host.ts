@@ -3,6 +3,7 @@
  * (stale-entries.ts) when rules change, when the host's addresses change, and when a container leaves.
  * redirect.ts does the same inside containers.
  */
+import { addressOf } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/findings/finding.ts';
 import type { Log } from '../base/log.ts';
@@ -14,7 +15,13 @@ import { monitorNetlink } from '../io/netlink/netlink-monitor.ts';
 import { rtnetlink } from '../io/netlink/rtnetlink.ts';
 import { parseNatRule } from './nat-rule.ts';
 import type { NatRule } from './nat-rule.ts';
-import { isInAny, staleAfterAddresses, staleAfterContainers, staleAfterRules } from './stale-entries.ts';
+import {
+  isInAny,
+  staleAfterAddresses,
+  staleAfterContainers,
+  staleAfterRules,
+  staleAfterSources,
+} from './stale-entries.ts';
 import type { IsStale } from './stale-entries.ts';
 
 /** Rules in the syntax of iptables, without `-A CHAIN`. */
@@ -89,6 +96,15 @@ export class HostConntrack {
     const routed = ips.filter((ip) => isInAny(linked, ip));
     const isStale = staleAfterContainers(new Set(routed));
     for (const family of new Set(routed.map(ipFamily))) await this.#sweep(family, isStale);
+  }
+
+  /** Call when containers of other hosts have left these subnets. Never rejects. */
+  async sourcesLeft(subnets: readonly string[], hasLeft: (ip: string) => boolean): Promise<void> {
+    const linked = this.#options.linked();
+    const routed = subnets.filter((subnet) => linked.includes(subnet));
+    const isStale = staleAfterSources((ip) => isInAny(routed, ip) && hasLeft(ip));
+    for (const family of new Set(routed.map((subnet) => ipFamily(addressOf(subnet)))))
+      await this.#sweep(family, isStale);
   }
 
   async findings(): Promise<Finding[]> {

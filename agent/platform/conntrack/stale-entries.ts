@@ -87,6 +87,14 @@ export function staleAfterContainers(ips: ReadonlySet<string>): IsStale {
   return ({ original, reply }) => ips.has(original.source) || ips.has(reply.source);
 }
 
+/**
+ * Selects the outbound entries of other hosts' containers that are gone. A container's record can also vanish
+ * because its host is cut off, so connections stay.
+ */
+export function staleAfterSources(hasLeft: (ip: string) => boolean): IsStale {
+  return (entry) => !isConnection(entry) && isSourceTranslated(entry) && hasLeft(entry.original.source);
+}
+
 export function isInAny(subnets: readonly string[], ip: string): boolean {
   return subnets.some((subnet) => cidrContains(subnet, ip));
 }

@@ -1,6 +1,7 @@
 /** Opens the inspect layer: the features that show users what the other layers do. */
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
+import { egressHostsOf } from '../../overlay/networks/egress-via.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { clusterApi } from '../../cluster/enrolment/api.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
@@ -133,6 +134,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       admitted: (name) => cluster.node.members().get(name),
       hostsBehindRouters: () => cluster.node.hostsBehindRouters(),
       meshNetworks,
+      egressHostsOf: (name) => egressHostsOf(networks.open.definitions.find(name)?.labels),
       gossipEncryption: () => keyring.summary(),
       identity: () => {
         const revoked = identities.revokedSelf();

@@ -11,6 +11,7 @@ import type { Links } from '../../overlay/endpoints/links.ts';
 import { LOSSES_FILE, Losses } from '../../overlay/endpoints/losses.ts';
 import { ProbeTuning } from '../../overlay/endpoints/probe-tuning.ts';
 import type { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
+import { sweepDepartedContainers } from '../../overlay/egress-hosts/departed-containers.ts';
 import { EgressHostsFeature } from '../../overlay/egress-hosts/feature.ts';
 import { EgressReport } from '../../overlay/egress-hosts/findings.ts';
 import { GatewayFeature } from '../../overlay/gateway/feature.ts';
@@ -137,7 +138,7 @@ export async function openOverlay(
       joined,
       reconciler,
       mayHaveChildren,
-      forwardsForOthers: () => isIngressHost() || parts.egressHosts.isNamed,
+      forwardsForOthers: () => isIngressHost() || parts.egressHosts.served.length > 0,
       isCopy: () => clone.isCopy,
     }),
   );
@@ -297,13 +298,17 @@ async function openTraffic(
   const shared = { running, gossip, reconciler, dataplane, networks: networks.open, endpoints, log };
   const { descriptors } = below;
   const gateway = features.add(new GatewayFeature({ ...shared, descriptors, runtimeNetworks, isolation }));
-  const egressReport = features.add(new EgressReport({ ...below, ...shared }));
+  const sourceRouting = features.add(
+    new SourceRouting({ self: config.nodeName, endpoints, definitions, egress: networks.open.egress }),
+  );
+  const egressReport = features.add(new EgressReport({ ...below, ...shared, sourceRouting }));
 
   const { ports, servicePorts } = openPorts({
     ...shared,
     state,
     namesCache,
     gateway,
+    egressHosts: below.egressHosts,
     policy: below.policy,
     upgrade,
   });
@@ -357,7 +362,11 @@ async function openTraffic(
   reconciler.startChecks();
   names.gatewayResolver.start();
 
-  features.add(new SourceRouting({ endpoints, definitions, egress: networks.open.egress }));
+  const hasRecords = (vni: number): boolean => hasFirstSync(gossip, state) && state.hasAllRecordsIn(vni);
+  const { conntrack } = gateway;
+  features.add(
+    sweepDepartedContainers({ egressHosts: below.egressHosts, reconciler, conntrack, hasRecords }),
+  );
   features.add(new NeighbourLimitsFeature(config.raisesNeighbourLimits, log));
   features.add(new ProbeTuning(endpoints, log));
   features.add(

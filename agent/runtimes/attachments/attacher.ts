@@ -140,7 +140,7 @@ export class Attacher {
       ports,
       ...(request.ignored && { ignored: request.ignored }),
     };
-    configureInterface(interfaces, endpoint, record, network.vni);
+    configureInterface(interfaces, endpoint, record, { vni: network.vni, prefixes: config.prefixes });
     await this.#publish(record);
     await endpoints.update(id, { workload: workloadOf(record) });
     return record;

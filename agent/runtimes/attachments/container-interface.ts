@@ -40,13 +40,13 @@ export function checkNameIsFree(
 
 /**
  * Throws OverlaydError. The caller then removes the routing rules, and the endpoint, which takes the
- * interface with its addresses and routes along.
+ * interface with its addresses and routes along. `prefixes` are those of the network's egress hosts.
  */
 export function configureInterface(
   interfaces: RemoteInterfaces,
   endpoint: Endpoint,
   record: AttachmentRecord,
-  vni: number,
+  { vni, prefixes }: { readonly vni: number; readonly prefixes: readonly string[] },
 ): void {
   // An attach to another network may have taken the name meanwhile.
   checkNameIsFree(interfaces, record, endpoint);
@@ -58,7 +58,7 @@ export function configureInterface(
   // Another driver may take the default route, also later. Replies to external clients must still leave
   // through this interface.
   const needsSourceRoutes =
-    record.ports.length > 0 || others.some(({ name, isUp }) => isUp && name !== LOOPBACK);
+    record.ports.length + prefixes.length > 0 || others.some(({ name, isUp }) => isUp && name !== LOOPBACK);
   for (const { cidr, gateway } of record.addresses) {
     if (gateway === undefined) continue;
     interfaces.addRoute(link, { to: DEFAULT_ROUTES[ipFamily(gateway)], via: gateway }, FIRST_METRIC);
@@ -67,6 +67,7 @@ export function configureInterface(
       ip: addressOf(cidr),
       gateway,
       table: sourceTableOf(vni),
+      prefixes,
     });
     if (error !== undefined) throw netlinkError('OVL_SOURCE_ROUTE', `cannot add a route for ${cidr}`, error);
   }

@@ -149,8 +149,11 @@ export class Sweeper {
     const { endpoints, networks } = this.#options;
     if (endpoint.netnsIdentity !== namespaceIdentity(record.netns, interfaces)) return;
     await endpoints.recreate(record.id, interfaces, (current) =>
-      // The store has just opened the interface, so the network is known.
-      configureInterface(interfaces, current, record, networks.find(current.network)!.vni),
+      // The store has just opened the interface, so the network is known. Source routing adds the prefixes.
+      configureInterface(interfaces, current, record, {
+        vni: networks.find(current.network)!.vni,
+        prefixes: [],
+      }),
     );
   }
 }

@@ -41,6 +41,7 @@ export const TABLE_RIGHTS: Readonly<Record<Table, 'member' | 'granted' | 'admin'
   [TABLE.checkpointVote]: 'member',
   [TABLE.storedRules]: 'admin',
   [TABLE.unshared]: 'member',
+  [TABLE.publicAddresses]: 'member',
 };
 
 export class Rights implements MemberRights {

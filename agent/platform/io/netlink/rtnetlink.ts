@@ -52,6 +52,7 @@ export const SCOPE = { universe: 0, link: 253, nowhere: 255 } as const;
 export const MAIN_TABLE = 254;
 export const DEFAULT_ROUTES = { 4: '0.0.0.0/0', 6: '::/0' } as const;
 const [RTPROT_STATIC, RTN_UNICAST, RTNH_F_ONLINK, FR_ACT_TO_TBL] = [4, 1, 4, 1];
+const FIB_RULE_FIND_SADDR = 0x1_0000;
 const IFA_F_TENTATIVE = 0x40;
 const FOREVER = 0xffff_ffff;
 const NEW = NLM_F_CREATE | NLM_F_EXCL;
@@ -94,11 +95,13 @@ export interface NewRoute extends Route {
   readonly replaces?: boolean;
 }
 
-/** `from FROM [to TO] lookup TABLE`. */
+/** `[from FROM] [to TO] lookup TABLE`. One of the two must be given. */
 export interface RoutingRule {
   readonly priority: number;
   /** The source address. */
-  readonly from: string;
+  readonly from?: string | undefined;
+  /** The IPv6 rule also matches a lookup without a source, if its route would get the source `from`. */
+  readonly choosesSource?: boolean | undefined;
   /** The destination prefix, in CIDR notation. */
   readonly to?: string | undefined;
   readonly table: number;
@@ -305,10 +308,13 @@ function routeParts({ to, device, via, table = MAIN_TABLE }: Route, tail: readon
   ];
 }
 
-function ruleParts({ priority, from, to, table, suppressedLength, protocol }: RoutingRule): Uint8Array[] {
+function ruleParts(rule: RoutingRule): Uint8Array[] {
+  const { priority, from, choosesSource, to, table, suppressedLength, protocol } = rule;
   const [subnet, length] = to === undefined ? [undefined, 0] : [addressOf(to), lengthOf(to)];
+  const sourceLength = from === undefined ? 0 : addressBits(from);
   return [
-    Uint8Array.of(addressFamily(from), length, addressBits(from), 0, 0, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0),
+    Uint8Array.of(addressFamily((from ?? subnet)!), length, sourceLength, 0, 0, 0, 0, FR_ACT_TO_TBL),
+    u32Bytes(choosesSource === true ? FIB_RULE_FIND_SADDR : 0),
     ...ipAttribute(FRA.src, from),
     ...ipAttribute(FRA.dst, subnet),
     ...u32Attribute(FRA.priority, priority),

@@ -2,7 +2,9 @@
  * Source-based routing, ip-rule(8): packets from a given address use their own gateway instead of the default
  * route. The other routes of the main table still apply to them.
  */
+import { addressOf } from '../../../../proto/prefix.ts';
 import { AF_INET } from '../libc.ts';
+import { setPrefixRules } from './prefix-rules.ts';
 import { DEFAULT_ROUTES, MAIN_TABLE, Rtnetlink } from './rtnetlink.ts';
 import { addressFamily } from '../sockaddr.ts';
 
@@ -11,6 +13,8 @@ export interface SourceRoute {
   readonly gateway: string;
   /** A routing table that is used only for this route. */
   readonly table: number;
+  /** New connections to these prefixes get this source address. Those of the other family are ignored. */
+  readonly prefixes: readonly string[];
 }
 
 /** Right before the kernel's own rule for the main table, which is at 32766. */
@@ -18,16 +22,29 @@ const [MAIN_PRIORITY, OWN_PRIORITY] = [32_764, 32_765];
 
 /**
  * Adds the route and its rules through a NETLINK_ROUTE socket of the target namespace. Existing rules are
- * kept. Returns undefined, or the name of the error.
+ * kept, except those of former prefixes. Returns undefined, or the name of the error.
  */
-export function setSourceRoute(netlink: number, { ip, gateway, table }: SourceRoute): string | undefined {
+export function setSourceRoute(netlink: number, route: SourceRoute): string | undefined {
+  const { ip, gateway, table } = route;
   const kernel = new Rtnetlink(netlink);
-  const to = DEFAULT_ROUTES[addressFamily(ip) === AF_INET ? 4 : 6];
-  return (
-    kernel.addRoute({ to, via: gateway, table, replaces: true }) ??
+  const family = addressFamily(ip);
+  const prefixes = route.prefixes.filter((prefix) => addressFamily(addressOf(prefix)) === family);
+
+  const error =
+    kernel.addRoute({
+      to: DEFAULT_ROUTES[family === AF_INET ? 4 : 6],
+      via: gateway,
+      table,
+      replaces: true,
+    }) ??
     kernel.addRule({ priority: MAIN_PRIORITY, from: ip, table: MAIN_TABLE, suppressedLength: 0 }) ??
-    kernel.addRule({ priority: OWN_PRIORITY, from: ip, table })
-  );
+    kernel.addRule({ priority: OWN_PRIORITY, from: ip, table }) ??
+    setPrefixRules(kernel, { ip, table, prefixes });
+  if (error !== undefined) return error;
+
+  // The rules replace the routes with which Docker has started the container.
+  for (const to of prefixes) kernel.removeRoute({ to, via: gateway });
+  return undefined;
 }
 
 /**
@@ -35,11 +52,15 @@ export function setSourceRoute(netlink: number, { ip, gateway, table }: SourceRo
  * Other programs' rules for the addresses stay. The route itself ends with its interface.
  */
 export function removeSourceRules(netlink: number, ips: readonly string[], firstTable: number): void {
-  for (const { priority, from = '', table = 0, suppressedLength, remove } of new Rtnetlink(netlink).rules()) {
+  const kernel = new Rtnetlink(netlink);
+  for (const { priority, from = '', table = 0, suppressedLength, remove } of kernel.rules()) {
     const isOwn =
       priority === OWN_PRIORITY
         ? table >= firstTable
         : priority === MAIN_PRIORITY && table === MAIN_TABLE && suppressedLength === 0;
-    if (isOwn && ips.includes(from)) remove();
+    if (!isOwn || !ips.includes(from)) continue;
+
+    if (priority === OWN_PRIORITY) setPrefixRules(kernel, { ip: from, table, prefixes: [] });
+    remove();
   }
 }

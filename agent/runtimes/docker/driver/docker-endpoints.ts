@@ -24,14 +24,15 @@ import { wantedText } from '../../../overlay/ports/wanted-text.ts';
 import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
+import { firstRoutes } from './first-routes.ts';
 import { setUpLikeDocker } from './new-interface.ts';
 import type { Resolver } from './resolver.ts';
 
 /** A TAP is named with this prefix and the start of the endpoint's ID, within the limit of 15 characters. */
 const IF_PREFIX = 'ovl';
 const IF_ID_DIGITS = 12;
-/** Docker's type for a route without a next hop. */
-const CONNECTED = 1;
+/** Docker's types for a route with a next hop, and without one. */
+const [NEXT_HOP, CONNECTED] = [0, 1];
 
 interface EndpointKey {
   readonly NetworkID: string;
@@ -100,10 +101,10 @@ export class DockerEndpoints {
   async join(
     request: EndpointKey & { readonly SandboxKey: string; readonly Options: PortRequest },
   ): Promise<object> {
-    const { store, endpoints } = this.#deps;
+    const { store, endpoints, networks } = this.#deps;
     const endpoint = endpoints.known(request.EndpointID);
     const network = store.networks.get(endpoint.runtimeNetwork ?? '');
-    const { gateways, routes } = await endpoints.attach(endpoint.id, {
+    const config = await endpoints.attach(endpoint.id, {
       netns: request.SandboxKey,
       networkName: network?.name,
       dns: DOCKER_DNS,
@@ -111,6 +112,10 @@ export class DockerEndpoints {
     });
     const { ports } = request.Options;
     if (ports.length > 0) await endpoints.update(endpoint.id, { wantedPorts: wantedText(ports) });
+
+    const { gateways, routes } = config;
+    const others = this.list().filter(({ id, netns }) => id !== endpoint.id && netns === request.SandboxKey);
+    const attached = others.map((other) => other.network);
     return {
       InterfaceName: {
         SrcName: containerInterfaceOf(endpoint),
@@ -118,7 +123,14 @@ export class DockerEndpoints {
       },
       Gateway: gateways[4] ?? '',
       GatewayIPv6: gateways[6] ?? '',
-      StaticRoutes: routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
+      StaticRoutes: [
+        ...routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
+        ...firstRoutes(config, attached, networks).map(({ to, via }) => ({
+          Destination: to,
+          RouteType: NEXT_HOP,
+          NextHop: via,
+        })),
+      ],
       // Otherwise Docker gives the container a second interface, on a bridge of its own.
       DisableGatewayService: true,
     };

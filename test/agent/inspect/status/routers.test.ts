@@ -43,6 +43,7 @@ interface Scene {
   /** The TAP of each host is an endpoint without an address. */
   readonly hasTaps?: boolean;
   readonly hasMeshPort?: boolean;
+  readonly egressHosts?: readonly Name[];
 }
 
 /** No member has a round-trip time, as if UDP gossip never arrived. */
@@ -127,6 +128,7 @@ function hostOf(self: Name, scene: Scene = {}) {
     },
     hostsBehindRouters: () => names.filter((name) => isStandIn(HOSTS[name].ip)),
     meshNetworks: () => (scene.hasMeshPort === true ? ['overlay'] : []),
+    egressHostsOf: () => scene.egressHosts ?? [],
     networks: () => [network],
     dataplane: { counters: () => ({ counters: {}, drops }), ioDescription: 'batch', fdb: () => [] },
     state: { records: () => [] },
@@ -261,6 +263,12 @@ void t.test('an unencrypted network is named if it needs to cross a router', asy
     await whats('server', { containers: ['nas'], hasMeshPort: true }),
     /^network "overlay" .* and nas:/,
   );
+
+  const viaServer: Scene = { containers: ['nas'], egressHosts: ['server'] };
+  test.match(await whats('nas', viaServer), /^network "overlay" .* and server:/, 'to its egress host');
+  test.match(await whats('server', viaServer), /^network "overlay" .* and nas:/, 'on the egress host');
+  test.equal(await whats('far', viaServer), '', 'on a third host');
+  test.equal(await whats('nas', { ...viaServer, containers: [] }), '', 'without containers');
 });
 
 void t.test(

@@ -2,6 +2,7 @@
 import tap from 'tap';
 import { Destinations } from '../../../../agent/overlay/egress-hosts/destinations.ts';
 import type { OwnedRoute, Surroundings } from '../../../../agent/overlay/egress-hosts/destinations.ts';
+import { PrefixSet } from '../../../../proto/policy/match.ts';
 import { cidrContains, lengthOf } from '../../../../proto/prefix.ts';
 
 const HOME = {
@@ -56,6 +57,28 @@ void tap.test('an egress host opens what is both named and shared', async (t) =>
     local: ['192.168.1.2'],
   });
   t.strictSame(owners(all, { own: [], shared }), {}, 'a host that does not know its addresses opens nothing');
+});
+
+void tap.test("containers reach their egress host's public addresses from their own host", async (t) => {
+  const destinations = new Destinations(HOME);
+  const isDiverted = (destination: string, ip: string): boolean => {
+    const routes = [{ destination, owner: 1, hostAddresses: ['192.0.2.11', '2001:db8:7::11'] }];
+    return new PrefixSet(destinations.members(routes)).has(ip);
+  };
+  for (const destination of ['internet', '0.0.0.0/0']) {
+    t.notOk(isDiverted(destination, '192.0.2.11'), destination);
+    t.ok(isDiverted(destination, '192.0.2.12'));
+  }
+  t.notOk(isDiverted('internet', '2001:db8:7::11'));
+  t.ok(isDiverted('192.0.2.0/24', '192.0.2.11'), 'a named prefix keeps the address');
+});
+
+void tap.test('an egress host announces the public addresses that it does not share', async (t) => {
+  t.strictSame(new Destinations(HOME).publicAddresses, ['2001:db8:1::2', '203.0.113.2']);
+
+  const shared = ['203.0.113.2/32', '2001:db8:1::/64'];
+  t.strictSame(new Destinations({ ...HOME, shared }).publicAddresses, ['2001:db8:1::2']);
+  t.strictSame(owners({ internet: 'local' }, { shared }), { local: [...PUBLIC, '203.0.113.2'] });
 });
 
 void tap.test('only the prefixes that change a decision take room', async (t) => {

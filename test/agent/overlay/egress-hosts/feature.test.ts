@@ -43,6 +43,7 @@ function open(t: Test, list: string, hostIps: readonly string[] = []) {
         member: (host: string) => ({ state: facts.alive.includes(host) ? 'alive' : 'dead' }),
       },
     },
+    state: { claims: () => [], put() {}, delete() {} },
     downHosts: { remembered: () => facts.roster },
     hosts: { watch: () => () => {}, update() {}, announcedAddresses: () => [...hostIps] },
     reconciler: {

@@ -25,6 +25,7 @@ function findingsOf(list: string, untracked: readonly { id: string }[] = []) {
     },
     egressHosts: { routesOf: () => egressRoutes(network.labels), adviceOn: () => undefined },
     endpoints: { list: () => [], watch: () => () => undefined },
+    sourceRouting: { applied: async () => undefined },
     gossip: { changed: { members: changed } },
   } as never);
   return report.findings().finally(report.close);

@@ -69,6 +69,7 @@ export class FakeLinks implements Links {
 /** Without `more`, nothing is stored and no network is known. */
 export function memoryStore(links: Links, more: Partial<EndpointsOptions> = {}): Endpoints {
   return new Endpoints({
+    self: 'self',
     journal: { restored: [], put: () => undefined, delete: () => undefined },
     links,
     networks: { find: () => undefined },

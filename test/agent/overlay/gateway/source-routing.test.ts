@@ -32,7 +32,7 @@ void t.test('containers on several networks', async (sub) => {
   sub.teardown(() => mock.timers.reset());
   const [endpoints, egress] = [new MemoryEndpoints(), new EgressTable()];
   const routing = new SourceRouting(
-    { endpoints, definitions: { find: () => NETWORK, changed: new Signal() }, egress },
+    { self: 'a', endpoints, definitions: { find: () => NETWORK, changed: new Signal() }, egress },
     new SocketSource(`${t.testdirName}/no-helper.sock`),
   );
   await endpoints.set('single', container('single', false));

@@ -263,6 +263,7 @@ export async function localHost(
   });
   const released: string[] = [];
   const endpoints = new Endpoints({
+    self: 'self',
     journal,
     links,
     networks,
