@@ -106,7 +106,7 @@ function findOn(
 
 /** Returns NAME.NETWORK for a name under `in-addr.arpa` or `ip6.arpa`. */
 export function lookUpReverse(reverseName: string, networks: readonly NamedNetwork[]): string | undefined {
-  const ip = addressOf(reverseName);
+  const ip = reverseAddressOf(reverseName);
   if (ip === undefined) return undefined;
   for (const network of networks) {
     const name = network.nameOf?.(ip);
@@ -115,7 +115,8 @@ export function lookUpReverse(reverseName: string, networks: readonly NamedNetwo
   return undefined;
 }
 
-function addressOf(reverseName: string): string | undefined {
+/** The address that a name under `in-addr.arpa` or `ip6.arpa` stands for. */
+export function reverseAddressOf(reverseName: string): string | undefined {
   const partsOf = (pattern: RegExp): string[] | undefined =>
     pattern.exec(reverseName)?.[1]?.split('.').slice(0, -1).toReversed();
   const nibbles = partsOf(REVERSE_6);

@@ -33,6 +33,8 @@ export interface Placement {
   readonly reached: readonly PolicyNetwork[];
   /** The container sends its DNS queries to the gateway address. */
   readonly hasGatewayDns?: boolean | undefined;
+  /** The DNS servers that the container's runtime asks from inside the container, for all names. */
+  readonly dnsServers?: readonly string[] | undefined;
   readonly stored?: StoredRules | undefined;
   /** The network has stored rules, and this host lacks them. */
   readonly areRulesMissing?: boolean;
@@ -46,7 +48,7 @@ export interface DescribedRule {
   /**
    * The number that verdicts report. For written rules it is the position in `allow` or `allowOut`, from 1,
    * where stored rules follow the container's own. 0 is the built-in rule for DNS queries to the gateway
-   * address.
+   * address or to the container's DNS servers.
    */
   readonly id: number;
   readonly text: string;
@@ -103,6 +105,7 @@ export const TOO_MANY_RULES = `the container has more than ${RULES_MAX} rules, i
 export const MISSING_RULES = 'this host lacks the stored rules of the network';
 const KEY_PREFIX = 'overlayd';
 const DNS_RULE = { direction: 'out', id: 0, text: 'DNS queries to the gateway', sets: [] } as const;
+const DNS_SERVERS_RULE = { ...DNS_RULE, text: "DNS queries to the container's servers" } as const;
 
 export function setKey(set: BuiltInSet): string {
   const rest = set.kind === 'dns' ? [set.name, set.endpoint] : set.kind === 'name' ? [set.name] : [];
@@ -209,12 +212,14 @@ function compileList(
       return { ...described, sets: 'set' in peer ? [peer.set] : [] };
     },
   );
-  const dns = direction === 'out' && placement.hasGatewayDns === true ? dnsRows(placement.network) : [];
-  return { rows: [...rows, ...dns], rules: dns.length > 0 ? [...rules, DNS_RULE] : rules };
+  const { hasGatewayDns = false, network, dnsServers = [] } = placement;
+  const dns = direction === 'out' ? dnsRows(hasGatewayDns ? network.gateways : dnsServers) : [];
+  if (dns.length === 0) return { rows, rules };
+  return { rows: [...rows, ...dns], rules: [...rules, hasGatewayDns ? DNS_RULE : DNS_SERVERS_RULE] };
 }
 
-function dnsRows({ gateways }: PolicyNetwork): PolicyRule[] {
-  return gateways.flatMap((prefix) =>
+function dnsRows(servers: readonly string[]): PolicyRule[] {
+  return servers.flatMap((prefix) =>
     (['udp', 'tcp'] as const).map((protocol) => ({
       id: DNS_RULE.id,
       peer: { prefix },

@@ -42,6 +42,7 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
     },
     networks: { find: () => ({ name: 'blue' }) },
     policy: NO_POLICY,
+    hasOutboundAccess: () => true,
     self: 'h1',
     rights: { isWorker: () => false, mayUseNetwork: () => true },
     services: {

@@ -73,6 +73,7 @@ class Scene {
       arrivalOf: () => arrival,
       networks: { find: () => ({ name: 'blue' }) },
       policy: NO_POLICY,
+      hasOutboundAccess: () => true,
       self: 'h1',
       rights: { isWorker: () => false, mayUseNetwork: () => true },
       services: { resolve, reverse: () => undefined, endpoints: () => [] },

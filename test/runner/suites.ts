@@ -54,7 +54,7 @@ const ALSO_WITH_ASSISTANTS =
   /^test\/netns\/(dataplane-\w+|backpressure|encrypted|fair-queue|fast-path-(differential|hosts)|handover|held-ports|home-router|hostile|kernel-vxlan|path-mtu|ports|relay|uring)\./;
 /** The repeats in the full suite, besides those on Node.js 24. */
 const GATING_REPEATS = [
-  /^test\/docker\/names\..*\(docker-debian\)$/,
+  /^test\/docker\/(egress-hosts|names)\..*\(docker-debian\)$/,
   /^test\/(docker\/services|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
   /\(assistants\)$/,
 ];

@@ -145,7 +145,7 @@ const RUNTIMES = [
     name: 'dnsmasq',
     what: 'dnsmasq',
     files:
-      /^test\/(\w+\/(docker-)?dns-rules\b|docker\/podman\.|soak\/(nomad|docker-(proxy-guide|self-hosting))\.)/,
+      /^test\/(\w+\/(docker-)?dns-rules\b|docker\/(egress-hosts|podman)\.|soak\/(nomad|docker-(proxy-guide|self-hosting))\.)/,
     script: 'unpack-packages.sh',
     args: ['dnsmasq-base'],
   },

@@ -99,12 +99,13 @@ function decisionOf(local: PolicedEndpoint, record: VerdictRecord): Decision {
   if (cause === 'pending') return { verdict, ...closedCause(local) };
   const { compiled } = local.declared;
   const rule = local.rules.find((each) => each.direction === direction && each.id === record.rule);
+  const isWritten = rule !== undefined && compiled === undefined && rule.id !== 0;
   const isolatedBy = cause === 'no-rule' ? compiled?.isolatedBy?.[direction] : undefined;
   return {
     verdict,
     cause,
     ...(rule !== undefined && { rule: rule.text }),
-    ...(rule !== undefined && compiled === undefined && { number: rule.stored?.number ?? rule.id }),
+    ...(isWritten && { number: rule.stored?.number ?? rule.id }),
     ...(rule?.stored !== undefined && { stored: rule.stored.entry }),
     ...(isolatedBy !== undefined && { isolatedBy }),
   };

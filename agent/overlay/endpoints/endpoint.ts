@@ -144,6 +144,8 @@ export interface Container {
   readonly searchOrder?: readonly SearchedNetwork[];
   /** The DNS servers that replace the host's, without those on the container's loopback interface. */
   readonly dnsServers?: readonly string[];
+  /** The container also has a DNS server on its loopback interface. */
+  readonly hasLoopbackDns?: boolean;
   /** Some of the networks, or the names on them, are still being read from the runtime. */
   readonly isIncomplete?: boolean;
 }

@@ -53,7 +53,7 @@ export class DockerServers {
       finding: {
         check: 'names' as const,
         severity,
-        what: `the queries for dns: rules go to the host's DNS servers even if Docker's ${file} names others: ${why}`,
+        what: `the queries that overlayd forwards for Docker's containers go to the host's DNS servers even if Docker's ${file} names others: ${why}`,
         cure: `${cure}, or give each container its own DNS servers.`,
       },
     });

@@ -35,9 +35,11 @@ import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
 import { ambiguousNames } from './ambiguous-names.ts';
 import type { Outcome, Upstream } from './container-queries.ts';
 import { ContainerResolver } from './container-resolver.ts';
-import { DockerServers, daemonConfigOf } from './docker-servers.ts';
+import { DockerPaths } from './docker-paths.ts';
+import { DockerServers } from './docker-servers.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
 import { HostForwarder } from './host-forwarder.ts';
+import { HostServers } from './host-servers.ts';
 import { hasRuntimeRestarted, isProvisional, isReady, isReusable } from './interception.ts';
 import type { Interception } from './interception.ts';
 import { KeptSockets } from './kept-sockets.ts';
@@ -54,7 +56,12 @@ export interface NamesOptions extends NameSources {
    * arriving.
    */
   readonly arrivalOf?: (network: string) => Promise<void> | undefined;
-  readonly policy: Pick<PolicyEnforcer, 'get' | 'changed' | 'lookups' | 'lookupsApplied'>;
+  readonly policy: Pick<
+    PolicyEnforcer,
+    'get' | 'changed' | 'lookups' | 'lookupsApplied' | 'members' | 'allowDnsServers'
+  >;
+  /** Whether this host gives the network with this ID outbound access. */
+  readonly hasOutboundAccess: (network: string) => boolean;
   readonly descriptors: DescriptorStore;
   readonly log: Log;
 }
@@ -109,8 +116,10 @@ export class NamesFeature implements Feature {
   readonly #options: NamesOptions;
   readonly #kept: KeptSockets;
   readonly #sockets = new SocketSource();
-  readonly #forwarder = new HostForwarder();
+  readonly #hostServers = new HostServers();
+  readonly #forwarder = new HostForwarder(this.#hostServers);
   readonly #dockerServers = new DockerServers();
+  readonly #dockerPaths: DockerPaths;
   /**
    * The endpoints in each network namespace, by path. The endpoint that changed last is the last in its list.
    */
@@ -140,6 +149,12 @@ export class NamesFeature implements Feature {
   constructor(options: NamesOptions) {
     this.#options = options;
     this.#kept = new KeptSockets(options.descriptors);
+    this.#dockerPaths = new DockerPaths({
+      ...options,
+      endpointsIn: (netns) => this.#endpointsIn(netns),
+      dockerServers: this.#dockerServers,
+      hostServers: this.#hostServers,
+    });
 
     const endpoints = options.endpoints.list();
     if (endpoints.some(({ netns }) => netns !== undefined)) {
@@ -168,7 +183,7 @@ export class NamesFeature implements Feature {
     this.#unwatch = unwatchAll(
       options.endpoints.watch((change) => this.#handleChange(change)),
       options.policy.changed.watch(() => {
-        for (const each of this.#all()) each.resolver?.setAccess(this.#accessOf(each));
+        for (const each of this.#all()) this.#followPolicy(each);
       }),
       everySeconds(RETRY_SECONDS, () => this.#retryAndExpire()),
     );
@@ -213,6 +228,7 @@ export class NamesFeature implements Feature {
     return [
       ...limited(findings),
       ...this.gatewayResolver.findings(),
+      ...limited(this.#all().flatMap((each) => this.#dockerPaths.findings(each))),
       ...this.#dockerServers.findings(),
       ...ambiguous,
     ];
@@ -311,7 +327,7 @@ export class NamesFeature implements Feature {
     if (current !== undefined && isReusable(current, dns, container)) {
       if (hasRuntimeRestarted(current.container, container)) this.#followUpstream(current);
       current.container = container;
-      current.resolver?.setAccess(this.#accessOf(current));
+      this.#followPolicy(current);
       return;
     }
 
@@ -391,15 +407,7 @@ export class NamesFeature implements Feature {
         pendingNames: () => this.#pendingNamesIn(netns),
         count: (outcome) => this.#count(outcome),
         access: this.#accessOf(interception),
-        police: (usual, closed) => {
-          const fromHost = this.#forwarder.upstream(() => this.#serversOf(interception), closed);
-          return this.#policed(
-            () => netns,
-            () => this.#networksOf(interception),
-            fromHost,
-            usual,
-          );
-        },
+        police: (viaDocker, closed) => this.#routerOf(interception, viaDocker, closed),
         onFailure: (err) => {
           log.warn({ err, container: name() }, 'a DNS socket in a container failed and will be reopened');
           if (this.#isCurrent(interception)) this.#kept.drop(netns);
@@ -420,7 +428,7 @@ export class NamesFeature implements Feature {
       else {
         interception.resolver = resolver;
         this.#kept.keep(netns, resolver.descriptors);
-        resolver.setAccess(this.#accessOf(interception));
+        this.#followPolicy(interception);
       }
     } catch (error) {
       if (this.#isCurrent(interception)) this.#kept.drop(netns);
@@ -430,11 +438,17 @@ export class NamesFeature implements Feature {
     }
   }
 
-  /** The DNS servers that Docker's resolver asks for a container. Empty if these are the host's. */
-  #serversOf({ netns, container }: Interception): readonly string[] {
-    return (
-      container?.dnsServers ?? this.#dockerServers.of(daemonConfigOf(netns), container?.resolverGeneration)
-    );
+  #routerOf(interception: Interception, viaDocker: Upstream, closed: AbortSignal): PolicedUpstream {
+    const networks = (): NamedNetwork[] => this.#networksOf(interception);
+    const fromHost = this.#forwarder.upstream(() => this.#dockerPaths.serversOf(interception), closed);
+    const pathOf = (query: Uint8Array): Upstream =>
+      this.#dockerPaths.leavesFromHost(interception, query, networks) ? fromHost : viaDocker;
+
+    return this.#policed(() => interception.netns, networks, fromHost, {
+      accepts: (query) => viaDocker.accepts(query),
+      forwardUdp: (query, respond, gate) => pathOf(query).forwardUdp(query, respond, gate),
+      forwardTcp: (query, signal, gate) => pathOf(query).forwardTcp(query, signal, gate),
+    });
   }
 
   #policed(
@@ -453,11 +467,18 @@ export class NamesFeature implements Feature {
     });
   }
 
+  #endpointsIn(netns: string): PolicedEndpoint[] {
+    return (this.#endpoints.get(netns) ?? []).flatMap(({ id }) => this.#options.policy.get(id) ?? []);
+  }
+
   /** The endpoints of a namespace whose networks have a policy mode. */
   #policedIn(netns = ''): PolicedEndpoint[] {
-    const endpoints = this.#endpoints.get(netns) ?? [];
-    const all = endpoints.flatMap(({ id }) => this.#options.policy.get(id) ?? []);
-    return all.filter(({ mode }) => mode !== 'off');
+    return this.#endpointsIn(netns).filter(({ mode }) => mode !== 'off');
+  }
+
+  #followPolicy(interception: Interception): void {
+    interception.resolver?.setAccess(this.#accessOf(interception));
+    this.#dockerPaths.allowServers(interception);
   }
 
   /** While policy limits the names of a container, Docker's resolver gets only those on its bridges. */

@@ -9,25 +9,19 @@
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { on, once, setMaxListeners } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import { viewOf } from '../../../proto/bytes.ts';
 import { isResponseTo, isServerFailure, isStandardQuery } from '../../../proto/names/forwarding.ts';
 import { DNS_PORT, writeFailure } from '../../../proto/names/message.ts';
 import type { Transport } from '../../../proto/names/message.ts';
-import { monotonicMs } from '../../platform/base/clock.ts';
 import { hasFreeSlot } from '../../platform/base/findings/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { RESOLV_CONF, nameServersIn } from '../../platform/io/resolv-conf.ts';
 import type { Upstream } from './container-queries.ts';
+import { SERVERS_MAX } from './host-servers.ts';
+import type { HostServers } from './host-servers.ts';
 import { exchangeOverTcp } from './tcp-forwarder.ts';
 
-const SERVERS_MAX = 3;
-/** resolv.conf(5) prescribes this server if the file names none. */
-const DEFAULT_SERVER = '127.0.0.1';
-/** resolv.conf is read again for a query that comes this long after the last reading. */
-const REREAD_MS = 1_000;
 /** The third server is then asked before the container gives up, which most clients do after 5 s. */
 const NEXT_SERVER_MS = 2_000;
 /** A server's response still counts after the next server was asked. Docker waits 4 s for each. */
@@ -40,9 +34,12 @@ const FORWARDS_MAX = 256;
 const ALL_FORWARDS_MAX = 4_096;
 
 export class HostForwarder {
-  #servers: readonly string[] = [];
-  #readMs = -Infinity;
+  readonly #servers: Pick<HostServers, 'current'>;
   #forwardCount = 0;
+
+  constructor(servers: Pick<HostServers, 'current'>) {
+    this.#servers = servers;
+  }
 
   /**
    * The upstream resolver of one container. `closed` ends its UDP queries, and the limits on connections
@@ -79,25 +76,8 @@ export class HostForwarder {
     signal: AbortSignal,
     ownServers: readonly string[] = [],
   ): Promise<Uint8Array> {
-    const servers = ownServers.length > 0 ? ownServers.slice(0, SERVERS_MAX) : this.#currentServers();
+    const servers = ownServers.length > 0 ? ownServers.slice(0, SERVERS_MAX) : this.#servers.current();
     return firstResponse(servers, query, transport, signal);
-  }
-
-  #currentServers(): readonly string[] {
-    if (monotonicMs() - this.#readMs >= REREAD_MS) {
-      this.#readMs = monotonicMs();
-      this.#servers = readServers();
-    }
-    return this.#servers;
-  }
-}
-
-function readServers(): string[] {
-  try {
-    const servers = nameServersIn(readFileSync(RESOLV_CONF, 'utf8'));
-    return servers.length > 0 ? servers.slice(0, SERVERS_MAX) : [DEFAULT_SERVER];
-  } catch {
-    return [DEFAULT_SERVER];
   }
 }
 

@@ -252,6 +252,10 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     return this.#closedTaps;
   }
 
+  allowDnsServers(endpointId: string, servers: readonly string[]): void {
+    this.#ports.allowDnsServers(endpointId, servers);
+  }
+
   defineSet(key: string, definition: SetDefinition | undefined): void {
     if (isDeepStrictEqual(definition, this.#definitions.get(key))) return;
     if (definition === undefined) this.#definitions.delete(key);

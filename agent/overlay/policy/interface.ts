@@ -103,6 +103,8 @@ export interface PolicyEnforcer {
   /** Undefined unless the network of this name has the stored entry `*`. `oldHosts` cannot apply it. */
   entryForAll(network: string): { readonly oldHosts: readonly string[] } | undefined;
   closedTaps(): readonly ClosedTap[];
+  /** Replaces the servers to whose port 53 the endpoint may send despite its outbound list. Not stored. */
+  allowDnsServers(endpointId: string, servers: readonly string[]): void;
   /**
    * Defines, replaces or removes a set for `CompiledRules`, and stores the definition for the next run. Keys
    * that start with `overlayd ` are reserved.

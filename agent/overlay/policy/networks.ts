@@ -56,7 +56,7 @@ export class PolicyNetworks {
   }
 
   /** Returns undefined if the endpoint's network is not known. */
-  compile(endpoint: Endpoint): CompiledPolicy | undefined {
+  compile(endpoint: Endpoint, dnsServers?: readonly string[]): CompiledPolicy | undefined {
     const placed = this.find(endpoint.network);
     if (placed === undefined) return undefined;
     const { name } = placed.network;
@@ -66,6 +66,7 @@ export class PolicyNetworks {
       stored: this.#rules.get(name)?.rules,
       areRulesMissing: this.#rules.gapOf(name) === 'missing',
       hasGatewayDns: endpoint.hasGatewayDns,
+      dnsServers,
     });
   }
 

@@ -53,6 +53,8 @@ export class PolicedPorts {
   readonly #ports = new Map<string, number>();
   /** The port that has written each record, by VNI and MAC. A container's successor may have its MAC. */
   readonly #writers = new Map<string, number>();
+  /** The DNS servers that have a built-in rule, by the ID of the endpoint. */
+  readonly #dnsServers = new Map<string, readonly string[]>();
 
   constructor(options: PortsOptions) {
     this.#options = options;
@@ -70,6 +72,14 @@ export class PolicedPorts {
     return (this.#open.get(port) ?? this.#closed.get(port))?.policed;
   }
 
+  allowDnsServers(id: string, servers: readonly string[]): void {
+    const port = this.#ports.get(id);
+    if (port === undefined || isDeepStrictEqual(servers, this.#dnsServers.get(id) ?? [])) return;
+
+    this.#dnsServers.set(id, servers);
+    this.refresh(port);
+  }
+
   /** Call when a network has changed. */
   refreshAll(): void {
     for (const link of this.#options.links.listOpen()) this.#put(link);
@@ -85,6 +95,7 @@ export class PolicedPorts {
     this.#open.delete(port);
     this.#rememberClosed(before.policed);
     this.#ports.delete(before.policed.endpoint.id);
+    this.#dnsServers.delete(before.policed.endpoint.id);
     this.#withdraw(port, before.record);
     this.#options.sets.release(setsOf(before.policed.rows));
   }
@@ -100,7 +111,8 @@ export class PolicedPorts {
 
   #put({ endpoint, port, mac, network: { vni } }: OpenLink): void {
     const { networks, sets, dataplane } = this.#options;
-    const [placed, compiled] = [networks.find(endpoint.network), networks.compile(endpoint)];
+    const placed = networks.find(endpoint.network);
+    const compiled = networks.compile(endpoint, this.#dnsServers.get(endpoint.id));
     // The network was removed. The port keeps its policy until it is closed.
     if (placed === undefined || compiled === undefined) return;
     const {

@@ -343,6 +343,7 @@ async function openTraffic(
       networks: local,
       services,
       arrivalOf,
+      hasOutboundAccess: (id) => networks.open.egress.expected(id).length > 0,
       policy: below.policy,
       descriptors,
       log,

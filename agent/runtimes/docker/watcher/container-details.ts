@@ -359,6 +359,7 @@ export class ContainerDetails {
         ...bypassOf(attached, details),
         resolverGeneration: run,
         ...(details.dnsServers && { dnsServers: details.dnsServers }),
+        ...(details.hasLoopbackDns === true && { hasLoopbackDns: true }),
         searchOrder: searchOrder(attached, details, (network) => namesOn(network).names),
         isIncomplete: otherNetworksOf(watched).some(
           (network) => !attached.has(network) || !namesOn(network).isComplete,
@@ -399,7 +400,10 @@ function detailsOf(
   );
   const namespace = NetworkSettings.SandboxKey;
   const dnsServers = reachableServers(HostConfig.Dns);
-  const servers = dnsServers.length > 0 && { dnsServers };
+  const servers = {
+    ...(dnsServers.length > 0 && { dnsServers }),
+    ...(dnsServers.length < HostConfig.Dns.length && { hasLoopbackDns: true }),
+  };
   return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...servers, ...labels, networks };
 }
 

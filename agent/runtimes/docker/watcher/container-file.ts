@@ -22,6 +22,8 @@ const detailsSchema = z.object({
   stopSignal: z.string(),
   /** The servers of `--dns`. */
   dnsServers: textsSchema.exactOptional(),
+  /** `--dns` also names a server that only the container reaches. */
+  hasLoopbackDns: z.boolean().exactOptional(),
   /** The overlayd labels, and the label of the Compose service, that apply to the container. */
   labels: z.record(z.string(), z.string()).readonly(),
   /** Those of these labels that the image set. */
