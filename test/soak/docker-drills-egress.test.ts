@@ -2,7 +2,6 @@
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { DriverHosts, dockerTest } from '../docker/driver-hosts.ts';
-import { IMAGE } from '../docker/engine.ts';
 import type { Engine } from '../docker/engine.ts';
 import { dockerTerminal, reaches } from '../drills/docker-terminal.ts';
 import { runDrill } from '../drills/drill.ts';
@@ -42,9 +41,8 @@ dockerTest('a bridge takes the default route', async (t) => {
       );
       if (!(await hasPriorities(hosts.engine(0)))) return;
 
-      await fix.do(/"(--network name=\S+)"/, async ([, flag]) => {
-        await h1.type(`docker rm -f app; docker run -d --name app --network db ${flag} ${IMAGE} sleep 600`);
-      });
+      await h1.type('docker network connect db app');
+      await fix.type(/--gw-priority/);
     },
   });
 });

@@ -8,6 +8,7 @@ import { unreadableListFix } from '../../overlay/egress-hosts/advice.ts';
 import type { ChosenRoute, EgressHostsFeature } from '../../overlay/egress-hosts/feature.ts';
 import { egressBypassFinding } from '../../overlay/endpoints/bypass.ts';
 import { isForwarding } from '../../overlay/gateway/kernel-settings.ts';
+import { isNamedPrefix } from '../../overlay/networks/egress-via.ts';
 import { routeSourceIn } from '../../overlay/ports/gateway-families.ts';
 import { noOutboundAccess } from './causes.ts';
 import type { DirectoryOptions, Endpoint } from './directory.ts';
@@ -49,12 +50,13 @@ export async function routedSender(
   const routed = senders.find((each) => hasAddress(each.network, source));
   if (routed !== undefined) return routed;
 
+  const { destination } = egressRouteOf(options, withEgressHost.network, ip)!;
   const { what, cure } = egressBypassFinding({
     container: sender.name || sender.ips[0]!,
     network: withEgressHost.network.name,
     destination: ip,
     source,
-    hasPriorities: endpoint?.runtime === 'docker',
+    wouldPriorityHelp: endpoint?.runtime === 'docker' && !isNamedPrefix(destination),
   });
   throw new OverlaydError('OVL_EXPLAIN', what, { hint: cure });
 }

@@ -27,7 +27,7 @@ import { nameOf } from '../endpoints/endpoint.ts';
 import type { Endpoint, EndpointSource } from '../endpoints/endpoint.ts';
 import { NO_HOST_LINK } from '../gateway/causes.ts';
 import type { SourceRouting } from '../gateway/source-routing.ts';
-import { INTERNET, egressHostsOf, egressRoutes } from '../networks/egress-via.ts';
+import { INTERNET, egressHostsOf, egressRoutes, isNamedPrefix } from '../networks/egress-via.ts';
 import type { EgressRoute } from '../networks/egress-via.ts';
 import { listSubnets, subnetOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition as Network } from '../networks/interface.ts';
@@ -220,8 +220,8 @@ export class EgressReport implements Feature {
 
           const container = nameOf(endpoint);
           const bypass = { container, network: network.name, destination: route.destination, source };
-          const hasPriorities = endpoint.runtime === 'docker';
-          return [egressBypassFinding({ ...bypass, device: name, hasPriorities })];
+          const wouldPriorityHelp = endpoint.runtime === 'docker' && !isNamedPrefix(route.destination);
+          return [egressBypassFinding({ ...bypass, device: name, wouldPriorityHelp })];
         }
       return [];
     } finally {

@@ -25,8 +25,8 @@ export interface EgressBypass {
   /** The source address of the container's route to the destination. */
   readonly source: string;
   readonly device?: string;
-  /** The runtime lets a priority choose the default route, as Docker does. */
-  readonly hasPriorities?: boolean;
+  /** The destination follows the default route, and the runtime is Docker, where a priority chooses that. */
+  readonly wouldPriorityHelp?: boolean;
 }
 
 type BypassFinding = Finding & { readonly cure: string };
@@ -44,15 +44,19 @@ export function ruleBypassFinding(bypass: RuleBypass): BypassFinding {
 }
 
 export function egressBypassFinding(bypass: EgressBypass): BypassFinding {
-  const { container, network, destination, source, device, hasPriorities = false } = bypass;
+  const { container, network, destination, source, device, wouldPriorityHelp = false } = bypass;
   const path = device === undefined ? `the address ${source}` : `${device} (${source})`;
-  const priority = `On Docker 28 or newer, you can instead give "${network}" the default route with "--network name=${network},gw-priority=1", or with "gw_priority: 1" in Compose.`;
+  const fixes = [fixOf(1, ['use an internal network in its place'])];
+  if (wouldPriorityHelp)
+    fixes.push(
+      `On Docker 28 or newer, you can instead give "${network}" the default route: set "gw_priority: 1" in Compose, or run "docker network disconnect ${network} ${container} && docker network connect --gw-priority 1 ${network} ${container}".`,
+    );
 
   return {
     check: 'egress-hosts',
     severity: 'error',
     what: `container "${container}" bypasses the egress host of network "${network}": its route to ${destination} uses ${path}, which is on another network`,
-    cure: `${fixOf(1, ['use an internal network in its place'])}${hasPriorities ? ` ${priority}` : ''}`,
+    cure: fixes.join(' '),
   };
 }
 

@@ -113,6 +113,7 @@ void tap.test('attach waits for the listeners, and decides gateways, routes and 
   t.strictSame(config, {
     gateways: { 4: '10.43.0.1', 6: undefined },
     routes: ['240.101.0.0/16'],
+    prefixes: [],
     dnsServers: [],
     mtu: 1450,
   });
