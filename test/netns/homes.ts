@@ -44,9 +44,9 @@ export async function addServer(testbed: HostTestbed): Promise<Host> {
 }
 
 /** Starts a web server that responds with the address of its client. */
-export async function serveAddress(host: Host, port: number): Promise<void> {
+export async function serveAddress(host: Host, port: number, address = '0.0.0.0'): Promise<void> {
   const script = `http.createServer(({ socket }, response) => response.end(socket.remoteAddress))
-    .listen(${port}, '0.0.0.0', () => console.log('ready'))`;
+    .listen(${port}, '${address}', () => console.log('ready'))`;
   const child = host.spawn([process.execPath, '-e', script]);
   await until(`${host.name} listens`, WAIT_MS, () => child.log().includes('ready'));
 }
