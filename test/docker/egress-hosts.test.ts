@@ -153,7 +153,7 @@ rootTest("egress hosts and outbound lists with Docker's containers", problem, as
   await t.test('a container with several networks reaches the named prefixes', async (sub) => {
     const ask = `echo ${NAS.map((ip) => `$(busybox nc -w ${ANSWER_SECONDS} ${ip} ${PORT} </dev/null)`).join(' ')}`;
     await create('earlier', '');
-    await engine.docker('network', 'create', 'bridged');
+    await engine.docker('network', 'create', '--ipv6', '--subnet=fd50::/64', 'bridged');
     for (const networks of ['mail earlier', 'bridged mail', 'mail closed earlier'])
       sub.equal(await runOn(networks.split(' '), '', ask), HOST_IN_LAN.join(' '), networks);
 
