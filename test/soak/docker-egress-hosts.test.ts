@@ -154,6 +154,11 @@ rootTest('egress hosts with real runtimes', problem, async (t) => {
     await update('pod-updated');
     sub.equal(await ask('podman', 'pod-updated'), fromServer, "an update outranks Podman's copy");
     await sub.rejects(home.sh(`${create} -o egress-via=internet@h9 pod-bad`), /knows no member "h9"/);
+
+    const named = PUBLIC.map((ip) => `${ip}@h2`).join('+');
+    await home.sh(`${create} -o egress-via=${named} ${subnets(74)} pod-named`);
+    await home.sh('podman network create --ipv6 pod-bridge');
+    sub.equal(await ask('podman', 'pod-bridge,pod-named'), fromServer, 'a bridge has the default route');
   });
 
   await withoutLeaks('containerd with CNI', async (sub) => {
