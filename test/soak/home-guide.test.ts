@@ -28,6 +28,7 @@ const COMMANDS = ['Connect the hosts', 'Create a network', 'Start the applicatio
 const MAIL = "Send from the server's address";
 /** The test asks its own server instead of this site. */
 const ADDRESS_SITE = /http:\/\/\S+\/ip$/;
+const SITE_IP = '198.18.0.1';
 const MAIL_IMAGE = `FROM nginx
 COPY default.conf /etc/nginx/conf.d/
 `;
@@ -176,6 +177,15 @@ async function checkLimits(
   t.match(await outputOf(server, 'overlayd networks attach data'), /may not use network "data"/);
 }
 
+/** The site is outside the test bed's public subnet, because a host's LAN is not `internet`. */
+async function addSite(machine: Host): Promise<void> {
+  machine.ip('addr', 'add', SITE_IP, 'dev', 'lo');
+  const isPublic = (host: Host): boolean => host.ip('addr', 'show', 'eth0').includes(`${publicIpOf(host)}/`);
+  for (const host of machine.testbed.hosts)
+    if (host !== machine && isPublic(host)) host.ip('route', 'add', SITE_IP, 'via', publicIpOf(machine));
+  await serveAddress(machine, 80);
+}
+
 /** nginx stands for the mail server. */
 async function sendFromServer(
   t: Test,
@@ -184,13 +194,13 @@ async function sendFromServer(
   client: Host,
   serverIp: string,
 ): Promise<void> {
-  await serveAddress(client, 80);
+  await addSite(client);
   const directory = join(home.directory, 'mail');
   mkdirSync(directory);
   writeFileSync(join(directory, 'Dockerfile'), MAIL_IMAGE);
   writeFileSync(join(directory, 'default.conf'), 'server { listen 25; return 200 $remote_addr; }');
   await shell(home, 'docker build -t my-mail-server mail');
-  const url = `http://${publicIpOf(client)}/`;
+  const url = `http://${SITE_IP}/`;
   const outputs: string[] = [];
   for (const [, line] of commandsOf(MAIL))
     outputs.push(await shell(home, `${line.replace(ADDRESS_SITE, url)} 2>&1`));
