@@ -97,6 +97,7 @@ export class DockerPaths {
     return this.#options.dockerServers.of(daemonConfigOf(netns), container?.resolverGeneration);
   }
 
+  /** Whether the container asks the host's servers, and would not reach them as the host does. */
   #needsHost(client: Client): boolean {
     const { endpointsIn, hasOutboundAccess, hostServers } = this.#options;
     const endpoints = endpointsIn(client.netns);
@@ -110,17 +111,21 @@ export class DockerPaths {
     if (client.container === undefined || client.container.hasLoopbackDns === true) return false;
 
     const own = this.serversOf(client);
-    if (own.length === 0) {
-      const isHindered = (ip: string): boolean =>
-        destinations.length > 0 || confined.some((each) => !this.#allowsQueries(each, ip));
-      // Every version of Docker asks a loopback address of the host from the host.
-      return reachableServers(hostServers.current()).some(isHindered);
-    }
+    if (own.length > 0) return destinations.length > 0 && this.#areServersOfHost(client, own, destinations);
 
+    // Every version of Docker asks a loopback address of the host from the host.
+    const servers = reachableServers(hostServers.current());
+    const isDenied = (ip: string): boolean => confined.some((each) => !this.#allowsQueries(each, ip));
+    return servers.some((ip) => destinations.length > 0 || isDenied(ip));
+  }
+
+  /** A server in a named prefix of `egress-via` is the machine behind the egress host. */
+  #areServersOfHost(client: Client, servers: readonly string[], destinations: readonly string[]): boolean {
+    const { hostServers } = this.#options;
     const ofHost = [...hostServers.current(), ...hostServers.upstream(), ...this.#configuredServers(client)];
-    const isNamed = (ip: string): boolean =>
-      destinations.some((destination) => isNamedPrefix(destination) && cidrContains(destination, ip));
-    return destinations.length > 0 && own.every((ip) => ofHost.includes(ip) && !isNamed(ip));
+    const prefixes = destinations.filter(isNamedPrefix);
+
+    return servers.every((ip) => ofHost.includes(ip) && !prefixes.some((prefix) => cidrContains(prefix, ip)));
   }
 
   #allowsQueries({ rows }: PolicedEndpoint, server: string): boolean {
