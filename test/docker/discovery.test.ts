@@ -317,29 +317,34 @@ rootTest('Traefik and Prometheus find the containers of all hosts', problem, asy
   );
   for (const [number, { index, signal }] of restarts.entries()) {
     const place = index === 0 ? "Traefik's host" : 'the other host';
-    await t.test(`a restart after ${signal} on ${place} deletes no route and no target`, async (sub) => {
-      if (number === 0) await tools.scrapes(all);
-      const earlier = (await tools.history()).length;
-      const lists = await targetsDuring(tools, async () => {
-        await hosts.stopDaemon(index, signal);
-        await hosts.restartDaemon(index);
-        // Both tools have read the API again when they know a container that is newer than the restart.
-        const marker = await startReplica(b, 'marker', `marker-${number}`);
-        await tools.routes('marker', [marker]);
-        await tools.scrapes([...all, marker]);
-        await b.docker('rm', '-f', marker.name);
-      });
-      const history = (await tools.history()).slice(earlier);
-      sub.not(history.length, 0, "Traefik's log has its configurations");
-      sub.strictSame(lacking(['app', 'single'], history), [], 'each configuration has both routers');
-      const kept = index === 0 ? all : [local];
-      sub.strictSame(lacking(kept.map(urlOf), history), [], `and the servers ${namesOf(kept).join(', ')}`);
-      // The only replica stays healthy for a limited time, and after a crash only until its host is missed.
-      if (index === 1 && signal === 'SIGTERM')
-        soakOk(sub, lacking([urlOf(single)], history).length === 0, 'the only replica keeps its requests');
-      sub.strictSame(lacking(namesOf(all), lists), [], 'each list of Prometheus has all targets');
-      await tools.check(sub, 'app', replicas);
-    });
+    await t.test(
+      `a restart after ${signal} on ${place} deletes no target and no usable route`,
+      async (sub) => {
+        if (number === 0) await tools.scrapes(all);
+        const earlier = (await tools.history()).length;
+        const lists = await targetsDuring(tools, async () => {
+          await hosts.stopDaemon(index, signal);
+          await hosts.restartDaemon(index);
+          // Both tools have read the API again when they know a container that is newer than the restart.
+          const marker = await startReplica(b, 'marker', `marker-${number}`);
+          await tools.routes('marker', [marker]);
+          await tools.scrapes([...all, marker]);
+          await b.docker('rm', '-f', marker.name);
+        });
+        const history = (await tools.history()).slice(earlier);
+        sub.not(history.length, 0, "Traefik's log has its configurations");
+        // Traefik has no router for a service whose only replica is unhealthy.
+        const routers = index === 0 ? ['app', 'single'] : ['app'];
+        sub.strictSame(lacking(routers, history), [], `each configuration has ${routers.join(' and ')}`);
+        const kept = index === 0 ? all : [local];
+        sub.strictSame(lacking(kept.map(urlOf), history), [], `and the servers ${namesOf(kept).join(', ')}`);
+        // The only replica stays healthy for a limited time, and after a crash only until its host is missed.
+        if (index === 1 && signal === 'SIGTERM')
+          soakOk(sub, lacking([urlOf(single)], history).length === 0, 'the only replica keeps its requests');
+        sub.strictSame(lacking(namesOf(all), lists), [], 'each list of Prometheus has all targets');
+        await tools.check(sub, 'app', replicas);
+      },
+    );
   }
 
   await t.test('the replicas of a dead host get no requests', async (sub) => {
