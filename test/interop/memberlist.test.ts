@@ -216,10 +216,11 @@ rootTest('a suspicion is refuted, on both sides', reason, async (test) => {
   test.ok(await eventually(() => ours.stateOf('go1') === 'alive', SOON_MS), 'Go refutes');
   test.notOk(has(ours, 'dead', 'go1'));
 
-  const before = ours.swim.self.incarnation;
+  // Go may already have suspected us, when its stop made a probe time out.
+  const [before, logged] = [ours.swim.self.incarnation, peer.log.length];
   await peer.do(`deaf udp ${net.ip(2)}`);
   await peer.do(`deaf tcp ${net.ip(2)}`);
-  test.ok(await eventually(() => /Suspect ours/.test(peer.log), SOON_MS), 'Go suspects');
+  test.ok(await eventually(() => /Suspect ours/.test(peer.log.slice(logged)), SOON_MS), 'Go suspects');
   await peer.do('deaf udp');
   await peer.do('deaf tcp');
   test.ok(await eventually(() => ours.swim.self.incarnation > before, SOON_MS), 'we refute');
