@@ -191,7 +191,7 @@ export class Enrolment implements EnrolmentNode {
   }
 
   members(): ReadonlyMap<string, AdmittedHost> {
-    return this.#cluster?.roster.view.members ?? NO_MEMBERS;
+    return this.#cluster?.roster.members ?? NO_MEMBERS;
   }
 
   isNameWanted(now: number, keyHex: string): boolean {
@@ -203,7 +203,10 @@ export class Enrolment implements EnrolmentNode {
   }
 
   grantOf(keyHex: string): Grant | undefined {
-    return this.#cluster?.roster.view.membership.grants.get(keyHex);
+    const view = this.#cluster?.roster.view;
+    if (view === undefined) return undefined;
+    const member = this.members().get(view.nameOf(keyHex));
+    return member?.keyHex === keyHex ? member.grant : view.membership.grants.get(keyHex);
   }
 
   invitedBy(keyHex: string): readonly Host[] {
@@ -581,7 +584,8 @@ export class Enrolment implements EnrolmentNode {
   }
 
   #summary(): string {
-    return `${this.phase} ${this.#cluster?.roster.view.hash}`;
+    const roster = this.#cluster?.roster;
+    return `${this.phase} ${roster?.view.hash} ${roster?.heldRoles}`;
   }
 
   #report(now: number): void {

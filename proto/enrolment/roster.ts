@@ -8,7 +8,6 @@
 import { fromHex, toHex } from '../bytes.ts';
 import { nextStamp } from '../stamp.ts';
 import { TABLE } from '../state/interface.ts';
-import type { AdmittedIdentity, AdmittedList } from '../state/trust/identities.ts';
 import { canonicalHex } from '../state/trust/revocation.ts';
 import type { Revocation, RevocationContent } from '../state/trust/revocation.ts';
 import { isUp } from '../swim/peer.ts';
@@ -16,8 +15,9 @@ import { signAdmission } from './admission.ts';
 import type { Admission, AdmissionContent } from './admission.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import { ClusterView } from './cluster-view.ts';
+import { Doubts } from './doubts.ts';
 import { EnrolmentError } from './interface.ts';
-import type { EnrolmentDeps, Host, RevokeOutcome } from './interface.ts';
+import type { AdmittedHost, EnrolmentDeps, Host, RevokeOutcome } from './interface.ts';
 import { encodeInvitation } from './invitation.ts';
 import type { Invitation } from './invitation.ts';
 import { ADMISSIONS_MAX, isFresh, savedOf, withAdmissions, withInvitations } from './ledger.ts';
@@ -43,11 +43,6 @@ export function noteAges({ state, wall }: EnrolmentDeps, { revocations, ages }: 
   for (const revocation of revocations) state.revocations.ages.estimate(revocation, wall());
 }
 
-/**
- * A revocation can arrive before the admissions that were signed with it. The records of the hosts that drop
- * out stay valid this long, so that their traffic is not interrupted while a SYNC fetches those admissions.
- */
-const DOUBT_MS = 10_000;
 /** With this many stored addresses, a restarted host finds the cluster without the newest ones. */
 const HINTS_WAIT_FROM = 16;
 const HINTS_WAIT_MS = 30_000;
@@ -61,8 +56,8 @@ export class Roster {
   #stored: { readonly ledger: Ledger; readonly revocationsVersion: number };
   #isSaveFailing = false;
   #hintsDueMs = Infinity;
-  /** By name. */
-  readonly #inDoubt = new Map<string, AdmittedIdentity & { readonly untilMs: number }>();
+  readonly #doubts = new Doubts();
+  #members: ReadonlyMap<string, AdmittedHost>;
   /** Whether the state layer has the current list of identities. */
   #isEnforced = false;
 
@@ -77,7 +72,8 @@ export class Roster {
     this.#view = new ClusterView(deps.crypto, ledger, revocations.list());
     this.#viewed = { admissions: ledger.admissions, revocationsVersion: revocations.version };
     this.#stored = { ledger, revocationsVersion: revocations.version };
-    if (!ledger.isAdopting) identities.setAdmitted(this.#identities());
+    this.#members = this.#view.members;
+    if (!ledger.isAdopting) identities.setAdmitted(this.#doubts.identitiesOf(this.#view));
   }
 
   get ledger(): Ledger {
@@ -88,13 +84,23 @@ export class Roster {
     return this.#view;
   }
 
+  /** The members of the view, with the roles that this host enforces. These differ only during a doubt. */
+  get members(): ReadonlyMap<string, AdmittedHost> {
+    return this.#members;
+  }
+
+  /** The number of members whose enforced role differs from that of the view. */
+  get heldRoles(): number {
+    return this.#doubts.heldRolesIn(this.#view);
+  }
+
   get isStored(): boolean {
     const { ledger, revocationsVersion } = this.#stored;
     return ledger === this.#ledger && revocationsVersion === this.#deps.state.revocations.version;
   }
 
   get hasDoubts(): boolean {
-    return this.#inDoubt.size > 0;
+    return this.#doubts.size > 0;
   }
 
   /** Whether older versions can no longer follow the history of this cluster. */
@@ -353,15 +359,13 @@ export class Roster {
       onWake();
     }
     this.#closeCompromised();
-    for (const [name, { keyHex, untilMs }] of this.#inDoubt) {
-      if (now < untilMs && !this.#view.members.has(name) && !this.#view.isRevoked(keyHex)) continue;
-      this.#inDoubt.delete(name);
-      this.#isEnforced = false;
-    }
-    if (this.#isEnforced || ledger.isAdopting) return;
+    if (this.#doubts.settle(now, this.#view)) this.#isEnforced = false;
+    if (this.#isEnforced) return;
+    this.#members = this.#doubts.membersOf(this.#view);
+    if (ledger.isAdopting) return;
     this.#isEnforced = true;
     // This comes last, because the state layer may accept further revocations and call `learn` again.
-    state.setAdmitted(now, this.#identities());
+    state.setAdmitted(now, this.#doubts.identitiesOf(this.#view));
   }
 
   #dropReplaced(): void {
@@ -386,16 +390,10 @@ export class Roster {
 
   #renewView(now: number): void {
     const { crypto, state } = this.#deps;
-    const before = this.#view;
     this.#view = new ClusterView(crypto, this.#ledger, state.revocations.list());
     this.#viewed = { admissions: this.#ledger.admissions, revocationsVersion: state.revocations.version };
     this.#isEnforced = false;
-    const { admitted, grants } = this.#view.membership;
-    for (const { name, keyHex, admittedMs, grant } of before.members.values()) {
-      if (admitted.has(keyHex)) continue;
-      const networks = (grants.get(keyHex) ?? grant)?.networks;
-      this.#inDoubt.set(name, { keyHex, admittedMs, networks, isInDoubt: true, untilMs: now + DOUBT_MS });
-    }
+    this.#doubts.note(now, this.#members, this.#view);
   }
 
   /**
@@ -408,12 +406,5 @@ export class Roster {
       .filter((each) => !each.isClosed && view.isCompromised(each))
       .map((each) => ({ ...each, isClosed: true }));
     if (closed.length > 0) this.#ledger = withInvitations(this.#ledger, closed, this.#deps.wall());
-  }
-
-  #identities(): AdmittedList {
-    const list = new Map<string, AdmittedIdentity>(this.#inDoubt);
-    for (const { name, keyHex, admittedMs, grant } of this.#view.members.values())
-      list.set(name, { keyHex, admittedMs, networks: grant?.networks, isInDoubt: false });
-    return list;
   }
 }

@@ -130,6 +130,53 @@ void t.test('a repeated admission does not widen a list that the other side has 
   t.same(agreed(cluster, [a, b, w], 'a b w(web)'), []);
 });
 
+for (const [title, change, role] of [
+  ['a narrowed list', (by: ClosedHost, w: ClosedHost) => demote(by, w, ['web']), 'w(web)'],
+  ['a widened list', (by: ClosedHost, w: ClosedHost) => demote(by, w, 'all'), 'w(all)'],
+  ['a promotion', promote, 'w'],
+] as const) {
+  void t.test(`${title} stays when its signer's revocation arrives without the admissions`, async (t) => {
+    const cluster = new ClosedCluster();
+    const [a, b] = cluster.chain('a', 'b');
+    const c = cluster.add('c');
+    cluster.admit(c, a);
+    const w = addWorker(cluster, 'w', a, ['db', 'web']);
+    t.same(agreed(cluster, [a, b, c, w], 'a b c w(db,web)'), []);
+    change(b, w);
+    t.same(agreed(cluster, [a, b, c, w], `a b c ${role}`), []);
+    const enforced = (): string =>
+      `${rolesOn(c)} ${c.state.rights.isWorker('w')} ${String(c.enrolment.grantOf(w.keyHex)?.networks)}`;
+    const expected = enforced().replace(' b ', ' ');
+
+    const mend = cluster.sim.network.impair({ refuseStreams: true });
+    // The records of the admissions are lost.
+    a.state.put = () => {};
+    a.revoke(b);
+    t.ok(cluster.until(() => c.state.identities.isRevokedKey(b.keyHex), 30_000));
+    t.equal(enforced(), expected);
+    mend();
+    t.notOk(cluster.sim.runUntil(() => enforced() !== expected, 30_000));
+    t.same(agreed(cluster, [a, c, w], `a c ${role}`), []);
+  });
+}
+
+void t.test('a list that the revoker of its signer has never received ends after the doubt', async (t) => {
+  const cluster = new ClosedCluster();
+  const [a, b] = cluster.chain('a', 'b');
+  const c = cluster.add('c');
+  cluster.admit(c, a);
+  const w = addWorker(cluster, 'w', a, ['web']);
+  t.same(agreed(cluster, [a, b, c, w], 'a b c w(web)'), []);
+  cluster.partition([a], [b, c, w]);
+  demote(b, w, 'all');
+  t.ok(cluster.until(() => rolesOn(c) === 'a b c w(all)', 30_000));
+  a.revoke(b);
+
+  cluster.sim.network.heal();
+  t.ok(cluster.until(() => c.state.identities.isRevokedKey(b.keyHex), 90_000));
+  t.ok(cluster.until(() => rolesOn(c) === 'a c w(web)', 12_000));
+});
+
 void t.test('backdated admissions of a demoted host change neither members nor the gossip key', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');

@@ -32,7 +32,7 @@ export interface AdmittedIdentity {
   readonly keyHex: string;
   /** Milliseconds since 1970. */
   readonly admittedMs: number;
-  /** The host has just lost its admission. Its records stay valid for a moment, but it may not revoke. */
+  /** The host has just lost its admission or role. It keeps both for a moment, but may not revoke. */
   readonly isInDoubt: boolean;
   /** Present for a worker. */
   readonly networks?: GrantedNetworks | undefined;
