@@ -59,7 +59,7 @@ export const FOREIGN_TEXTS =
   /^agent\/(demo\/(daemon-command|hosts)|platform\/(base\/setting|cli\/candidates))\./;
 
 /** These pages describe the flags of `overlayd run`, how tests and benchmarks start it, or old releases. */
-export const PAGES_OF_FLAGS = /(configuration|benchmarks|benchmarking|CONTRIBUTING|CHANGELOG)\.md$/;
+export const PAGES_OF_FLAGS = /(configuration|benchmarks|benchmarking|testing|CHANGELOG)\.md$/;
 
 /** The variables of the tests, the installer and the CNI plugin. Matches `PLACE NAME`. */
-export const OTHER_VARIABLES = /^CONTRIBUTING| OVERLAYD_(FORCE|PATIENCE|RETRY)$/;
+export const OTHER_VARIABLES = /^CONTRIBUTING|\/testing\.md| OVERLAYD_(FORCE|PATIENCE|RETRY)$/;

@@ -1,6 +1,6 @@
 /**
- * The test runner behind `npm test`, `npm run test:full` and `npm run test:soak`. CONTRIBUTING.md describes
- * them.
+ * The test runner behind `npm test`, `npm run test:full` and `npm run test:soak`. docs/internals/testing.md
+ * describes them.
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, getPriority, setPriority } from 'node:os';
