@@ -1,5 +1,5 @@
 /**
- * Runs the README's three policy commands on an application whose connections are older than the audit: a
+ * Runs the README's policy commands on an application whose connections are older than the audit: a
  * pool of PostgreSQL connections, and a subscriber of Redis that only listens.
  */
 import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -97,7 +97,7 @@ netnsTest(
     const type = async (part: string) => {
       const overlayd = `overlayd() { OVERLAYD_SOCKET=${a.socket} ${process.execPath} ${MAIN} "$@"; }`;
       const result = await run(
-        ['bash', '-o', 'pipefail', '-c', `${overlayd}; ${commands.take(part)}`],
+        ['bash', '-o', 'pipefail', '-c', `${overlayd}; cd ${data}; ${commands.take(part)}`],
         3 * WAIT_MS,
       );
       t.equal(result.status, 0, result.stderr);
@@ -107,8 +107,10 @@ netnsTest(
     await works('the only message of the audit');
     await logs('api > db:5432 audited 1', 'worker > cache:6379 audited 1');
     t.match(await type('policy suggest'), {
-      stdout: /cache: overlayd.allow \+worker:6379\ndb: overlayd.allow \+api:5432\n/,
       stderr: /let nothing in to api, idle, worker. The log lacks a connection that has sent nothing/,
+    });
+    t.match(await type('policy apply'), {
+      stdout: /cache: overlayd.allow \+worker:6379\ndb: overlayd.allow \+api:5432\n/,
     });
     await type('--policy deny');
     t.strictSame(commands.remaining, []);
