@@ -52,9 +52,10 @@ export const SYMPTOMS: readonly Symptom[] = [
   },
   {
     title: 'No internet',
-    seen: 'A container reaches other containers, but outside addresses give "Network is unreachable", "No route to host" or a timeout.',
+    seen: 'A container reaches other containers, but outside addresses give "Network is unreachable", "No route to host" or a timeout, or outside names give "bad address".',
     commands: [
       ['docker exec web ip route', 'is there a default route?'],
+      ['docker exec web nslookup example.org', 'do outside names resolve?'],
       ['overlayd networks inspect blue', 'is the network internal, and what is its gateway?'],
       ['overlayd explain web 192.0.2.1 --port 443', 'where does the first packet go?'],
     ],
@@ -81,8 +82,16 @@ export const SYMPTOMS: readonly Symptom[] = [
         '`overlayd flows --denied` lists the flow; [add a rule](policy.md#limit-outgoing-connections).',
       ],
       [
-        'The address is in the subnet of an overlay network, which hides the outside machine.',
+        'The subnet of an overlay network overlaps your LAN or VPN, and hides the machine with that address.',
         'Recreate that network with [another subnet](networks.md#choose-the-subnet).',
+      ],
+      [
+        'The network has `egress-via`, and its egress host is down or has lost its own Internet access.',
+        'Repair that host, or [name another one](../reference/egress.md#when-a-host-is-down). `overlayd networks inspect blue` shows the host in use.',
+      ],
+      [
+        "Outside addresses work, but their names do not, because the container's DNS server does not respond. `overlayd doctor` does not test that server.",
+        "Correct the container's `--dns`, `dns` in `/etc/docker/daemon.json`, or the host's `/etc/resolv.conf`. Restart Docker if you have changed its file, and recreate the container.",
       ],
       ['overlayd runs with `host-link: off`.', 'Remove that option and restart overlayd.'],
     ],

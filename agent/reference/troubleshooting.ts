@@ -20,7 +20,7 @@ export function troubleshootingPage(): string {
 export function findingsPage(): string {
   return [
     '# Findings of the doctor',
-    '`overlayd doctor` prints each finding with its exact cause and its fix. An `error` means that traffic does not pass, and a `warn` that something fails in part or may fail. With either, the doctor exits with 1. An `info` is only a note.',
+    '`overlayd doctor` prints each finding with its exact cause and its fix. An `error` means that traffic does not pass or that a protection is not in force, and a `warn` that something fails in part or may fail. With either, the doctor exits with 1. An `info` is only a note.',
     'With `-o json`, each finding has its fix in `cure`, and an effect has the `id` of its cause in `causedBy`. A finding about past events, such as dropped frames, becomes a note and expires after ten minutes.',
     table(
       ['Check', 'Usual meaning'],

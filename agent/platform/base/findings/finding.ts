@@ -1,8 +1,8 @@
 /**
  * A finding of `overlayd doctor`: one problem or remark, and its fix.
  *
- * error: traffic does not pass, or nothing works. warn: a partial failure, or one to come. info: good to
- * know. Findings contain no secrets: keys are named by file or fingerprint.
+ * error: traffic does not pass, or a protection is not in force. warn: a partial failure, or one to come.
+ * info: good to know. Findings contain no secrets: keys are named by file or fingerprint.
  */
 import { z } from 'zod';
 import { OverlaydError } from '../errors.ts';
