@@ -16,9 +16,13 @@ const PLUGINS = '/run/docker/plugins';
 /** Container and restart policy. */
 const POLICIES = { web: 'always', db: 'on-failure', job: 'no', stopped: 'unless-stopped' };
 
-/** Both see the folder where Docker looks for plugins, as on one host. */
+/**
+ * Both see the directory where Docker looks for plugins, as on one host. The standby socket waits for this
+ * mount, which is late so that a daemon that does not wait for the socket would start first.
+ */
 const pluginMount = (directory: string): Record<string, string> => ({
-  'run-docker-plugins.mount': `[Mount]\nWhat=${directory}/plugins\nWhere=${PLUGINS}\nType=none\nOptions=bind\n`,
+  'run-docker-plugins.mount': `[Unit]\nWants=late.service\nAfter=late.service\n[Mount]\nWhat=${directory}/plugins\nWhere=${PLUGINS}\nType=none\nOptions=bind\n`,
+  'late.service': '[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/bin/sleep 8\n',
 });
 
 rootTest(
