@@ -17,6 +17,8 @@ out=$(cd "$1" && pwd)
 rootfs=$out/rootfs
 rm -rf "$rootfs"
 mkdir -p "$rootfs"/{usr/local/bin,overlayd,etc,tmp,run/docker/plugins,run/overlayd,var/lib/overlayd,proc,sys,dev}
+# The state directory holds the host's keys.
+chmod 700 "$rootfs/var/lib/overlayd"
 
 # add FILE PLACE: copies a program to that place, and its libraries to where the loader looks for them.
 add() {

@@ -270,6 +270,10 @@ dockerTest(
     await killPlugin(t, manager);
     await killPlugin(t, worker);
     await allReach(t, all, 'after kill -9 of the plugin');
+
+    const report = JSON.stringify(await askPlugin(all[0]!.engine, 'doctor'));
+    t.match(report, '"check":', 'the doctor has run');
+    t.notMatch(report, 'accessible to other users', 'only root may read the state directory');
     await enforcesLabels(t, before, all.slice(2));
 
     await worker.docker('service', 'rm', 'web', 'more');
