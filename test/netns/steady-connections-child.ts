@@ -1,9 +1,9 @@
 /**
  * Steady TCP and UDP traffic for the tests of the fast path. steady-connections.ts starts it.
  *
- *   echo PORT       sends back what it receives over TCP and UDP; prints `ready`
- *   send TARGETS    sends to each target (JSON) every 80 ms, checks the echoes, and prints a report ten times
- *                   a second
+ *   echo PORT          sends back what it receives over TCP and UDP; prints `ready`
+ *   send TARGETS MS    sends to each target (JSON) at this interval, checks the echoes, and prints a report
+ *                      at most ten times a second
  */
 import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
@@ -12,7 +12,6 @@ import { connect, createServer, isIPv6 } from 'node:net';
 import * as libc from '../../agent/platform/io/libc.ts';
 import type { ConnectionReport, ConnectionTarget } from './steady-connections.ts';
 
-const SEND_MS = 80;
 const REPORT_MS = 100;
 const MESSAGE_BYTES = 1_200;
 const [IPPROTO_IP, IP_MTU_DISCOVER] = [0, 10];
@@ -103,7 +102,7 @@ function openUdp(target: ConnectionTarget, meter: Meter): () => void {
   return () => socket.send(messages[turn]!, port, address, () => undefined);
 }
 
-function send(targets: readonly ConnectionTarget[]): void {
+function send(targets: readonly ConnectionTarget[], sendMs: number): void {
   const connections = targets.map((target) => {
     const meter = new Meter();
     return {
@@ -114,14 +113,17 @@ function send(targets: readonly ConnectionTarget[]): void {
   });
   setInterval(() => {
     for (const { sendNext } of connections) sendNext();
-  }, SEND_MS);
-  setInterval(() => {
-    print(
-      JSON.stringify(Object.fromEntries(connections.map(({ name, meter }) => [name, meter.takeReport()]))),
-    );
-  }, REPORT_MS);
+  }, sendMs);
+  setInterval(
+    () => {
+      print(
+        JSON.stringify(Object.fromEntries(connections.map(({ name, meter }) => [name, meter.takeReport()]))),
+      );
+    },
+    Math.max(REPORT_MS, sendMs),
+  );
 }
 
-const [mode, argument = ''] = process.argv.slice(2);
+const [mode, argument = '', interval] = process.argv.slice(2);
 if (mode === 'echo') await echo(Number(argument));
-if (mode === 'send') send(JSON.parse(argument) as ConnectionTarget[]);
+if (mode === 'send') send(JSON.parse(argument) as ConnectionTarget[], Number(interval));

@@ -60,9 +60,15 @@ export class SteadyConnections {
   readonly #names: string[] = [];
   #latest: Reports = {};
   #longest = { name: '', silenceMs: 0 };
+  readonly #sendMs: number;
+
+  /** Each connection sends at this interval. A longer one costs less, and measures pauses less exactly. */
+  constructor(sendMs = 80) {
+    this.#sendMs = sendMs;
+  }
 
   start(place: Place, targets: readonly ConnectionTarget[]): void {
-    const child = place.spawn([process.execPath, CHILD, 'send', JSON.stringify(targets)]);
+    const child = place.spawn([process.execPath, CHILD, 'send', JSON.stringify(targets), `${this.#sendMs}`]);
     this.#senders.push({ process: child, readLines: 0 });
     this.#names.push(...targets.map(({ name }) => name));
   }

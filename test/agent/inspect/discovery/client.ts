@@ -12,6 +12,15 @@ export interface Row {
   readonly Labels: Record<string, string>;
 }
 
+interface EventStream {
+  readonly lines: string[];
+  readonly close: () => void;
+  /** Whether the server has completed the stream. */
+  readonly hasEnded: () => boolean;
+  /** Also true if the connection has broken. */
+  readonly isClosed: () => boolean;
+}
+
 export function queryOf(filters?: object): string {
   return filters === undefined ? '' : `?filters=${encodeURIComponent(JSON.stringify(filters))}`;
 }
@@ -44,7 +53,7 @@ export class ViewClient {
   }
 
   /** Collects the events as `ACTION NAME`. */
-  async events(query = ''): Promise<{ lines: string[]; close: () => void; hasEnded: () => boolean }> {
+  async events(query = ''): Promise<EventStream> {
     const response = await this.#open(`/events${query}`, 'GET');
     if (response.statusCode !== 200) throw new Error(`/events: ${response.statusCode}`);
     const lines: string[] = [];
@@ -57,7 +66,12 @@ export class ViewClient {
         };
         lines.push(`${Action} ${Actor.Attributes.name}`);
       });
-    return { lines, close: () => response.destroy(), hasEnded: () => response.readableEnded };
+    return {
+      lines,
+      close: () => response.destroy(),
+      hasEnded: () => response.readableEnded,
+      isClosed: () => response.closed,
+    };
   }
 
   async #open(path: string, method: string): Promise<IncomingMessage> {
