@@ -6,7 +6,7 @@ import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
 import { ENGINE, SCOPE, VERSION, detailsOf, infoOf, networkOf } from './docker-json.ts';
 import { subscriptionOf } from './events.ts';
 import type { Subscription } from './events.ts';
-import { BadRequest, filtersOf } from './filters.ts';
+import { BadRequest, lenientFiltersOf } from './filters.ts';
 import { containerSelection, findContainer, networkPredicate } from './lists.ts';
 import type { Entry } from './view.ts';
 
@@ -85,7 +85,7 @@ async function showInfo({ response, source }: ApiCall): Promise<void> {
 
 async function listNetworks(call: ApiCall): Promise<void> {
   const { response, source, query } = call;
-  const filters = filtersOf(query);
+  const filters = lenientFiltersOf(query);
   const passes = networkPredicate(filters, source.network);
 
   const containers = filters.has('dangling') ? await source.containers(true) : new Map();

@@ -7,7 +7,7 @@
  */
 import { SCOPE, attributesOf, healthOf, statusOf } from './docker-json.ts';
 import type { ListedContainer } from './docker-json.ts';
-import { BadRequest, filtersOf, hasLabels, predicateOf } from './filters.ts';
+import { hasLabels, lenientFiltersOf, lenientPredicateOf } from './filters.ts';
 import type { FilterTable, Filters, Predicate } from './filters.ts';
 
 export interface Change {
@@ -102,16 +102,12 @@ function repositoryOf(image: string): string {
 
 /** Reads the query of `GET /events`. */
 export function subscriptionOf(query: URLSearchParams): Subscription {
-  const filters = filtersOf(query);
-  // Docker ignores an unknown filter of events.
-  const passes = predicateOf(new Map([...filters].filter(([name]) => Object.hasOwn(FILTERS, name))), FILTERS);
+  const filters = lenientFiltersOf(query);
+  const passes = lenientPredicateOf(filters, FILTERS);
   const wanted = wantedActions(filters);
   const isWanted = (action: string): boolean => wanted.includes(action) || wanted.includes(kindOf(action));
 
   const [sinceMs, untilMs] = [timeOf(query, 'since'), timeOf(query, 'until')];
-  if (sinceMs !== undefined && untilMs !== undefined && sinceMs > untilMs)
-    throw new BadRequest('the time "since" is later than the time "until"');
-
   return {
     sinceMs,
     untilMs,
@@ -127,16 +123,14 @@ function kindOf(action: string): string {
   return action.split(':', 1)[0]!;
 }
 
-/** Refuses a filter that no event can pass, because silence would claim that nothing has happened. */
+/** Ignores a filter that no event can pass, because silence would claim that nothing has happened. */
 function wantedActions(filters: Filters): readonly string[] {
   const wanted = filters.get('event') ?? DEFAULT_ACTIONS;
-  if (wanted.some((action) => ACTIONS.includes(kindOf(action)))) return wanted;
-  throw new BadRequest(`invalid filter 'event': this Docker API of overlayd has only ${ACTIONS.join(', ')}`);
+  return wanted.some((action) => ACTIONS.includes(kindOf(action))) ? wanted : DEFAULT_ACTIONS;
 }
 
+/** Ignores a time that is not written as the seconds since 1970. */
 function timeOf(query: URLSearchParams, name: string): number | undefined {
-  const text = query.get(name);
-  if (!text) return undefined;
-  if (/^-?\d+(\.\d+)?$/.test(text)) return Number(text) * 1_000;
-  throw new BadRequest(`invalid time '${name}=${text}': write the seconds since 1970`);
+  const text = query.get(name) ?? '';
+  return /^-?\d+(\.\d+)?$/.test(text) ? Number(text) * 1_000 : undefined;
 }

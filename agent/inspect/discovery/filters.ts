@@ -1,6 +1,9 @@
 /**
  * Reads the parameter `filters` of Docker's API, and compares values as Docker does. An object must pass all
  * filters. It passes a filter if one of the values matches, except that it needs all values of `label`.
+ *
+ * The list of containers refuses a filter that it cannot apply. Events and networks ignore such a filter,
+ * because version 0.6.0 accepted all their parameters.
  */
 import { setFlagsFromString } from 'node:v8';
 import { z } from 'zod';
@@ -51,6 +54,28 @@ export function predicateOf<T>(filters: Filters, table: FilterTable<T>): Predica
     throw new BadRequest(`invalid filter '${name}': this Docker API of overlayd has only ${known}`);
   });
   return (object) => predicates.every((passes) => passes(object));
+}
+
+/** Like `filtersOf`, but a malformed parameter counts as no filter. */
+export function lenientFiltersOf(query: URLSearchParams): Filters {
+  return unlessBad(() => filtersOf(query)) ?? new Map();
+}
+
+/** Like `predicateOf`, but applies only the filters that are known and valid. */
+export function lenientPredicateOf<T>(filters: Filters, table: FilterTable<T>): Predicate<T> {
+  const predicates = [...filters].flatMap(
+    (filter) => unlessBad(() => predicateOf(new Map([filter]), table)) ?? [],
+  );
+  return (object) => predicates.every((passes) => passes(object));
+}
+
+function unlessBad<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof BadRequest) return undefined;
+    throw error;
+  }
 }
 
 export function checkValues(name: string, values: readonly string[], valid: readonly string[]): void {

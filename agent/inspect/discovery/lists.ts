@@ -5,7 +5,15 @@
 import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
 import { DRIVER, SCOPE, healthOf, statusOf } from './docker-json.ts';
 import type { ListedContainer } from './docker-json.ts';
-import { BadRequest, checkValues, filtersOf, hasLabels, matcherOf, predicateOf } from './filters.ts';
+import {
+  BadRequest,
+  checkValues,
+  filtersOf,
+  hasLabels,
+  lenientPredicateOf,
+  matcherOf,
+  predicateOf,
+} from './filters.ts';
 import type { FilterTable, Filters, Predicate } from './filters.ts';
 
 const STATUSES = ['created', 'restarting', 'running', 'removing', 'paused', 'exited', 'dead'];
@@ -52,14 +60,14 @@ export function containerSelection(
   network: NetworkDefinition,
 ): <T extends ListedContainer>(containers: readonly T[]) => T[] {
   const passes = predicateOf(filtersOf(query), containerFilters(network));
-  const limit = query.get('limit') || '0';
-  if (!/^[+-]?\d+$/.test(limit)) throw new BadRequest(`invalid limit '${limit}': write a whole number`);
+  // Version 0.6.0 accepted any text here, so a limit that is no number is ignored.
+  const limit = Math.floor(Number(query.get('limit')));
 
   return (containers) =>
     containers
       .filter(passes)
       .sort((one, other) => other.sinceMs - one.sinceMs)
-      .slice(0, Number(limit) > 0 ? Number(limit) : undefined);
+      .slice(0, limit > 0 ? limit : undefined);
 }
 
 /** As in Docker, an ID comes before a name, and a name before the start of an ID. */
@@ -84,15 +92,17 @@ export function networkPredicate(
   filters: Filters,
   network: NetworkDefinition,
 ): Predicate<{ isUsed: boolean }> {
-  return predicateOf(filters, {
-    driver: (values) => () => values.includes(DRIVER),
-    scope: (values) => () => values.includes(SCOPE),
-    label: (values) => () => hasLabels({}, values),
-    id: (values) => () => matcherOf('id', values)(network.id),
-    name: (values) => () => matcherOf('name', values)(network.name),
+  const constant = (passes: boolean) => (): boolean => passes;
+
+  return lenientPredicateOf(filters, {
+    driver: (values) => constant(values.includes(DRIVER)),
+    scope: (values) => constant(values.includes(SCOPE)),
+    label: (values) => constant(hasLabels({}, values)),
+    id: (values) => constant(matcherOf('id', values)(network.id)),
+    name: (values) => constant(matcherOf('name', values)(network.name)),
     type(values) {
       checkValues('type', values, ['builtin', 'custom']);
-      return () => values.includes('custom');
+      return constant(values.includes('custom'));
     },
     dangling(values) {
       checkValues('dangling', values, ['true', '1', 'false', '0']);

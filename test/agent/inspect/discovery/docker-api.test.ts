@@ -234,15 +234,31 @@ await tap.test('a request that the API cannot follow gets the reason', async (t)
     [list({ status: ['up'] }), "'status=up': the values are"],
     [list({ health: ['well'] }), "'health=well'"],
     [list({ expose: ['90-80'] }), "'expose=90-80'"],
-    ['/containers/json?limit=few', 'whole number'],
-    ...['/containers/json', '/networks', '/events'].map((each) => [`${each}?filters=%7B%`, 'JSON'] as const),
-    [`/networks${queryOf({ status: ['running'] })}`, 'has only dangling,'],
-    [`/networks${queryOf({ dangling: ['maybe'] })}`, "'dangling=maybe'"],
-    [`/events${queryOf({ event: ['oom'] })}`, 'has only start, die,'],
-    ['/events?since=yesterday', 'seconds since 1970'],
-    ['/events?since=2&until=1', 'later than'],
+    ['/containers/json?filters=%7B%', 'JSON'],
   ] as const)
     t.match(await client.ask(path), { status: 400, text: reason }, path.slice(0, 80));
+});
+
+await tap.test('the API ignores the invalid parameters that version 0.6.0 ignored', async (t) => {
+  const { scene, socket, client } = await serve(t);
+  scene.add('one', 'a');
+  const tooMany = queryOf({ label: Array.from({ length: 65 }, () => 'a') });
+  const malformed = ['?filters=%7B%', queryOf({ type: 'container' }), tooMany];
+
+  const invalid = [{ status: ['running'] }, { dangling: ['maybe'] }, { type: ['own'] }, { name: ['('] }];
+  for (const query of [...malformed, ...invalid.map(queryOf)])
+    t.match(await client.ask(`/networks${query}`), { status: 200, text: '"Name":"web"' }, query.slice(0, 80));
+  const withValidFilter = queryOf({ status: ['running'], driver: ['bridge'] });
+  t.strictSame(await client.json(`/networks${withValidFilter}`), [], 'the valid filters still apply');
+  t.match(await client.ask('/containers/json?limit=few'), { status: 200, text: '"/one"' });
+  t.match(await client.ask('/events?since=2&until=1'), { status: 200, text: /^$/ });
+
+  const queries = [...malformed, queryOf({ event: ['oom'] }), '?since=yesterday&until=tomorrow'];
+  const streams = await Promise.all(queries.map((query) => client.events(query)));
+  scene.remove('one');
+  socket.view!.update();
+  await until('the events arrive', WAIT_MS, () => streams.every(({ lines }) => lines.length > 0));
+  for (const { lines } of streams) t.strictSame(lines, ['die one']);
 });
 
 await tap.test('the API has nothing else, and changes nothing', async (t) => {
