@@ -114,10 +114,36 @@ void t.test('the listing also shows the settings that are flags', async (test) =
   test.equal(await listed(), 'internal policy=labels allow-out=*,host:80');
 });
 
-void t.test('a network with an egress host is not shown as one without egress', async (test) => {
+void t.test('inspect has all lines of version 0.6.0, in their order', async (test) => {
   const { onA } = await start(test);
-  await onA('create red --opt egress-via=internet@b+internet@a');
+  const options = '--opt discovery --opt egress-via=internet@b+internet@a --opt guard=strict';
+  await onA(`create red --routed --mesh --allow-out host:80 ${options}`);
 
-  const { stdout } = await onA('inspect red');
-  test.strictSame(stdout.match(/^egress.*/gm), ['egress via   a to internet (standby: b)']);
+  const lines = (await onA('inspect red')).stdout.split('\n');
+  const first = lines.findIndex((line) => line.startsWith('egress'));
+  test.strictSame(lines.slice(first, first + 9), [
+    'egress       -',
+    'egress via   a to internet (standby: b)',
+    'encrypted    no',
+    'routed       yes',
+    'mesh         yes',
+    'discovery    yes',
+    'policy       labels',
+    'guard        strict',
+    'allow out    *, host:80',
+  ]);
+});
+
+void t.test('create never reports success with an option that the user has turned off', async (test) => {
+  const { onA, listed } = await start(test);
+
+  for (const name of ['mesh', 'routed']) {
+    const refusal = { status: 2, stderr: `--opt ${name}=false is the default` };
+    test.match(await onA(`create ${name} --opt ${name} --opt ${name}=false`), refusal);
+    test.match(await onA(`create ${name} --opt ${name}`), { status: 0 });
+    test.match(await onA(`create ${name} --opt ${name}=no`), refusal, 'the network exists with the option');
+  }
+
+  await onA('create red --opt discovery --opt discovery=false');
+  test.equal(await listed(), '-', 'the last value wins');
 });

@@ -14,8 +14,8 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { parseOption } from '../given-options.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, optionText, requestLabels } from '../options.ts';
-import type { Labels } from '../options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionText, requestLabels } from '../options.ts';
+import type { GivenOptions } from '../options.ts';
 import { optsOf, pairOf, withOptionFlags } from './option-flags.ts';
 import type { Opt, OptionFlags } from './option-flags.ts';
 
@@ -205,8 +205,9 @@ export function createSpec(name: string, flags: CreateFlags): NetworkCreate {
   const allOpts = optsOf(flags);
   const opts = allOpts.filter(([option]) => option !== 'encrypted');
   if (hasNoGateway) opts.push([NETWORK_OPTIONS.hostGateway.name, 'false']);
-  const labels = Object.fromEntries(label.map(pairOf));
-  for (const opt of opts) Object.assign(labels, labelsOf(opt));
+  // The last value of an option wins, also if it is the default.
+  const options: GivenOptions = Object.assign({}, ...opts.map(readOption));
+  const labels = { ...Object.fromEntries(label.map(pairOf)), ...requestLabels(options) };
 
   const given = {
     name,
@@ -244,12 +245,23 @@ function flagOf(key: PropertyKey | undefined): string {
   return `--${String(key).replace(/s$/, '').replace('label', 'label KEY=VALUE')}`;
 }
 
-function labelsOf([name, value]: Opt): Labels {
+function readOption([name, text]: Opt): GivenOptions {
   const key = CLI_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
-  if (key !== undefined) return requestLabels({ [key]: parseOption(key, value) });
+  if (key === undefined) {
+    const choices = CLI_CHOICES.map((choice) => choice.text).join(', ');
+    throw new OverlaydError('OVL_USAGE', `unknown --opt ${name}: valid options are encrypted, ${choices}`, {
+      exitCode: 2,
+    });
+  }
 
-  const choices = CLI_CHOICES.map(({ text }) => text).join(', ');
-  throw new OverlaydError('OVL_USAGE', `unknown --opt ${name}: valid options are encrypted, ${choices}`, {
-    exitCode: 2,
-  });
+  const value = parseOption(key, text);
+  if (NETWORK_OPTIONS[key].isDefaultRefused && !isSet(key, value)) {
+    const option = `--opt ${optionText(key, value)}`;
+    throw new OverlaydError('OVL_USAGE', `${option} is the default of a new network`, {
+      hint: `Omit it. To change an existing network, run "overlayd networks update NETWORK ${option}".`,
+      exitCode: 2,
+    });
+  }
+
+  return { [key]: value };
 }

@@ -12,6 +12,7 @@ import { describeUse } from '../definitions/uses.ts';
 import { printFields, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionOf } from '../options.ts';
+import type { OptionKey } from '../options.ts';
 import { networksApi } from '../commands/api.ts';
 
 export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
@@ -33,6 +34,8 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
     value: ({ options }) => (options?.length ? printable(options.join(' ')) : undefined),
   },
 ];
+/** Scripts may rely on the order of the lines of `inspect`, so newer options follow those of 0.6.0. */
+const INSPECT_ORDER = new Set<OptionKey>(['routed', 'mesh', 'discovery', 'policy', ...OPTION_KEYS]);
 const VERBS = ['ls', 'create', 'inspect', 'update', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
 
 /** `further` lists the subcommands that other features add. */
@@ -100,7 +103,7 @@ function renderNetwork(network: NetworkDetail): string {
 }
 
 function addressFields(network: NetworkDetail): Field[] {
-  const { name, id, vni, tap, mtu, ipRange, exits = [], egressHosts = [] } = network;
+  const { name, id, vni, tap, mtu, ipRange, exits = [] } = network;
   const bothFamilies = (...texts: (string | undefined)[]): string => texts.filter(Boolean).join(' ');
 
   const fields: Field[] = [['name', name]];
@@ -112,10 +115,9 @@ function addressFields(network: NetworkDetail): Field[] {
     ['subnet', bothFamilies(network.subnet, network.subnet6)],
     ['gateway', bothFamilies(network.gateway, network.gateway6)],
     ['ip range', ipRange],
+    ['egress', exits.join(', ')],
+    ...fieldsOf(network, 'egressVia'),
   );
-
-  // An empty field would suggest that a network with egress hosts has no outbound access.
-  if (exits.length > 0 || egressHosts.length === 0) fields.push(['egress', exits.join(', ')]);
   return fields;
 }
 
@@ -124,18 +126,21 @@ function optionFields(network: NetworkDetail): Field[] {
   const fields: Field[] = [['encrypted', valueText(encrypted)]];
   if (internal === true) fields.push(['internal', 'yes']);
 
-  for (const key of OPTION_KEYS) {
-    const value = optionOf(network, key);
-    if (!isSet(key, value)) continue;
-
-    const { name, show } = NETWORK_OPTIONS[key];
-    const lines = show?.(network) ?? [valueText(value)];
-    for (const line of lines) fields.push([name.replaceAll('-', ' '), line]);
-  }
+  for (const key of INSPECT_ORDER) if (key !== 'egressVia') fields.push(...fieldsOf(network, key));
 
   if (allowOut !== undefined) fields.push(['allow out', allowOut.join(', ')]);
   for (const [key, text] of Object.entries(labels)) fields.push(['label', `${key}=${text}`]);
   return fields;
+}
+
+/** An option with its default has no line. */
+function fieldsOf(network: NetworkDetail, key: OptionKey): Field[] {
+  const value = optionOf(network, key);
+  if (!isSet(key, value)) return [];
+
+  const { name, show } = NETWORK_OPTIONS[key];
+  const lines = show?.(network) ?? [valueText(value)];
+  return lines.map((line) => [name.replaceAll('-', ' '), line]);
 }
 
 function valueText(value: string | boolean | undefined): string | undefined {
