@@ -139,7 +139,8 @@ export class HostReports {
 
     return maySkipRepeat({
       isUnchanged: () => definitions.resolve(network.id)?.made === network.made,
-      hosts: () => networkHosts.permitted(network.value.name),
+      // A worker without this network may have changed it as an administrator, and may get it again.
+      hosts: () => networkHosts.all(),
       mayHostsReturn,
       confirm: async (hosts) => {
         const { answers } = await this.#ask(hosts, network.id, 1);

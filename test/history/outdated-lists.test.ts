@@ -4,8 +4,10 @@ import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { RoleRequest } from '../../agent/cluster/enrolment/schemas.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { Host } from './host.ts';
 import { Operator, membersOn } from './operator.ts';
+import { optionsIn } from './promises.ts';
 import { listOf } from './roles.ts';
 import { join, start } from './steps.ts';
 
@@ -46,6 +48,39 @@ await t.test('a repeated list outranks the list of a revoked administrator that 
   await user.wait(70);
   test.strictSame([a, b, p].map(listOn), ['web', 'web', 'web']);
 });
+
+await t.test(
+  'a repeated option outranks the change of a demoted host that lacks the network',
+  async (test) => {
+    const { user, a, b } = await startCluster(test, 'web');
+    const redOn = ({ daemon }: Host) => daemon!.networks.open.definitions.find('red')!;
+    const setGuard = (host: Host, guard: 'default' | 'strict') =>
+      user.ask(host, networksApi.update, { guard }, 'red');
+    await user.ask(a, networksApi.create, { name: 'red' });
+    await setGuard(a, 'strict');
+    await user.wait(12);
+
+    user.cut(b);
+    await setGuard(b, 'default');
+    await user.ask(a, clusterApi.setRole, {
+      name: 'b',
+      role: 'worker',
+      allowedNetworks: ['web'],
+      force: true,
+    });
+    await setGuard(a, 'strict');
+    user.cut();
+    await user.wait(70);
+    test.strictSame(
+      [a, b].map((host) => optionsIn(redOn(host)).guard),
+      ['strict', 'strict'],
+    );
+
+    const before = redOn(a);
+    await setGuard(a, 'strict');
+    test.strictSame(redOn(a), before, 'once all hosts agree, a repeat writes nothing');
+  },
+);
 
 await t.test('a demotion is no reason to sign a repeated list', async (test) => {
   const { user, a } = await startCluster(test, 'web');

@@ -37,6 +37,11 @@ export class NetworkHosts {
     return [...new Set(all)].sort();
   }
 
+  /** This host and all others, whatever their role. */
+  all(): readonly string[] {
+    return this.#parts.hosts.names();
+  }
+
   /** This host, and all others that may start a container on the network of this name. */
   permitted(name: string): string[] {
     const { self, definitions, hosts } = this.#parts;
