@@ -263,7 +263,13 @@ const MEMBERSHIP = {
       world.left.add(host);
       host.environment = {};
 
-      const result = await world.command(host, (daemon) => daemon.api(clusterApi.forget));
+      const forget = () => world.command(host, (daemon) => daemon.api(clusterApi.forget));
+      let result = await forget();
+      // The host's `overlayd join` may still be running. The refusal then says to try again.
+      if (result instanceof Refusal && result.code === 'OVL_BUSY') {
+        await world.wait(SPREAD_MS);
+        result = await forget();
+      }
       if (result instanceof Refusal && result.code !== undefined) throw new Error(result.message);
       await world.wait(SPREAD_MS, () => host.daemon !== undefined && host.daemon !== before);
       world.knowledge.replace(host.name, []);
