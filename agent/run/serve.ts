@@ -22,7 +22,8 @@ import { asInformation } from '../platform/base/journal-priority.ts';
 import { createLog } from '../platform/base/log.ts';
 import type { ChangeableLog, Log } from '../platform/base/log.ts';
 import { standardOutput } from '../platform/base/log-output.ts';
-import { SerialQueue } from '../platform/base/serial-queue.ts';
+import { SerialQueue, logTaskFailures } from '../platform/base/serial-queue.ts';
+import type { Unwatch } from '../platform/base/signal.ts';
 import type { ServiceManager } from '../platform/io/sockets/service-manager.ts';
 import { replaceFile } from '../platform/store/disk.ts';
 import type { Pod, PodOptions } from './pod.ts';
@@ -47,6 +48,7 @@ export async function serve(given: Sources, context: CliContext): Promise<number
   } finally {
     await kept.pod?.close();
     kept.restorePriority?.();
+    kept.unwatchTasks?.();
     await standardOutput().drained();
   }
 }
@@ -55,6 +57,7 @@ export async function serve(given: Sources, context: CliContext): Promise<number
 interface Kept {
   pod?: Pod | undefined;
   restorePriority?: () => void;
+  unwatchTasks?: Unwatch;
 }
 
 /** Throws OverlaydError outside a pod. */
@@ -87,6 +90,8 @@ async function serveOnce(given: Sources, context: CliContext, kept: Kept): Promi
     if (loaded === undefined) return EXIT.good;
     const { config, warnings } = loaded;
     const log = createLog({ level: config.logLevel, format: config.logFormat });
+    kept.unwatchTasks?.();
+    kept.unwatchTasks = logTaskFailures(log);
     if (file.path !== undefined) log.info({ path: file.path }, 'the configuration file was read');
     if (file.warning !== undefined) log.warn({}, file.warning);
     for (const warning of warnings) log.warn({}, warning);

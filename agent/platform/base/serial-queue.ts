@@ -2,6 +2,11 @@
  * Runs asynchronous tasks one at a time: in one queue, in one queue per key, or as one task that absorbs
  * repeated requests.
  */
+import { TokenBucket } from '../../../proto/token-bucket.ts';
+import { monotonicMs } from './clock.ts';
+import type { Log } from './log.ts';
+import { Signal } from './signal.ts';
+import type { Unwatch } from './signal.ts';
 
 type Task<T> = () => T | Promise<T>;
 
@@ -45,6 +50,22 @@ export class KeyedQueue {
   }
 }
 
+/**
+ * The errors of the runs of a `CoalescedTask` for which no caller waits. Node.js does not report them,
+ * because the queue handles each rejection.
+ */
+export const taskFailures = new Signal<unknown>();
+
+/** Another host's input may make a task fail again and again. */
+const FAILURES_LOGGED = { perSecond: 1 / 60, burst: 10 };
+
+export function logTaskFailures(log: Pick<Log, 'warn'>): Unwatch {
+  const lines = new TokenBucket(FAILURES_LOGGED.perSecond, FAILURES_LOGGED.burst);
+  return taskFailures.watch((err) => {
+    if (lines.take(monotonicMs(), 1)) log.warn({ err }, 'a background task has failed; please report this');
+  });
+}
+
 export interface CoalescedTaskOptions {
   /** The delay of `schedule`. The default, 0, means the next iteration of the event loop. */
   readonly delayMs?: number;
@@ -55,7 +76,7 @@ export interface CoalescedTaskOptions {
 /**
  * Work that runs soon after a change and never twice at once. All requests that arrive before a run starts
  * share that run. A request that arrives during a run causes one more run. The work must handle its own
- * errors.
+ * errors, and `taskFailures` reports those that it misses.
  */
 export class CoalescedTask {
   readonly #work: Task<void>;
@@ -80,7 +101,7 @@ export class CoalescedTask {
     if (this.#isClosed || this.#cancelTimer !== undefined) return;
     const start = (): void => {
       this.#cancelTimer = undefined;
-      void this.run();
+      this.start();
     };
     if (delayMs === 0) {
       const immediate = setImmediate(start);
@@ -89,6 +110,11 @@ export class CoalescedTask {
       const timeout = setTimeout(start, delayMs);
       this.#cancelTimer = () => clearTimeout(timeout);
     }
+  }
+
+  /** Requests a run without delay, for a caller that does not wait. */
+  start(): void {
+    this.run().catch((error: unknown) => taskFailures.emit(error));
   }
 
   /** Requests a run without delay. Resolves when a run that started after this call has ended. */

@@ -73,7 +73,7 @@ export class ContainerLabels {
 
   /** Call when events may have been missed. */
   readAll(): void {
-    void this.#reading.run();
+    this.#reading.start();
   }
 
   /** The attributes of an event include the container's labels. */

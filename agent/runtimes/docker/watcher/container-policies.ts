@@ -76,7 +76,7 @@ export class ContainerPolicies {
   }
 
   #request(container: string): void {
-    if (!this.#missing.has(container)) void this.#task.run();
+    if (!this.#missing.has(container)) this.#task.start();
     this.#missing.add(container);
   }
 

@@ -150,7 +150,7 @@ export class PodPolicies implements Feature, Pods {
     for (const id of this.#checks.keys()) if (!waiting.some((each) => each.id === id)) this.#endCheck(id);
     for (const endpoint of waiting) {
       const create = (): PodCheck =>
-        new PodCheck(this.#options.objects, checkedPodOf(endpoint), () => void this.#task.run());
+        new PodCheck(this.#options.objects, checkedPodOf(endpoint), () => this.#task.start());
       getOrInsert(this.#checks, endpoint.id, create).poll(monotonicMs());
     }
   }

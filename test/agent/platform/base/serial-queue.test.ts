@@ -1,6 +1,12 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import t from 'tap';
-import { CoalescedTask, KeyedQueue, SerialQueue } from '../../../../agent/platform/base/serial-queue.ts';
+import {
+  CoalescedTask,
+  KeyedQueue,
+  SerialQueue,
+  logTaskFailures,
+} from '../../../../agent/platform/base/serial-queue.ts';
+import { recordingLog } from '../../recording-log.ts';
 
 void t.test('one thing at a time under one key', async (test) => {
   const queue = new KeyedQueue();
@@ -73,4 +79,26 @@ void t.test('closing waits for the current run and cancels the others', async (t
   await closing;
   await nextIteration();
   test.equal(runs.length, 1);
+});
+
+void t.test('the error of a run for which no caller waits is logged, but not without limit', async (test) => {
+  const { log, lines } = recordingLog();
+  test.teardown(logTaskFailures(log));
+  const err = new TypeError('a fault');
+  const task = new CoalescedTask(() => {
+    throw err;
+  });
+
+  await test.rejects(task.run(), err);
+  test.equal(lines.length, 0, 'a caller that waits gets the error instead');
+
+  task.schedule();
+  await nextIteration();
+  test.match(lines, [{ level: 'warn', fields: { err }, message: /background task has failed/ }]);
+
+  for (let run = 0; run < 50; run++) {
+    task.start();
+    await nextIteration();
+  }
+  test.equal(lines.length, 10);
 });
