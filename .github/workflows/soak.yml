@@ -11,6 +11,12 @@ jobs:
     with:
       command: OVERLAYD_TEST=required npm run test:soak -- --install
       minutes: 360
+  # Each target runs for five minutes. After a fault, the uploaded logs contain its input.
+  fuzz:
+    uses: ./.github/workflows/ci.yml
+    with:
+      command: npm run fuzz
+      logs: fuzz-logs
   # Debian's archive, from which the suites take their engines, is behind Docker's own releases.
   newest-docker:
     uses: ./.github/workflows/ci.yml

@@ -34,8 +34,8 @@ const RELEASED_COMMANDS = `
     return { ruleCommands };
   }`;
 
-/** `root` is a checkout. */
-export async function loadProgram(root = ROOT): Promise<Program> {
+/** `root` is a checkout. The fuzzer gives a plugin that instruments the files. */
+export async function loadProgram(root = ROOT, plugins: readonly Plugin[] = []): Promise<Program> {
   const layers = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
   const hasCommandsLayer = existsSync(join(root, 'agent/run/layers/commands.ts'));
   const contents = hasCommandsLayer
@@ -48,7 +48,7 @@ export async function loadProgram(root = ROOT): Promise<Program> {
       'process.env.OVD_AUDIT_SECONDS': '"10"',
       'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))),
     },
-    plugins: [substituting(realpathSync(join(root, 'agent')))],
+    plugins: [substituting(realpathSync(join(root, 'agent'))), ...plugins],
     bundle: true,
     packages: 'external',
     platform: 'node',

@@ -323,7 +323,7 @@ function missingOf(packages: Packages): string[] {
 /**
  * The script fills a temporary directory, its last argument, so that an interrupted download is never used.
  */
-async function fetched(
+export async function fetched(
   directory: string,
   what: string,
   script: string,
