@@ -226,8 +226,8 @@ export class PeerTunnel {
     if (cookie === undefined) return 'cookie';
     pending.hasCookie = true;
     this.#cookie = { bytes: cookie, untilMs: now + COOKIE_LIFETIME_MS };
-    // The psk was right: use the same one again.
-    this.#attempts -= 1;
+    // The psk was right, so the next attempt uses it again. `start` may have reset the count meanwhile.
+    this.#attempts = Math.max(0, this.#attempts - 1);
     this.#schedule(now, jittered(rng, AFTER_COOKIE_MS));
     return undefined;
   }

@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { SeededRng } from '../../../proto/rng.ts';
+import { CookieMaker } from '../../../proto/tunnel/cookie.ts';
 import { concat, random } from '../../../proto/tunnel/crypto.ts';
 import { INITIATION_BYTES, TYPE, initiationHeader } from '../../../proto/tunnel/messages.ts';
 import { DEFAULT_TIMING } from '../../../proto/tunnel/options.ts';
@@ -120,6 +121,28 @@ void t.test(
     test.end();
   },
 );
+
+void t.test('a cookie that arrives after the handshake has started again leads to an initiation', (test) => {
+  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: 4789 }, seed: 1 });
+  const b = new TunnelHost({ name: 'b', addr: ADDR_B, seed: 2 });
+  // A host has two cluster keys during a rotation.
+  for (const host of [a, b]) host.tunnels.setPsks(0, [PSK, pskOf(10)]);
+  a.setPeer(0, b);
+  b.setPeer(0, a);
+  a.tunnels.handleDeadline(100);
+  const initiation = a.poll()[0]!.bytes;
+  const macKeys = macKeysOf(tunnelCrypto, PSK, b.staticKeys.publicKey);
+  const cookie = new CookieMaker(tunnelCrypto, new SeededRng(1)).reply(100, macKeys, initiation, a.addr);
+
+  a.tunnels.renew(100, 'b');
+  a.handle(100, cookie, ADDR_B);
+  a.tunnels.handleDeadline(400);
+  exchange(a, b, 400);
+
+  test.equal(a.count('drop:cookie') + a.count('drop:unknown-index'), 0, 'the cookie was accepted');
+  test.ok(agree(a, b));
+  test.end();
+});
 
 void t.test('initiations from port 0 get neither an answer nor a cookie', (test) => {
   const { a } = victim();
