@@ -21,6 +21,7 @@ const UNIT_CPU_SECONDS = 10;
 
 export const CORE_FILES = Object.entries({
   docker: ['getting-started', 'names', 'services'],
+  fuzz: ['seeds'],
   history: ['later-change', 'promises'],
   interop: ['memberlist'],
   netns: [
