@@ -19,7 +19,7 @@ import { attach } from '../netns/fast-path-pair.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { WAIT_MS, apiOf, clusterOf, invite, startAlone } from '../netns/tokens.ts';
 import { withSoak } from '../soak.ts';
-import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
+import { REFUSED_FILE, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
 import { isSince, sample, samplePath } from './samples.ts';
 import type { Release } from './samples.ts';
 
@@ -38,6 +38,8 @@ const AFTER_THE_CRASH = withSoak(
 );
 /** The settings of both namespaces in the releases that have network policy. */
 const RULES = ['--service', 'app', '--allow', 'app:80,outside:80'];
+/** The namespaces are attached again without their ports, and only the run that joined reports its issuer. */
+const LOST_AT_RESTART = /\.members\[\]\.ports|\.joinedThrough/;
 const AFTER_THE_EXPIRY = '2027-05-01T00:00:00Z';
 
 function printed(release: Release, command: string, { host }: Daemon): unknown {
@@ -109,6 +111,15 @@ async function checkOptions(t: Test, release: Release, daemon: Daemon): Promise<
   await shows(t, `${daemon.host.name}: services and their ports`, services, expected);
 }
 
+/** The values of these listings change with a restart. */
+async function checkFields(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  for (const command of ['status', 'peers', 'containers', 'services']) {
+    const fields = fieldsOf(printed(release, command, daemon));
+    const expected = fields.filter((field) => !LOST_AT_RESTART.test(field));
+    await showsFields(t, `${command} on ${daemon.host.name}`, () => daemon.json(command), expected);
+  }
+}
+
 /** The sample has a worker with the network teal, and a demoted host without networks. */
 async function checkWorkers(
   t: Test,
@@ -177,7 +188,9 @@ async function afterTheCrash(t: Test, release: Release, date: string): Promise<v
     const withoutMacs = async (): Promise<object> =>
       (await api.ask(networksApi.list)).map((network) => ({ ...network, macs: 0 }));
     await shows(t, `${daemon.host.name}: networks`, withoutMacs, networks);
-    if (isSince(release, 'ee1ccfb')) await checkOptions(t, release, daemon);
+    if (!isSince(release, 'ee1ccfb')) continue;
+    await checkOptions(t, release, daemon);
+    await checkFields(t, release, daemon);
   }
 
   if (workers.length > 0) await checkWorkers(t, release, first, workers);

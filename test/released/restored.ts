@@ -44,6 +44,31 @@ export async function shows(
   t.strictSame(await known(), expected, what);
 }
 
+/** For an answer whose values change with a restart. Waits until it has each field that the release had. */
+export async function showsFields(
+  t: Test,
+  what: string,
+  ask: () => Promise<object>,
+  released: readonly string[],
+): Promise<void> {
+  const lacking = async (): Promise<string[]> => {
+    const current = fieldsOf(await ask());
+    return released.filter((field) => !current.includes(field));
+  };
+  await until(what, 20_000, async () => (await lacking()).length === 0).catch(() => undefined);
+  t.strictSame(await lacking(), [], `the fields of ${what}`);
+}
+
+/** The path and the type of each value, such as `[].members[].host: string`. */
+export function fieldsOf(value: unknown, path = ''): string[] {
+  if (typeof value !== 'object' || value === null) return [`${path}: ${typeof value}`];
+
+  const fields = Object.entries(value).flatMap(([key, each]) =>
+    fieldsOf(each, Array.isArray(value) ? `${path}[]` : `${path}.${key}`),
+  );
+  return [...new Set(fields)];
+}
+
 function withFieldsOf(model: unknown, value: unknown): unknown {
   if (typeof value !== 'object' || value === null || typeof model !== 'object' || model === null)
     return value;

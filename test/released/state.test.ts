@@ -14,8 +14,8 @@ import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
-import { RELEASES, sample, samplePath } from './samples.ts';
+import { REFUSED_FILE, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
+import { RELEASES, isSince, sample, samplePath } from './samples.ts';
 import type { Release } from './samples.ts';
 
 const NETWORK = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0';
@@ -32,6 +32,9 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   '71c9094': Date.parse('2026-12-31T12:24:45Z'),
   ee1ccfb: Date.parse('2027-01-02T15:31:30Z'),
 };
+
+/** The commands of the samples whose values depend on Docker or on the time since the start. */
+const CHANGING_SAMPLES = { status: 'status', peers: 'peers', 'network-front': 'networks inspect front' };
 
 function start(release: Release, host: Host, offsetMs: number): Daemon {
   const keyring = join(host.scratch, 'keyring');
@@ -82,7 +85,17 @@ async function checkHost(t: Test, release: Release, daemon: Daemon): Promise<voi
     };
     await shows(t, 'mesh ports', forwarded, ports);
   }
+  if (isSince(release, 'ee1ccfb')) await checkFields(t, release, daemon);
   t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+}
+
+async function checkFields(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  for (const [file, command] of Object.entries(CHANGING_SAMPLES)) {
+    const fields = fieldsOf(JSON.parse(sample(release, `${file}-${daemon.host.name}.json`)));
+    // The daemons of this test have no driver for Docker.
+    const expected = fields.filter((field) => !field.startsWith('.docker.'));
+    await showsFields(t, command, () => daemon.json(...command.split(' ')), expected);
+  }
 }
 
 for (const release of RELEASES) {
