@@ -27,6 +27,8 @@ export interface Endpoint {
   readonly cgroup?: string;
   /** For a pod: the network namespace of its Node. */
   readonly node?: string;
+  /** For a container that is a backend: the address of its service. */
+  readonly virtualIp?: string;
 }
 
 /**

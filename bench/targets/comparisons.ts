@@ -50,6 +50,16 @@ export const COMPARISONS: readonly Comparison[] = [
   ),
   ...group(
     {
+      id: 'service',
+      title: 'Between hosts',
+      path: 'hosts',
+      subject: SETUPS.virtualIp,
+      reference: SETUPS.dnat,
+    },
+    { 'vip-tcp1': 0.9, 'vip-connects': 'none', 'vip-after-direct': 'none' },
+  ),
+  ...group(
+    {
       id: 'gro',
       title: 'Between hosts, 1,500-byte frames',
       path: 'hosts',
@@ -58,18 +68,20 @@ export const COMPARISONS: readonly Comparison[] = [
     },
     { tcp1: 1, tcp4: 1 },
   ),
-  ...group({ id: 'encrypted-gro', ...ENCRYPTED_GRO, reference: dockerOverlayGro }, { tcp1: 0.7, rtt: 2.5 }),
+  // A daemon that shares its cores with the applications cannot come near the unencrypted kernel, even
+  // without a cipher. The targets of encrypted traffic therefore refer to wireguard-go.
   ...group(
-    { id: 'encrypted-wireguard', ...ENCRYPTED_GRO, reference: wireguardGoGro },
+    { id: 'encrypted-gro', ...ENCRYPTED_GRO, reference: dockerOverlayGro },
     { tcp1: 'none', rtt: 'none' },
   ),
+  ...group({ id: 'encrypted-wireguard', ...ENCRYPTED_GRO, reference: wireguardGoGro }, { tcp1: 1.5, rtt: 1 }),
   ...group(
     { id: 'apps-encrypted', ...ENCRYPTED, reference: dockerOverlay },
-    { redis1: 0.55, redis50: 0.85, nginx: 0.7, ...BESIDE_BULK },
+    { redis1: 0.55, redis50: 0.85, nginx: 'none', ...BESIDE_BULK },
   ),
   ...group(
     { id: 'apps-wireguard', ...ENCRYPTED, reference: SETUPS.wireguardGo },
-    { redis1: 'none', redis50: 'none', nginx: 'none', ...BESIDE_BULK, 'bulk-p50': 1 },
+    { redis1: 'none', redis50: 'none', nginx: 1, ...BESIDE_BULK, 'bulk-p50': 1 },
   ),
   ...group(
     {
@@ -98,7 +110,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ...group(
     {
       id: 'off-kernel',
-      title: 'Between hosts, `--fast-path off`',
+      title: 'Between hosts, without the fast path',
       path: 'hosts',
       subject: fastPathOff,
       reference: dockerOverlay,

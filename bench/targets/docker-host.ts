@@ -47,11 +47,15 @@ export function configureContainer(netns: string, cidr: string, gateway?: string
   return { netns, address: cidr.split('/')[0]! };
 }
 
-/** Adds a machine that is wired to one host, and has no route to containers. */
+/**
+ * Adds a machine that is wired to one host, and has no route to containers. It is outside the host's subnets,
+ * because those do not count as `internet`.
+ */
 export function addOutsideMachine(bed: HostPair, side: Side = 0): Endpoint {
   const netns = bed.addNamespace('out');
   const wire = `link add out0 type veth peer name eth0 netns ${netns}`;
-  ipBatch([wire, `addr add ${OUTSIDE.host}/24 dev out0`, 'link set out0 up'], bed.namespaces[side]);
+  const route = `route add ${OUTSIDE.machine} dev out0`;
+  ipBatch([wire, `addr add ${OUTSIDE.host}/32 dev out0`, 'link set out0 up', route], bed.namespaces[side]);
   return configureContainer(netns, `${OUTSIDE.machine}/24`);
 }
 

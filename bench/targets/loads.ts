@@ -64,20 +64,11 @@ export const LOADS = {
     runExchanges(route, halved(settings), portOf(DIRECT_PORTS, round)),
   ),
   'service-tcp1': tcp('TCP via a ClusterIP', 1, [], SERVICE_STREAM_PORT),
-  'service-connects': exchanges('new connections via a ClusterIP', (route, settings, round) => {
-    const port = portOf(SERVICE_PORTS, round);
-    return runExchanges(viaService(route, port), halved(settings), port);
-  }),
-  'after-direct': exchanges(
-    'new connections via a ClusterIP, after direct ones',
-    async (route, settings, round) => {
-      const port = portOf(MIXED_PORTS, round);
-      const { count } = await runExchanges(route, CLOSED_BEFORE, port);
-      if (count < CLOSED_BEFORE.count)
-        throw new BenchError(`only ${count} direct connections have succeeded`);
-      return runExchanges(viaService(route, port), halved(settings), port);
-    },
-  ),
+  'service-connects': exchanges('new connections via a ClusterIP', connectViaService),
+  'after-direct': exchanges('new connections via a ClusterIP, after direct ones', connectAfterDirect),
+  'vip-tcp1': tcp('TCP via a virtual IP', 1, [], SERVICE_STREAM_PORT),
+  'vip-connects': exchanges('new connections via a virtual IP', connectViaService),
+  'vip-after-direct': exchanges('new connections via a virtual IP, after direct ones', connectAfterDirect),
   dns: exchanges('UDP exchanges with port 53 of a ClusterIP', (route, settings) =>
     runExchanges(viaService(route, DNS_PORT), { ...halved(settings), protocol: 'udp' }, DNS_PORT),
   ),
@@ -164,8 +155,21 @@ function exchanges(
   };
 }
 
+function connectViaService(route: Route, settings: MetricSettings, round: number): Promise<Exchanges> {
+  const port = portOf(SERVICE_PORTS, round);
+  return runExchanges(viaService(route, port), halved(settings), port);
+}
+
+async function connectAfterDirect(route: Route, settings: MetricSettings, round: number): Promise<Exchanges> {
+  const port = portOf(MIXED_PORTS, round);
+  const { count } = await runExchanges(route, CLOSED_BEFORE, port);
+  if (count < CLOSED_BEFORE.count) throw new BenchError(`only ${count} direct connections have succeeded`);
+  return runExchanges(viaService(route, port), halved(settings), port);
+}
+
+/** A container's service has one address for all ports, whereas a pod has a Service for each port. */
 function viaService({ endpoints: [client, server] }: Route, port: string): Route {
-  return { endpoints: [client, { ...server, address: clusterIpOf(port) }] };
+  return { endpoints: [client, { ...server, address: server.virtualIp ?? clusterIpOf(port) }] };
 }
 
 /** Loads that count thousands of events a second need less time than a TCP stream. */

@@ -8,7 +8,7 @@ const ROUNDS = 25;
 
 export const DIRECT_PORTS = portsFrom(5400);
 export const SERVICE_PORTS = portsFrom(5500);
-/** These ports get direct connections first, and then connections via a ClusterIP. */
+/** These ports get direct connections first, and then connections via the service's address. */
 export const MIXED_PORTS = portsFrom(5600);
 export const SERVICE_STREAM_PORT = '5202';
 export const DNS_PORT = '53';

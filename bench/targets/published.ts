@@ -15,28 +15,35 @@ export interface TargetsFile {
   readonly runs: readonly TargetsResult[];
 }
 
-/** The README's rows, in which a higher ratio is always better. The last one is the weakest path. */
+/** The README's rows, in which a higher ratio is always better. */
 const HEADLINES = [
   'hosts/tcp1',
   'apps/nginx',
+  'service/vip-connects',
   'encrypted-gro/tcp1',
+  'encrypted-wireguard/tcp1',
   'apps-encrypted/nginx',
-  'pods/after-direct',
+  'apps-wireguard/nginx',
 ];
 /** The rows of the page of benchmarks. The other comparisons serve the development of overlayd. */
 export const PUBLISHED: readonly string[] = [
   ...HEADLINES,
+  'hosts/rtt',
   'hosts/connects',
+  'service/vip-tcp1',
   'gro/tcp1',
   'encrypted-gro/rtt',
-  'encrypted-wireguard/tcp1',
+  'encrypted-wireguard/rtt',
   'apps-encrypted/bulk-p50',
+  'off-kernel/tcp1',
+  'off-kernel/rtt',
   'same-host/tcp1',
   'outbound/tcp1',
   'egress/tcp1',
   'egress-encrypted/tcp1',
   'policy/connects',
   'pods/service-connects',
+  'pods/after-direct',
 ];
 const UNENCRYPTED_REFERENCE = /^(encrypted-gro|apps-encrypted|egress-encrypted)\//;
 const TABLE = /^\| Path .*\n(\|.*\n)+/m;

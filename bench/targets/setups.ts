@@ -21,6 +21,7 @@ import { addNodes } from './nodes.ts';
 import type { PodNetwork } from './nodes.ts';
 import { addOverlaydPods } from './pod-network.ts';
 import { addPolicyNetwork } from './policy-network.ts';
+import { addDnatNetwork, addServiceNetwork } from './virtual-ip.ts';
 
 export type PathId = 'hosts' | 'same-host' | 'outbound';
 /** The client and the server of each path that a setup has. `bulk` is a second pair between the hosts. */
@@ -72,6 +73,8 @@ export const SETUPS = {
   encrypted,
   policyDeny: policy('overlayd, policy deny', 'deny'),
   policyOff: policy('overlayd without a policy mode', 'off'),
+  virtualIp: { title: 'overlayd, virtual IP', up: async (bed) => ({ hosts: await addServiceNetwork(bed) }) },
+  dnat: { title: 'Docker-like overlay with DNAT', up: async (bed) => ({ hosts: await addDnatNetwork(bed) }) },
   wireguardGo,
   dockerOverlayGro: withWireFrames(dockerOverlay),
   fastPathOnGro: withWireFrames(fastPathOn),

@@ -1,7 +1,7 @@
 /**
- * Runs one short round of the benchmark's rows for pods, applications and a busy host. No ratio is judged.
- * The command itself is not run, because it takes the CPU from other tests, and keeps the machine's CPUs from
- * halting.
+ * Runs one short round of the benchmark's rows for pods, services, egress hosts, applications and a busy
+ * host. No ratio is judged. The command itself is not run, because it takes the CPU from other tests, and
+ * keeps the machine's CPUs from halting.
  */
 import { commitComparisons } from '../../bench/targets/commits.ts';
 import { COMPARISONS } from '../../bench/targets/comparisons.ts';
@@ -12,10 +12,10 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { buildProblem } from '../released/build.ts';
 
 rootTest(
-  'the benchmark measures pods, applications, a busy host and the last release',
+  'the benchmark measures pods, services, egress hosts, applications, a busy host and the last release',
   kubernetesProblem() ?? buildProblem('71c9094') ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
   async (t) => {
-    const rows = COMPARISONS.filter(({ id }) => /^(pods|apps-encrypted|busy)\//.test(id));
+    const rows = COMPARISONS.filter(({ id }) => /^(pods|service|egress|apps-encrypted|busy)\//.test(id));
     rows.push(...commitComparisons([], '71c9094a').filter(({ id }) => id === 'encrypted/tcp1'));
     const { values, failures } = await runRounds(rows, {
       runs: 1,
@@ -26,7 +26,7 @@ rootTest(
       progress: (line) => t.comment(line),
     });
     t.strictSame(failures, []);
-    t.equal(values.size, 14);
+    t.equal(values.size, 20);
     for (const [{ id }, { subject, reference }] of values) {
       t.ok(subject[0]?.value && reference[0]?.value, `both sides of ${id} carry traffic`);
     }
