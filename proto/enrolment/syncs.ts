@@ -183,7 +183,9 @@ export class Syncs {
   addressOf(name: string): Address | undefined {
     const keyHex = this.#roster.view.members.get(name)?.keyHex ?? '';
     const answer = isUp(this.#deps.swim.member(name)) ? undefined : this.#answers.get(keyHex);
-    return answer?.addr ?? this.#announcedBy(name) ?? this.#formerAddress(keyHex);
+    return (
+      answer?.addr ?? this.#announcedBy(name) ?? this.#formerAddress(keyHex) ?? this.#restoredAddress(keyHex)
+    );
   }
 
   mayDial(keyHex: string): boolean {
@@ -363,6 +365,12 @@ export class Syncs {
       if (owner === keyHex && !view.members.has(name) && ledger.addresses.has(name))
         return ledger.addresses.get(name);
     return undefined;
+  }
+
+  /** The ledger drops the address of a revoked host, and the undoing of the revocation brings it back. */
+  #restoredAddress(keyHex: string): Address | undefined {
+    const undoing = this.#deps.state.revocations.about(keyHex);
+    return undoing?.action === 'restore' ? undoing.addr : undefined;
   }
 
   #announcedBy(name: string): Address | undefined {

@@ -266,7 +266,9 @@ export class IdentityControl {
     // An ephemeral host detaches its containers only if its revocation has an address.
     const peer = swim.member(name);
     const addr = enrolment.members().get(name)?.isEphemeral === true && !isUp(peer) ? undefined : peer?.addr;
-    const outcome = this.#issue({ action, name, keyHex, addr }, andInvited);
+    // Gossip soon forgets a revoked host, so the undoing tells the members where to call it.
+    const formerAddr = action === 'restore' ? state.revocations.about(keyHex)?.addr : undefined;
+    const outcome = this.#issue({ action, name, keyHex, addr: addr ?? formerAddr }, andInvited);
     this.save();
     const cancelledEphemeral = enrolment
       .invitations()
