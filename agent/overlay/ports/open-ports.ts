@@ -125,6 +125,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
           name,
           encrypted,
           rival: joined.list().find((each) => each.vni === vni)?.id,
+          servedRival: joined.passive().find(({ definition }) => definition.vni === vni)?.definition.id,
         }));
     },
     source: () => running.now.advertiseAddr,

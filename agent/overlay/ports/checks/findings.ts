@@ -35,6 +35,8 @@ export interface PortsFacts {
     readonly encrypted: boolean;
     /** The ID of another network that has the same VNI on this host. */
     readonly rival?: string | undefined;
+    /** The ID of another network with the same VNI, which this host tracks as its egress host. */
+    readonly servedRival?: string | undefined;
   }[];
   /** The user's firewall rules that block a published port. */
   readonly blockingRules: readonly (BlockingRule & { readonly port: ForwardedPort })[];
@@ -146,7 +148,7 @@ function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort):
   ];
 }
 
-function unreadFinding({ name, encrypted, rival }: PortsFacts['unread'][number]): Finding {
+function unreadFinding({ name, encrypted, rival, servedRival }: PortsFacts['unread'][number]): Finding {
   const closed = `mesh ports of network "${name}" are not open on this host`;
   if (rival !== undefined)
     return {
@@ -154,6 +156,13 @@ function unreadFinding({ name, encrypted, rival }: PortsFacts['unread'][number])
       severity: 'warn',
       what: `${closed}: it still uses the conflicting network ${rival}`,
       cure: 'Stop the containers of that network on this host, and detach its TAP if it has one.',
+    };
+  if (servedRival !== undefined)
+    return {
+      check,
+      severity: 'warn',
+      what: `${closed}: it is an egress host of the conflicting network ${servedRival}`,
+      cure: 'Stop the containers of that network on all hosts, so that it can get another VNI.',
     };
   return {
     check,
