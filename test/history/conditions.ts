@@ -150,7 +150,10 @@ const CONDITIONS = {
       world.knowledge.knows(host.name, retired) && memberOn(issuer, retired) !== undefined;
     if (world.retired.some(isUnheard) && world.containers.some((each) => each.host === host)) return false;
 
-    return host.daemon!.networks.open.definitions.all().every(isShared);
+    // The issuer may not yet have a twin that has merged on this host.
+    const { definitions } = host.daemon!.networks.open;
+    const known = [...world.networks.values()].filter(({ id }) => definitions.find(id) !== undefined);
+    return [...definitions.all(), ...known].every(isShared);
   },
   cut: always,
   kill: (_, host) => host.process !== undefined,

@@ -199,6 +199,7 @@ class Run {
     await world.wait(SPREAD_MS + 4_000);
 
     await this.#repeatLostRemovals();
+    await this.#completeRevocations();
     await this.#rejoinStrayWorkers();
     await this.#promises.checkAgreement();
     await this.#options.inspect?.(world, (line) => this.step(line));
@@ -226,6 +227,21 @@ class Run {
       world.knowledge.learn(admin.name, retired);
       await world.wait(CONTACT_MS);
     }
+  }
+
+  /** A revoked host keeps its addresses if the record of its removal is lost. The doctor prints the fix. */
+  async #completeRevocations(): Promise<void> {
+    const { world } = this;
+    if (world.unremoved.size === 0) return;
+
+    const admin = world.hosts.find((host) => world.roles.isAdmin(host))!;
+    const findings = await world.read(admin, ({ features }) => features.findings());
+    for (const { nodeName: name } of world.unremoved) {
+      if (!findings?.some(({ cure }) => cure?.includes(`"overlayd peers rm ${name}"`))) continue;
+      await world.command(admin, (daemon) => daemon.api(removalApi.remove, { name }));
+      await world.wait(CONTACT_MS);
+    }
+    world.unremoved.clear();
   }
 
   /** A change that no administrator has stays on the workers. They drop it by joining again. */

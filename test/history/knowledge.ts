@@ -64,7 +64,7 @@ export class Knowledge {
 }
 
 export interface Change {
-  /** A command that extends a list corrects this when it has returned. */
+  /** A command that extends a list or copies a value corrects this when it has returned. */
   value: string;
   /** The latest time that an author's clock has shown, up to this change. */
   readonly latestClockMs: number;

@@ -12,8 +12,8 @@ import type { Actor, Context, Step } from './step-context.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
 
-/** The value that a command gives a setting. */
-type Assignment = readonly [setting: Setting, value: string, isCopy?: boolean];
+/** The value that a command gives a setting. A function reads a value that the command only copies. */
+type Assignment = readonly [setting: Setting, value: string | (() => string)];
 
 const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
 
@@ -325,13 +325,13 @@ function storedRules(
   name: string,
   given: { rule?: string; list?: string } = {},
 ): Assignment[] {
-  const { rule = rulesOn(daemon!, name), list = outboundOn(daemon!, name) } = given;
+  const { rule, list } = given;
   const { content, outbound, exist } = world.rulesOf(name);
 
   return [
-    [content, rule, given.rule === undefined],
-    [outbound, list, given.list === undefined],
-    [exist, rule && 'yes', given.rule === undefined],
+    [content, rule ?? (() => rulesOn(daemon!, name))],
+    [outbound, list ?? (() => outboundOn(daemon!, name))],
+    [exist, rule === undefined ? () => rulesOn(daemon!, name) && 'yes' : rule && 'yes'],
   ];
 }
 
@@ -340,9 +340,11 @@ async function change(
   values: readonly Assignment[],
   command: (daemon: Daemon) => Promise<unknown>,
 ): Promise<Refusal | undefined> {
-  const facts = values.map(([setting, value, isCopy]) =>
-    setting.begin(host.name, clockOf(world, host), value, isCopy),
-  );
+  const possible = values.map(([setting]) => setting.valuesOn(host.name));
+  const facts = values.map(([setting, value]) => {
+    const isCopy = typeof value === 'function';
+    return setting.begin(host.name, clockOf(world, host), isCopy ? value() : value, isCopy);
+  });
   // Release 0.4.0 has no roles.
   const isWorker = host.daemon?.networks.open.definitions.role?.isWorker === true;
 
@@ -353,6 +355,13 @@ async function change(
   if (isWorker || refusal?.code !== undefined)
     for (const [index, [setting]] of values.entries()) setting.cancel(facts[index]!);
   if (isWorker || refusal !== undefined) return refusal;
-  for (const fact of facts) world.knowledge.learn(host.name, fact);
+
+  for (const [index, fact] of facts.entries()) {
+    // An earlier change may have arrived while the command waited, and the command has then copied that one.
+    const [, value] = values[index]!;
+    if (typeof value === 'function' && fact.overlap === undefined && possible[index]!.includes(value()))
+      fact.value = value();
+    world.knowledge.learn(host.name, fact);
+  }
   return undefined;
 }

@@ -32,6 +32,16 @@ const HISTORIES = {
     'cluster 1 a b; create a red mesh=true; wait 12; cut b; update b red mesh=false; update b red routed=true; wait 2; update a red policy=deny',
   'an update by a slow clock replaces the value that its host knew':
     'cluster 1 a b; create a red; wait 12; update a red policy=labels; wait 12; clock b -300; update b red policy=deny',
+  'a newcomer keeps the rules that arrive while its command waits':
+    'cluster 295418302 a b c; create c red policy=labels; rules c red 80; join a d; wait 72; retire d a; reset b; confine b red 3',
+  'a repeated removal frees the addresses that a restored host had taken over':
+    'cluster 313872790 a b; create a red; backup b; wait 12; retire b a; join b f; restore b; join f h; wait 72; uproot b f',
+  'the members call a host whose revocation was undone, although it knows none of their keys':
+    'cluster 318276715 a b c; create b red policy=labels; backup a; reinstall c; join b d; wait 72; retire d b; slip c a 40; restore a; purge a red',
+  'a demoted egress host keeps a mesh port closed while its own network conflicts with the served one':
+    'cluster 295418315 a b; cut b; create a blue; run a blue box10; create b blue; publish a blue 13; demote b a red; heal; divert b blue a; create b blue; wait 72; grant b a blue & grant b a green',
+  'a host is not reset while the issuer lacks the twin that its container uses':
+    'cluster 313872883 a b; cut b; create a blue; run a blue box3; create b blue; run b blue box4 10; leave b; heal; rejoin b a; reset b',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))
@@ -48,28 +58,38 @@ await t.test(
   },
 );
 
-await t.test(
-  'the doctor names the conflict that closes a mesh port, and its fix opens the port',
-  async (test) => {
-    const history =
-      'cluster 1 a b; cut a; create a blue; run a blue box1; create b blue policy=labels; run b blue box2; heal; wait 12; publish a blue 80';
-    const failure = await runHistory(history, {
-      programOf,
-      async inspect(world, step) {
-        const b = world.host('b')!;
-        const findings = await world.read(b, ({ features }) => features.findings());
-        test.match(
-          findings!.find(({ what }) => what.startsWith('mesh ports')),
-          { what: /still uses the conflicting network/, cure: /^Stop the containers/ },
-        );
-        await step('down b blue');
-        await step('wait 12');
-        test.equal(b.daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf('blue') }), 'blue');
-      },
-    });
-    test.error(failure);
+const CONFLICTS = [
+  { role: 'a container', user: 'b', setUp: 'run b blue box2', what: /still uses the conflicting network/ },
+  {
+    role: 'the egress',
+    user: 'c',
+    setUp: 'divert b blue b; wait 12; run c blue box2',
+    what: /is an egress host of the conflicting network/,
   },
-);
+];
+
+for (const { role, user, setUp, what } of CONFLICTS)
+  await t.test(
+    `a host with ${role} of a conflicting network explains its closed mesh port, and the fix opens it`,
+    async (test) => {
+      const history = `cluster 1 a b c; cut a; create a blue; run a blue box1; create b blue policy=labels; ${setUp}; heal; wait 72; publish a blue 80`;
+      const failure = await runHistory(history, {
+        programOf,
+        async inspect(world, step) {
+          const b = world.host('b')!;
+          const findings = await world.read(b, ({ features }) => features.findings());
+          test.match(
+            findings!.find((each) => each.what.startsWith('mesh ports')),
+            { what, cure: /^Stop the containers/ },
+          );
+          await step(`down ${user} blue`);
+          await step('wait 12');
+          test.equal(b.daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf('blue') }), 'blue');
+        },
+      });
+      test.error(failure);
+    },
+  );
 
 await t.test('a newcomer has the removals of networks before its first gossip', async (test) => {
   const failure = await runHistory('cluster 1 a; create a red policy=deny; rm a red', {

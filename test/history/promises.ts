@@ -70,6 +70,8 @@ export const portsOn = (daemon: Daemon, id: string): string[] =>
 export const meshPortOf = (network: string): number => 8_000 + NETWORKS.indexOf(network);
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
   [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
+const egressHostsIn = (network: { labels?: Labels | undefined }): string[] | null =>
+  optionOf(network, 'egressVia').match(/(?<=@)\w+/g);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
 
 /** The layers of release 0.4.0 do not expose the ports, so its file supplies them. */
@@ -381,7 +383,7 @@ export class Promises {
     const index = (joined.get(network.id) ?? joined.get(found?.id ?? ''))?.index;
     if (found === undefined || index === undefined) return undefined;
 
-    const named = optionOf(found, 'egressVia').match(/(?<=@)\w+/g) ?? [host.nodeName];
+    const named = egressHostsIn(found) ?? [host.nodeName];
     const member = host.machine.sets
       .get(egressSetKey(index))
       ?.findLast(({ prefix }) => cidrContains(prefix, PUBLIC_IP));
@@ -493,14 +495,18 @@ export class Promises {
   }
 
   /** A host opens a published port whatever the network's options are, also without a container there. */
-  #checkMeshPort({ daemon, name: host }: Host, { id, name }: Network, isPublished: boolean): void {
+  #checkMeshPort({ daemon, name: host, nodeName }: Host, { id, name }: Network, isPublished: boolean): void {
     const { definitions, joined } = daemon!.networks.open;
     // Earlier releases need the option mesh. A network that has lost its name opens no port.
 
     const { capabilities = 0 } = decodeMeta(daemon!.swim.self.meta)!;
     if (!(capabilities & CAPABILITY.standalonePorts) || definitions.find(name)?.id !== id) return;
-    // A host carries only one network with each VNI.
-    const holder = joined.list().find(({ vni }) => vni === definitions.find(id)!.vni);
+    // A host carries only one network with each VNI, and prefers that of its containers or its egress.
+    const served = joined
+      .passive()
+      .flatMap(({ definition }) => definitions.find(definition.id) ?? [])
+      .filter((each) => egressHostsIn(each)?.includes(nodeName));
+    const holder = [...joined.list(), ...served].find(({ vni }) => vni === definitions.find(id)!.vni);
     const isDisplaced = holder !== undefined && definitions.find(holder.id)?.id !== id;
     const isOpen = daemon!.ports.meshNetworkOf({ protocol: 'tcp', port: meshPortOf(name) }) === name;
     if (isOpen === (isPublished && !isDisplaced && definitions.role.mayUse(name))) return;

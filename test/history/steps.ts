@@ -335,6 +335,8 @@ const MISHAPS = {
     wipe(world, host, true);
     world.exceptions.begin('restore', host);
     world.knowledge.replace(host.name, world.backups.get(host)!);
+    for (const [retired, remover] of world.removers)
+      if (remover === host && !world.knowledge.knows(host.name, retired)) world.unremoved.add(retired);
     return start(world, host);
   },
 
@@ -437,7 +439,12 @@ async function retire(
   world.retired.push(...others);
 
   const result = await remove();
-  if (!(result instanceof Refusal)) for (const other of others) world.knowledge.learn(host.name, other);
+  if (result instanceof Refusal) return result;
+
+  for (const other of others) {
+    world.knowledge.learn(host.name, other);
+    world.removers.set(other, host);
+  }
   return result;
 }
 

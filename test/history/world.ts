@@ -96,6 +96,10 @@ export class World {
   hasCheckpoint = false;
   /** The hosts that an operator has removed for good. Each is also the fact of its removal. */
   readonly retired: Host[] = [];
+  /** The host that has removed each retired one. */
+  readonly removers = new Map<Host, Host>();
+  /** The retired hosts whose remover has returned to an earlier backup. They are at most revoked. */
+  readonly unremoved = new Set<Host>();
   /** The host that is revoked by mistake at the moment. */
   revoked: Host | undefined;
   /** What each host knew at its backup. */
@@ -181,7 +185,8 @@ export class World {
 
   /** Whether a removal may be lost with a disk, so that all hosts wait for a member that never returns. */
   get hasLostRemoval(): boolean {
-    return this.retired.some((each) => !this.hosts.some(({ name }) => this.knowledge.knows(name, each)));
+    const isUnknown = (retired: Host) => !this.hosts.some(({ name }) => this.knowledge.knows(name, retired));
+    return this.unremoved.size > 0 || this.retired.some(isUnknown);
   }
 
   /** Lets time pass, and checks the promises meanwhile. */
