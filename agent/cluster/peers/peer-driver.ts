@@ -62,7 +62,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   protected abstract readonly protocol: Protocol<Transmit>;
   /** Selects how long a late host postpones the time-outs of the protocol. */
   protected readonly wait: WaitName = 'probeTimers';
-  readonly #moved = new Signal();
+  /** Signals a host whose change only the driver knows. */
+  readonly #noted = new Signal<ReadonlySet<string>>();
   readonly #timer = new DeadlineTimer(() => this.#handleDeadline(monotonicMs()));
   /** The hosts that have changed since the last comparison. This host's name stands for all. */
   readonly #changed = new Set<string>();
@@ -85,8 +86,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
 
   /** Call after the socket has moved to this host's new data path address. */
   setAddress(_ip: string): void {
-    this.#changed.add(this.parts.gossip.swim.self.name);
-    this.#moved.emit();
+    this.compareSoon(this.parts.gossip.swim.self.name);
   }
 
   close(): void {
@@ -118,7 +118,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
    */
   protected start(sources: readonly Watchable<unknown>[] = [], isPending?: () => boolean): void {
     const { dataplane, gossip, reconciler, socket, log } = this.parts;
-    const ofHosts = [gossip.changed.members, reconciler.changed.peers];
+    const ofHosts = [gossip.changed.members, reconciler.changed.peers, this.#noted];
     const note = (names: ReadonlySet<string>): void => {
       this.#isSignalled = true;
       for (const name of names) this.#changed.add(name);
@@ -136,7 +136,7 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
         this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
       ),
       ...ofHosts.map((source) => source.watch(note)),
-      watchBatched([...ofHosts, this.#moved, ...sources], compare, {
+      watchBatched([...ofHosts, ...sources], compare, {
         isPending: () => this.#refused.size > 0 || isPending?.() === true,
         audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
@@ -146,6 +146,11 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
 
   protected untilClosed(...unwatch: readonly Unwatch[]): void {
     this.#unwatch.push(...unwatch);
+  }
+
+  /** Compares a host within a second. */
+  protected compareSoon(name: string): void {
+    this.#noted.emit(new Set([name]));
   }
 
   /** Compares the changed hosts at once. */

@@ -211,6 +211,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     for (let peer = this.protocol.pollChange(); peer !== undefined; peer = this.protocol.pollChange()) {
       changed.push(peer);
       const relay = this.protocol.relayOf(peer);
+      // A dead host stays a peer only while it has a relay.
+      if (relay === undefined) this.compareSoon(peer);
       if (this.#isRelayOnly(this.peers.get(peer))) {
         if (relay !== undefined)
           log.info({ peer, relay }, 'this peer is behind another router; traffic goes through a relay');

@@ -82,7 +82,7 @@ class Cluster {
     },
     encryption: { keyring: { isEmpty: true } },
     socket: { received: new Signal(), send: () => this.sent++ },
-    log: { warn: ignore },
+    log: { info: ignore, warn: ignore },
   } as unknown as DriverParts;
 
   set(name: string, peer: number, state = 'alive'): void {
@@ -130,6 +130,28 @@ void t.test('a stopped host stays a peer of the relays, until it has left', asyn
   test.ok(cluster.relayIds.get(1));
 
   cluster.set('h1', 1, 'left');
+  await nextBeat();
+  test.equal(cluster.relayIds.get(1), 0);
+});
+
+void t.test('a dead host stays a peer of the relays, until it has lost its relay', async (test) => {
+  const cluster = new Cluster();
+  cluster.set('h1', 1);
+  cluster.set('h2', 2);
+  let relayOfH1: string | undefined = 'h2';
+  const changes: string[] = [];
+  test.capture(Routes.prototype, 'relayOf', (name: string) => (name === 'h1' ? relayOfH1 : undefined));
+  test.capture(Routes.prototype, 'pollChange', () => changes.pop());
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+
+  cluster.set('h1', 1, 'dead');
+  await nextBeat();
+  test.ok(cluster.relayIds.get(1));
+
+  relayOfH1 = undefined;
+  changes.push('h1');
+  relays.probe('h2');
   await nextBeat();
   test.equal(cluster.relayIds.get(1), 0);
 });
