@@ -86,7 +86,9 @@ export class Fleet {
 
   /** Restarts the keeper with the history of many more removals. */
   removeMany(keeper: ClosedHost, count: number): void {
+    // A real issuer stores an admission at once. The modelled ones must be stored before the restart too.
     this.run(100, keeper);
+    this.settle();
     this.skip(DAY_MS);
     keeper.saved = withRemovedHosts(keeper.saved!, keeper, count, Math.floor(keeper.state.clock.read()));
     keeper.restart();
