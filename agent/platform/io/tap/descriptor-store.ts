@@ -26,6 +26,8 @@ export interface DescriptorStore {
   readonly isKeeping: boolean;
   /** Whether an earlier run left descriptors under this name that were not taken yet. */
   holds(name: string): boolean;
+  /** False for descriptors that only the previous run has passed, because the manager had no room. */
+  isStored(name: string): boolean;
   /** Passes the descriptors to the caller, or none. They stay stored until `drop`. */
   take(name: string): readonly number[];
   /** Stores descriptors for the next run. False if there is a manager, but storing failed. */
@@ -53,6 +55,7 @@ export interface DescriptorStore {
 export const NO_DESCRIPTORS: DescriptorStore = {
   isKeeping: false,
   holds: () => false,
+  isStored: () => false,
   take: () => [],
   keep: () => true,
   add: () => undefined,
@@ -125,6 +128,10 @@ class ManagedDescriptors implements DescriptorStore {
 
   holds(name: string): boolean {
     return this.#untaken.has(name);
+  }
+
+  isStored(name: string): boolean {
+    return this.#stored.has(name);
   }
 
   take(name: string): readonly number[] {

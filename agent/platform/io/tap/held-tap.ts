@@ -42,8 +42,8 @@ export function openStoredTap(request: StoredTapRequest, store: DescriptorStore)
       libc.close(held);
     }
   }
-  if (adopted !== undefined) return adopted;
-  const tap = openTap(request);
+  if (adopted !== undefined && store.isStored(request.name)) return adopted;
+  const tap = adopted ?? openTap(request);
   if (!request.persist || store.keep(request.name, [tap.fd])) return tap;
   const note = `${tap.name}: the service manager could not store its descriptor for a restart`;
   return { ...tap, notes: [...tap.notes, note] };
