@@ -1,4 +1,9 @@
-/** Rollouts of the chart under the real API server, scheduler and controllers, on Nodes that are full. */
+/**
+ * Rollouts of the chart under the real API server, scheduler and controllers, on Nodes that are full.
+ *
+ * On an overloaded machine, the scheduler rarely sees a new pod before the removal of the old one, and then
+ * evicts the user's pod (Kubernetes issue 102382).
+ */
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
