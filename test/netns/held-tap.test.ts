@@ -21,7 +21,7 @@ for (const [source, give] of [
     const manager = new FakeManager(join(host.scratch, 'notify'));
     t.teardown(() => manager.close());
     const client = new ServiceManager({ NOTIFY_SOCKET: manager.name });
-    const requests = t.capture(client, 'store', client.store);
+    const requests = t.capture(client, 'store', client.store.bind(client));
     const store = openDescriptorStore({}, client);
     const { fd } = onHost(() => openTap(REQUEST));
     store[give]('ov1', [fd]);
