@@ -59,20 +59,26 @@ await t.test(
 );
 
 const CONFLICTS = [
-  { role: 'a container', user: 'b', setUp: 'run b blue box2', what: /still uses the conflicting network/ },
+  {
+    role: 'a container',
+    user: 'b',
+    history:
+      'cluster 1 a b; cut a; create a blue; run a blue box1; create b blue policy=labels; run b blue box2; heal; wait 12; publish a blue 80',
+    what: /still uses the conflicting network/,
+  },
   {
     role: 'the egress',
     user: 'c',
-    setUp: 'divert b blue b; wait 12; run c blue box2',
+    history:
+      'cluster 1 a b c; cut a; create a blue; run a blue box1; create b blue policy=labels; divert b blue b; wait 12; run c blue box2; heal; wait 72; publish a blue 80',
     what: /is an egress host of the conflicting network/,
   },
 ];
 
-for (const { role, user, setUp, what } of CONFLICTS)
+for (const { role, user, history, what } of CONFLICTS)
   await t.test(
     `a host with ${role} of a conflicting network explains its closed mesh port, and the fix opens it`,
     async (test) => {
-      const history = `cluster 1 a b c; cut a; create a blue; run a blue box1; create b blue policy=labels; ${setUp}; heal; wait 72; publish a blue 80`;
       const failure = await runHistory(history, {
         programOf,
         async inspect(world, step) {
