@@ -16,7 +16,6 @@ import { announcedFastPathPort } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
-import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import { readLinkActivity } from '../../platform/io/netlink/link-activity.ts';
 import { lookUpRouteMtu } from '../../platform/io/netlink/route-lookup.ts';
@@ -35,11 +34,6 @@ export interface FastPathProblem {
 }
 
 const VXLAN_HEADER_BYTES = 8;
-/**
- * After a restart of this daemon, peers still send to the fast path port. Their frames are dropped until the
- * peers are selected.
- */
-const SELECTION_DELAY_MS = 20;
 
 interface Peer extends PeerRow {
   /** The last reading. The kernel forwards neither flooded nor encrypted frames, so those start no probes. */
@@ -60,14 +54,12 @@ export class FastPathDriver extends PeerDriver<Peer, Uint8Array> {
   constructor(parts: DriverParts, tunnel: ProbeSender) {
     super(parts);
     this.#tunnel = tunnel;
-    const { gossip, reconciler, running } = parts;
+    const { gossip, running } = parts;
     gossip.setFastPathPort(running.now.fastPathPort);
     tunnel.setAddress(running.now.dataPathAddr);
-    const selection = new CoalescedTask(() => this.catchUp(), { delayMs: SELECTION_DELAY_MS });
-    this.untilClosed(
-      () => void selection.close(),
-      reconciler.changed.peers.watch(() => selection.schedule()),
-    );
+    // After a restart of this daemon, peers still send to the fast path port. Their frames are dropped until
+    // the peers are selected.
+    this.catchUpAfter([parts.reconciler.changed.peers]);
     this.start();
   }
 

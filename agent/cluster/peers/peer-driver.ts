@@ -19,6 +19,7 @@ import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
@@ -27,6 +28,8 @@ import type { Dataplane, DataplaneEvent } from '../../datapath/dataplane/datapla
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../gossip/gossip.ts';
 import type { UnderlaySocket } from '../../platform/io/sockets/underlay-socket.ts';
+
+const CATCH_UP_DELAY_MS = 20;
 
 export interface DriverParts {
   readonly running: RunningConfig;
@@ -159,6 +162,15 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     if (this.#memberVersion !== swim.version || this.#changed.size > 0)
       this.refresh(swim.changedSince(this.#memberVersion));
     this.#memberVersion = swim.version;
+  }
+
+  /** Compares the changed hosts right after each signal, while `isUrgent` holds. */
+  protected catchUpAfter(sources: readonly Watchable<unknown>[], isUrgent = (): boolean => true): void {
+    const task = new CoalescedTask(() => this.catchUp(), { delayMs: CATCH_UP_DELAY_MS });
+    const schedule = (): void => {
+      if (isUrgent()) task.schedule();
+    };
+    this.untilClosed(() => void task.close(), ...sources.map((source) => source.watch(schedule)));
   }
 
   /** Compares these hosts and the changed ones, by default all. True if a peer was added or removed. */

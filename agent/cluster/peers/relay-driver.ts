@@ -62,7 +62,7 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
 
   constructor(parts: DriverParts) {
     super(parts);
-    const { gossip, running, state } = parts;
+    const { dataplane, gossip, reconciler, running, state } = parts;
     this.#isSupported = (capabilitiesOf(gossip.swim.self) & CAPABILITY.relayed) !== 0;
     this.setRelaying(running.now.isRelay);
     for (const { key } of state.records(0, TABLE.interest)) this.#interestKeys.add(toHex(key));
@@ -71,6 +71,8 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
         for (const { table, keyHex } of changes) if (table === TABLE.interest) this.#interestKeys.add(keyHex);
       }),
     );
+    // From the moment of the takeover, this host drops what it should relay for a peer without a row.
+    this.catchUpAfter([gossip.changed.members, reconciler.changed.peers], () => dataplane.isStandby);
     this.start();
   }
 

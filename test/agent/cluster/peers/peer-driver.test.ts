@@ -11,6 +11,7 @@ import type { TapMtus } from '../../../../agent/cluster/peers/tap-mtus.ts';
 import { everySeconds } from '../../../../agent/platform/base/beat.ts';
 import { monotonicMs } from '../../../../agent/platform/base/clock.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { SETTLE_MS } from '../../../../agent/run/first-sync.ts';
 import { Lag } from '../../../../proto/lag.ts';
 import { Routes } from '../../../../proto/relay/routes.ts';
 import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
@@ -132,6 +133,19 @@ void t.test('a stopped host stays a peer of the relays, until it has left', asyn
   cluster.set('h1', 1, 'left');
   await nextBeat();
   test.equal(cluster.relayIds.get(1), 0);
+});
+
+void t.test('a relay in standby knows a new peer before the next beat', async (test) => {
+  const cluster = new Cluster();
+  Object.assign(cluster.parts.dataplane, { isStandby: true });
+  const relays = new RelayDriver(cluster.parts);
+  test.teardown(() => relays.close());
+  await nextBeat();
+
+  cluster.set('h1', 1);
+  // Timers run in the order of their deadlines, also on a busy machine.
+  await sleep(SETTLE_MS);
+  test.ok(cluster.relayIds.get(1), 'the row exists when the takeover begins');
 });
 
 void t.test('a dead host stays a peer of the relays, until it has lost its relay', async (test) => {
