@@ -43,6 +43,7 @@ export class Trial {
   readonly #rng: Rng;
   #inconclusiveRounds = 0;
   #wasInconclusive = false;
+  #hasLostPart = false;
   #lostTails = 0;
   #isSpread = false;
   #largest = 0;
@@ -65,9 +66,11 @@ export class Trial {
   get leastTries(): number {
     const { tries, floorBytes } = this.#timing;
     if (this.#wasInconclusive) return 4 * tries;
+    if (this.#largest > floorBytes) return tries;
 
-    // Few paths pass nothing but the ballast. A full queue does so if it drains just before the ballast.
-    return this.#largest <= floorBytes ? 2 * tries : tries;
+    // Few paths pass nothing but the ballast. A full queue does so if it drains just before the ballast, and
+    // it then often drops the spare part.
+    return (this.#hasLostPart ? 4 : 2) * tries;
   }
 
   /** Earlier rounds no longer count, because a queue that drains within a burst lets a rare ballast pass. */
@@ -104,6 +107,7 @@ export class Trial {
 
     const ballast = probes.filter(({ role }) => role === 'ballast');
     const passedParts = ballast.filter(({ isAnswered }) => isAnswered).length;
+    if (passedParts < ballast.length) this.#hasLostPart = true;
     const hadRoom = passedParts >= ballast.length - this.#spareParts();
     if (this.#isSpread && !hadRoom) {
       if (answered.some(({ role }) => role === 'tail')) this.#lostTails = 0;

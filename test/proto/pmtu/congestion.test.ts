@@ -14,14 +14,15 @@ const SENDERS = [
   { sender: 'random', load: 1.5, packetBytes: 1_000 },
   { sender: 'tcp', load: 1, packetBytes: 1_500 },
 ] as const;
+const FLOOD = { counts: 'bytes', megabits: 30, sender: 'even', packetBytes: 1_382 } as const;
 t.comment(`seed ${SEED}`);
 
 /** A link whose queue is full from `afterMs` on. */
-function congested(options: QueueOptions, isBusy: boolean, afterMs = 3_000): Link {
-  const link = new Link({ seed: SEED, mtu: 1500, delayMs: 5 });
+function congested(options: QueueOptions, isBusy: boolean, afterMs = 3_000, seed = SEED): Link {
+  const link = new Link({ seed, mtu: 1500, delayMs: 5 });
   link.isBusy = isBusy;
   link.run(afterMs);
-  link.queue = new Queue(link.now - 20 * options.depthMs, new SeededRng(SEED), options);
+  link.queue = new Queue(link.now - 20 * options.depthMs, new SeededRng(seed), options);
   return link;
 }
 
@@ -55,10 +56,15 @@ void t.test('the start of a flood lowers no MTU, whatever room it leaves in the 
   const rng = new SeededRng(SEED);
   const floods = Array.from({ length: IS_SOAK ? 3_000 : 100 }, (): QueueOptions => {
     const [load, depthMs] = [1.1 + rng.float(), 10 + 10 * rng.float()];
-    return { counts: 'bytes', megabits: 30, sender: 'even', packetBytes: 1_382, load, depthMs };
+    return { ...FLOOD, load, depthMs };
   });
   const lowering = floods.filter((flood) => !keepsMtu(congested(flood, true), 3_000));
   sub.same(lowering, []);
+});
+
+void t.test('a flood that passes only the ballast of five rounds in a row lowers no MTU', async (sub) => {
+  const flood = { ...FLOOD, load: 2.0759874634910376, depthMs: 10.266446797177196 };
+  sub.ok(keepsMtu(congested(flood, true, 3_000, 303_207_714), 3_000));
 });
 
 void t.test('a queue that never has room for a large probe postpones the decision', async (sub) => {
