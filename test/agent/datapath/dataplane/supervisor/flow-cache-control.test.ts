@@ -59,8 +59,15 @@ void t.test(
   async (sub) => {
     const { dataplane, maps } = await open(sub);
     const lease = (): bigint => readU64(maps.header, HEADER_LEASE);
-    const isRenewed = (): Promise<unknown> =>
-      until('the lease is renewed', TIMEOUT_MS, () => lease() > process.hrtime.bigint() + 29_800_000_000n);
+    const isRenewed = (): Promise<unknown> => {
+      // An idle thread renews once a second, so the lease may already be as old as the previous poll.
+      let polledNs = process.hrtime.bigint();
+      return until('the lease is renewed', TIMEOUT_MS, () => {
+        const previousNs = polledNs;
+        polledNs = process.hrtime.bigint();
+        return lease() > previousNs + 29_800_000_000n;
+      });
+    };
     sub.throws(() => dataplane.flowCache.attach({ header: -1, entries: -1 }), /cannot map the flow cache/);
     dataplane.flowCache.attach(maps);
     await isRenewed();
