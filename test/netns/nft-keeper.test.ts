@@ -3,13 +3,16 @@ import type { Test } from 'tap';
 import { dataPortRules, fastPathRules } from '../../agent/cluster/underlay/path-rules.ts';
 import { DataPortTable, fastPathTable } from '../../agent/cluster/underlay/path-tables.ts';
 import { meshContent, meshTable } from '../../agent/overlay/gateway/mesh-table.ts';
+import { getsockname } from '../../agent/platform/io/libc.ts';
 import { TableKeeper } from '../../agent/platform/io/netfilter/nft-keeper.ts';
 import type { TableContent } from '../../agent/platform/io/netfilter/nft-keeper.ts';
 import { nftGeneration } from '../../agent/platform/io/netfilter/nft-ruleset.ts';
+import { u32Bytes } from '../../agent/platform/io/netlink/netlink.ts';
 import { testbedFor } from './cluster.ts';
 import { enter } from './entered.ts';
 import { netnsTest } from './guard.ts';
 
+const PID_MAX = 2 ** 22;
 const FACTS = { ip: '192.0.2.1', home: 'eth0', paths: [{ name: 'b', ip: '192.0.2.2', interfaces: ['wg0'] }] };
 const PATHS = fastPathRules({ ...FACTS, port: 4799 });
 
@@ -81,6 +84,17 @@ netnsTest("one transaction replaces an earlier run's table", ['nft'], async (t) 
   for (const table of [dataPort, second]) table.close();
   fastPathTable().remove();
   t.equal(await nft('list tables'), '');
+});
+
+netnsTest('the owner of a table has a port ID that the kernel gives to no socket', ['nft'], async (t) => {
+  start(t);
+  const table = new TableKeeper({ family: 'inet', table: 'owned' }, 'owned');
+  table.sync(PATHS);
+  const address = new Uint8Array(12);
+  getsockname(table.socket, address, u32Bytes(address.length));
+  const portId = new Int32Array(address.buffer)[1]!;
+  t.ok(portId > PID_MAX, `${portId} is neither a process ID nor negative`);
+  table.close();
 });
 
 netnsTest('a change of a large set encodes only the elements that differ', ['nft'], async (t) => {

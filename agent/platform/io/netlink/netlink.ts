@@ -5,6 +5,7 @@
  * No call waits for a response. The kernel handles a request during the call that sends it, and fills the
  * next part of a dump during each read. A failure is returned as the name of the error, such as "EEXIST".
  */
+import { randomInt } from 'node:crypto';
 import { close as closeAsync, write } from 'node:fs';
 import { viewOf } from '../../../../proto/bytes.ts';
 import { OverlaydError } from '../../base/errors.ts';
@@ -15,6 +16,7 @@ import {
   SOCK_CLOEXEC,
   SOCK_RAW,
   SOL_SOCKET,
+  bind,
   close,
   errno,
   errnoName,
@@ -40,6 +42,8 @@ export const IFLA_GSO_MAX_SEGS = 40;
 const [SO_SNDBUF, SO_SNDBUFFORCE] = [7, 32];
 const ACK_SIZE = 256;
 const SOCKADDR_NL_SIZE = 12;
+/** The kernel assigns the process ID as a port ID, or else a negative number. These are neither. */
+const OWN_PORT_IDS = { from: 2 ** 30, to: 2 ** 31 };
 const BUFFER_SIZE = 64 * 1024;
 /** All responses are read into this buffer, and copied from there. */
 const buffer = new Uint8Array(BUFFER_SIZE);
@@ -147,8 +151,13 @@ function withSocket<T>(protocol: number, use: (fd: number) => T): T | string {
 }
 
 /** A struct sockaddr_nl. `groups` is a mask of multicast groups. */
-export function netlinkAddress(groups: number): Uint8Array {
-  return new Uint8Array(Uint32Array.of(AF_NETLINK, 0, groups).buffer);
+export function netlinkAddress(groups: number, portId = 0): Uint8Array {
+  return new Uint8Array(Uint32Array.of(AF_NETLINK, portId, groups).buffer);
+}
+
+/** Gives a new socket a port ID that no recently closed one had. A socket that has an ID keeps it. */
+export function bindOwnPortId(fd: number): void {
+  bind(fd, netlinkAddress(0, randomInt(OWN_PORT_IDS.from, OWN_PORT_IDS.to)), SOCKADDR_NL_SIZE);
 }
 
 function growSendBuffer(fd: number, bytes: number): void {
