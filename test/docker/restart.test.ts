@@ -186,7 +186,7 @@ async function setUp(t: Test): Promise<Scene> {
   const scene = new Scene(hosts);
   const outside = hosts.testbed.addHost();
   await hosts.createNetwork('front', ['--subnet', '10.55.0.0/16'], ['--opt', 'mesh']);
-  // This DNS server knows no name, so a query that overlayd does not answer fails.
+  // No container resolves a name at this address, so a query that overlayd does not answer fails.
   const dns = ['--dns', '127.0.0.1'];
   const web = [...dns, '--network-alias', 'web', '-p', `${PORTS.webEcho}:81`, '-p', `${PORTS.webHttp}:80`];
   const solo = ['--label', 'overlayd.service=solo', '-p', `${PORTS.soloEcho}:81`];
