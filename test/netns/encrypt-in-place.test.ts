@@ -1,7 +1,6 @@
 /** `networks update --encrypted` on real daemons, while connections of every kind are open. */
 import tap from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
-import { until } from '../../agent/demo/process.ts';
 import { withSoak } from '../soak.ts';
 import { startHost } from './attached.ts';
 import { CAPTURE_PROGRAMS } from './capture.ts';
@@ -12,9 +11,10 @@ import {
   attach,
   createNetwork,
   echoPublishedAs,
+  untilMeshPortIsOpen,
   virtualIpsOf,
 } from './fast-path-hosts.ts';
-import { PATIENCE_MS, untilProbes } from './fast-path-pair.ts';
+import { untilProbes } from './fast-path-pair.ts';
 import { netnsTest } from './guard.ts';
 import { SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';
 import { problemsOf } from './tokens.ts';
@@ -60,10 +60,7 @@ for (const mode of withSoak(['on'], ['off'])) {
     await startEcho(server.place);
     await second.stop();
     const restricted = await start(far, mode === 'on' ? RESTRICTED : []);
-    for (const host of [near, far, ingress])
-      await until(`${host.name} has opened the mesh port`, PATIENCE_MS, async () =>
-        (await host.exec(['iptables', '-w', '-t', 'nat', '-S'])).stdout.includes(`--dport ${MESH_PORT}`),
-      );
+    for (const host of [near, far, ingress]) await untilMeshPortIsOpen(host, MESH_PORT);
     const connections = new SteadyConnections();
     connections.start(client.place, [
       ...sweepsTo('container', server.ips),

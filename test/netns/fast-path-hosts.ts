@@ -58,6 +58,22 @@ export function echoPublishedAs(hostPort: number): Pick<AttachRequest, 'ports'> 
   return { ports: (['tcp', 'udp'] as const).map((protocol) => ({ protocol, hostPort, port: ECHO_PORT })) };
 }
 
+/**
+ * Another host opens a mesh port some time after the container has started, and refuses connections until
+ * then. A successful connection is no proof, because the daemon's proxy accepts it before the rule exists.
+ */
+export async function untilMeshPortIsOpen(
+  host: Host,
+  port: number,
+  families: readonly (4 | 6)[] = [4, 6],
+): Promise<void> {
+  for (const family of families)
+    await until(`${host.name} has opened the mesh port ${port} for IPv${family}`, WAIT_MS, async () => {
+      const { stdout } = await host.exec([family === 4 ? 'iptables-save' : 'ip6tables-save', '-t', 'nat']);
+      return stdout.includes(`--dport ${port} `);
+    });
+}
+
 /** Waits until the daemon knows the IPv4 and IPv6 virtual IPs of a service. */
 export function virtualIpsOf(daemon: Daemon, service: string, network?: string): Promise<string[]> {
   return until(`${daemon.host.name} knows the virtual IPs of ${service}`, WAIT_MS, async () => {

@@ -16,6 +16,7 @@ import {
   attach,
   createNetwork,
   echoPublishedAs,
+  untilMeshPortIsOpen,
   virtualIpsOf,
 } from './fast-path-hosts.ts';
 import { ON, PATIENCE_MS, untilProbes } from './fast-path-pair.ts';
@@ -73,12 +74,7 @@ netnsTest('packets above the MTU of a network', [...FAST_PATH_PROGRAMS, 'ping'],
   await t.test(
     'a container receives them from the host link, routed networks and other hosts',
     async (sub) => {
-      await until('the other host has opened the mesh port', PATIENCE_MS, async () => {
-        const tables = ['iptables', 'ip6tables'].map((program) =>
-          otherHost.exec([program, '-w', '-t', 'nat', '-S']),
-        );
-        return (await Promise.all(tables)).every(({ stdout }) => stdout.includes(`--dport ${MESH_PORT}`));
-      });
+      await untilMeshPortIsOpen(otherHost, MESH_PORT);
       const connections = new SteadyConnections();
       connections.start(outside, [
         ...sweepsTo('published port', hostIps, SECRET_PORT),

@@ -15,6 +15,7 @@ import {
   createNetwork,
   echoPublishedAs,
   untilAllCached,
+  untilMeshPortIsOpen,
   virtualIpsOf,
 } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
@@ -65,9 +66,7 @@ netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
     ...connectionsTo('routed from the other host', routed.ips),
     ...connectionsTo('service from the other host', await virtualIpsOf(peer, 'near-service')),
   ]);
-  await until('the mesh port is open', WAIT_MS, async () =>
-    (await here.exec(['iptables-save', '-t', 'nat'])).stdout.includes(`--dport ${MESH_PORT}`),
-  );
+  await untilMeshPortIsOpen(here, MESH_PORT);
   connections.start(outside, [
     ...connectionsTo('published port', [here.ipv4, here.ipv6], LOCAL_PORT),
     ...connectionsTo('mesh port', [here.ipv4], MESH_PORT),

@@ -10,7 +10,7 @@ import { servicesApi } from '../../agent/overlay/services/api.ts';
 import { TYPE } from '../../proto/tunnel/messages.ts';
 import { IS_SOAK, withSoak } from '../soak.ts';
 import { testbedFor } from './cluster.ts';
-import { echoPublishedAs } from './fast-path-hosts.ts';
+import { echoPublishedAs, untilMeshPortIsOpen } from './fast-path-hosts.ts';
 import { nft } from './gateway-host.ts';
 import { Home, addServer } from './homes.ts';
 import { reaches } from './kubernetes-nodes.ts';
@@ -85,6 +85,7 @@ for (const fastPath of withSoak(['on'], ['off']))
         ...connectionsTo('a virtual IP', [virtualIp]),
         ...connectionsTo('the egress host', [PUBLIC]),
       ]);
+      await untilMeshPortIsOpen(edge.host, MESH_PORT, [4]);
       connections.start(internet, connectionsTo('a mesh port', [edge.host.ipv4], MESH_PORT));
       const forbidden = client.place.spawn(['ping', '-n', '-i', '0.02', '-w', '600', vault.ip]);
 

@@ -14,6 +14,7 @@ import {
   attach,
   createNetwork,
   echoPublishedAs,
+  untilMeshPortIsOpen,
   virtualIpsOf,
 } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
@@ -76,14 +77,8 @@ for (const { signal, fastPath } of VARIANTS) {
     const far = await attach(peer, 'far', 'blue', { service: 'web', ...publishing(FAR_MESH_PORT) });
     await Promise.all([near.place, routed.place, far.place, outside].map(serve));
     const [nearVips, farVips] = [await virtualIpsOf(peer, 'db'), await virtualIpsOf(daemon, 'web')];
-    for (const [host, port] of [
-      [here, FAR_MESH_PORT],
-      [there, NEAR_MESH_PORT],
-    ] as const) {
-      await until(`${host.name} has opened port ${port}`, WAIT_MS, async () =>
-        (await host.exec(['ip6tables-save', '-t', 'nat'])).stdout.includes(`--dport ${port}`),
-      );
-    }
+    await untilMeshPortIsOpen(here, FAR_MESH_PORT);
+    await untilMeshPortIsOpen(there, NEAR_MESH_PORT);
     const portsOf = (addresses: readonly string[]): Targets => ({
       ...targetsAt('a published port', addresses, LOCAL_PORT),
       ...targetsAt('the mesh port of a container on the restarting host', addresses, NEAR_MESH_PORT),

@@ -183,7 +183,9 @@ export async function checkHandover(
   connections: SteadyConnections,
   meanwhile?: () => Promise<void>,
 ): Promise<void> {
-  t.strictSame(await connections.stalled(), [], 'the connections work');
+  // The further checks would wait for such a connection beyond the lease, and hide the cause.
+  const stalled = await connections.stalled();
+  if (stalled.length > 0) throw new Error(`connections fail before the restart: ${stalled.join('; ')}`);
   connections.takeLongestSilence();
 
   await Promise.all(units.map((unit) => unit.beginRestart()));
