@@ -186,7 +186,7 @@ async function setUp(t: Test): Promise<Scene> {
   const scene = new Scene(hosts);
   const outside = hosts.testbed.addHost();
   await hosts.createNetwork('front', ['--subnet', '10.55.0.0/16'], ['--opt', 'mesh']);
-  // No container resolves a name at this address, so a query that overlayd does not answer fails.
+  // This DNS server knows no name, so a query that overlayd does not answer fails.
   const dns = ['--dns', '127.0.0.1'];
   const web = [...dns, '--network-alias', 'web', '-p', `${PORTS.webEcho}:81`, '-p', `${PORTS.webHttp}:80`];
   const solo = ['--label', 'overlayd.service=solo', '-p', `${PORTS.soloEcho}:81`];
@@ -197,8 +197,9 @@ async function setUp(t: Test): Promise<Scene> {
     serve(hosts, 2, 'web2', web),
   ]);
   const [proxy, web1, web2] = containers;
-  // If nothing listened, Docker 20.10 would not respond, and nginx repeats a query only after 5 s.
-  await startDnsServer(proxy, '127.0.0.1', 'refuse');
+  // If nothing listened, Docker 20.10 would not respond. The clients tolerate that, and nginx repeats a query
+  // only after 5 s.
+  await Promise.all(containers.map((container) => startDnsServer(container, '127.0.0.1', 'refuse')));
   const config = join(hosts.host(0).scratch, 'nginx.conf');
   writeFileSync(config, NGINX);
   const nginx = proxy.spawn(['nginx', '-e', 'stderr', '-c', config, '-g', `pid ${config}.pid;`]);
