@@ -32,6 +32,10 @@ function timesOf({ seconds, cpuSeconds }: Pick<FileResult, 'seconds' | 'cpuSecon
   return `${seconds.toFixed(1)} s${cpuSeconds === undefined ? '' : ` (CPU ${cpuSeconds.toFixed(1)} s)`}`;
 }
 
+function firstLines(failure: string): string[] {
+  return failure.split('\n').slice(0, FAILURE_LINES);
+}
+
 /**
  * One line for the file. After a failure, also what failed and its stderr, which contains the daemons' logs.
  */
@@ -40,7 +44,7 @@ export function reportFile(result: JobResult, progress: string, log?: string): v
   const verdict = failures.length > 0 ? 'FAILED' : passed === 0 ? 'skipped' : 'ok';
   say(`${progress} ${verdict} ${jobName(job)}, ${timesOf(result)}`);
   if (failures.length === 0) return;
-  const lines = failures.slice(0, FAILURES_SHOWN).flatMap((text) => text.split('\n').slice(0, FAILURE_LINES));
+  const lines = failures.slice(0, FAILURES_SHOWN).flatMap(firstLines);
   if (log !== undefined) {
     lines.push(...readFileSync(`${log}.stderr`, 'utf8').trimEnd().split('\n').slice(-STDERR_LINES));
     lines.push(`The whole output is in ${relative('.', log)}.tap and .stderr.`);
@@ -83,6 +87,9 @@ export function reportRun(
   if (areSkipsFailures && skips.length > 0) failures.push('OVERLAYD_TEST=required does not allow skips');
   if (skips.length > 0) say(['\nSkipped:', ...skips].join('\n  '));
   if (failures.length > 0) say(['\nFailed:', ...failures].join('\n  '));
+  // CI may keep only the end of the output.
+  const [first] = results.flatMap((result) => result.failures);
+  if (first !== undefined) say(['\nThe first failure:', ...firstLines(first)].join('\n  '));
   const cpuSeconds = results.reduce((sum, result) => sum + (result.cpuSeconds ?? 0), 0);
   say(`\nThe run took ${timesOf({ seconds, cpuSeconds: cpuSeconds > 0 ? cpuSeconds : undefined })}.`);
   for (const note of notes) say(note);
