@@ -30,7 +30,11 @@ import type { Outcome, Plan } from './restart-child.ts';
 const CHILD = fileURLToPath(new URL('restart-child.js', import.meta.url));
 const WAIT_MS = 60_000;
 const RECOVERY_MS = 2_000;
-const LONGEST_DOWNTIME_MS = 30_000;
+/**
+ * The least downtime of each host in the soak suite. A query that arrives while a daemon stops is lost, and
+ * nginx on the first host repeats it only after 5 s.
+ */
+const DOWNTIMES_MS = [5_000, 30_000, 0] as const;
 /** `web` has two backends. `solo` is a service by its label, with one backend. */
 const NAMES = ['proxy', 'web1', 'web2', 'web', 'solo'];
 /** Mesh ports. */
@@ -197,8 +201,7 @@ async function setUp(t: Test): Promise<Scene> {
     serve(hosts, 2, 'web2', web),
   ]);
   const [proxy, web1, web2] = containers;
-  // If nothing listened, Docker 20.10 would not respond. The clients tolerate that, and nginx repeats a query
-  // only after 5 s.
+  // If nothing listened, Docker 20.10 would not respond, and the clients would miss the failure.
   await Promise.all(containers.map((container) => startDnsServer(container, '127.0.0.1', 'refuse')));
   const config = join(hosts.host(0).scratch, 'nginx.conf');
   writeFileSync(config, NGINX);
@@ -317,7 +320,7 @@ rootTest('connections and names survive the restart of each daemon', problem, as
   );
   if (IS_SOAK) await sleep(DEAD_HOLD_MS);
   for (const [index, signal] of RESTARTS)
-    await restart(t, scene, index, signal, IS_SOAK && index === 1 ? LONGEST_DOWNTIME_MS : 0);
+    await restart(t, scene, index, signal, IS_SOAK ? DOWNTIMES_MS[index] : 0);
   await restartTwoWithoutDocker(t, scene);
   for (const client of scene.clients)
     t.strictSame(client.broken(), [], `no connection of ${client.name} broke`);
