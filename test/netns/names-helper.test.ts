@@ -128,6 +128,10 @@ rootTest(
     const { child, said } = await serve(SANDBOX);
     t.match(said, /^serving/, 'by the helper');
     t.equal(await resolve(container), '10.0.0.2', 'the name is answered');
+    // The second and third columns are the protocol and the port ID.
+    const sockets = (await container.exec(['cat', '/proc/net/netlink'])).stdout;
+    const portId = Number(/^\S+ +12 +([1-9]\d*)/m.exec(sockets)?.[1]);
+    t.ok(portId >= 2 ** 30 && portId < 2 ** 31, `the owner of the rule has its own port ID, ${portId}`);
     const route = ['ip', 'route', 'get', '192.0.2.1', 'from', container.ipv4];
     t.match((await container.exec(route)).stdout, `via ${GATEWAY}`, 'its address has a gateway of its own');
 

@@ -13,6 +13,7 @@ import { SerialQueue } from '../../platform/base/serial-queue.ts';
 import { redirectAdded, redirectRemoved } from '../../platform/conntrack/redirect.ts';
 import type { Redirect } from '../../platform/conntrack/redirect.ts';
 import { close } from '../../platform/io/libc.ts';
+import { bindOwnPortId } from '../../platform/io/netlink/netlink.ts';
 import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
 import type { NamespaceSockets } from '../../platform/io/sockets/socket-source.ts';
 import { ContainerQueries } from './container-queries.ts';
@@ -219,6 +220,7 @@ async function completed(
     opened.push(tcp);
     for (const fd of [udp, tcp]) bindToFreePort(fd, '127.0.0.1');
     bypassRedirect(forward);
+    bindOwnPortId(netlink);
     return [udp, forward, netlink, tcp];
   } catch (error) {
     closeAll(opened);

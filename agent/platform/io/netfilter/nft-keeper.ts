@@ -9,7 +9,7 @@
  * removes it when the socket is closed.
  */
 import { SOCK_CLOEXEC, SOCK_RAW, close, socket } from '../libc.ts';
-import { AF_NETLINK, NETLINK_NETFILTER } from '../netlink/netlink.ts';
+import { AF_NETLINK, NETLINK_NETFILTER, bindOwnPortId } from '../netlink/netlink.ts';
 import { netlinkError, systemError } from '../system-error.ts';
 import { elementChanges, newChain, newOwnedTable, newSet, tableRemoval } from './nft-rules.ts';
 import type { NewChain, NewSet } from './nft-rules.ts';
@@ -74,8 +74,11 @@ export class TableKeeper {
 
   /** The socket of an owned table. */
   get socket(): number {
-    const fd = this.#socket ?? socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
+    if (this.#socket !== undefined) return this.#socket;
+
+    const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     if (fd < 0) throw systemError('OVL_NETLINK', 'cannot open a socket for nftables');
+    bindOwnPortId(fd);
     return (this.#socket = fd);
   }
 

@@ -96,7 +96,8 @@ export function newChain(table: NftTable, { name, base, rules }: NewChain): Uint
 
 /**
  * The changes that add a table which belongs to the socket that commits them (Linux 5.12). No other program
- * can change or flush it, and the kernel removes it when the socket is closed or its process dies.
+ * can change or flush it, and the kernel removes it when the socket is closed or its process dies. Call
+ * `bindOwnPortId` for that socket when it is opened.
  */
 export function newOwnedTable(table: NftTable, chains: readonly NewChain[]): Uint8Array[] {
   const owned = nftChange('newTable', table, [nftU32(2, NFT_TABLE_F_OWNER)]);

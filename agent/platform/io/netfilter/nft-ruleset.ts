@@ -11,7 +11,6 @@ import {
   attributeList,
   attributeMap,
   attributeOf,
-  bindOwnPortId,
   discardMessages,
   netlinkRequestOf,
   networkU32,
@@ -203,9 +202,6 @@ export function nftCommit(changes: readonly Uint8Array[]): void {
 
 /** Like `nftCommit`, through an open socket. Returns undefined, or the name of the first error. */
 export function nftCommitOn(netlink: number, changes: readonly Uint8Array[]): string | undefined {
-  // A socket's close frees its port ID first, and removes the tables that this ID owns some time later. If
-  // this socket got the ID in between, it would lose its own table.
-  bindOwnPortId(netlink);
   const response = queryOn(netlink, batchOf(changes));
   discardMessages(netlink);
   return typeof response === 'string' ? response : undefined;

@@ -155,7 +155,10 @@ export function netlinkAddress(groups: number, portId = 0): Uint8Array {
   return new Uint8Array(Uint32Array.of(AF_NETLINK, portId, groups).buffer);
 }
 
-/** Gives a new socket a port ID that no recently closed one had. A socket that has an ID keeps it. */
+/**
+ * Gives a new socket a port ID that no recently closed one had. The owner of an nftables table needs that,
+ * because a socket's close frees its ID first, and removes the tables of that ID some time later.
+ */
 export function bindOwnPortId(fd: number): void {
   bind(fd, netlinkAddress(0, randomInt(OWN_PORT_IDS.from, OWN_PORT_IDS.to)), SOCKADDR_NL_SIZE);
 }
