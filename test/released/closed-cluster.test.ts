@@ -28,12 +28,13 @@ tap.setTimeout(600_000);
 const AFTER_THE_CRASH = withSoak(
   [
     ['23de7d0', '2026-12-26T16:20:10Z'],
-    ['71c9094', '2026-12-31T12:27:15Z'],
     ['ee1ccfb', '2027-01-02T15:34:30Z'],
+    ['176d79d', '2027-01-04T18:51:55Z'],
   ],
   [
     ['762d6c3', '2026-12-27T11:58:05Z'],
     ['a1cfed7', '2026-12-29T19:55:45Z'],
+    ['71c9094', '2026-12-31T12:27:15Z'],
   ],
 );
 /** The settings of both namespaces in the releases that have network policy. */
@@ -219,7 +220,7 @@ for (const [release, date] of AFTER_THE_CRASH)
   netnsTest(`the closed cluster of ${release}`, ['iptables', 'ping', 'sysctl'], (t) =>
     afterTheCrash(t, release, date),
   );
-for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094', 'ee1ccfb']))
+for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094', 'ee1ccfb', '176d79d']))
   netnsTest(`the closed cluster of ${release} after its invitation has expired`, ['sysctl'], (t) =>
     afterTheExpiry(t, release),
   );

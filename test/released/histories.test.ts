@@ -10,7 +10,7 @@ import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 import type { Release } from './samples.ts';
 
-const skip = buildProblem('a1cfed7') ?? buildProblem('71c9094') ?? buildProblem('ee1ccfb') ?? false;
+const skip = (['a1cfed7', '71c9094', 'ee1ccfb', '176d79d'] as const).map(buildProblem).find(Boolean) ?? false;
 const loadRelease = (release: Release = 'a1cfed7') => loadProgram(join(buildRelease(release), '../../..'));
 
 await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
@@ -53,7 +53,7 @@ const WITH_WORKERS = {
     'cluster 1 a b c p; create a red; create b blue; wait 12; demote a c red; demote b p blue,red',
 };
 
-for (const release of withSoak(['71c9094', 'ee1ccfb'], ['a1cfed7']))
+for (const release of withSoak(['ee1ccfb', '176d79d'], ['a1cfed7', '71c9094']))
   await t.test(`the promises hold beside a host of ${release}`, { skip }, async (test) => {
     const [released, current] = [await loadRelease(release), await loadProgram()];
     const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);

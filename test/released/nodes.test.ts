@@ -10,10 +10,13 @@ import { sample, samplePath } from './samples.ts';
 
 const AFTER_THE_CRASH = withSoak(
   [
-    ['71c9094', '2026-12-31T12:28:10Z'],
     ['ee1ccfb', '2027-01-02T15:35:50Z'],
+    ['176d79d', '2027-01-04T20:30:20Z'],
   ],
-  [['a1cfed7', '2026-12-29T19:58:05Z']],
+  [
+    ['a1cfed7', '2026-12-29T19:58:05Z'],
+    ['71c9094', '2026-12-31T12:28:10Z'],
+  ],
 );
 
 const withoutMacs = (networks: readonly object[]): object[] => networks.map((each) => ({ ...each, macs: 0 }));

@@ -11,6 +11,7 @@ export const RELEASES = [
   'a1cfed7',
   '71c9094',
   'ee1ccfb',
+  '176d79d',
 ] as const;
 export type Release = (typeof RELEASES)[number];
 

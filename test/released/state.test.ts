@@ -31,6 +31,7 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   a1cfed7: Date.parse('2026-12-29T19:54:30Z'),
   '71c9094': Date.parse('2026-12-31T12:24:45Z'),
   ee1ccfb: Date.parse('2027-01-02T15:31:30Z'),
+  '176d79d': Date.parse('2027-01-04T18:49:15Z'),
 };
 
 /** The commands of the samples whose values depend on Docker or on the time since the start. */
