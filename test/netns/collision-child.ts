@@ -6,6 +6,9 @@
  *
  * `pool OLDER NEWER PORT` keeps TCP connections to one address, opens short ones to the other, and prints how
  * many of the first have broken. The kernel chooses the source ports.
+ *
+ * `crowd PORT FIRST_SOURCE_PORT COUNT NEWER OLDER...` opens each connection to NEWER from a port that all the
+ * OLDER addresses have, and prints how many have not opened.
  */
 import { ok, strictEqual } from 'node:assert';
 import { createSocket } from 'node:dgram';
@@ -25,6 +28,7 @@ export interface Collision {
 type Ask = () => Promise<string>;
 
 const RESEND_MS = 500;
+const OPEN_MS = 20_000;
 const [POOL_SIZE, SHORT_CONNECTIONS] = [30, 60];
 
 async function serve(port: number): Promise<void> {
@@ -107,12 +111,36 @@ async function countBroken(older: string, newer: string, port: number): Promise<
   return results.filter(({ status }) => status === 'rejected').length;
 }
 
+async function countHanging(
+  port: number,
+  sourcePorts: number[],
+  [newer = '', ...older]: string[],
+): Promise<number> {
+  const checks = [];
+  for (const sourcePort of sourcePorts)
+    for (const host of older) checks.push(await watch(openTcp(host, { port, sourcePort }).ask, host));
+
+  // The attempts are spread over several seconds, because the daemon's clock counts whole seconds.
+  const attempts = sourcePorts.map(async (sourcePort, index) => {
+    await sleep(index * 10);
+    return Promise.race([openTcp(newer, { port, sourcePort }).ask(), sleep(OPEN_MS)]);
+  });
+  const responses = await Promise.all(attempts);
+  for (const check of checks) await check();
+  return responses.filter((response) => response === undefined).length;
+}
+
 const [, , argument = '', ...rest] = process.argv;
 if (argument === 'serve') {
   await Promise.all(rest.map(Number).map(serve));
   console.log('ready');
 } else if (argument === 'pool') {
   console.log(`${await countBroken(rest[0]!, rest[1]!, Number(rest[2]))} broken`);
+  process.exit();
+} else if (argument === 'crowd') {
+  const [port = 0, first = 0, count = 0] = rest.map(Number);
+  const sourcePorts = Array.from({ length: count }, (_, index) => first + index);
+  console.log(`${await countHanging(port, sourcePorts, rest.slice(3))} hanging`);
   process.exit();
 } else {
   const checks = (await Promise.all((JSON.parse(argument) as Collision[]).map(open))).flat();

@@ -57,6 +57,7 @@ import {
   connectionHostHigh,
   connectionHostLow,
   connectionIsBusy,
+  connectionIsClosed,
   connectionIsExpired,
   connectionIsIdle,
   connectionKey,
@@ -165,8 +166,17 @@ function trackDirectUdp(port: u32): void {
  */
 function needsBackend(packet: Packet, row: usize, isOpening: bool): bool {
   if (packet.tuple.protocol != PROTOCOL_TCP) return connectionHas(row, BALANCED_REFUSED);
-  if (isUnanswered(row)) return connectionHas(row, BALANCED_REFUSED) || (isOpening && connectionIsIdle(row));
-  return isOpening ? !mayBeRunning(row) : connectionIsExpired(row);
+  if (!isUnanswered(row)) return isOpening ? !mayBeRunning(row) : connectionIsExpired(row);
+  return connectionHas(row, BALANCED_REFUSED) || (isOpening && isBackendSilent(row));
+}
+
+/**
+ * A backend that has revealed a collision is not silent, and has not seen the alias yet. Another choice would
+ * discard that alias, and the connection could collide again and again.
+ */
+function isBackendSilent(row: usize): bool {
+  const hasCollided = connectionHas(row, BALANCED_ALIASED) && connectionIsClosed(row);
+  return connectionIsIdle(row) && !hasCollided;
 }
 
 /**

@@ -16,6 +16,7 @@ import {
   balancedForget,
   balancedGeneration,
   balancedIsBetween,
+  balancedMark,
   balancedUnmark,
   isUnanswered,
 } from '../../tables/balanced';
@@ -27,6 +28,7 @@ import {
 } from '../../tables/connection';
 import {
   CONNECTION_ANSWERED,
+  CONNECTION_CLIENT_DONE,
   CONNECTION_CONTAINER_DONE,
   CONNECTION_RESET,
 } from '../../tables/connection-state';
@@ -94,6 +96,8 @@ export function reverseNat(packet: Packet, action: Action, network: u32, isHost:
 function meetOlderConnection(packet: Packet, action: Action, row: usize, client: u32): void {
   action.extras |= EXTRA_PROVISIONAL;
   if (!isBareAck(packet) || connectionIsClosed(row) || !addBalancedAlias(row, client)) return;
+  // The attempt has ended, also if the client sends no reset. Its next SYN opens the row again.
+  balancedMark(row, CONNECTION_RESET | CONNECTION_CLIENT_DONE);
   natToClient(packet, action, row);
   action.rewrites |= REWRITE_WRONG_ACK;
 }
