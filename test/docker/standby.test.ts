@@ -1,5 +1,5 @@
 /** Docker while overlayd is down, with the shipped units under a real systemd. */
-import { mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { runNow, until } from '../../agent/demo/process.ts';
@@ -25,6 +25,18 @@ const pluginMount = (directory: string): Record<string, string> => ({
   'late.service': '[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/bin/sleep 8\n',
 });
 
+/** Like Nomad, it is ordered after overlayd. Its stop lasts until the test ends it. */
+const slowUnit = (directory: string): Record<string, string> => ({
+  'slow.service': `[Unit]
+After=overlayd.service
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/true
+ExecStop=/bin/sh -c 'until [ -e ${directory}/slow-may-stop ]; do sleep 0.1; done'
+`,
+});
+
 rootTest(
   'dockerd starts without overlayd, and its containers start with overlayd',
   testbedProblem()?.message ?? engineProblem() ?? systemdProblem() ?? missing(['findmnt']),
@@ -37,7 +49,10 @@ rootTest(
       mkdirSync(join(directory, 'plugins'));
       return { 'docker-socket': engine.socket };
     };
-    const service = await SystemdService.start(t, host, config, pluginMount);
+    const service = await SystemdService.start(t, host, config, (directory) => ({
+      ...pluginMount(directory),
+      ...slowUnit(directory),
+    }));
     runNow(engine.inside(['mount', '--bind', join(service.systemd.directory, 'plugins'), PLUGINS]));
     await engine.startDockerd();
     const driver = ['-d', 'overlayd', '--ipam-driver', 'overlayd'];
@@ -64,10 +79,34 @@ rootTest(
     await until('the containers run', 30_000, async () => (await running()).length === 3);
     t.strictSame(await running(), ['beside', 'db', 'web']);
 
-    let during: Promise<Finished> | undefined;
-    await service.kill(() => {
-      during = engine.tryDocker('run', '--rm', '--network', 'blue', IMAGE, 'sh', '-c', ':');
+    const { systemd } = service;
+    const show = async (name: string): Promise<string> =>
+      (await systemd.run('systemctl', 'show', '--value', '-p', name, 'overlayd')).trim();
+    const untilState = (state: string): Promise<unknown> =>
+      until(`overlayd is ${state}`, 60_000, async () => (await show('ActiveState')) === state);
+    const runOnce = (): Promise<Finished> =>
+      engine.tryDocker('run', '--rm', '--network', 'blue', IMAGE, 'sh', '-c', ':');
+
+    // The start of overlayd waits for the stop of a unit that is ordered after it.
+    await untilState('active');
+    await systemd.run('systemctl', 'start', 'slow');
+    await systemd.run('systemctl', 'restart', '--no-block', 'overlayd', 'slow');
+    await untilState('inactive');
+    await engine.docker('rm', '-f', 'db');
+    t.equal(await show('ActiveState'), 'inactive', 'a removal does not wait for that unit');
+    let isAnswered = false;
+    const waiting = runOnce().finally(() => (isAnswered = true));
+    await until('the standby script holds the call', 60_000, async () => {
+      return isAnswered || (await systemd.run('pgrep', '-fx', 'sleep 0.2')) !== '';
     });
-    t.match(await during, { status: 0 }, 'a call waits while overlayd restarts');
+    writeFileSync(join(systemd.directory, 'slow-may-stop'), '');
+    t.match(await waiting, { status: 0 }, 'a call waits while the start of overlayd is queued');
+
+    await untilState('active');
+    const restarts = Number(await show('NRestarts'));
+    let during: Promise<Finished> | undefined;
+    await service.kill(() => void (during = runOnce()));
+    t.equal(Number(await show('NRestarts')), restarts + 1, 'systemd has replaced a dead daemon');
+    t.match(await during, { status: 0 }, 'a call waits while overlayd restarts after a crash');
   },
 );

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';
-import { until } from '../../agent/demo/process.ts';
+import { run, until } from '../../agent/demo/process.ts';
 import { SystemdHost } from './systemd-host.ts';
 
 const UNIT = 'overlayd.service';
@@ -114,7 +114,10 @@ export class SystemdService {
 
   /** kill -9; systemd starts it again. `meanwhile` is called once it is dead. */
   async kill(meanwhile: () => void = () => undefined): Promise<void> {
-    await this.systemd.run('kill', '-s', 'KILL', await this.#daemonPid());
+    const { status, stderr } = await run(
+      this.systemd.inside(['kill', '-s', 'KILL', await this.#daemonPid()]),
+    );
+    if (status !== 0) throw new Error(`cannot kill the daemon: ${stderr}`);
     await until('it is dead', 10_000, () => !existsSync(this.systemd.path(`/proc/${this.#mainPid}`)));
     meanwhile();
     await this.#renewed();
@@ -137,6 +140,9 @@ export class SystemdService {
 
   /** The main process is the launcher, which ends with the daemon, unless a drop-in has replaced it. */
   async #daemonPid(): Promise<string> {
+    // A test may have restarted the unit by itself. To `kill`, the PID 0 means the caller's process group.
+    this.#mainPid = await this.#property('MainPID');
+    if (this.#mainPid === '0') throw new Error('the service has no main process');
     if (!(await this.#property('ExecStart')).includes('launch.sh')) return this.#mainPid;
     return (await this.systemd.run('pgrep', '-P', this.#mainPid)).trim();
   }

@@ -39,3 +39,40 @@ void tap.test('each call of Docker has an answer', async (t) => {
     }
   }
 });
+
+/** The job of the unit, its state, and the seconds of systemd's clock at its end and at its last change. */
+type Unit = readonly [job: string, state: string, endedAt: number, changedAt: number];
+
+/** The last two columns are the seconds for which a call waits. */
+const WAITS: readonly (readonly [title: string, Unit, allocation: number, release: number])[] = [
+  ['a stopped service', ['', 'inactive', 5, 6], 0, 0],
+  ['a crash on a host that has slept since its boot', ['', 'activating', 5, 5], 10, 10],
+  ['a service that has failed to start for a minute', ['', 'activating', 5, 65], 0, 0],
+  ['a service that has never run', ['', 'activating', 0, 5], 0, 0],
+  ['a restart whose start is queued', ['start', 'inactive', 5, 6], 180, 0],
+  ['a restart whose stop is slow', ['restart', 'deactivating', 5, 5], 180, 10],
+  ['a stop that is queued', ['stop', 'inactive', 5, 6], 0, 0],
+];
+
+void tap.test('a call waits for a restart, but not for ever', async (t) => {
+  const bin = t.testdir({});
+  const tool = (name: string, script: string): void =>
+    writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  tool('sleep', 'echo "$1" >&2');
+
+  for (const [title, [job, state, endedAt, changedAt], ...expected] of WAITS) {
+    const times = `ActiveExitTimestampMonotonic=${endedAt * 1e6} StateChangeTimestampMonotonic=${changedAt * 1e6}`;
+    const jobs = job && `7 overlayd.service ${job} waiting`;
+    tool('systemctl', `[ $1 = show ] && printf '%s\\n' ActiveState=${state} ${times} || echo ${jobs}`);
+
+    const seconds = ['NetworkDriver.CreateEndpoint', 'NetworkDriver.Leave'].map((name) => {
+      const { stderr } = spawnSync(SCRIPT, {
+        input: `POST /${name} HTTP/1.1\r\n\r\n`,
+        encoding: 'utf8',
+        env: { PATH: `${bin}:${process.env['PATH']}` },
+      });
+      return Math.round(stderr.split('\n').reduce((sum, line) => sum + Number(line), 0));
+    });
+    t.strictSame(seconds, expected, title);
+  }
+});
