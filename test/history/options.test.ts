@@ -14,6 +14,8 @@ import {
 } from '../../agent/overlay/networks/options.ts';
 import type { Route, RouteSpec } from '../../agent/platform/api/route.ts';
 import { startApi } from '../../agent/platform/api/server.ts';
+import { OverlaydError } from '../../agent/platform/base/errors.ts';
+import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { networkOptionsPage } from '../../agent/reference/network-options.ts';
 import { directoryOf } from '../agent/overlay/networks/local-host.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
@@ -29,7 +31,15 @@ async function shellOn(test: Test, user: Operator, host: Host) {
   const socket = `${directoryOf(test)}/api.sock`;
   const routes = (Object.values(networksApi) as RouteSpec[]).map((spec): Route => ({
     spec,
-    handle: ({ body, parameters }) => user.ask(host, spec, body, parameters['name']),
+    async handle({ body, parameters }) {
+      const [result] = await user.on(host, (daemon) =>
+        Promise.allSettled([daemon.api(spec, body, parameters['name'])]),
+      );
+      if (result.status === 'fulfilled') return result.value;
+      // A simulated daemon has its own copy of the class.
+      const { code, message, hint, exitCode } = result.reason as OverlaydError;
+      throw new OverlaydError(code, message, { ...(hint && { hint }), exitCode });
+    },
   }));
   const api = await startApi(routes, socket, silentLog);
   test.teardown(() => api.close());
@@ -134,16 +144,40 @@ void t.test('inspect has all lines of version 0.6.0, in their order', async (tes
   ]);
 });
 
-void t.test('create never reports success with an option that the user has turned off', async (test) => {
-  const { onA, listed } = await start(test);
+void t.test('create compares each default that the user has named', async (test) => {
+  const { onA } = await start(test);
 
-  for (const name of ['mesh', 'routed']) {
-    const refusal = { status: 2, stderr: `--opt ${name}=false is the default` };
-    test.match(await onA(`create ${name} --opt ${name} --opt ${name}=false`), refusal);
-    test.match(await onA(`create ${name} --opt ${name}`), { status: 0 });
-    test.match(await onA(`create ${name} --opt ${name}=no`), refusal, 'the network exists with the option');
+  for (const key of OPTION_KEYS) {
+    const { name, label, values, isDriverOnly, letter, default: unset } = NETWORK_OPTIONS[key];
+    // The default of such an option has no name in a request.
+    if (unset === undefined) continue;
+    const value = EXAMPLES[`${values[0]!.value}`] ?? values[0]!.value;
+    const requests = [`--label ${label}=${unset}`, ...(isDriverOnly ? [] : [`--opt ${name}=${unset}`])];
+
+    for (const request of requests) {
+      test.match(await onA(`create plain-${name} ${request}`), { status: 0 }, `${request} fits the default`);
+      test.strictSame(JSON.parse((await onA(`inspect plain-${name} -o json`)).stdout).labels, {});
+    }
+
+    await onA(`create ${name} --label ${label}=${value}`);
+    const refusal = { status: 1, stderr: `its option ${name} is ${value}, not ${unset}` };
+    for (const request of requests) test.match(await onA(`create ${name} ${request}`), refusal);
+    test.match(await onA(`create ${name}`), { status: 0 }, 'an option that is not named is not compared');
+
+    const [fix] = commandsIn((await onA(`create ${name} ${requests[0]}`)).stderr);
+    test.equal(fix !== undefined, letter !== undefined, 'an option that can change has a fix');
+    if (fix === undefined) continue;
+    await onA(fix.command.replace('overlayd networks ', ''));
+    test.match(await onA(`create ${name} ${requests[0]}`), { status: 0 }, `"${fix.command}" helps`);
   }
+});
 
-  await onA('create red --opt discovery --opt discovery=false');
-  test.equal(await listed(), '-', 'the last value wins');
+void t.test('the last value of an option wins, and so does an option over its alias', async (test) => {
+  const { onA, listed } = await start(test);
+  await onA('create red --opt discovery --opt discovery=false --opt routed=false --label drouter=true');
+  test.equal(await listed(), '-');
+
+  await onA('create blue --label drouter=true');
+  test.match(await onA('create blue --opt routed=false'), { status: 1 });
+  test.match(await onA('create blue --opt routed'), { status: 0 });
 });

@@ -1,4 +1,5 @@
 /** Validates the definition of a new network, and compares it with an existing one. */
+import { withoutLabels } from '../../../proto/networks/change-times.ts';
 import { cidrContains, isReservedIn } from '../../../proto/prefix.ts';
 import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../../proto/state/values/network.ts';
 import { ipFamily } from '../../platform/config/address.ts';
@@ -9,7 +10,20 @@ import { setting } from '../../platform/base/setting.ts';
 import { checkHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
 import { plainLabels, withLabelOptions } from './option-labels.ts';
-import { NETWORK_OPTIONS, optionsOf, refuseUnguardedPolicy, requestLabels } from './options.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  encryptCommand,
+  isSet,
+  namedKeys,
+  optionOf,
+  optionText,
+  optionsOf,
+  refuseUnguardedPolicy,
+  requestLabels,
+  updateValueOf,
+} from './options.ts';
+import type { OptionKey } from './options.ts';
 
 /** IPv6 does not run on a link with a smaller MTU (RFC 8200 section 5). */
 export const IPV6_MTU_MIN = 1_280;
@@ -26,7 +40,14 @@ export interface SpecLimits {
  */
 export function specOf({ subnets = [], gateways = [], ...request }: NetworkCreate): NetworkSpec {
   const options = withLabelOptions(request, request.labels ?? {});
-  const labels = request.labels && { ...plainLabels(request.labels), ...requestLabels(options) };
+  // An option's own label outranks its alias.
+  const overruled = OPTION_KEYS.flatMap(
+    (key) => (options[key] === false && NETWORK_OPTIONS[key].alias) || [],
+  );
+  const labels = request.labels && {
+    ...withoutLabels(plainLabels(request.labels), overruled),
+    ...requestLabels(options),
+  };
   const rest = { ...request, vni: options.vni, mtu: options.mtu, encrypted: options.encrypted, labels };
 
   const [subnet, subnet6] = byFamily('subnet', subnets);
@@ -122,13 +143,47 @@ export function differences(spec: NetworkSpec, network: NetworkDefinition): stri
     }
   }
 
-  for (const [key, wanted] of Object.entries(spec.labels ?? {})) {
+  for (const key of differentOptions(spec, network)) {
+    const [actual, wanted] = [network, spec].map((each) => updateValueOf(each, key));
+    found.push(`option ${NETWORK_OPTIONS[key].name} is ${actual}, not ${wanted}`);
+  }
+
+  const optionLabels = OPTION_KEYS.map((key) => NETWORK_OPTIONS[key].label);
+  for (const [key, wanted] of Object.entries(withoutLabels(spec.labels ?? {}, optionLabels))) {
     const actual = Object.hasOwn(network.labels, key) ? network.labels[key] : undefined;
-    const isDefault =
-      actual === undefined &&
-      Object.values(NETWORK_OPTIONS).some((row) => row.label === key && `${row.default}` === wanted);
-    if (actual !== wanted && !isDefault) found.push(`label ${key} is ${actual ?? 'not set'}, not ${wanted}`);
+    if (actual !== wanted) found.push(`label ${key} is ${actual ?? 'not set'}, not ${wanted}`);
   }
 
   return found;
+}
+
+function differentOptions(spec: NetworkSpec, network: NetworkDefinition): OptionKey[] {
+  return namedKeys(spec).filter((key) => optionOf(spec, key) !== optionOf(network, key));
+}
+
+/** Throws OverlaydError if the existing network differs from the request. */
+export function refuseDifferent(spec: NetworkSpec, network: NetworkDefinition): void {
+  const different = differences(spec, network);
+  if (different.length === 0) return;
+
+  const hints = ['Use it as it is, remove it first, or choose another name.'];
+  if (spec.encrypted && !network.encrypted) hints.push(`${encryptCommand(spec.name)} encrypts it.`);
+  const flags = differentOptions(spec, network)
+    .filter((key) => NETWORK_OPTIONS[key].letter !== undefined)
+    .map((key) => `--opt ${optionText(key, optionOf(spec, key))}`);
+  if (flags.length > 0) hints.push(`"overlayd networks update ${spec.name} ${flags.join(' ')}" changes it.`);
+
+  const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
+  throw new OverlaydError('OVL_NETWORK_EXISTS', message, { hint: hints.join(' ') });
+}
+
+/**
+ * The request without the named defaults that only an existing network is compared with. Those of inherited
+ * options stay, because they decide what a new network gets.
+ */
+export function withoutComparedDefaults(spec: NetworkSpec): NetworkSpec {
+  const defaults = namedKeys(spec)
+    .filter((key) => NETWORK_OPTIONS[key].protection === undefined && !isSet(key, optionOf(spec, key)))
+    .map((key) => NETWORK_OPTIONS[key].label);
+  return defaults.length === 0 ? spec : { ...spec, labels: withoutLabels(spec.labels ?? {}, defaults) };
 }

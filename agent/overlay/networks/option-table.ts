@@ -49,8 +49,6 @@ export interface OptionRow<V> {
   readonly ifNoGateway?: { readonly code: string; readonly refusal: string };
   /** `overlayd networks create` takes the option only as a label. */
   readonly isDriverOnly?: true;
-  /** `overlayd networks create` refuses the default, which it would not compare with an existing network. */
-  readonly isDefaultRefused?: true;
   /** Without a confirmation, `networks update` does not wait for other hosts. */
   readonly confirmation?: Confirmation;
   /** The lines that `networks inspect` prints in place of the value. */
@@ -67,7 +65,6 @@ export const OPTION_ROWS = {
     values: [{ value: true, help: 'containers can reach all other routed networks', opens: true }],
     page: 'routing.md',
     ifNoGateway: { code: 'OVL_ROUTED', refusal: 'cannot be routed to others' },
-    isDefaultRefused: true,
   }),
   mesh: row({
     schema: z.boolean(),
@@ -75,7 +72,6 @@ export const OPTION_ROWS = {
     values: [{ value: true, help: 'published ports are open on every host', opens: true }],
     page: 'ports.md#mesh-ports',
     ifNoGateway: { code: 'OVL_MESH', refusal: 'cannot have mesh ports' },
-    isDefaultRefused: true,
   }),
   policy: row({
     schema: z.enum(POLICY_MODES),

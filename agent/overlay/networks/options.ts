@@ -120,12 +120,18 @@ export function optionLabels(options: GivenOptions): Labels {
   return labelsOf(options, stored);
 }
 
-/** The labels that request a new network. They include a default that overrides an inherited option. */
+/**
+ * The labels that request a network. They include the defaults that the user has named, which an existing
+ * network must have too, and which override an inherited option.
+ */
 export function requestLabels(options: GivenOptions): Labels {
   const named = OPTION_KEYS.filter((key) => options[key] !== undefined);
-  const inherited = named.filter((key) => NETWORK_OPTIONS[key].protection !== undefined);
+  return labelsOf(options, named);
+}
 
-  return { ...optionLabels(options), ...labelsOf(options, inherited) };
+/** The options that a request names. */
+export function namedKeys({ labels = {} }: Labelled): OptionKey[] {
+  return OPTION_KEYS.filter((key) => Object.hasOwn(labels, NETWORK_OPTIONS[key].label));
 }
 
 function labelsOf(options: GivenOptions, keys: readonly OptionKey[]): Labels {

@@ -8,7 +8,7 @@ import { readOptions } from '../../overlay/networks/given-options.ts';
 import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
 import { specOf } from '../../overlay/networks/network-spec.ts';
 import { withLabelOptions } from '../../overlay/networks/option-labels.ts';
-import { requestLabels } from '../../overlay/networks/options.ts';
+import { optionLabels, requestLabels } from '../../overlay/networks/options.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { networkCreateSchema } from '../../platform/config/schema.ts';
 import type { Attachments } from '../attachments/interface.ts';
@@ -62,7 +62,7 @@ export function checkProtection(stored: PodmanNetwork, name: string, networks: C
   const network = networks.find(name);
   // Podman's copy of the other options is outdated after a `networks update`.
   const { encrypted, hostGateway } = readOptions(stored.options ?? {});
-  const former = { encrypted, internal: stored.internal === true, labels: requestLabels({ hostGateway }) };
+  const former = { encrypted, internal: stored.internal === true, labels: optionLabels({ hostGateway }) };
   const lost = network && lostProtectionText(former, network);
   if (lost === undefined) return;
   throw new OverlaydError(

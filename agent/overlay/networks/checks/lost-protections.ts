@@ -15,6 +15,7 @@ import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import type { LostOption, NetworkDefinitions } from '../definitions/definitions.ts';
 import { userGatewayOf } from '../host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
+import { withoutComparedDefaults } from '../network-spec.ts';
 import {
   NETWORK_OPTIONS,
   defaultText,
@@ -143,7 +144,7 @@ function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtectio
   const ruledOut = GATEWAY_OPTIONS.filter((key) => isSet(key, optionOf(network, key)));
   const options = { ...optionsOf({}, ruledOut), hostGateway: !lost.includes('no-host-gateway') };
 
-  return {
+  return withoutComparedDefaults({
     ...kept,
     ...(gateway !== undefined && { gateway }),
     ...(gateway6 !== undefined && { gateway6 }),
@@ -151,5 +152,5 @@ function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtectio
     ...(lost.includes('encrypted') ? { encrypted: true } : { mtu }),
     internal: network.internal || lost.includes('internal'),
     labels: { ...labels, ...requestLabels(options) },
-  };
+  });
 }

@@ -14,7 +14,7 @@ import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { parseOption } from '../given-options.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionText, requestLabels } from '../options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, optionText, requestLabels } from '../options.ts';
 import type { GivenOptions } from '../options.ts';
 import { optsOf, pairOf, withOptionFlags } from './option-flags.ts';
 import type { Opt, OptionFlags } from './option-flags.ts';
@@ -254,14 +254,5 @@ function readOption([name, text]: Opt): GivenOptions {
     });
   }
 
-  const value = parseOption(key, text);
-  if (NETWORK_OPTIONS[key].isDefaultRefused && !isSet(key, value)) {
-    const option = `--opt ${optionText(key, value)}`;
-    throw new OverlaydError('OVL_USAGE', `${option} is the default of a new network`, {
-      hint: `Omit it. To change an existing network, run "overlayd networks update NETWORK ${option}".`,
-      exitCode: 2,
-    });
-  }
-
-  return { [key]: value };
+  return { [key]: parseOption(key, text) };
 }

@@ -56,9 +56,9 @@ import type { OptionChange } from '../protections/inheritance.ts';
 import type { NetworkDefinition, NetworkSpec, Networks } from '../interface.ts';
 import { networkNotFound } from '../not-found.ts';
 import { logOverlaps, overlapText } from '../subnets/route-overlaps.ts';
-import { checkSpec, differences } from '../network-spec.ts';
+import { checkSpec, refuseDifferent, withoutComparedDefaults } from '../network-spec.ts';
 import type { SpecLimits } from '../network-spec.ts';
-import { encryptCommand, onlyConfirms, optionOf, setsOptions } from '../options.ts';
+import { onlyConfirms, optionOf, setsOptions } from '../options.ts';
 import type { Labels, NetworkUpdate } from '../options.ts';
 import { OwnRole } from '../own-role.ts';
 import type { OwnSubnets } from '../subnets/own-subnets.ts';
@@ -371,13 +371,14 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   /** `beforeStoring` runs if the network is new and valid, and may throw to prevent it. */
-  create(spec: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
+  create(given: NetworkSpec, beforeStoring?: () => void): NetworkDefinition {
+    const spec = withoutComparedDefaults(given);
     checkSpec(spec, this.#options.limits);
     this.refresh();
 
     const standing = this.find(spec.name);
     if (standing !== undefined) {
-      refuseDifferent(spec, standing);
+      refuseDifferent(given, standing);
       if (spec.isRestored !== true) this.confirmSubnets(listSubnets(spec));
       return standing;
     }
@@ -720,15 +721,4 @@ export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefin
     labels: withoutTimes(origin?.labels ?? {}),
     createdBy: origin?.creator ?? '',
   };
-}
-
-function refuseDifferent(spec: NetworkSpec, standing: NetworkDefinition): void {
-  const different = differences(spec, standing);
-  if (different.length === 0) return;
-
-  const message = `network "${spec.name}" already exists, and its ${different.join('; its ')}`;
-  const encrypt = spec.encrypted && !standing.encrypted ? ` ${encryptCommand(spec.name)} encrypts it.` : '';
-  throw new OverlaydError('OVL_NETWORK_EXISTS', message, {
-    hint: `Use it as it is, remove it first, or choose another name.${encrypt}`,
-  });
 }

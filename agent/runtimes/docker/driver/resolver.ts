@@ -333,7 +333,8 @@ export class Resolver {
   #specOf(record: NetworkRecord, name: string): NetworkSpec {
     const { overlay, options, internal } = record;
     const given = overlay ?? options;
-    const { hostGateway, routed = isRoutedByLabel(record) } = given;
+    // A missing label names no value, so it is not compared with an existing network.
+    const { hostGateway, routed = isRoutedByLabel(record) || undefined } = given;
     const labels = {
       [DOCKER_LABEL]: 'true',
       ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
