@@ -72,6 +72,7 @@ export async function startDaemon(
     const inspect = openInspect(runtimes, group?.id);
     openCommands(inspect);
 
+    datapath.interfaces.takeOver();
     features.add(await controlFastPath(overlay));
     features.add(endStartPhase(overlay));
     const takenOver = takeover?.finish();

@@ -161,6 +161,7 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'overlay/gateway/neighbour-limits': { NeighbourLimitsFeature: inert },
   'overlay/gateway/source-routing': { SourceRouting: inert },
   'overlay/names/feature': { NamesFeature: inert },
+  'overlay/networks/checks/learnt-routes': { checkLearntRoutes: () => [] },
   'overlay/networks/subnets/local-routes': { localRoutes: () => [], hostLinkRoutes: () => [] },
   'overlay/networks/local/networkd': {
     Networkd: function () {

@@ -20,10 +20,10 @@ export class Sandbox {
   readonly #ports: object;
   #devices = 0;
 
-  /** `ports`: Docker's port mappings. */
-  constructor(host: Host, driver: DriverCalls, ports: readonly object[] = []) {
-    this.place = host.addContainer();
-    this.place.ip('link', 'del', 'eth0');
+  /** `ports`: Docker's port mappings. `place`: an empty namespace, for a host without the default network. */
+  constructor(host: Host, driver: DriverCalls, ports: readonly object[] = [], place?: Container) {
+    this.place = place ?? host.addContainer();
+    if (place === undefined) this.place.ip('link', 'del', 'eth0');
     this.#driver = driver;
     this.#ports = { 'com.docker.network.portmap': ports };
   }

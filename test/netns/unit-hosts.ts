@@ -12,12 +12,12 @@ import { nft } from './gateway-host.ts';
 import { missing, rootTest } from './guard.ts';
 import type { SteadyConnections } from './steady-connections.ts';
 import { systemdProblem } from './systemd-host.ts';
-import { SystemdService, helperUnits } from './systemd-service.ts';
+import { SystemdService, commandsOfCheckout, helperUnits } from './systemd-service.ts';
 import { MAIN, WAIT_MS, tokenIn } from './tokens.ts';
 
-const SOCKET = '/run/overlayd/overlayd.sock';
+export const SOCKET = '/run/overlayd/overlayd.sock';
 /** A lost TCP segment is repeated after 200 ms, and the connections send every 80 ms. */
-const SILENCE_MAX_MS = 700;
+export const SILENCE_MAX_MS = 700;
 
 /** For `pgrep -f`. It does not match the launcher. */
 export const DAEMON_PATTERN = '^[^ ]*node [^ ]*main.js run ';
@@ -151,6 +151,11 @@ TimeoutStartSec=infinity
   async addDropIn(settings: string): Promise<void> {
     writeFileSync(this.#file('units/overlayd.service.d/user.conf'), `[Service]\n${settings}\n`);
     await this.must('systemctl', 'daemon-reload');
+  }
+
+  /** Lets the next start run another main.js, such as that of a release. */
+  useProgram(program: string): Promise<void> {
+    return this.addDropIn(commandsOfCheckout(this.#file('overlayd.yaml')).replace(MAIN, program));
   }
 
   async untilState(state: string): Promise<void> {

@@ -11,6 +11,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^agent\/runtimes\/(netavark|podman)\//, 'docker/podman'],
   [/^agent\/runtimes\/docker\//, 'docker/driver'],
   [/^agent\/inspect\/discovery\//, 'docker/discovery'],
+  [/^agent\/run\/handover\//, 'netns/handover-state'],
   [/^agent\/inspect\/page\//, 'netns/page'],
   [/^agent\/overlay\/egress-hosts\//, 'netns/egress-hosts'],
   [/^agent\/datapath\/dataplane\/|^core-wasm\/rings\//, 'netns/assistants'],

@@ -7,10 +7,11 @@
  * dropped, and those that it accepts still arrive.
  *
  * The table is created with its first chain. It belongs to a netlink socket (Linux 5.12), so no other program
- * can change it, and it ends with this process. That loses nothing, because the frames that it forwards need
- * the daemon.
+ * can change it. The frames that it forwards need a packet thread, so it lasts as long as one runs. After a
+ * handover, the next run keeps the table of the previous one until its own is complete.
  */
 import { randomBytes } from 'node:crypto';
+import type { CloseOptions } from '../../platform/feature/feature.ts';
 import { u32Bytes } from '../../platform/io/netlink/netlink.ts';
 import { TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
 import {
@@ -22,10 +23,13 @@ import {
   verdict,
 } from '../../platform/io/netfilter/nft-rules.ts';
 import { NFT_VERDICT, nftChange, nftText, nftU32 } from '../../platform/io/netfilter/nft-ruleset.ts';
+import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 
 /** The index of the interface through which the frames are sent, or `drop`. */
 export type Fallback = number | 'drop';
 
+const TABLE_SOCKETS = 'nft/fallbacks';
 const NF_NETDEV_INGRESS = 0;
 /** The chains of other programs run first. */
 const LAST_PRIORITY = 0x7fff_ffff;
@@ -40,6 +44,12 @@ export class Fallbacks {
   /** The indexes of the interfaces that have a chain. */
   readonly #indexes = new Set<number>();
   #hasTable = false;
+  /** The sockets that own the tables of earlier runs. */
+  #inherited: readonly number[];
+
+  constructor(descriptors: Pick<DescriptorStore, 'take'>) {
+    this.#inherited = descriptors.take(TABLE_SOCKETS);
+  }
 
   has(index: number): boolean {
     return this.#indexes.has(index);
@@ -72,7 +82,17 @@ export class Fallbacks {
     }
   }
 
-  close(): void {
+  /** The inherited tables end when the previous run has closed its sockets too. */
+  releaseInherited(): void {
+    closeAll(this.#inherited);
+    this.#inherited = [];
+  }
+
+  close(options?: CloseOptions): void {
+    const sockets = [...this.#inherited, ...(this.#hasTable ? [this.#keeper.socket] : [])];
+    if (sockets.length > 0) options?.handOver?.(TABLE_SOCKETS, sockets);
+
+    this.releaseInherited();
     this.#keeper.close();
     this.#indexes.clear();
   }

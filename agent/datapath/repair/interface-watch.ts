@@ -12,10 +12,11 @@ import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import type { Feature } from '../../platform/feature/feature.ts';
+import type { CloseOptions, Feature } from '../../platform/feature/feature.ts';
 import { indexesIn, readLinkAt } from '../../platform/io/netlink/links.ts';
 import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
 import type { OwnFilter } from '../../platform/io/bpf/tc.ts';
+import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { Fallbacks } from './fallbacks.ts';
 import { repairMessage } from './messages.ts';
 import { restore, tcxLabels } from './restore.ts';
@@ -50,7 +51,7 @@ const AUDIT_SECONDS = 5;
 
 export class InterfaceWatch implements Feature {
   readonly #log: Pick<Log, 'warn' | 'info'>;
-  readonly #fallbacks = new Fallbacks();
+  readonly #fallbacks: Fallbacks;
   /** All collections have the interface index as their key. */
   readonly #watched = new Map<number, Watched>();
   readonly #cacheFilters = new Map<number, OwnFilter>();
@@ -66,9 +67,11 @@ export class InterfaceWatch implements Feature {
   #newest: readonly number[] = [];
   readonly #task = new CoalescedTask(() => this.#checkChanged(), { delayMs: SETTLE_MS });
   readonly #unwatch: Unwatch;
+  #hasAllInterfaces = false;
 
-  constructor(log: Pick<Log, 'warn' | 'info'>) {
+  constructor(descriptors: Pick<DescriptorStore, 'take'>, log: Pick<Log, 'warn' | 'info'>) {
     this.#log = log;
+    this.#fallbacks = new Fallbacks(descriptors);
     this.#unwatch = unwatchAll(
       monitorNetlink(['links', 'tc'], (messages) =>
         this.#markChanged(messages === undefined ? this.#watched.keys() : indexesIn(messages)),
@@ -83,6 +86,12 @@ export class InterfaceWatch implements Feature {
     this.#watched.set(own.index, { own, tcx: '' });
     this.#newest = [own.index, ...this.#newest.slice(0, NEWEST_POLLED - 1)];
     this.#markChanged([own.index]);
+  }
+
+  /** Call it when the interfaces of the earlier run are open. Its fallbacks stay until all are checked. */
+  takeOver(): void {
+    this.#hasAllInterfaces = true;
+    this.#task.schedule();
   }
 
   /** Call it before the interface is deleted or given up. */
@@ -110,7 +119,10 @@ export class InterfaceWatch implements Feature {
   close(): void {
     this.#unwatch();
     void this.#task.close();
-    this.#fallbacks.close();
+  }
+
+  closeLast(options?: CloseOptions): void {
+    this.#fallbacks.close(options);
   }
 
   #markChanged(indexes: Iterable<number>): void {
@@ -149,6 +161,7 @@ export class InterfaceWatch implements Feature {
       if (++checks > CHECKS_PER_RUN) return this.#task.schedule();
       this.#check(index);
     }
+    if (this.#hasAllInterfaces) this.#fallbacks.releaseInherited();
   }
 
   /** Never throws. */

@@ -3,10 +3,10 @@
  * whose endpoints ask for one. Endpoints can ask for DNS at their gateway address instead
  * (gateway-resolver.ts).
  *
- * Under systemd, the sockets and the redirect outlive a restart (kept-sockets.ts). Otherwise the kernel
- * removes the redirect when this process ends, and the runtime's own resolver answers NXDOMAIN for the
- * containers of other hosts. The redirect is therefore removed last, and installed again before containers
- * have outbound access.
+ * Under systemd and in a handover, the sockets and the redirect outlive a restart (kept-sockets.ts).
+ * Otherwise the kernel removes the redirect when this process ends, and the runtime's own resolver answers
+ * NXDOMAIN for the containers of other hosts. The redirect is therefore removed last, and installed again
+ * before containers have outbound access.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getOrInsert } from '../../../proto/maps.ts';
@@ -246,7 +246,11 @@ export class NamesFeature implements Feature {
 
     this.#sockets.close();
     this.gatewayResolver.suspend();
-    for (const { resolver } of this.#all()) resolver?.suspend();
+    for (const { netns, resolver } of this.#all()) {
+      if (resolver === undefined) continue;
+      this.#kept.handOver(netns, resolver.descriptors, options);
+      resolver.suspend();
+    }
     this.markSynced();
 
     if (options?.removeTaps === true) await Promise.all(this.#all().map((each) => this.#stop(each)));

@@ -6,8 +6,11 @@
  * A socket keeps its network namespace alive. The sockets are therefore dropped with their resolver, and the
  * next run drops all that it does not take. They are named after the path of the namespace, which Docker
  * never uses twice.
+ *
+ * The sockets that no service manager keeps outlive the daemon only in a handover.
  */
 import { createHash } from 'node:crypto';
+import type { CloseOptions } from '../../platform/feature/feature.ts';
 import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { discardMessages } from '../../platform/io/netlink/netlink.ts';
 import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
@@ -25,22 +28,25 @@ export const KEPT_CONTAINERS_MAX = 1_000;
 
 export class KeptSockets {
   readonly #store: DescriptorStore;
-  /** The namespaces whose sockets this run has taken or stored. */
+  /** The namespaces whose sockets the service manager keeps. */
   readonly #kept = new Set<string>();
+  readonly #handedOver = new Set<string>();
 
   constructor(store: DescriptorStore) {
     this.#store = store;
   }
 
+  /** Whether the next run will get the sockets of this namespace. */
   has(netns: string): boolean {
-    return this.#kept.has(netns);
+    return this.#kept.has(netns) || this.#handedOver.has(netns);
   }
 
-  /** Passes the sockets of the earlier run to the caller. They stay stored until `drop`. */
+  /** Passes the sockets of the earlier run to the caller. Within the limit, they stay stored until `drop`. */
   take(netns: string): ResolverSockets | undefined {
     const fds = this.#store.take(nameOf(netns));
     if (fds.length === 0) return undefined;
-    this.#kept.add(netns);
+    if (this.#hasRoom) this.#kept.add(netns);
+    else this.#store.drop(nameOf(netns));
     // The service manager does not promise any order.
     const find = (role: string): number | undefined => fds.find((fd) => roleOf(fd) === role);
     const [udp, forward, netlink, tcp] = ['udp', 'forward', 'netlink', 'tcp'].map(find);
@@ -56,12 +62,23 @@ export class KeptSockets {
   }
 
   keep(netns: string, fds: readonly number[]): void {
-    if (!this.#store.isKeeping || this.has(netns) || this.#kept.size >= KEPT_CONTAINERS_MAX) return;
+    if (!this.#hasRoom || this.has(netns)) return;
     if (this.#store.keep(nameOf(netns), fds)) this.#kept.add(netns);
+  }
+
+  /** In a handover, passes the sockets directly, unless the service manager keeps them. */
+  handOver(netns: string, fds: readonly number[], options: CloseOptions | undefined): void {
+    if (options?.handOver === undefined || this.has(netns)) return;
+    options.handOver(nameOf(netns), fds);
+    this.#handedOver.add(netns);
   }
 
   drop(netns: string): void {
     if (this.#kept.delete(netns)) this.#store.drop(nameOf(netns));
+  }
+
+  get #hasRoom(): boolean {
+    return this.#store.isKeeping && this.#kept.size < KEPT_CONTAINERS_MAX;
   }
 }
 

@@ -21,7 +21,8 @@ export interface CloseOptions {
   readonly removeTaps: boolean;
   /**
    * Present if the packet thread keeps forwarding until the next run takes over. It keeps duplicates of the
-   * descriptors, which that run finds in its descriptor store.
+   * descriptors, which that run finds in its descriptor store. Whatever protects or carries traffic must last
+   * as long as that thread, so a feature removes none of it, and passes the sockets on which it depends.
    */
   readonly handOver?: (name: string, fds: readonly number[]) => void;
 }

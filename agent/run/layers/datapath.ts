@@ -35,7 +35,7 @@ export async function openDatapath(
   isStandby = false,
 ): Promise<DatapathLayer> {
   const { config, descriptors, features, fail, log } = below;
-  const tapFilter = features.add(new TapFilter(config.dataPort, log));
+  const tapFilter = features.add(new TapFilter(config.dataPort, descriptors, log));
   const tapMtus = openTapMtus(config, log);
   const options = { ...dataplaneOptions(config, tapMtus), descriptors, isStandby };
   // The packet thread starts during the trial, which never rejects. An error of its start is thrown after it.
@@ -44,7 +44,7 @@ export async function openDatapath(
   const trial = features.add(await tryFastPath(config));
   const { dataplane } = features.add(await opening);
   features.add({ findings: () => checkThreadCount(config) });
-  const interfaces = features.add(new InterfaceWatch(log));
+  const interfaces = features.add(new InterfaceWatch(descriptors, log));
   features.add({ close: watchPorts(dataplane, interfaces) });
   features.add({ close: reportRecreatedTaps(dataplane, below.notices, log) });
   const kernelTunnel = new VxlanTunnel({ config, dataplane, interfaces, log });

@@ -26,6 +26,7 @@ import { NetworkAdmission } from '../../overlay/networks/admission.ts';
 import { ClusterSubnets } from '../../overlay/networks/definitions/cluster-subnets.ts';
 import { DefaultNetworkUse } from '../../overlay/networks/local/default-network.ts';
 import { NetworksFeature } from '../../overlay/networks/feature.ts';
+import { checkLearntRoutes } from '../../overlay/networks/checks/learnt-routes.ts';
 import { UnsharedRecords } from '../../overlay/networks/checks/unshared.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
@@ -107,7 +108,7 @@ export async function openOverlay(
   );
   features.add(new ClusterSubnets(definitions, defaultNetwork, dataplane, log));
   const sharedTaps = (): string[] => joined.list().flatMap(({ tap }) => tap ?? []);
-  features.add({ findings: () => below.tapFilter.check(sharedTaps()) });
+  features.add({ findings: () => [...below.tapFilter.check(sharedTaps()), ...checkLearntRoutes()] });
   const isolation = features.add(new IsolationFeature({ running, gossip, downHosts, known, joined, log }));
 
   const removal = features.add(

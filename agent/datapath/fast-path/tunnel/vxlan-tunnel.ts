@@ -111,6 +111,8 @@ export class VxlanTunnel implements KernelTunnel {
   async close(isRemoved: boolean): Promise<void> {
     const { dataplane } = this.#options;
     await this.#repair;
+    // Interfaces that stay keep their fallbacks, which drop the frames that miss the filters.
+    if (isRemoved) this.#unwatch();
     this.#disconnect();
     await this.#released;
     if (!isRemoved) return;
@@ -191,11 +193,15 @@ export class VxlanTunnel implements KernelTunnel {
     });
   }
 
+  #unwatch(): void {
+    if (this.#opened === undefined) return;
+    this.#options.interfaces.forget(this.#opened.deviceIfindex);
+    this.#options.interfaces.forget(this.#opened.puntIfindex);
+  }
+
   #disconnect(): void {
     if (this.#opened === undefined) return;
     this.#opened.filters.forget(this.#opened.deviceIfindex);
-    this.#options.interfaces.forget(this.#opened.deviceIfindex);
-    this.#options.interfaces.forget(this.#opened.puntIfindex);
     close(this.#opened.deviceProgram);
     this.#opened = undefined;
   }
@@ -210,6 +216,7 @@ export class VxlanTunnel implements KernelTunnel {
     } catch (error) {
       warn(error);
     }
+    this.#unwatch();
     this.#disconnect();
     this.#released = dataplane.closePort(this.#puntPort, true).catch(warn);
   }

@@ -3,12 +3,13 @@
  * arrives on such a TAP unless its route to the sender leads through that TAP. Macvlan containers receive
  * their frames before this hook.
  *
- * The rules exist only while the daemon runs. That is enough, because only the daemon writes frames to a TAP.
+ * Only a packet thread writes frames to a TAP, so the rules exist for as long as one runs. In a handover, the
+ * socket that owns their table passes to the next run.
  */
 import type { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
-import type { Feature } from '../../../platform/feature/feature.ts';
+import type { CloseOptions, Feature } from '../../../platform/feature/feature.ts';
 import { TableKeeper } from '../../../platform/io/netfilter/nft-keeper.ts';
 import {
   META,
@@ -24,10 +25,12 @@ import {
 import type { NewChain } from '../../../platform/io/netfilter/nft-rules.ts';
 import { NFT_HOOK, NFT_VERDICT, nftU32 } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import { u32Bytes } from '../../../platform/io/netlink/netlink.ts';
+import type { DescriptorStore } from '../../../platform/io/tap/descriptor-store.ts';
 import { ISOLATED_GROUP, acceptRaSetting } from '../../../platform/io/tap/tap-isolation.ts';
 
 /** The chain runs after the mangle table, where policy routing sets marks, and before NAT. */
 const PRIORITY = -140;
+const TABLE_SOCKET = 'nft/taps';
 const ICMPV6 = 58;
 const [NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT] = [135, 136];
 const FIB_RESULT_OIF = 1;
@@ -39,8 +42,13 @@ export class TapFilter implements Feature {
   readonly #failure: string | undefined;
 
   /** The data port is part of the table's name, because several daemons may share a host. */
-  constructor(dataPort: number, log: Log) {
-    this.#keeper = new TableKeeper({ family: 'inet', table: `overlayd-taps-${dataPort}` }, 'owned');
+  constructor(dataPort: number, descriptors: Pick<DescriptorStore, 'take'>, log: Log) {
+    const [inherited] = descriptors.take(TABLE_SOCKET);
+    this.#keeper = new TableKeeper(
+      { family: 'inet', table: `overlayd-taps-${dataPort}` },
+      'owned',
+      inherited,
+    );
     try {
       this.#keeper.sync({ sets: [], chains: () => [filterChain()] });
     } catch (error) {
@@ -62,7 +70,8 @@ export class TapFilter implements Feature {
       }));
   }
 
-  close(): void {
+  closeLast(options?: CloseOptions): void {
+    options?.handOver?.(TABLE_SOCKET, [this.#keeper.socket]);
     this.#keeper.close();
   }
 }

@@ -7,7 +7,7 @@ import { getOrInsert } from '../../../../proto/maps.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { linkName } from '../../../platform/io/netlink/links.ts';
 import { attributeMap, hostU32 } from '../../../platform/io/netlink/netlink.ts';
-import { MAIN_TABLE, ROUTES, RTA, ipOf, rtnetlink } from '../../../platform/io/netlink/rtnetlink.ts';
+import { MAIN_TABLE, ROUTES, RTA, RTPROT, ipOf, rtnetlink } from '../../../platform/io/netlink/rtnetlink.ts';
 
 export interface LocalRoute {
   readonly cidr: string;
@@ -25,7 +25,7 @@ export interface LocalRoute {
 
 /** The offsets of fields in struct rtmsg, and their values: rtnetlink(7). */
 const RTMSG = { family: 0, prefixLength: 1, table: 4, protocol: 5, type: 7 } as const;
-const [RTPROT_KERNEL, RTN_BLACKHOLE, RTN_THROW] = [2, 6, 9];
+const [RTN_BLACKHOLE, RTN_THROW] = [6, 9];
 const ANY_ADDRESS: Readonly<Record<number, string>> = { 2: '0.0.0.0', 10: '::' };
 /** Link-local and multicast addresses are on every interface. */
 const LINK_LOCAL_OR_MULTICAST = /^f(?:e[89ab].|f..):/;
@@ -86,7 +86,7 @@ function routeOf(body: Uint8Array, nameOf: (index: number) => string): LocalRout
     device: index === undefined || isReject ? '*' : nameOf(index),
     via: ipOf(attributes.get(RTA.gateway)),
     metric: hostU32(attributes.get(RTA.priority)) ?? 0,
-    isConnected: body[RTMSG.protocol] === RTPROT_KERNEL,
+    isConnected: body[RTMSG.protocol] === RTPROT.kernel,
     isReject,
   };
 }

@@ -132,6 +132,7 @@ export const CHECKS = {
   tap: ['The TAP of a network is missing, or was recreated.', 'macvlan.md'],
   'tap-filter': ['Containers could give this host an IPv6 route.', 'macvlan.md#the-host-on-a-tap'],
   'tap-mtu': ['The MTU of a TAP does not match the underlay.', 'mtu.md'],
+  'tap-route': ['This host has learnt an IPv6 route from a container.', 'macvlan.md#the-host-on-a-tap'],
   token: ['A token no longer admits hosts, or expires soon.', '../guides/hosts.md#autoscaling'],
   tun: ['overlayd cannot open `/dev/net/tun`.'],
   unchecked: ['The doctor could not check every host or container.'],

@@ -49,9 +49,11 @@ export const RTA = {
 } as const;
 const FRA = { dst: 1, src: 2, priority: 6, suppressPrefixLength: 14, table: 15, protocol: 21 } as const;
 export const SCOPE = { universe: 0, link: 253, nowhere: 255 } as const;
+/** The origins of routes. */
+export const RTPROT = { redirect: 1, kernel: 2, static: 4, ra: 9 } as const;
 export const MAIN_TABLE = 254;
 export const DEFAULT_ROUTES = { 4: '0.0.0.0/0', 6: '::/0' } as const;
-const [RTPROT_STATIC, RTN_UNICAST, RTNH_F_ONLINK, FR_ACT_TO_TBL] = [4, 1, 4, 1];
+const [RTN_UNICAST, RTNH_F_ONLINK, FR_ACT_TO_TBL] = [1, 4, 1];
 const FIB_RULE_FIND_SADDR = 0x1_0000;
 const IFA_F_TENTATIVE = 0x40;
 const FOREVER = 0xffff_ffff;
@@ -235,7 +237,7 @@ export class Rtnetlink {
     const scope = route.via === undefined ? SCOPE.link : SCOPE.universe;
     const flags = isViaOnLink === true ? RTNH_F_ONLINK : 0;
     return this.change(ROUTES.add, replaces === true ? NLM_F_CREATE | NLM_F_REPLACE : NEW, [
-      ...routeParts(route, [RTPROT_STATIC, scope, RTN_UNICAST, flags]),
+      ...routeParts(route, [RTPROT.static, scope, RTN_UNICAST, flags]),
       ...ipAttribute(RTA.prefsrc, source),
       ...u32Attribute(RTA.priority, metric),
     ]);

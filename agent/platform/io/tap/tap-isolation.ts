@@ -16,7 +16,7 @@
 import { readFileSync } from 'node:fs';
 import { disableAddressGeneration, setLinkGroup } from '../netlink/links.ts';
 import type { Link } from '../netlink/links.ts';
-import { IFA_F, SCOPE, rtnetlink } from '../netlink/rtnetlink.ts';
+import { IFA_F, RTPROT, SCOPE, rtnetlink } from '../netlink/rtnetlink.ts';
 import type { Address, Entry, ListedRoute } from '../netlink/rtnetlink.ts';
 import { ipBytes } from '../sockaddr.ts';
 
@@ -27,8 +27,6 @@ export const ISOLATED_GROUP = 0x6f76;
  * MTU rises.
  */
 export const IPV6_MIN_MTU = 1_280;
-
-const [RTPROT_REDIRECT, RTPROT_KERNEL, RTPROT_RA] = [1, 2, 9];
 
 /** Call before a new TAP is brought up. Throws OverlaydError. */
 export function isolateNewTap(link: Link): void {
@@ -81,12 +79,12 @@ export function acceptRaSetting(interfaceName: string): number | undefined {
   }
 }
 
-function acceptsAdvertisementsOnPurpose({ name }: Link): boolean {
+export function acceptsAdvertisementsOnPurpose({ name }: Link): boolean {
   return (acceptRaSetting(name) ?? 0) > (acceptRaSetting('default') ?? 0);
 }
 
 /** True for the addresses of the kernel's own SLAAC. Network managers add theirs without a prefix route. */
-function isAutomaticAddress(address: Address & Entry): boolean {
+export function isAutomaticAddress(address: Address & Entry): boolean {
   if (address.family !== 6) return false;
   return isGeneratedLinkLocal(address) || (address.flags & (IFA_F.permanent | IFA_F.noPrefixRoute)) === 0;
 }
@@ -99,7 +97,7 @@ function isGeneratedLinkLocal({ family, ip, scope, flags }: Address & Entry): bo
 }
 
 function isAutomaticRoute({ protocol }: ListedRoute): boolean {
-  return protocol === RTPROT_KERNEL || protocol === RTPROT_RA || protocol === RTPROT_REDIRECT;
+  return protocol === RTPROT.kernel || protocol === RTPROT.ra || protocol === RTPROT.redirect;
 }
 
 /** Errors are ignored: an entry may have expired, or may have been removed together with another. */

@@ -1,0 +1,76 @@
+/** A container on another host announces itself as an IPv6 router while its neighbour's daemon restarts. */
+import { fileURLToPath } from 'node:url';
+import tap from 'tap';
+import { until } from '../../agent/demo/process.ts';
+import { runDrill } from '../drills/drill.ts';
+import { Terminal } from '../drills/terminal.ts';
+import { buildRelease } from '../released/build.ts';
+import { testbedFor } from './cluster.ts';
+import { nft } from './gateway-host.ts';
+import { MAIN, WAIT_MS } from './tokens.ts';
+import { LOGGED, SOCKET, startUnitCluster, unitTest } from './unit-hosts.ts';
+import type { UnitHost } from './unit-hosts.ts';
+
+tap.setTimeout(900_000);
+
+const ADVERTISE = fileURLToPath(new URL('./advertise-child.js', import.meta.url));
+
+unitTest('a restart lets no container become the router of the host', async (t) => {
+  const released = buildRelease('176d79d');
+  const { testbed } = testbedFor(t);
+  const hosts = [testbed.addHost(), testbed.addHost()];
+  const [unit, peer] = (await startUnitCluster(t, hosts)) as [UnitHost, UnitHost];
+  const { host, service } = unit;
+  const [router, witness] = [peer.host.addContainer(), host.addContainer()];
+  router.ip('address', 'add', 'fe80::99/64', 'dev', 'eth0', 'nodad');
+  host.ip('address', 'add', 'fd42::1/64', 'dev', 'tap0', 'nodad');
+  const configured = host.ip('-6', 'route', 'show', 'dev', 'tap0');
+
+  /** The host gets an advertisement in the same frame as its container. */
+  const isUnaffected = async (): Promise<boolean> => {
+    witness.ip('-6', 'route', 'flush', 'proto', 'ra');
+    await until('an advertisement arrives', WAIT_MS, async () => {
+      await router.exec([process.execPath, ADVERTISE]);
+      return witness.ip('-6', 'route').includes('default via fe80::');
+    });
+    const hasAddress = host.ip('address', 'show', 'dev', 'tap0').includes('fd99:');
+    return !hasAddress && host.ip('-6', 'route', 'show', 'dev', 'tap0') === configured;
+  };
+
+  await t.test('the filter holds between the two daemons', async (sub) => {
+    sub.ok(await isUnaffected());
+    await unit.beginRestart();
+    sub.ok(await isUnaffected(), 'the host ignores the advertisement that the old daemon forwards');
+    await unit.finishRestart();
+    sub.ok(await isUnaffected());
+  });
+
+  await t.test('after a downgrade, 0.7.0 has its own filter', async (sub) => {
+    await unit.useProgram(released);
+    await unit.beginRestart();
+    await unit.finishRestart();
+    sub.match(await nft(host.namespace, 'list tables'), 'overlayd-taps-4789');
+    sub.ok(await isUnaffected());
+  });
+
+  await t.test('the doctor finds the routes that the upgrade from 0.7.0 lets in', async (sub) => {
+    const at = new Terminal(host, {
+      inside: (argv) => service.systemd.inside(argv),
+      environment: { OVERLAYD_SOCKET: SOCKET },
+      socket: service.systemd.path(SOCKET),
+    });
+    await runDrill(sub, {
+      at,
+      check: 'tap-route',
+      what: /from a container on tap0.*fd99::\/64, ::\/0 via fe80::/,
+      async mishap() {
+        await unit.useProgram(MAIN);
+        await unit.beginRestart();
+        await isUnaffected();
+        await unit.finishRestart();
+        sub.match(unit.log(), LOGGED.takenOver, 'the upgrade has a handover');
+      },
+      works: isUnaffected,
+    });
+  });
+});
