@@ -60,5 +60,7 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
 
   // A host that is being set up does not wait, because its operator should learn of a firewall at once.
   if (isInUse) await waitFor(isEchoed, ECHO_WAIT_MAX_MS);
+  // Another host in standby responds to this host's handshakes only while it is starting.
+  await waitFor(() => !dataplane.isStandby);
   if (!stopping.aborted) gossip.setCapability(CAPABILITY.starting, false);
 }

@@ -62,6 +62,7 @@ export const CAPABILITY = {
   fastPath: 128,
   /**
    * Has just started and still lacks the records of other hosts, so it may not answer their echo requests.
+   * In a handover, this lasts until the takeover.
    */
   starting: 256,
   /**

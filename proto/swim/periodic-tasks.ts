@@ -5,6 +5,7 @@ import type { Exchange } from './exchange.ts';
 import type { LeaveReason } from './interface.ts';
 import type { Members } from './member-table.ts';
 import type { Membership } from './membership.ts';
+import { CAPABILITY, hasCapability } from './meta.ts';
 import type { PacketSender } from './packet-sender.ts';
 import { isUp } from './peer.ts';
 import type { Prober } from './prober.ts';
@@ -85,6 +86,7 @@ export class PeriodicTasks {
       this.#gossip(later);
       this.#context.timers.at(later + (reason === 'stop' ? STOP_GOSSIP_MS : LEAVE_GOSSIP_MS), repeat);
     };
+    if (reason === 'stop') this.#tellStartingMembers();
     repeat(now);
   }
 
@@ -130,6 +132,17 @@ export class PeriodicTasks {
       return isUp(peer) || (peer.state === 'dead' && now - peer.stateChangeMs <= gossipToTheDeadMs);
     });
     for (const peer of targets) sender.gossip(now, peer);
+  }
+
+  /** Gossip can miss a member. One that is starting must not end its standby while this host restarts. */
+  #tellStartingMembers(): void {
+    const { table, membership, sender } = this.#parts;
+    const { self } = membership;
+    const stop = { type: 'dead', node: self.name, from: '', incarnation: self.incarnation } as const;
+    for (const peer of table.all()) {
+      const isStarting = peer.meta !== null && hasCapability({ meta: peer.meta }, CAPABILITY.starting);
+      if (peer !== self && isUp(peer) && isStarting) sender.sendPlain(peer.addr, [stop], peer);
+    }
   }
 
   #pushPull(now: number): void {

@@ -63,6 +63,11 @@ export interface TunnelsOptions {
   readonly versions?: VersionRange;
   /** If true, sessions are prepared but not used until `activate`. */
   readonly isStandby?: boolean;
+  /**
+   * Whether a peer is in standby too, or has no session with this host's previous run. Any other peer would
+   * leave that session for a new one at once, so in standby its response waits until `activate`.
+   */
+  readonly isStarting?: (name: string) => boolean;
 }
 
 /** Maximum age of a session. It can exceed its interval while the other side is away or flooded. */

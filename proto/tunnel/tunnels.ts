@@ -74,10 +74,14 @@ export class Tunnels {
   #psks: readonly OwnPsk[] = [];
   #lastTimestamp = 0;
   #isStandby: boolean;
+  readonly #isStarting: (name: string) => boolean;
+  /** In standby, the response to the latest initiation of each running peer. */
+  readonly #withheld = new Map<string, TunnelTransmit>();
 
   constructor(options: TunnelsOptions) {
     const { crypto, rng, staticKeys, wall, lag, timing, versions = TUNNEL_VERSIONS } = options;
     this.#isStandby = options.isStandby ?? false;
+    this.#isStarting = options.isStarting ?? (() => false);
     const counters = this.#counters;
     const own = countingDh(crypto, () => counters.add('dh'));
     this.#timing = { ...DEFAULT_TIMING, ...timing };
@@ -116,6 +120,8 @@ export class Tunnels {
   /** Ends the standby, and makes the peers switch to the prepared sessions. */
   activate(now: number): void {
     this.#isStandby = false;
+    for (const response of this.#withheld.values()) this.#transmit(response);
+    this.#withheld.clear();
     for (const { sessions } of this.#peers.values()) sessions.activate(now);
   }
 
@@ -169,6 +175,7 @@ export class Tunnels {
     const peer = this.#peers.get(name);
     if (peer === undefined) return;
     this.#peers.delete(name);
+    this.#withheld.delete(name);
     remove(this.#byStatic, nameOf(peer.staticKey), peer);
     this.#leave(peer);
     peer.destroy();
@@ -358,7 +365,9 @@ export class Tunnels {
       context.indexes.free(localIndex);
     } else peer.handleAnswered(now, handshake, localIndex, remoteIndex, psk.id, version);
     this.#counters.add('out:response');
-    this.#transmit({ ...peer.replyTo(from), bytes: response });
+    const transmit = { ...peer.replyTo(from), bytes: response };
+    if (this.#isStandby && !this.#isStarting(peer.name)) this.#withheld.set(peer.name, transmit);
+    else this.#transmit(transmit);
   }
 
   /** Handles messages that contain one of our indexes. */

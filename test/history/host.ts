@@ -39,10 +39,11 @@ export class Host {
   readonly ip: string;
   readonly isEphemeral: boolean;
   readonly machine = new Machine();
-  /** These three take effect at the next start. A history calls a renamed host by its first name. */
+  /** These four take effect at the next start. A history calls a renamed host by its first name. */
   nodeName: string;
   program: Program;
   environment: Record<string, string> = {};
+  openDataplane = (): never => dataplaneOf(this.machine);
   process: Process | undefined;
   /** Undefined until the process serves its API. */
   daemon: Daemon | undefined;
@@ -128,9 +129,9 @@ export class Host {
     const credentials = await program.readCredentials(platform);
     const datapath = {
       ...platform,
-      dataplane: dataplaneOf(this.machine),
+      dataplane: this.openDataplane(),
       tapMtus: program.openTapMtus(config, log),
-      fastPath: { mode: 'off' } as never,
+      fastPath: { mode: 'off', changed: inert } as never,
       tapFilter: { check: () => [] } as never,
       interfaces: inert,
       kernelTunnel: inert,

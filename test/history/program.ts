@@ -34,9 +34,21 @@ const RELEASED_COMMANDS = `
     return { ruleCommands };
   }`;
 
+/** For a simulation that runs more of the daemon than the histories do. */
+export interface Variant {
+  /** Replaces the substitutes. */
+  readonly modules?: typeof MODULES;
+  /** Further lines of layers.ts. */
+  readonly exports?: string;
+}
+
 /** `root` is a checkout. The fuzzer gives a plugin that instruments the files. */
-export async function loadProgram(root = ROOT, plugins: readonly Plugin[] = []): Promise<Program> {
-  const layers = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8');
+export async function loadProgram(
+  root = ROOT,
+  plugins: readonly Plugin[] = [],
+  { modules = MODULES, exports = '' }: Variant = {},
+): Promise<Program> {
+  const layers = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8') + exports;
   const hasCommandsLayer = existsSync(join(root, 'agent/run/layers/commands.ts'));
   const contents = hasCommandsLayer
     ? layers
@@ -48,7 +60,7 @@ export async function loadProgram(root = ROOT, plugins: readonly Plugin[] = []):
       'process.env.OVD_AUDIT_SECONDS': '"10"',
       'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))),
     },
-    plugins: [substituting(realpathSync(join(root, 'agent'))), ...plugins],
+    plugins: [substituting(realpathSync(join(root, 'agent')), modules), ...plugins],
     bundle: true,
     packages: 'external',
     platform: 'node',
@@ -58,10 +70,10 @@ export async function loadProgram(root = ROOT, plugins: readonly Plugin[] = []):
   const module = { exports: {} as Program };
   const scope = {
     ...GLOBALS,
-    MODULES,
+    MODULES: modules,
     module,
     require: (name: string): unknown =>
-      name in MODULES ? { ...require(name), ...MODULES[name] } : require(name),
+      name in modules ? { ...require(name), ...modules[name] } : require(name),
   };
   const source = `'use strict';${outputFiles[0]!.text}`;
   compileFunction(source, Object.keys(scope), { filename: 'daemon' })(...Object.values(scope));
@@ -75,23 +87,23 @@ function pathIn(agent: string, name: string): string {
   return existsSync(join(agent, `${name}.ts`)) || above in MODULES ? name : above;
 }
 
-function substituting(agent: string): Plugin {
-  const substitutes = new Map(Object.keys(MODULES).map((name) => [pathIn(agent, name), name]));
+function substituting(agent: string, modules: typeof MODULES): Plugin {
+  const substitutes = new Map(Object.keys(modules).map((name) => [pathIn(agent, name), name]));
   return {
     name: 'substitutes',
     setup(bundler) {
       bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir, importer }) => {
         const name = relative(agent, resolve(resolveDir, path)).replace(/\.ts$/, '');
-        if (importer === '<stdin>' && !(name in MODULES))
+        if (importer === '<stdin>' && !(name in modules))
           return { path: join(agent, `${pathIn(agent, name)}.ts`) };
-        const substitute = name in MODULES ? name : substitutes.get(name);
+        const substitute = name in modules ? name : substitutes.get(name);
         return substitute === undefined ? undefined : { path: substitute, namespace: 'substitute' };
       });
       bundler.onLoad({ filter: /./, namespace: 'substitute' }, ({ path }) => ({
         resolveDir: agent,
         contents: `
           export * from ${JSON.stringify(join(agent, `${pathIn(agent, path)}.ts`))};
-          export const { ${Object.keys(MODULES[path]!).join()} } = MODULES['${path}'];`,
+          export const { ${Object.keys(modules[path]!).join()} } = MODULES['${path}'];`,
       }));
     },
   };

@@ -3,15 +3,18 @@
  * sessions and fast path probes. They read this host's networks from the forwarding view, which the overlay
  * layer updates.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeState } from '../../../proto/fast-path/probes.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
+import { isUp } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { bindAddress } from '../../platform/config/own-address.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
-import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
+import type { CloseOptions, Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import { UnderlaySocket } from '../../platform/io/sockets/underlay-socket.ts';
 import type { FastPath } from '../../datapath/fast-path/interface.ts';
 import { otherMembers } from '../gossip/members.ts';
@@ -26,6 +29,9 @@ import type { DriverParts } from './peer-driver.ts';
 import { RelayDriver } from './relay-driver.ts';
 import type { TapMtus } from './tap-mtus.ts';
 import { TunnelDriver } from './tunnel-driver.ts';
+
+/** The announcement of a stop reaches a peer within this time, also if the first message is lost. */
+const STOP_SPREAD_MS = 1_000;
 
 export interface PeerLinksOptions extends Omit<DriverParts, 'socket'> {
   /** The X25519 keys of this host's identity. */
@@ -102,7 +108,14 @@ export class PeerLinks implements Feature {
   /** Starts the handshakes of a daemon that has begun in standby. */
   prepareSessions(): void {
     this.#mayHaveSessions = true;
+    this.#tunnels?.setAddingPeers(true);
     this.#openTunnels();
+  }
+
+  /** Starts no handshakes with further peers until `prepareSessions`. */
+  holdSessions(): void {
+    this.#mayHaveSessions = false;
+    this.#tunnels?.setAddingPeers(false);
   }
 
   get areSessionsPrepared(): boolean {
@@ -158,10 +171,19 @@ export class PeerLinks implements Feature {
     };
   }
 
-  close(): void {
+  async close(options?: CloseOptions): Promise<void> {
+    // A frozen run cannot switch to a new session. A peer in standby either takes over during this wait, or
+    // learns of the stop and postpones that.
+    if (options?.handOver !== undefined && this.#mayPeerTakeOver()) await sleep(STOP_SPREAD_MS);
+
     this.#unwatch();
     for (const driver of this.#drivers) driver.close();
     for (const socket of this.#sockets()) socket.close();
+  }
+
+  #mayPeerTakeOver(): boolean {
+    const members = this.#tunnels === undefined ? [] : otherMembers(this.#options.gossip.swim);
+    return members.some((member) => isUp(member) && hasCapability(member, CAPABILITY.starting));
   }
 
   #sockets(): UnderlaySocket[] {

@@ -10,6 +10,7 @@ import { fromHex } from '../../../proto/bytes.ts';
 import type { ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import type { Address } from '../../../proto/env.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
+import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
 import { isSameAddress } from '../../../proto/swim/peer.ts';
 import type { KeyPair } from '../../../proto/tunnel/crypto.ts';
 import { isEcho } from '../../../proto/tunnel/echo.ts';
@@ -52,6 +53,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   readonly #limits: SessionLimits;
   #rulesVersion = -1;
   #datagrams = 0;
+  #isAddingPeers = true;
 
   /** `staticKeys`: the X25519 keys of this host's identity. */
   constructor(parts: DriverParts, relays: RelayDriver, staticKeys: KeyPair) {
@@ -66,6 +68,10 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       wall: wallMs,
       lag: gossip.swim.lag,
       isStandby: parts.dataplane.isStandby,
+      isStarting(name) {
+        const member = gossip.swim.member(name);
+        return member !== undefined && hasCapability(member, CAPABILITY.starting);
+      },
       timing: { rekeyIntervalMs: running.now.rekeyMs },
       versions: { min: TUNNEL_VERSIONS.min, max: running.now.wireVersion },
     });
@@ -83,6 +89,8 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       relays.changed.watch((name) => this.#soon((now) => this.protocol.notePath(now, name))),
       ...[clusterRecords, identities, keys].map((source) => source.watch(() => this.#followIdentities())),
     );
+    // A takeover counts on the prepared sessions, so they must follow the members at once.
+    this.catchUpAfter([gossip.changed.members], () => parts.dataplane.isStandby);
     this.start();
   }
 
@@ -94,6 +102,11 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
   /** See Tunnels. */
   get isPrepared(): boolean {
     return this.protocol.isPrepared;
+  }
+
+  setAddingPeers(isAdding: boolean): void {
+    this.#isAddingPeers = isAdding;
+    if (isAdding) this.refresh();
   }
 
   setRekeyInterval(intervalMs: number): void {
@@ -139,7 +152,7 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
    * known and not revoked.
    */
   protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
-    const { gossip, reconciler, state } = this.parts;
+    const { dataplane, gossip, reconciler, state } = this.parts;
     const networks = [...reconciler.view.participants()].filter(({ own }) => own.encrypted);
     const peers = new Map<string, Peer>();
     const users = new Set(names.length === 0 ? [] : networks.flatMap(({ own }) => state.interested(own.vni)));
@@ -151,8 +164,10 @@ export class TunnelDriver extends PeerDriver<Peer, TunnelTransmit> {
       const identity = state.identities.usableKeyOf(name);
       if (row === undefined || identity === undefined) continue;
       const before = this.peers.get(name);
+      if (before === undefined && !this.#isAddingPeers) continue;
       const isWanted = users.has(name) || (isStandIn(row.ip) !== isBehindRouter && this.isAcrossRouter(row));
-      const isHeld = !isWanted && before !== undefined && hasRecords(name);
+      // The frozen run of a dead peer would never switch to a session that was prepared in standby.
+      const isHeld = !isWanted && before !== undefined && !dataplane.isStandby && hasRecords(name);
       const isDead = isHeld && (before.isDead || gossip.swim.member(name)?.state === 'dead');
       if (!isWanted && !isDead) continue;
       const staticKey =

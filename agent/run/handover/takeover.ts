@@ -6,15 +6,18 @@
  * 3. It activates its data path, and tells the previous run to stop. Both forward for a moment, which loses
  *    fewer packets than a wait for the response would.
  *
- * Step 3 comes at once if the previous run ends or hangs, if its tables are outdated (protections.ts), or if
- * a peer uses a new session.
+ * It returns from step 2 to step 1 when it has a new reason to wait (takeover-steps.ts). Step 3 comes at once
+ * if the previous run ends or hangs, if its tables are outdated (protections.ts), or if a peer uses a new
+ * session.
  */
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { fromHex } from '../../../proto/bytes.ts';
+import type { Address } from '../../../proto/env.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import { typeOf } from '../../../proto/tunnel/messages.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import { SETTLE_MS, hasFirstSync, waitAndSettle } from '../first-sync.ts';
+import { hasFirstSync } from '../first-sync.ts';
 import type { ClusterLayer } from '../layers/cluster.ts';
 import type { OverlayLayer } from '../layers/overlay.ts';
 import { LEASE_SECONDS } from './frozen-run.ts';
@@ -22,19 +25,21 @@ import type { PuntMessage } from './messages.ts';
 import type { Predecessor } from './predecessor.ts';
 import { allProtections, changedSubject, clusterProtections } from './protections.ts';
 import type { Protections } from './protections.ts';
+import { TakeoverSteps } from './takeover-steps.ts';
+import type { TakeoverFacts } from './takeover-steps.ts';
 
-/** The limits of steps 1 and 2. A host that does not respond must not keep the old tables in use. */
-const HOSTS_WAIT_MS = 8_000;
-const SESSIONS_WAIT_MS = 5_000;
+const STEP_MS = 20;
 const CHECK_MS = 50;
 const INITIATIONS_MAX = 1_024;
+
+const sourceOf = ({ ip, port }: Address): string => `${ip} ${port}`;
 
 export class Takeover implements Feature {
   readonly #predecessor: Predecessor;
   readonly #cluster: ClusterLayer;
   readonly #checks: NodeJS.Timeout;
   #protections: () => Protections;
-  /** The latest initiation from each source during step 1, and undefined afterwards. */
+  /** The latest initiation from each source during step 1, and undefined in the other steps. */
   #initiations: Map<string, PuntMessage> | undefined = new Map();
   #isClosed = false;
 
@@ -59,15 +64,22 @@ export class Takeover implements Feature {
 
   /** Call it when all layers are open. Resolves when this daemon forwards, and the previous run has ended. */
   async finish(): Promise<void> {
-    const { dataplane, links, gossip, state } = this.#cluster;
+    const { dataplane } = this.#cluster;
+    const steps = new TakeoverSteps(monotonicMs());
 
-    const hasHosts = (): boolean => hasFirstSync(gossip, state) && !this.#isAnyHostRestarting();
-    await this.#waitFor(() => this.#hasRelays() && hasHosts() && this.#hasAllInitiations(), HOSTS_WAIT_MS);
-    await waitAndSettle(SETTLE_MS, () => !dataplane.isStandby);
+    while (dataplane.isStandby && !this.#isClosed) {
+      const facts = this.#facts();
+      this.#forgetInitiationsOf(facts.restarting);
+      const step = steps.next(monotonicMs(), facts);
+      if (step === 'activate') break;
+
+      if (step === 'prepare sessions') this.#startHandshakes();
+      else this.#holdHandshakes();
+      await sleep(STEP_MS);
+      // After a stall of this process, the timer comes before the gossip that has arrived meanwhile.
+      await setImmediate();
+    }
     if (this.#isClosed) return;
-
-    this.#startHandshakes();
-    await this.#waitFor(() => links.areSessionsPrepared, SESSIONS_WAIT_MS);
 
     dataplane.activate();
     await this.#predecessor.stop();
@@ -78,12 +90,14 @@ export class Takeover implements Feature {
     clearInterval(this.#checks);
   }
 
-  /** A host that is short of CPU waits for as long as the previous run forwards. */
-  async #waitFor(isReady: () => boolean, limitMs: number): Promise<void> {
-    const { dataplane, swim } = this.#cluster;
-    const isDone = (): boolean => this.#isClosed || !dataplane.isStandby || isReady();
-    await waitAndSettle(limitMs, isDone);
-    await waitAndSettle(swim.lag.waitMs(monotonicMs(), 'firstSync'), isDone);
+  #facts(): TakeoverFacts {
+    const { links, gossip, state, swim } = this.#cluster;
+    return {
+      restarting: this.#restartingHosts(),
+      hasTables: this.#hasRelays() && hasFirstSync(gossip, state) && this.#hasAllInitiations(),
+      areSessionsPrepared: links.areSessionsPrepared,
+      lagMs: swim.lag.waitMs(monotonicMs(), 'firstSync'),
+    };
   }
 
   /** Searches for the relays that the previous run has needed. */
@@ -94,18 +108,34 @@ export class Takeover implements Feature {
     return missing.length === 0;
   }
 
-  /** A host behind a router uses its new session at once, so these hosts get their responses together. */
+  /** A host behind a router begins a handshake when it has reconnected. */
   #hasAllInitiations(): boolean {
+    const waiting = this.#initiations;
     const mappings = [...this.#predecessor.mappings.values()];
-    return mappings.every(({ ip, port }) => this.#initiations?.has(`${ip} ${port}`));
+    return waiting === undefined || mappings.every((mapping) => waiting.has(sourceOf(mapping)));
   }
 
-  /** The frozen run of such a host has a session only with the frozen run of this one. */
-  #isAnyHostRestarting(): boolean {
+  /** The run that has sent such an initiation has ended, so a response would prepare a useless session. */
+  #forgetInitiationsOf(hosts: readonly string[]): void {
+    const { view } = this.#cluster.forwarding.reconciler;
+    for (const host of hosts) {
+      // A host that this run has not seen yet may just be reconnecting.
+      const vtep = view.vtep(host);
+      if (vtep === undefined) continue;
+
+      const mapping = this.#predecessor.mappings.get(host);
+      for (const [source, { ip }] of this.#initiations ?? []) {
+        const isSender = mapping === undefined ? ip === vtep.ip : source === sourceOf(mapping);
+        if (isSender) this.#initiations?.delete(source);
+      }
+    }
+  }
+
+  #restartingHosts(): string[] {
     const { downHosts, swim } = this.#cluster;
-    return downHosts.remembered().some(({ name, state, sinceMs }) => {
+    return downHosts.remembered().flatMap(({ name, state, sinceMs }) => {
       const mayForward = state === 'up' || wallMs() - sinceMs < LEASE_SECONDS * 1_000;
-      return mayForward && !isUp(swim.member(name));
+      return mayForward && !isUp(swim.member(name)) ? name : [];
     });
   }
 
@@ -124,6 +154,12 @@ export class Takeover implements Feature {
     void this.#predecessor.stop();
     this.#startHandshakes();
     this.#cluster.log.info({}, 'the data path takes over from the previous run');
+  }
+
+  /** A peer in standby that has a session with this run could end the standby of both. */
+  #holdHandshakes(): void {
+    this.#initiations ??= new Map();
+    this.#cluster.links.holdSessions();
   }
 
   #startHandshakes(): void {
@@ -147,7 +183,7 @@ export class Takeover implements Feature {
     const { ip, port, length } = punt;
     const bytes = fromHex(punt.hex);
     if (this.#initiations !== undefined && typeOf(bytes) === 'initiation') {
-      if (this.#initiations.size < INITIATIONS_MAX) this.#initiations.set(`${ip} ${port}`, punt);
+      if (this.#initiations.size < INITIATIONS_MAX) this.#initiations.set(sourceOf(punt), punt);
       return;
     }
 

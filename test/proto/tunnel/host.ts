@@ -27,6 +27,7 @@ export interface HostOptions {
   readonly staticByte?: number;
   readonly lag?: Lag;
   readonly isStandby?: boolean;
+  readonly isStarting?: (peer: string) => boolean;
 }
 
 interface Installed {
@@ -67,6 +68,7 @@ export class TunnelHost {
     staticByte,
     lag,
     isStandby = false,
+    isStarting,
   }: HostOptions) {
     this.name = name;
     this.addr = addr;
@@ -80,6 +82,7 @@ export class TunnelHost {
       wall: (now) => wallMs + now - nowMs + this.clockErrorMs,
       ...(timing === undefined ? {} : { timing }),
       ...(lag && { lag }),
+      ...(isStarting && { isStarting }),
     });
   }
 

@@ -9,6 +9,7 @@ await tunnelCryptoReady;
 class Pair {
   now = 0;
   #seed: number;
+  readonly #restarted = new Set<number>();
   readonly hosts: [TunnelHost, TunnelHost];
 
   constructor(seed: number) {
@@ -21,6 +22,7 @@ class Pair {
   /** Replaces a host by its next run, and returns the previous one. */
   restart(index: 0 | 1): TunnelHost {
     const previous = this.hosts[index];
+    this.#restarted.add(index);
     this.hosts[index] = this.#hostAt(index, true);
     this.#introduce();
     return previous;
@@ -42,6 +44,7 @@ class Pair {
       seed: this.#seed++,
       staticByte: index + 1,
       isStandby,
+      isStarting: () => this.#restarted.has(1 - index),
     });
     host.tunnels.setPsks(this.now, [pskOf(9)]);
     return host;
@@ -85,11 +88,27 @@ void t.test('of two hosts in standby, either can make both use their prepared se
     }
 });
 
-void t.test('a host in standby uses a session that a running peer has begun', async (test) => {
+void t.test('a running peer gets the response to its own initiation at the activation', async (test) => {
+  const pair = new Pair(1);
+  const previous = pair.restart(0);
+  const [next, peer] = pair.hosts;
+  pair.run(1_000);
+  peer.tunnels.renew(pair.now, 'h0');
+  pair.run(5_000);
+  test.ok(agree(previous, peer), 'the peer keeps the session of the previous run');
+  test.ok(next.tunnels.isPrepared);
+
+  next.tunnels.activate(pair.now);
+  pair.run(15);
+  test.ok(agree(next, peer));
+});
+
+void t.test('a host in standby uses a session that a peer has begun after its crash', async (test) => {
   const pair = new Pair(1);
   pair.restart(0);
   pair.run(1_000);
-  pair.hosts[1].tunnels.renew(pair.now, 'h0');
+  pair.restart(1);
+  pair.hosts[1].tunnels.activate(pair.now);
   pair.run(100);
   test.ok(agree(...pair.hosts));
 });
