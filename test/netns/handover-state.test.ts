@@ -46,15 +46,37 @@ async function changesSince(before: readonly string[], host: Host): Promise<stri
   return changes(before, await kernelState(host)).filter((line) => !CONTROL_SOCKET.test(line));
 }
 
+/** A starting daemon may add objects, such as its own fallbacks, and the veth pair of its trial. */
+async function missingSince(before: readonly string[], host: Host): Promise<string[]> {
+  return (await changesSince(before, host)).filter(
+    (line) => line.startsWith('-') && !CLOSED_BETWEEN.test(line),
+  );
+}
+
 async function checkBetween(t: Test, before: readonly string[], host: Host): Promise<void> {
-  const unexpected = (await changesSince(before, host)).filter((line) => !CLOSED_BETWEEN.test(line));
-  t.strictSame(unexpected, [], 'the kernel has the same state between the two daemons');
+  t.strictSame(await missingSince(before, host), [], 'nothing is missing between the two daemons');
+}
+
+async function checkDuring(
+  t: Test,
+  before: readonly string[],
+  host: Host,
+  isUp: () => boolean,
+): Promise<void> {
+  const missing = new Set<string>();
+  await until('the new daemon is up', WAIT_MS, async () => {
+    for (const line of await missingSince(before, host)) missing.add(line);
+    return isUp();
+  });
+  t.strictSame([...missing], [], 'nothing is missing while the new daemon starts');
 }
 
 async function checkAfter(t: Test, before: readonly string[], host: Host): Promise<void> {
   t.strictSame(await changesSince(before, host), [], 'the kernel has the same state under the new daemon');
-  const tables = (await nft(host.namespace, 'list tables')).match(/overlayd-tc/g) ?? [];
-  t.ok(tables.length <= 1, 'the fallbacks of the old daemon are gone');
+  const ending = until('the fallbacks of the old daemon are gone', WAIT_MS, async () => {
+    return (await nft(host.namespace, 'list tables')).split('overlayd-tc').length <= 2;
+  });
+  await t.resolves(ending);
 }
 
 void tap.test('the tests below know all owned tables, also those that need another program', async (t) => {
@@ -108,6 +130,8 @@ for (const fastPath of withSoak(['on'], ['off']))
         await checkBetween(sub, before, host);
         sub.ok(await pings(client.place, server.ip), 'the old daemon forwards');
 
+        unit.release();
+        await checkDuring(sub, before, host, () => unit.log().includes(' is up'));
         await unit.finishRestart();
         sub.match(unit.log(), LOGGED.takenOver);
         await checkAfter(sub, before, host);
@@ -140,7 +164,7 @@ netnsTest('a new pod changes nothing', [...STATE_PROGRAMS, 'ping'], async (t) =>
         sub.ok(await pings(client.namespace, server.ip), 'the old pod forwards');
       });
 
-      await until('the new pod is up', WAIT_MS, () => next.log().includes(' is up'));
+      await checkDuring(sub, before, host, () => next.log().includes(' is up'));
       await daemon.stop();
       daemon = next;
       await checkAfter(sub, before, host);

@@ -9,6 +9,9 @@ import { WAIT_MS } from './tokens.ts';
 
 export const STATE_PROGRAMS = ['nft', 'iptables-save', 'ip6tables-save', 'tc', 'ss', 'sysctl'];
 
+/** The daemon collects changes for a second, and the kernel tests a new IPv6 address for two. */
+const QUIET_MS = 3_000;
+
 const FOR_EACH_FILTER = `for link in $(ip -o link | cut -d' ' -f2 | cut -d@ -f1 | tr -d :); do
   for side in ingress egress; do tc filter show dev $link $side | sed "s/^/$link $side /"; done
 done`;
@@ -67,11 +70,13 @@ function withTables(lines: readonly string[]): string[] {
 /** Waits until the state has all the patterns and no longer changes, and returns it. */
 export async function settledState(host: Host, expected: readonly RegExp[]): Promise<string[]> {
   let state: string[] = [];
+  let changedMs = 0;
   const absent = (): RegExp[] => expected.filter((pattern) => !state.some((line) => pattern.test(line)));
   await until('the state of the kernel is complete', WAIT_MS, async () => {
     const before = state;
     state = await kernelState(host);
-    return absent().length === 0 && before.join() === state.join();
+    if (before.join() !== state.join()) changedMs = performance.now();
+    return absent().length === 0 && performance.now() - changedMs > QUIET_MS;
   }).catch((cause: unknown) => {
     throw new Error(`the kernel's state keeps changing, or lacks ${absent().join(' and ')}`, { cause });
   });
