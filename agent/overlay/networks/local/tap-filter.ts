@@ -71,7 +71,7 @@ export class TapFilter implements Feature {
   }
 
   closeLast(options?: CloseOptions): void {
-    options?.handOver?.(TABLE_SOCKET, [this.#keeper.socket]);
+    if (this.#failure === undefined) options?.handOver?.(TABLE_SOCKET, [this.#keeper.socket]);
     this.#keeper.close();
   }
 }
