@@ -70,7 +70,9 @@ netnsTest(
     );
     const virtualIp = await until('h1 knows the service', PATIENCE_MS, async () => {
       const { stdout } = await daemons[0].client('services', 'inspect', 'web', '-o', 'json');
-      return stdout.includes(server.ip) && (JSON.parse(stdout) as [{ addresses: [string] }])[0].addresses[0];
+      return (
+        stdout.includes(server.ip) && (JSON.parse(stdout) as [{ addresses?: [string] }])[0].addresses?.[0]
+      );
     });
     await checkEchoes(
       t,

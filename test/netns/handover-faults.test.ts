@@ -126,6 +126,7 @@ unitTest('a stop leaves nothing, and the unit takes commands and signals', async
   await t.test('a drop-in may replace ExecStart', async (sub) => {
     await unit.addDropIn(runDirectly(unit, MAIN));
     await unit.systemctl('restart');
+    await untilPids(unit, 1);
     await unit.beginRestart();
     sub.strictSame(await unit.daemonPids(), [], 'the daemon stops before the next one starts');
     await unit.addDropIn('');
