@@ -5,6 +5,7 @@ import { decodeMeta } from '../../../proto/swim/meta.ts';
 import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { POD_NETWORK } from '../../platform/config/defaults.ts';
+import { polled } from '../../platform/base/signal.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import { defaultTapMtu } from '../../platform/config/underlay.ts';
@@ -45,7 +46,7 @@ export interface NetworkParts {
   readonly config: RunConfig;
   readonly running: RunningConfig;
   readonly state: State;
-  readonly swim: Pick<SwimNode, 'self' | 'member'>;
+  readonly swim: Pick<SwimNode, 'self' | 'member' | 'version'>;
   readonly reconciler: Reconciler;
   readonly dataplane: Dataplane;
   readonly descriptors: DescriptorStore;
@@ -165,7 +166,9 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     log,
   });
 
+  const unwatchMembers = polled(() => parts.swim.version).watch(() => storedUses.noteCapabilities());
   const close = (): void => {
+    unwatchMembers();
     local.close();
     definitions.close();
     storedUses.close();

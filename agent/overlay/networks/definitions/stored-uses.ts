@@ -90,6 +90,16 @@ export class StoredUses {
     return (this.absent = absent.flatMap((host) => host.uses));
   }
 
+  /** Call when members have changed. Their capabilities can change without any record. */
+  noteCapabilities(): void {
+    for (const host of this.#hosts.values()) {
+      const capabilities = this.#others.capabilitiesOf(host.name) ?? host.capabilities;
+      if (capabilities === host.capabilities) continue;
+      this.#hosts.set(host.name, { ...host, capabilities });
+      this.#saving.schedule();
+    }
+  }
+
   /** The members that may have used a network of this date since before this host could know it. */
   unknownHosts(createdMs: number): string[] {
     const isUnknown = (name: string): boolean => !this.#hosts.has(name) && !this.#others.hasLeft(name);
@@ -108,6 +118,7 @@ export class StoredUses {
   }
 
   close(): void {
+    this.noteCapabilities();
     void this.#saving.close();
     this.#save();
   }

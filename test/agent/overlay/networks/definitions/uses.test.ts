@@ -50,6 +50,30 @@ void t.test('the uses of an absent host count until it returns, leaves or loses 
   uses.close();
 });
 
+void t.test('the last capabilities of a host are stored, also if no record has changed', async (test) => {
+  const directory = directoryOf(test);
+  let capabilities: number | undefined = 1;
+  const others = {
+    present: () => ['b'],
+    members: () => ['b'],
+    keyOf: () => 'key',
+    nameOf: () => undefined,
+    hasLeft: () => false,
+    capabilitiesOf: () => capabilities,
+  };
+  const first = new StoredUses(directory, others, 100, recordingLog().log);
+  first.note([]);
+  capabilities = 2;
+  first.noteCapabilities();
+  capabilities = undefined;
+  first.noteCapabilities();
+  test.equal(first.capabilitiesOf('b'), 2, 'they outlast the membership');
+
+  capabilities = 3;
+  first.close();
+  test.equal(new StoredUses(directory, others, 900, recordingLog().log).capabilitiesOf('b'), 3);
+});
+
 void t.test('uses in words', async (test) => {
   const base = { host: 'b', names: [], attached: false, away: false };
   test.equal(describeUse(base), 'b: joined');
