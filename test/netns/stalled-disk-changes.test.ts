@@ -1,4 +1,5 @@
 /** Running containers change while the disk of their host stalls. See also stalled-disk.test.ts. */
+import { statSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { until } from '../../agent/demo/process.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
@@ -21,6 +22,7 @@ import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 
 const FLOATING = '10.81.9.9';
 const POD_GATEWAY = '10.244.0.1';
+const MEMBERSHIP_QUIET_MS = 3_000;
 const problem = testbedProblem()?.message ?? missing([...DISK_PROGRAMS, 'ping']);
 
 function addressOf(from: Container, name: string): Promise<string> {
@@ -112,6 +114,10 @@ rootTest('a Node with a stalled disk follows pods, policies and Services', probl
   const client = addNamespace(host, 'client');
   await new AttachClient(b.socket).attach(client, { network: 'pods' });
   await reaches(client, db.ip);
+  // The daemon waits for the disk to store its membership, which still changes for a moment after a join.
+  await until('the membership has settled', WAIT_MS, () => {
+    return Date.now() - statSync(onDisk(b, 'cluster.json')).mtimeMs > MEMBERSHIP_QUIET_MS;
+  });
 
   await whileDiskStalls(b, async () => {
     const from = [{ podSelector: { matchLabels: { app: 'api' } } }];
