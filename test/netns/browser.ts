@@ -163,7 +163,10 @@ export class Tab {
       shown = await this.text(selector);
       return typeof text === 'string' ? shown.includes(text) : text.test(shown);
     }).catch((error: unknown) => {
-      throw new Error(`${selector} shows ${JSON.stringify(shown)}, not ${text}`, { cause: error });
+      const complaints = this.complaints.map((each) => `; ${each}`).join('');
+      throw new Error(`${selector} shows ${JSON.stringify(shown)}, not ${text}${complaints}`, {
+        cause: error,
+      });
     });
   }
 

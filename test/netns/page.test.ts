@@ -11,6 +11,7 @@ import { fakeFlows, flowRoutesOf, policyOf } from '../agent/inspect/page/fake-fl
 import { fakeView, routesOf } from '../agent/platform/api/fake-view.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allLearnt, startCluster, testbedFor } from './cluster.ts';
+import { untilMeshPortIsOpen } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
 import { HERE, browserFor, fits, picture, serve } from './pages.ts';
 
@@ -98,6 +99,8 @@ netnsTest(
       30_000,
       async () => (await other.client('services', 'publish', 'db', '6432:5432')).status === 0,
     );
+    // The port brings the first host its host link, and Chromium aborts its requests when addresses change.
+    await untilMeshPortIsOpen(first, 6432, [4]);
 
     const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
     await tab.look({ width: 1_240, height: 900 });
