@@ -13,6 +13,13 @@ export function getOrInsert<Key, Value>(map: Entries<Key, Value>, key: Key, make
   return made;
 }
 
+/** Groups the items by their keys, and keeps their order. */
+export function grouped<Key, Item>(items: Iterable<Item>, keyOf: (item: Item) => Key): Map<Key, Item[]> {
+  const groups = new Map<Key, Item[]>();
+  for (const item of items) getOrInsert(groups, keyOf(item), () => []).push(item);
+  return groups;
+}
+
 /** Computes the result once for each object, which must never change. */
 export function memoized<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
   const results = new WeakMap<Key, Value>();

@@ -278,19 +278,16 @@ export class Membership {
   /**
    * Announces that this node leaves or stops. `onSent` is called when the message was sent for the last time.
    * Receivers read a `dead` message as a leave only if it names the node itself as its sender.
+   * Returns the message.
    */
-  leave(now: number, reason: LeaveReason, onSent: () => void): void {
+  leave(now: number, reason: LeaveReason, onSent: () => void): Message {
     const { name, incarnation } = this.self;
     this.#hasLeft = true;
     // A push/pull reports this state, and may reach a member before the message does.
     this.#table.setState(now, this.self, reason === 'leave' ? 'left' : 'dead');
-    const bytes = encodeMessage({
-      type: 'dead',
-      node: name,
-      from: reason === 'leave' ? name : '',
-      incarnation,
-    });
-    this.#queue.add(name, bytes, onSent);
+    const message: Message = { type: 'dead', node: name, from: reason === 'leave' ? name : '', incarnation };
+    this.#queue.add(name, encodeMessage(message), onSent);
+    return message;
   }
 
   /**

@@ -1,4 +1,5 @@
 import { PAUSE_MS } from '../lag.ts';
+import type { Message } from '../memberlist/messages.ts';
 import type { Awareness } from './awareness.ts';
 import type { SwimContext } from './context.ts';
 import type { Exchange } from './exchange.ts';
@@ -86,8 +87,16 @@ export class PeriodicTasks {
       this.#gossip(later);
       this.#context.timers.at(later + (reason === 'stop' ? STOP_GOSSIP_MS : LEAVE_GOSSIP_MS), repeat);
     };
-    if (reason === 'stop') this.#tellStartingMembers();
     repeat(now);
+  }
+
+  /** Gossip can miss a member. One that is starting must not end its standby while this host restarts. */
+  tellStartingMembers(stop: Message): void {
+    const { table, membership, sender } = this.#parts;
+    for (const peer of table.all()) {
+      const isStarting = peer.meta !== null && hasCapability({ meta: peer.meta }, CAPABILITY.starting);
+      if (peer !== membership.self && isUp(peer) && isStarting) sender.sendPlain(peer.addr, [stop], peer);
+    }
   }
 
   /**
@@ -132,17 +141,6 @@ export class PeriodicTasks {
       return isUp(peer) || (peer.state === 'dead' && now - peer.stateChangeMs <= gossipToTheDeadMs);
     });
     for (const peer of targets) sender.gossip(now, peer);
-  }
-
-  /** Gossip can miss a member. One that is starting must not end its standby while this host restarts. */
-  #tellStartingMembers(): void {
-    const { table, membership, sender } = this.#parts;
-    const { self } = membership;
-    const stop = { type: 'dead', node: self.name, from: '', incarnation: self.incarnation } as const;
-    for (const peer of table.all()) {
-      const isStarting = peer.meta !== null && hasCapability({ meta: peer.meta }, CAPABILITY.starting);
-      if (peer !== self && isUp(peer) && isStarting) sender.sendPlain(peer.addr, [stop], peer);
-    }
   }
 
   #pushPull(now: number): void {

@@ -296,11 +296,12 @@ export class Swim implements SwimNode {
       if (!isDone) this.#events.push({ type: 'leave-done' });
       isDone = true;
     };
-    this.#membership.leave(now, reason, done);
+    const message = this.#membership.leave(now, reason, done);
     // A member that has left doesn't report failures.
     this.#prober.abandon();
     if (this.#table.upCount === 0) done();
     this.#timers.at(now + this.#settings.leaveTimeoutMs, done);
+    if (reason === 'stop') this.#periodicTasks.tellStartingMembers(message);
     this.#periodicTasks.gossipLeave(now, reason, () => !isDone && this.#membership.hasLeft);
   }
 

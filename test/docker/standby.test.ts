@@ -80,10 +80,8 @@ rootTest(
     t.strictSame(await running(), ['beside', 'db', 'web']);
 
     const { systemd } = service;
-    const show = async (name: string): Promise<string> =>
-      (await systemd.run('systemctl', 'show', '--value', '-p', name, 'overlayd')).trim();
     const untilState = (state: string): Promise<unknown> =>
-      until(`overlayd is ${state}`, 60_000, async () => (await show('ActiveState')) === state);
+      until(`overlayd is ${state}`, 60_000, async () => (await service.property('ActiveState')) === state);
     const runOnce = (): Promise<Finished> =>
       engine.tryDocker('run', '--rm', '--network', 'blue', IMAGE, 'sh', '-c', ':');
 
@@ -93,7 +91,7 @@ rootTest(
     await systemd.run('systemctl', 'restart', '--no-block', 'overlayd', 'slow');
     await untilState('inactive');
     await engine.docker('rm', '-f', 'db');
-    t.equal(await show('ActiveState'), 'inactive', 'a removal does not wait for that unit');
+    t.equal(await service.property('ActiveState'), 'inactive', 'a removal does not wait for that unit');
     let isAnswered = false;
     const waiting = runOnce().finally(() => (isAnswered = true));
     await until('the standby script holds the call', 60_000, async () => {
@@ -103,10 +101,10 @@ rootTest(
     t.match(await waiting, { status: 0 }, 'a call waits while the start of overlayd is queued');
 
     await untilState('active');
-    const restarts = Number(await show('NRestarts'));
+    const restarts = Number(await service.property('NRestarts'));
     let during: Promise<Finished> | undefined;
     await service.kill(() => void (during = runOnce()));
-    t.equal(Number(await show('NRestarts')), restarts + 1, 'systemd has replaced a dead daemon');
+    t.equal(Number(await service.property('NRestarts')), restarts + 1, 'systemd has replaced a dead daemon');
     t.match(await during, { status: 0 }, 'a call waits while overlayd restarts after a crash');
   },
 );

@@ -127,9 +127,14 @@ export class SystemdService {
     await this.systemd.run('systemctl', 'stop', UNIT);
   }
 
+  /** Returns a property of the unit, as `systemctl show` prints it. */
+  async property(name: string): Promise<string> {
+    return (await this.systemd.run('systemctl', 'show', '--value', '-p', name, UNIT)).trim();
+  }
+
   /** Descriptors that systemd holds for it. */
   async held(): Promise<number> {
-    return Number(await this.#property('NFileDescriptorStore'));
+    return Number(await this.property('NFileDescriptorStore'));
   }
 
   /** Of the process, as the kernel has them. */
@@ -141,24 +146,20 @@ export class SystemdService {
   /** The main process is the launcher, which ends with the daemon, unless a drop-in has replaced it. */
   async #daemonPid(): Promise<string> {
     // A test may have restarted the unit by itself. To `kill`, the PID 0 means the caller's process group.
-    this.#mainPid = await this.#property('MainPID');
+    this.#mainPid = await this.property('MainPID');
     if (this.#mainPid === '0') throw new Error('the service has no main process');
-    if (!(await this.#property('ExecStart')).includes('launch.sh')) return this.#mainPid;
+    if (!(await this.property('ExecStart')).includes('launch.sh')) return this.#mainPid;
     return (await this.systemd.run('pgrep', '-P', this.#mainPid)).trim();
   }
 
   async #renewed(): Promise<void> {
     await until('the service is up', UP_MS, async () => {
-      const pid = await this.#property('MainPID');
-      if (pid === '0' || pid === this.#mainPid || (await this.#property('ActiveState')) !== 'active')
+      const pid = await this.property('MainPID');
+      if (pid === '0' || pid === this.#mainPid || (await this.property('ActiveState')) !== 'active')
         return false;
       this.#mainPid = pid;
       return true;
     });
-  }
-
-  async #property(name: string): Promise<string> {
-    return (await this.systemd.run('systemctl', 'show', '--value', '-p', name, UNIT)).trim();
   }
 
   async #story(): Promise<string> {

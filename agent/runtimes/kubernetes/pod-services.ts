@@ -2,9 +2,8 @@
  * Tells the flow log which addresses kube-proxy translates to pods. A client's port reports such a connection
  * twice: first with the Service's address, and again with the backend, after DNAT has sent the packet back.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
+import { getOrInsert, grouped } from '../../../proto/maps.ts';
 import { matcherOf } from './policy/blocks.ts';
-import { grouped } from './policy/cluster-index.ts';
 import { objectsOf } from './policy/cluster-objects.ts';
 import type { ClusterObjects } from './policy/cluster-objects.ts';
 import { nameOf } from './policy/network-policy.ts';

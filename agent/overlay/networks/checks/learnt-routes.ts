@@ -6,7 +6,7 @@
  * during the handover from version 0.7.0. Its route lets all later packets pass the filter, so the container
  * can renew the route for ever.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
+import { grouped } from '../../../../proto/maps.ts';
 import { cidrContains, lengthOf } from '../../../../proto/prefix.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
@@ -24,10 +24,18 @@ const PREFIXES_PER_FIX = 8;
 
 /** Throws OverlaydError. */
 export function checkLearntRoutes(): Finding[] {
-  const addresses = byDevice(rtnetlink.addresses().filter(({ family }) => family === 6));
-  const routes = byDevice(rtnetlink.routes().filter(({ family }) => family === 6));
+  const addresses = grouped(
+    rtnetlink.addresses().filter(({ family }) => family === 6),
+    ({ device }) => device,
+  );
+  const routes = grouped(
+    rtnetlink.routes().filter(({ family }) => family === 6),
+    ({ device }) => device,
+  );
 
   return [...routes].flatMap(([device, candidates]) => {
+    if (device === undefined) return [];
+
     const own = addresses.get(device) ?? [];
     // overlayd generates no link-local address, so the operator has turned IPv6 autoconfiguration on.
     if (own.some(({ scope }) => scope === SCOPE.link)) return [];
@@ -64,13 +72,4 @@ function findingFor(name: string, routes: readonly ListedRoute[], hasLearntAddre
     what: `this host has learnt IPv6 routes from a container on ${name}, which can therefore receive the host's traffic and reach its programs: ${listed(described)}`,
     cure: `Run ${commands.map((command) => `"${command}"`).join(', then ')}.`,
   };
-}
-
-function byDevice<T extends { readonly device?: number | undefined }>(
-  entries: readonly T[],
-): Map<number, T[]> {
-  const groups = new Map<number, T[]>();
-  for (const entry of entries)
-    if (entry.device !== undefined) getOrInsert(groups, entry.device, () => []).push(entry);
-  return groups;
 }

@@ -1,5 +1,5 @@
 /** Answers the compiler's questions about one state of the cluster. Each index is built at its first use. */
-import { getOrInsert } from '../../../../proto/maps.ts';
+import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { matcherOf } from './blocks.ts';
 import type { Address } from './blocks.ts';
 import { nameOf } from './network-policy.ts';
@@ -127,10 +127,4 @@ function backendsOf({ pods, services, slices, subnets }: ClusterState): Backends
     ),
     leaving,
   };
-}
-
-export function grouped<Key, Item>(items: Iterable<Item>, keyOf: (item: Item) => Key): Map<Key, Item[]> {
-  const groups = new Map<Key, Item[]>();
-  for (const item of items) getOrInsert(groups, keyOf(item), () => []).push(item);
-  return groups;
 }

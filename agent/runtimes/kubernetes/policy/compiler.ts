@@ -5,13 +5,13 @@
  * The result does not depend on the order of the objects, so a new list from the API server changes no rule
  * and no set.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
+import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { THIS_HOST } from '../../../../proto/policy/declared.ts';
 import type { CompiledRules } from '../../../../proto/policy/declared.ts';
 import { PORT_RULES_MAX } from '../../../../proto/policy/rows.ts';
 import type { Direction, PolicyRule } from '../../../../proto/policy/rows.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
-import { ClusterIndex, grouped } from './cluster-index.ts';
+import { ClusterIndex } from './cluster-index.ts';
 import type { ClusterState } from './cluster-index.ts';
 import { nameOf } from './network-policy.ts';
 import type { NetworkPolicyRule } from './network-policy.ts';

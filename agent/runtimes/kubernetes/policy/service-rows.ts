@@ -10,9 +10,8 @@
  * A running connection that is judged twice needs no row for its ClusterIP, so it outlives its backend's
  * place in the Service (`running` in proto/policy/rows.ts).
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
+import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { matcherOf } from './blocks.ts';
-import { grouped } from './cluster-index.ts';
 import type { Backend, ClusterIndex, Frontend } from './cluster-index.ts';
 import { EVERYWHERE } from './network-policy.ts';
 import type { NetworkPolicyRule } from './network-policy.ts';
