@@ -1,6 +1,6 @@
 /** The systemd unit: what the daemon relies on is in it, and systemd takes it. */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { constant, loadCore } from '../../agent/datapath/dataplane/shared/core.ts';
@@ -48,6 +48,20 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   // Interface names of 15 characters in LISTEN_FDNAMES; execve(2): MAX_ARG_STRLEN. Longer, the service could
   // not start.
   t.ok('LISTEN_FDNAMES='.length + held * 16 < 128 * 1024);
+});
+
+void tap.test('no unit makes systemd mount on a file of the kernel, which SELinux forbids', async (t) => {
+  const units = readdirSync(PACKAGING).filter((name) => /\.(service|socket)$/.test(name));
+  const mounts = units.flatMap(
+    (name) =>
+      readFileSync(new URL(name, PACKAGING), 'utf8').match(/^(\w+Paths|TemporaryFileSystem)=.*/gm) ?? [],
+  );
+  const paths = mounts.flatMap((line) => line.match(/(?<=[= :+-])\/(proc|sys)\/[^\s:]+/g) ?? []);
+  t.ok(paths.includes('/proc/sys/net/ipv4/conf'));
+  t.strictSame(
+    paths.filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile()),
+    [],
+  );
 });
 
 rootTest('5.7 systemd-analyze verify', missing(['systemd-analyze']), async (t) => {

@@ -6,6 +6,11 @@ type Read = (path: string) => string;
 
 const FORWARDING = { 4: 'net.ipv4.ip_forward', 6: 'net.ipv6.conf.all.forwarding' } as const;
 /**
+ * The same switches, in the directories that the systemd unit makes writable. Under SELinux, systemd cannot
+ * make the single file `ip_forward` writable.
+ */
+const WRITABLE_FORWARDING = { 4: 'net.ipv4.conf.all.forwarding', 6: FORWARDING[6] } as const;
+/**
  * The setting that lets one interface forward while the global one is off. That of IPv6 exists since Linux
  * 6.17.
  */
@@ -26,7 +31,7 @@ export function forwardingFix(family: 4 | 6, read: Read = readFile): string | un
 
 /** Throws the system's error. */
 export function checkForwardingIsWritable(family: 4 | 6): void {
-  accessSync(pathOf(FORWARDING[family]), constants.W_OK);
+  accessSync(pathOf(WRITABLE_FORWARDING[family]), constants.W_OK);
 }
 
 /**
@@ -34,7 +39,7 @@ export function checkForwardingIsWritable(family: 4 | 6): void {
  * system's error.
  */
 export function writeForwarding(family: 4 | 6, isOn: boolean, routers: readonly string[] = []): void {
-  writeFileSync(pathOf(FORWARDING[family]), isOn ? '1' : '0');
+  writeFileSync(pathOf(WRITABLE_FORWARDING[family]), isOn ? '1' : '0');
   for (const device of routers)
     writeFileSync(pathOf(settingOf(device, DEVICE_FORWARDING[family], family)), '1');
 }
