@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# archive.sh amd64|arm64 DIRECTORY: writes the archive for distributions without dpkg into DIRECTORY. Run it
+# archive.sh amd64|arm64 DIRECTORY: writes the archive for other distributions into DIRECTORY. Run it
 # after the build. The archive has the files of the Debian package, with Node.js, and install.sh as "install".
 set -euo pipefail
 umask 022

@@ -8,23 +8,11 @@
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
-usage() {
-  echo "usage: $0 [--arch amd64|arm64] [DIRECTORY]" >&2
-  exit 2
-}
-architecture=$(dpkg --print-architecture)
-case ${1:-} in
-  --arch=*) architecture=${1#*=} && shift ;;
-  --arch) architecture=${2:-} && shift 2 || usage ;;
-esac
-[[ $# -le 1 && ${1:-} != -* ]] || usage
-[[ $architecture = amd64 || $architecture = arm64 ]] || usage
-directory=$(cd "${1:-.}" && pwd)
+. "$here/package-arguments.sh"
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 chmod 755 "$tree"
 "$here/tree.sh" "$tree" bundled "${architecture/amd64/x64}"
-version=$(sed -n 's/^  "version": "\(.*\)",$/\1/p' "$here/../package.json")
 
 maintainer=${DEB_MAINTAINER:-the overlayd project <overlayd@localhost>}
 documents=$tree/usr/share/doc/overlayd

@@ -1,9 +1,9 @@
 #!/bin/sh
 # host TASK [ROOT [PREVIOUS_VERSION]]: the steps of installing and uninstalling that install.sh, uninstall.sh
-# and the Debian package share. With ROOT they apply to the files of a host that is not running.
+# and the packages share. With ROOT they apply to the files of a host that is not running.
 #
-#   added     after the files were put in place: configuration, sockets, and files for network managers and
-#             firewalls. The sockets are enabled only if the installer has created
+#   added     after the files were put in place: configuration, SELinux module, sockets, and files for network
+#             managers and firewalls. The sockets are enabled only if the installer has created
 #             /opt/overlayd/first-installation, so an upgrade keeps the operator's choices
 #   advise    prints the next step for the operator
 #   activate  restarts the service if it is running and the new program accepts its configuration; otherwise
@@ -42,6 +42,31 @@ is_config_accepted() {
   return 1
 }
 
+# Prints a value of SELinux's configuration, or nothing.
+selinux_setting() { # KEY
+  sed -n "s/^[[:space:]]*$1=[[:space:]\"]*\([[:alnum:]_.-]*\).*/\1/p" "$root/etc/selinux/config" 2>/dev/null | head -n 1
+}
+# For a host that is not running, semodule must neither choose nor reload this machine's policy.
+run_semodule() { # ARGUMENT...
+  [ -z "$root" ] || set -- --noreload --path "$root" --store "$(selinux_setting SELINUXTYPE)" "$@"
+  PATH=$PATH:/usr/sbin:/sbin semodule "$@"
+}
+# The configuration decides, and not the running kernel, so that the module is there at the next boot too.
+load_selinux_module() {
+  selinux_setting SELINUX | grep -qixE 'enforcing|permissive' || return 0
+  echo "Loading overlayd's SELinux module, which can take half a minute ..."
+  run_semodule -i "$root/opt/overlayd/selinux/overlayd.cil" && return
+  echo 'The SELinux module was not loaded, so containers can lose traffic while overlayd restarts. Correct the cause, and run:' >&2
+  echo '  semodule -i /opt/overlayd/selinux/overlayd.cil' >&2
+}
+# SELinux may have been turned off since the installation.
+remove_selinux_module() {
+  [ -e "$root/etc/selinux/config" ] || return 0
+  run_semodule --list-modules=full 2>/dev/null | grep -qE '^400 +overlayd ' || return 0
+  echo "Removing overlayd's SELinux module, which can take half a minute ..."
+  run_semodule -r overlayd || echo 'The SELinux module was not removed. Correct the cause, and run "semodule -r overlayd".' >&2
+}
+
 added() {
   # The file is not a conffile of the package, because dpkg would stop an upgrade to ask about an edited one.
   [ -e "$root/etc/overlayd/overlayd.yaml" ] ||
@@ -49,6 +74,9 @@ added() {
 
   # This writes the code caches, which a package that was built on another architecture lacks.
   [ -n "$root" ] || { /opt/overlayd/overlayd --version && /opt/overlayd/overlayd run --help; } >/dev/null || true
+
+  # This comes before the sockets start, because systemd needs the module for the link of the standby socket.
+  load_selinux_module
 
   # The first release put its units into /etc, where they would override the current ones.
   if grep -qs 'Installed by packaging/install.sh' "$units/overlayd.service"; then
@@ -133,6 +161,11 @@ release() {
   elif ! /opt/overlayd/cleanup release $flags; then
     forced='/opt/overlayd/uninstall --force'
     [ ! -e /var/lib/dpkg/info/overlayd.prerm ] || forced='OVERLAYD_FORCE=1 apt remove overlayd'
+    if [ -e /opt/overlayd/rpm ]; then
+      forced='OVERLAYD_FORCE=1 dnf remove overlayd'
+      # The refusal does not stop the rest of dnf's transaction.
+      echo 'If dnf now removes iptables-nft as unused, install that package again, because overlayd needs it.' >&2
+    fi
     echo 'overlayd was not removed. To disconnect the containers and uninstall anyway:' >&2
     echo "  $forced" >&2
     exit 1
@@ -162,6 +195,7 @@ removed() {
     echo "The interfaces and firewall rules of overlayd may remain until the next boot." >&2
   rm -f "$units"/*.wants/overlayd* "$networkd" "$manager" "$root/run/systemd/network/05-overlayd.network"
   reload_manager
+  remove_selinux_module
   remove_definition "$profile" '^### tuple .* overlayd ' "$root"/etc/ufw/user*.rules
   remove_definition "$service" 'service.*"overlayd"' "$root"/etc/firewalld/*/*.xml
   rm -rf "$root"/run/docker/plugins/overlayd.sock* "$root/run/docker/plugins/overlayd" \

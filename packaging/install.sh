@@ -14,13 +14,15 @@ refuse() {
 }
 refuse_node() {
   refuse "$1" "Install Node.js $needed or newer for all users, such as in /usr/local." \
-    'Or use a package with its own Node.js: the archive of a release, or the Debian package (npm run deb).'
+    'Or use a package with its own Node.js: the archive of a release, the Debian package (npm run deb) or the RPM (npm run rpm).'
 }
 
 [ -n "$root" ] || [ "$(id -u)" = 0 ] || refuse 'Installing overlayd needs root. Run this command with sudo.'
 # The list of files stays until the package is purged; the script prerm is deleted when it is removed.
 [ ! -e "$root/var/lib/dpkg/info/overlayd.prerm" ] ||
   refuse 'overlayd is installed as a Debian package. Upgrade that package, or run "apt remove overlayd" first.'
+[ ! -e "$root/opt/overlayd/rpm" ] ||
+  refuse 'overlayd is installed as an RPM package. Upgrade that package, or run "rpm -e overlayd" first.'
 
 build_tree() {
   needed=$(sed -n 's/.*"node": ">=\(.*\)".*/\1/p' "$here/../package.json")

@@ -32,8 +32,8 @@ repository=${registry:+${registry%/}/}overlayd
   refuse "\"$registry\" is not the name of a registry. Write it without a scheme, such as registry.example/team."
 [ -z "$(ls -A "$directory" 2>/dev/null)" ] || refuse "$directory is not empty. Delete it, or name another directory."
 [ -z "${NODE_DIST:-}" ] || refuse 'A release contains the pinned Node.js, which its SBOM names. Unset NODE_DIST.'
-for program in dpkg-deb apt-get helm; do
-  command -v "$program" >/dev/null || refuse "A release needs $program. Build it on Debian or Ubuntu, with Helm installed."
+for program in dpkg-deb apt-get rpmbuild helm; do
+  command -v "$program" >/dev/null || refuse "A release needs $program. Build it on Debian or Ubuntu, with Helm and the package rpm installed."
 done
 version=$(node -p 'require(process.argv[1]).version' "$here/../package.json")
 
@@ -55,8 +55,9 @@ step 'the image'
 "$here/image.sh" "overlayd-$version-image.tar" "$repository" amd64 arm64 >/dev/null
 node "$here/sbom.js" "overlayd-$version-image.tar" >"overlayd-$version.cdx.json"
 for architecture in amd64 arm64; do
-  step "the Debian package and the archive for $architecture"
+  step "the Debian package, the RPM and the archive for $architecture"
   "$here/deb.sh" --arch "$architecture" . >/dev/null
+  "$here/rpm.sh" --arch "$architecture" . >/dev/null
   "$here/archive.sh" "$architecture" .
 done
 sha256sum -- * >"$work/SHA256SUMS"

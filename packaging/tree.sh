@@ -55,7 +55,7 @@ install -m 755 "$here/launch.sh" "$program/launch"
 install -m 755 "$here/sweep.sh" "$program/sweep"
 install -m 755 "$here/reload.sh" "$program/reload"
 install -m 755 "$here/host.sh" "$program/host"
-cp -r "$here/network" "$here/firewall" "$program/"
+cp -r "$here/network" "$here/firewall" "$here/selinux" "$program/"
 install -d "$out/usr/bin"
 ln -s ../../opt/overlayd/overlayd "$out/usr/bin/overlayd"
 

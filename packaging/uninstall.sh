@@ -24,6 +24,10 @@ if [ -e "$root/var/lib/dpkg/info/overlayd.prerm" ]; then
   echo 'overlayd was installed as a Debian package. Use "apt remove overlayd" or "apt purge overlayd".' >&2
   exit 1
 fi
+if [ -e "$root/opt/overlayd/rpm" ]; then
+  echo 'overlayd was installed as an RPM package. Use "rpm -e overlayd".' >&2
+  exit 1
+fi
 
 if [ -e "$root/opt/overlayd/files" ]; then
   "$root/opt/overlayd/host" removed "$root"

@@ -20,7 +20,7 @@ jobs:
         with: { node-version: 24, package-manager-cache: false }
       - run: npm audit --audit-level=high
       - uses: azure/setup-helm@v4
-      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring skopeo
+      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring rpm skopeo
       - run: packaging/release-notes.sh "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: npm run release -- --registry "ghcr.io/$GITHUB_REPOSITORY_OWNER"
         env:

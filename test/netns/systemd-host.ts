@@ -111,6 +111,19 @@ umount -l /mnt
 ${boot('$1/units:', CONFINED)}
 `;
 
+/** A journald that has nothing to do with this machine's kernel log, audit log or /dev/log. */
+export const JOURNAL_UNIT = `[Unit]
+DefaultDependencies=no
+[Service]
+Type=notify
+ExecStartPre=/bin/mkdir -p /run/systemd/journald.conf.d
+ExecStartPre=/bin/sh -c 'printf "[Journal]\\\\nStorage=volatile\\\\nReadKMsg=no\\\\nAudit=\\\\n" >/run/systemd/journald.conf.d/test.conf'
+ExecStart=/lib/systemd/systemd-journald
+StandardOutput=null
+PrivateDevices=yes
+RestrictAddressFamilies=AF_UNIX
+`;
+
 /** True for a copy of this machine's disk. `system` is the root directory of another system to copy. */
 export type Disk = boolean | { readonly system: string };
 

@@ -14,7 +14,7 @@ import type { Finished } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { callPlugin, cniCall } from '../netns/plugin-script.ts';
-import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
+import { JOURNAL_UNIT, SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 import { filesAndUnits, kernelObjects } from './leftovers.ts';
 import { checkProgramFiles } from './program-files.ts';
@@ -25,19 +25,6 @@ const PACKAGING = fileURLToPath(new URL('../../../packaging/', import.meta.url))
 const CONFIG = '/etc/overlayd/overlayd.yaml';
 const POLICY = '/usr/sbin/policy-rc.d';
 const RELEASE = '44cb0b2';
-
-/** A journald that has nothing to do with this machine's kernel log, audit log or /dev/log. */
-const JOURNAL_UNIT = `[Unit]
-DefaultDependencies=no
-[Service]
-Type=notify
-ExecStartPre=/bin/mkdir -p /run/systemd/journald.conf.d
-ExecStartPre=/bin/sh -c 'printf "[Journal]\\\\nStorage=volatile\\\\nReadKMsg=no\\\\nAudit=\\\\n" >/run/systemd/journald.conf.d/test.conf'
-ExecStart=/lib/systemd/systemd-journald
-StandardOutput=null
-PrivateDevices=yes
-RestrictAddressFamilies=AF_UNIX
-`;
 
 async function buildPackage(packaging: string, directory: string): Promise<string> {
   mkdirSync(directory, { recursive: true });

@@ -56,8 +56,9 @@ let pushCommand = '';
 
 rootTest('a release has every download, with checksums and an SBOM', problem, async (t) => {
   const argv = [join(ROOT, 'packaging/release.sh'), '--registry', REGISTRY, RELEASE];
-  // The usual compression of the Debian packages would take minutes.
-  const env = ['env', '-u', 'SOURCE_DATE_EPOCH', 'DPKG_DEB_COMPRESSOR_TYPE=none', `IMAGE_SOURCE=${SOURCE}`];
+  // The usual compression of the packages would take minutes.
+  const uncompressed = ['DPKG_DEB_COMPRESSOR_TYPE=none', 'RPM_PAYLOAD=w.ufdio'];
+  const env = ['env', '-u', 'SOURCE_DATE_EPOCH', ...uncompressed, `IMAGE_SOURCE=${SOURCE}`];
   const { status, stdout, stderr } = await run([...env, ...argv], 900_000);
   t.equal(status, 0, stderr);
   pushCommand = /^ +(.*release-push\.sh .*)/m.exec(stdout)![1]!;
@@ -66,12 +67,24 @@ rootTest('a release has every download, with checksums and an SBOM', problem, as
       `overlayd_${VERSION}_${arch}.deb`,
       `${NAME}-linux-${arch}.tar.gz`,
     ]),
+    ...['x86_64', 'aarch64'].map((machine) => `${NAME}-1.${machine}.rpm`),
     ...['-image.tar', '.tgz', '.cdx.json'].map((suffix) => NAME + suffix),
     'overlayd.yaml',
   ].sort();
   t.strictSame(readdirSync(RELEASE).sort(), ['SHA256SUMS', ...files]);
   const checked = runNow(['env', '-C', RELEASE, 'sha256sum', '--check', 'SHA256SUMS']);
   t.strictSame(checked.trim().split('\n').sort(), files.map((name) => `${name}: OK`).sort());
+
+  for (const machine of ['x86_64', 'aarch64']) {
+    const query = ['rpm', '--dbpath', t.testdir(), '-qp', '--queryformat', '%{ARCH} [%{FILENAMES} ]'];
+    const listed = runNow([...query, file(`${NAME}-1.${machine}.rpm`)]);
+    t.match(
+      listed,
+      new RegExp(
+        `^${machine} .*koffi.*linux.${machine === 'x86_64' ? 'x64' : 'arm64'}.* /usr/lib64/wireshark/`,
+      ),
+    );
+  }
 
   const sbom = readFileSync(file(`${NAME}.cdx.json`), 'utf8');
   const { serialNumber, components } = JSON.parse(sbom) as {

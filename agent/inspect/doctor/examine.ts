@@ -9,7 +9,11 @@ import type { ApiClient } from '../../platform/api/client.ts';
 import { chooseConfigFile } from '../../platform/config/files/default-file.ts';
 import type { Environment } from '../../platform/config/environment.ts';
 import { loadConfig } from '../../platform/config/load.ts';
-import { DEFAULT_DOCKER_PLUGIN, DEFAULT_DOCKER_SOCKET } from '../../platform/config/defaults.ts';
+import {
+  DEFAULT_CONFIG,
+  DEFAULT_DOCKER_PLUGIN,
+  DEFAULT_DOCKER_SOCKET,
+} from '../../platform/config/defaults.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { hasEgress, withoutDefaultGateways } from '../../runtimes/docker/driver/idle-gateway.ts';
@@ -42,7 +46,9 @@ import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { ipamApi } from '../../overlay/ipam/api.ts';
 import { checkPortsFree, checkSeeds } from '../../cluster/gossip/port-checks.ts';
 import { checkLimits, checkRights, checkTun } from '../../datapath/dataplane/checks.ts';
+import { checkSelinux } from './selinux-checks.ts';
 import { checkUnits } from './unit-checks.ts';
+import { checkUnitFailure } from './unit-failure.ts';
 
 export interface ExamineOptions extends Pick<AbsenceOptions, 'unitConfig' | 'hasService'> {
   readonly client: ApiClient;
@@ -67,6 +73,7 @@ export async function examine(options: ExamineOptions): Promise<Finding[]> {
   const configFile = chooseConfigFile(options.configFile, options.environment, options.unitConfig).path;
   useSettingSources({ flags: [], environment: options.environment, file: configFile });
   const { findings, own, isDaemonUp } = await examineDaemon(options, configFile);
+  findings.push(...(await checkSelinux()));
   if (options.dockerSocket === 'none') return withCauses(sorted(findings));
   const configured = options.environment['OVERLAYD_DOCKER_SOCKET'] || valueIn(configFile, 'docker-socket');
   const usesDocker = options.dockerSocket !== undefined || configured !== 'none';
@@ -130,6 +137,9 @@ async function examineAbsent(error: OverlaydError, options: AbsenceOptions): Pro
   if (kind === 'hung') return { findings: [daemon], own: NO_FACTS, isDaemonUp: true };
   const { findings, own } = await withoutDaemon(options.environment, options.configFile);
   if (kind === 'elsewhere') return { findings: [daemon, ...findings], own, isDaemonUp: false };
+  const { configFile, unitConfig = DEFAULT_CONFIG } = options;
+  if (configFile === undefined || configFile === unitConfig)
+    findings.push(...(await checkUnitFailure(kind === 'new-host' ? 'enrol' : 'restart')));
   if (kind === 'new-host') {
     // There is no cluster yet, neither an open one nor one that has not admitted this host.
     const others = findings.filter(({ check }) => check !== 'open-cluster' && check !== 'membership');
@@ -149,12 +159,13 @@ async function examineAbsent(error: OverlaydError, options: AbsenceOptions): Pro
 const preventsStart = ({ check, severity }: Finding): boolean =>
   severity === 'error' && (check === 'config' || check === 'port');
 
-/** The findings that explain why a daemon with this configuration does not start. */
+/** The findings that explain why `init` or `join` could not start the service. */
 export async function startProblems(
   environment: Environment,
   configFile: string | undefined,
 ): Promise<Finding[]> {
-  return (await withoutDaemon(environment, configFile)).findings.filter(preventsStart);
+  const { findings } = await withoutDaemon(environment, configFile);
+  return [...(await checkUnitFailure('enrol')), ...findings.filter(preventsStart)];
 }
 
 function readiness({ ready, notReady = 'alone' }: Status): Finding[] {

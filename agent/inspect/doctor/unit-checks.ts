@@ -7,6 +7,7 @@ import { CAUSE } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { output } from './command.ts';
+import { LOAD_MODULE } from './selinux-checks.ts';
 
 const SYSTEMD = '/run/systemd/system';
 const UNITS = ['docker.service', 'overlayd.service', 'overlayd-standby.socket'];
@@ -57,8 +58,9 @@ function checkStartOrder(docker: string, own: string, isDaemonUp: boolean): Find
   if (own.includes('LoadState=masked'))
     return finding('overlayd.service is masked', 'systemctl unmask overlayd');
   if (!isLoaded(own)) {
-    const fix = 'Install it with "npm run install-host" or the Debian package.';
-    return finding('overlayd.service is not installed', fix);
+    const fix = 'Install it with "npm run install-host" or a package.';
+    // systemd does not load a unit that has an invalid setting.
+    return finding('overlayd.service is not installed', fix, [CAUSE.cannotStart]);
   }
   if (own.includes('UnitFileState=disabled')) {
     // An operator who runs overlayd in the foreground has not asked for a start at boot.
@@ -96,13 +98,14 @@ export function judgeDescriptorStore(shown: string, pid: number, expected: numbe
   const fix =
     limit < expected
       ? `Run "systemctl edit overlayd" and raise FileDescriptorStoreMax, which is ${limit}, in the section [Service].`
-      : 'Look for the cause in "journalctl -b _PID=1". With SELinux, run "ausearch -m avc -c systemd" and allow the denied access.';
+      : `Look for the cause in "journalctl -b _PID=1". With SELinux, load overlayd's module with "${LOAD_MODULE}".`;
   return [
     {
       check: 'descriptor-store',
       severity: 'warn',
       what: `systemd has stored only ${held} of the daemon's ${expected} file descriptors, so containers can lose their carrier and DNS queries while overlayd restarts`,
       cure: `${fix} Then restart overlayd.`,
+      ...(limit >= expected && { possibleCauses: [CAUSE.noSelinuxModule] }),
     },
   ];
 }

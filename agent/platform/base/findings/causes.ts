@@ -40,8 +40,10 @@ export const CAUSE = {
   gossipFirewall: 'firewall/gossip',
   /** No daemon runs, and neither `init` nor `join` has been run. */
   newHost: 'new-host',
-  /** The configuration is invalid, or a port is taken. */
+  /** The configuration is invalid, a port is taken, or systemd cannot run the daemon. */
   cannotStart: 'cannot-start',
+  /** SELinux lacks overlayd's policy module. */
+  noSelinuxModule: 'no-selinux-module',
 } as const;
 
 export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`;

@@ -126,6 +126,7 @@ export const CHECKS = {
   routed: ['Containers cannot reach a routed network.', 'routing.md'],
   router: ['Traffic cannot reach a host behind a router.', '../guides/home.md'],
   seed: ['A host in the setting `join` is unreachable, or refuses this host.'],
+  selinux: ["SELinux lacks overlayd's policy module.", 'installation.md#selinux'],
   services: ['A service has no working backend, or exceeds a limit.', 'services.md'],
   session: ['Two hosts cannot exchange encrypted traffic.', 'encryption.md'],
   'state-dir': ['The state directory is not writable, or other users can access it.'],
@@ -140,6 +141,7 @@ export const CHECKS = {
     'Podman created an unencrypted network, perhaps by mistake.',
     'podman.md#encrypted-networks',
   ],
+  unit: ['systemd fails to start the service before the daemon runs.'],
   version: ['Another host runs an incompatible version of overlayd.', 'versions.md'],
   workers: [
     'The packet thread is stalled, was restarted, or is saturated while another core is idle.',
