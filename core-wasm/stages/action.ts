@@ -45,7 +45,10 @@ export const REWRITE_NAT: u32 = 8;
 export const REWRITE_QUOTE: u32 = 16;
 /** Turn the TCP segment into a reset. */
 export const REWRITE_RESET: u32 = 32;
-/** Move the TCP acknowledgement number out of any window (nat/alias.ts). */
+/**
+ * Turn the TCP segment into an ACK whose number is outside any window. A client that waits for its SYN-ACK
+ * answers with a reset, and Linux 5.6 or newer then repeats its first SYN at once.
+ */
 export const REWRITE_WRONG_ACK: u32 = 64;
 /** With REWRITE_NAT: the client's port is replaced by an alias, which policy judges in its place. */
 export const REWRITE_ALIAS: u32 = 128;

@@ -13,7 +13,7 @@
  * tracking table.
  */
 import { word } from '../../formats/checksum';
-import { PROTOCOL_TCP } from '../../formats/tcp';
+import { PROTOCOL_TCP, TCP_RST } from '../../formats/tcp';
 import { nowSeconds } from '../../memory/config';
 import { count } from '../../memory/count';
 import { COUNTER_BALANCED } from '../../memory/counters';
@@ -22,6 +22,7 @@ import {
   REASON_FLOWS_FULL,
   REASON_FLOW_RATE,
   REASON_MEMBER_GONE,
+  REASON_MEMBER_REFUSED,
   REASON_NONE,
   REASON_NOT_ROUTED,
   REASON_NO_MEMBER,
@@ -91,6 +92,7 @@ import {
   opensConnection,
   parseTuple,
   parseQuote,
+  tcpFlagsOf,
 } from '../parse/tuple';
 import { Packet, sourceMac } from '../parse/packet';
 import { HOP_FOUND, HOP_PENDING, HOP_UNREACHABLE, forwardToNextHop, resolveNextHop } from '../route/next-hop';
@@ -127,6 +129,7 @@ export function loadBalance(packet: Packet, action: Action): u32 {
   }
   // Most packets follow another packet of their connection within the same second, and skip this block.
   if (!row || isOpening || connectionIsIdle(row) || connectionHas(row, BALANCED_REFUSED)) {
+    if (row && answersHiddenRefusal(packet, row)) return REASON_MEMBER_REFUSED;
     if (row && tuple.protocol != PROTOCOL_TCP && connectionIsIdle(row)) noteWaiting(packet.network, row);
     if (!row || needsBackend(packet, row, isOpening)) {
       if (!row && !connectionMayBegin()) return REASON_FLOW_RATE;
@@ -152,6 +155,11 @@ export function loadBalance(packet: Packet, action: Action): u32 {
   connectionTouch(row, segmentState(packet, CONNECTION_CLIENT_DONE));
   addConnection(action, row, false);
   return toBackend(packet, action, row);
+}
+
+/** True for the client's reset in reply to a wrong ACK (nat/failover.ts). No backend has that connection. */
+function answersHiddenRefusal(packet: Packet, row: usize): bool {
+  return connectionHas(row, BALANCED_REFUSED) && isUnanswered(row) && (tcpFlagsOf(packet) & TCP_RST) != 0;
 }
 
 /** Has hairpin/track.ts add rows for a container's direct UDP connections, so that they keep their ports. */

@@ -9,6 +9,9 @@
  *   the backend stops answering UDP        the connection leaves after 8 to 12 s if the backend is draining
  *                                          or was removed
  *
+ * A TCP client gets a wrong ACK in place of a hidden refusal, and so tries the next backend within
+ * milliseconds. The core keeps no copy of the SYN, so it cannot repeat it by itself.
+ *
  * Silence alone moves no connection, because many UDP protocols never reply. The delay lets a connection
  * survive a restart of the daemon on the backend's host. No connection leaves unless another backend accepts
  * new connections.

@@ -111,7 +111,7 @@ export function translateReply(packet: Packet, action: Action, clients: u32, row
   let closing = segmentState(packet, CONNECTION_CONTAINER_DONE);
   if (packet.tuple.protocol == PROTOCOL_TCP) {
     if (closing & CONNECTION_RESET) {
-      if (isUnanswered(row) && hidesRefusal(clients, row)) return REASON_MEMBER_REFUSED;
+      if (isUnanswered(row) && hidesRefusal(clients, row)) return promptRetry(packet, action, row);
     } else if (connectionIsIdle(row) && connectionIsExpired(row) && hasTcpHeader(packet)) {
       // The client of an expired connection gets a reset. The backend retransmits, and then gets a reset from
       // the client.
@@ -128,6 +128,14 @@ export function translateReply(packet: Packet, action: Action, clients: u32, row
   connectionTouch(row, CONNECTION_ANSWERED | closing);
   addConnection(action, row, true);
   natToClient(packet, action, row);
+  return REASON_NONE;
+}
+
+/** Replaces a hidden refusal with a segment that makes the client repeat its SYN without waiting a second. */
+function promptRetry(packet: Packet, action: Action, row: usize): u32 {
+  action.extras |= EXTRA_PROVISIONAL;
+  natToClient(packet, action, row);
+  action.rewrites |= REWRITE_WRONG_ACK;
   return REASON_NONE;
 }
 

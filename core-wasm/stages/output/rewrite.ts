@@ -41,16 +41,16 @@ export function rewrite(packet: Packet, action: Action): void {
   if (rewrites & REWRITE_SOURCE_MAC) storeMac(packet.frame + ETHERNET_SOURCE, action.sourceMac);
   if (rewrites & REWRITE_TTL) decrementTtl(packet);
   if (rewrites & REWRITE_NAT) applyNat(packet, action);
-  if (rewrites & REWRITE_WRONG_ACK) moveAcknowledgement(packet);
+  if (rewrites & REWRITE_WRONG_ACK) turnIntoWrongAck(packet);
 }
 
 /** No window exceeds 2^30 (RFC 7323 §2.3). */
-function moveAcknowledgement(packet: Packet): void {
+function turnIntoWrongAck(packet: Packet): void {
   const tcp = packet.frame + packet.transport;
-  const at = tcp + TCP_ACKNOWLEDGEMENT;
-  const before = headerSum(at, 4);
-  store32(at, load32(at) + 0x6000_0000);
-  if (!packet.csumStart) adjustChecksum(tcp + TCP_SUM, subtractWord(headerSum(at, 4), before));
+  const before = fold(sum(tcp, TCP_SIZE));
+  store32(tcp + TCP_ACKNOWLEDGEMENT, load32(tcp + TCP_ACKNOWLEDGEMENT) + 0x6000_0000);
+  store<u8>(tcp, TCP_ACK as u8, TCP_FLAGS);
+  if (!packet.csumStart) adjustChecksum(tcp + TCP_SUM, subtractWord(fold(sum(tcp, TCP_SIZE)), before));
 }
 
 function decrementTtl(packet: Packet): void {
