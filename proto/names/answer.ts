@@ -30,8 +30,7 @@ export interface LocalDomain {
 }
 
 /**
- * `networks` are in search order. `random` is in [0, 1) and selects which of several addresses is listed
- * first.
+ * `networks` are in search order. `random` is in [0, 1) and rotates the addresses of other containers.
  */
 export function answerQuery(
   message: Uint8Array,
@@ -71,15 +70,20 @@ function recordsFor(
   if (match === undefined || match === 'upstream') return undefined;
   // An empty response to MX makes a mail client use the address of the name (RFC 5321, section 5.1).
   const ofType = match.filter((ip) => type === (ip.includes(':') ? TYPE.aaaa : TYPE.a));
-  return rotated([...new Set(ofType)], random);
+  const others = new Set(ofType);
+  // A program that binds to its own name takes the first address.
+  const own = networks.flatMap(({ ownAddresses = [] }) => ownAddresses).filter((ip) => others.delete(ip));
+  return encoded([...own, ...rotated([...others], random)]);
 }
 
-/**
- * Yields the addresses from a random start. They are encoded lazily, because a response may hold only a few.
- */
-function* rotated(addresses: readonly string[], random: number): Generator<Uint8Array> {
+function rotated(addresses: readonly string[], random: number): string[] {
   const first = Math.floor(random * addresses.length);
-  for (const ip of [...addresses.slice(first), ...addresses.slice(0, first)]) {
+  return [...addresses.slice(first), ...addresses.slice(0, first)];
+}
+
+/** The addresses are encoded lazily, because a response may hold only a few. */
+function* encoded(addresses: readonly string[]): Generator<Uint8Array> {
+  for (const ip of addresses) {
     const bytes = ipToBytes(ip);
     if (bytes !== undefined) yield bytes;
   }

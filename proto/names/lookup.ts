@@ -21,6 +21,8 @@ export interface NamedNetwork {
   readonly name: string;
   /** The container's `--link TARGET:ALIAS` options on this network: the target of each alias. */
   readonly links?: ReadonlyMap<string, string>;
+  /** The container's own addresses on this network. A response lists them before all others. */
+  readonly ownAddresses?: readonly string[] | undefined;
   /** The addresses of both families for a name in lower case. Undefined if the name does not exist here. */
   readonly addresses: (name: string) => Match | undefined;
   /** The name of the container or service that has this address. */

@@ -19,8 +19,10 @@ dockerTest('each problem has its own message', async (t) => {
   await hosts.createNetwork('front', ['--subnet', '10.55.0.0/16']);
   await second.docker(...DRIVER, '--subnet', '10.56.0.0/16', 'blue');
   await first.docker(...DRIVER, '--subnet', '10.57.0.0/16', '--internal', 'vault');
-  const client = await first.run('client', 'front');
-  const web = await second.run('web', 'front', { args: ['--label', 'overlayd.service=shop'] });
+  const client = await first.run('client', 'front', { args: ['--network-alias=pair'] });
+  const web = await second.run('web', 'front', {
+    args: ['--label=overlayd.service=shop', '--network-alias=pair'],
+  });
   await second.run('db', 'blue');
   await first.run('secret', 'vault');
   await until(
@@ -39,6 +41,7 @@ dockerTest('each problem has its own message', async (t) => {
   );
   const cases: [args: string, status: number, output: RegExp][] = [
     ['client shop --port 80', 0, /h2: delivers the packet to web .*\nThe packet arrives\.\n$/],
+    ['client pair --port 80', 0, /h2: delivers the packet to web /],
     ['client shop', 0, /overlayd answers the ping itself/],
     [
       'client db --port 80',

@@ -66,7 +66,8 @@ export function targetOf(directory: Directory, senders: readonly Endpoint[], to:
 
 /**
  * Resolves a name as the sender's resolver does, and then on the other networks. An address of an IP version
- * that the sender has is preferred.
+ * that the sender has is preferred. For the sender's own service, that of another backend is preferred,
+ * because a packet to the sender's own address never reaches the network.
  */
 function resolve(directory: Directory, senders: readonly Endpoint[], name: string): string {
   const own = senders.flatMap(({ ips }) => ips);
@@ -74,7 +75,8 @@ function resolve(directory: Directory, senders: readonly Endpoint[], name: strin
   const addresses =
     resolveAsSender(directory, senders[0]!, name) ??
     networks.map((network) => directory.addressesOf(name, network)).find(({ length }) => length > 0);
-  const address = addresses?.find((ip) => ofFamily(own, ip) !== undefined) ?? addresses?.[0];
+  const usable = addresses?.filter((ip) => ofFamily(own, ip) !== undefined) ?? [];
+  const address = usable.find((ip) => !own.includes(ip)) ?? usable[0] ?? addresses?.[0];
   if (address === undefined) throw notFound('container or service', name);
   return address;
 }

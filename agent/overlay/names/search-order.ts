@@ -2,7 +2,7 @@
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
-import type { Container, Endpoint, SearchedNetwork } from '../endpoints/endpoint.ts';
+import type { Container, Endpoint, SearchedNetwork, Workload } from '../endpoints/endpoint.ts';
 
 export interface NameSources {
   readonly self: string;
@@ -10,7 +10,12 @@ export interface NameSources {
   readonly networks: { find(id: string): { readonly name: string } | undefined };
   /** Looks up names and addresses on an overlay network, which is given by its name. */
   readonly services: {
-    resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined;
+    resolve(
+      network: string,
+      name: string,
+      routedVni: number | undefined,
+      own?: readonly string[],
+    ): readonly string[] | undefined;
     reverse(network: string, ip: string): string | undefined;
     /** The endpoints that a name stands for, or all endpoints of the network. */
     endpoints(network: string, name?: string): readonly Winner[];
@@ -29,15 +34,23 @@ export function searchedNetworks(
   return (container?.searchOrder ?? alphabeticalOrder(endpoints, networks)).map((network): NamedNetwork => {
     if ('names' in network)
       return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
-    const routedVni = endpoints.find(({ id }) => id === network.endpoint)?.servicesVni;
+    const { servicesVni, ips, workload } = endpoints.find(({ id }) => id === network.endpoint) ?? {};
     return {
       ...network,
-      addresses: (name) => services.resolve(network.overlay, name, routedVni),
+      ownAddresses: ips,
+      addresses: (name) =>
+        services.resolve(network.overlay, name, servicesVni, hasName(workload, name) ? ips : undefined),
       nameOf: (ip) => services.reverse(network.overlay, ip),
       yieldsTo: (name, other) =>
         services.endpoints(network.overlay, name).every(({ owner }) => lacks(owner, other)),
     };
   });
+}
+
+/** `name` is in lower case. */
+function hasName(workload: Workload | undefined, name: string): boolean {
+  const names = workload === undefined ? [] : [workload.name, ...(workload.aliases ?? [])];
+  return names.some((each) => each.toLowerCase() === name);
 }
 
 function alphabeticalOrder(

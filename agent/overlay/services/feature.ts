@@ -2,7 +2,6 @@
  * Services: resolves names on this host's networks, and keeps the load balancer's tables in the packet core
  * up to date.
  */
-import { endpointName } from '../../../proto/names/endpoint-addresses.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { route } from '../../platform/api/route.ts';
@@ -117,9 +116,14 @@ export class ServicesFeature implements Feature {
   }
 
   /** Returns the addresses of a name, or undefined if it does not exist. See `KnownServices.resolve`. */
-  resolve(network: string, name: string, routedVni: number | undefined): readonly string[] | undefined {
+  resolve(
+    network: string,
+    name: string,
+    routedVni: number | undefined,
+    own?: readonly string[],
+  ): readonly string[] | undefined {
     const vni = this.#vniOf(network);
-    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni);
+    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni, own);
   }
 
   /** The endpoints that a name stands for, or all endpoints of the network. */
@@ -131,10 +135,8 @@ export class ServicesFeature implements Feature {
 
   /** The name of the container or service that has an address on a network. */
   reverse(network: string, ip: string): string | undefined {
-    const { cache } = this.#options;
     const vni = this.#vniOf(network);
-    if (vni === undefined) return undefined;
-    return endpointName(cache.view.endpointWith(vni, ip), ip) ?? this.#known.nameOf(vni, ip);
+    return vni === undefined ? undefined : this.#known.reverse(vni, ip);
   }
 
   /** Lists the names on one network, or on all networks whose records this host holds. */

@@ -3,9 +3,10 @@
  * rows in the packet core up to date.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
+import { endpointAddresses, endpointName } from '../../../proto/names/endpoint-addresses.ts';
 import { isAwaited, isServing, backendsOf, takesConnections } from '../../../proto/services/backends.ts';
 import type { Backend } from '../../../proto/services/backends.ts';
+import { addressesForBackend, uniqueAliasOf } from '../../../proto/services/identity.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
@@ -159,12 +160,19 @@ export class KnownServices {
 
   /**
    * Returns the addresses of a name, or undefined if it does not exist. A client gets a virtual IP only if it
-   * has a route to it: `routedVni` is the VNI whose service prefix the client has a route to.
+   * has a route to it: `routedVni` is the VNI whose service prefix the client has a route to. `own` are the
+   * client's addresses if it has this name itself.
    */
-  resolve(vni: number, name: string, routedVni: number | undefined): readonly string[] | undefined {
+  resolve(
+    vni: number,
+    name: string,
+    routedVni: number | undefined,
+    own?: readonly string[],
+  ): readonly string[] | undefined {
     const known = this.#known.get(vni);
     const service = known?.services.get(name);
     if (known === undefined || service === undefined) return endpointAddresses(this.named(vni, name));
+    if (own !== undefined) return addressesForBackend(own, this.named(vni, name));
     const { addresses, backends } = service;
     const isInstalled =
       addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
@@ -176,6 +184,20 @@ export class KnownServices {
     const { view } = this.#options;
     const named = view.named(vni, name);
     return named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named;
+  }
+
+  /**
+   * The name of the container or service that has an address. Compose gives replicas the same container name
+   * on each host. Such a name does not resolve back to the container, so the container goes by an alias.
+   */
+  reverse(vni: number, ip: string): string | undefined {
+    const { view } = this.#options;
+    const endpoint = view.endpointWith(vni, ip);
+    const name = endpointName(endpoint, ip);
+    if (endpoint === undefined || name === undefined) return this.nameOf(vni, ip);
+    const isUnique = (each: string): boolean =>
+      !this.of(vni).has(each) && view.named(vni, each).filter(({ held }) => !held).length <= 1;
+    return isUnique(name.toLowerCase()) ? name : (uniqueAliasOf(endpoint, isUnique) ?? name);
   }
 
   /** The name of the service that has this virtual IP. */

@@ -10,7 +10,7 @@ export interface Difference {
 
 export const DIFFERENCES = {
   virtualIp: {
-    what: 'A name that several containers share resolves to the virtual IP of a [service](services.md).',
+    what: 'A name that several containers share resolves to the virtual IP of a [service](services.md), except for those containers.',
     reason: 'Clients that resolve a name only once are balanced too, and avoid unhealthy containers.',
   },
   idleBackends: {
@@ -20,6 +20,18 @@ export const DIFFERENCES = {
   sameName: {
     what: 'Containers on different hosts can have the same container name, and then share it.',
     reason: 'Docker checks names on one host only, and Compose gives replicas the same names on each host.',
+  },
+  reverseName: {
+    what: 'The address of a container whose own name is shared resolves back to [its short ID](names.md#a-name-as-an-identity).',
+    reason: 'Software that names or checks its peers by reverse lookups needs a name for each container.',
+  },
+  ownAddressFirst: {
+    what: 'A container gets its own address first for a name that it shares.',
+    reason: 'A program that binds to the name takes the first address.',
+  },
+  mappedAddress: {
+    what: "On Docker 28, a container's own address in `/etc/hosts` has the form `::ffff:10.59.208.20`.",
+    reason: 'This is a defect of those Docker versions, which only plugins meet.',
   },
   shortTtl: {
     what: 'DNS responses for containers have a TTL of 5 seconds instead of 600.',

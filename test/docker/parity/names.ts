@@ -14,14 +14,15 @@ const oneNetwork = scenario(
   async (site) => {
     const blue = await site.network('blue', { ipv6: true });
     const aliases = aliased('store', 'mail.example.test', 'pair', ...SITES, LONGEST_NAME);
-    const [client, db] = await Promise.all([
+    const [client, db, other] = await Promise.all([
       site.run('client', blue, {
         args: ['--link=db:database', '--link=gone:hidden', ...aliased('pair', 'hidden')],
       }),
       site.run('db', blue, { far: true, args: [...aliases, '--hostname', 'db-host'] }),
+      site.run('other', blue),
     ]);
     const id = await db.engine.docker('inspect', '-f', '{{.Id}}', 'db');
-    return { blue, client, db, id };
+    return { blue, client, db, other, id };
   },
   [
     {
@@ -86,8 +87,8 @@ const oneNetwork = scenario(
     },
     {
       name: 'the addresses of a shared name resolve back to names',
-      observe: async ({ client }, site) => {
-        const addresses = await site.dig(client, '+short', 'pair', 'A', 'pair', 'AAAA');
+      observe: async ({ client, other }, site) => {
+        const addresses = await site.dig(other, '+short', 'pair', 'A', 'pair', 'AAAA');
         return (await site.lookUpAll(client, ...addresses.map((ip) => `-x ${ip}`))).sort();
       },
       expected: ['client.blue.', 'client.blue.', 'db.blue.', 'db.blue.'],

@@ -139,6 +139,17 @@ export const CHANGES: Readonly<Record<string, string | Results>> = {
   'backends/restarting: a container in a crash loop gets no requests': 'Podman has no such state.',
   'replicas/requests reach every replica': differs(DIFFERENCES.virtualIp, ONE_REPLICA, 'web1 web2'),
 
+  'cluster members/the first address that a replica gets': differs(
+    DIFFERENCES.ownAddressFirst,
+    /^(first|second)$/,
+    'second',
+  ),
+  'cluster members/the reverse name of a replica': differs(
+    DIFFERENCES.reverseName,
+    /^(ring|ring-1|ID)\.$/,
+    'ID.blue.',
+  ),
+
   // On Podman's bridge, hairpin NAT and broadcasts fail on some hosts, so both results count.
   'published port/the port answers another machine, the host, another container and the container itself':
     differs(OWN.hairpin, /^(web,){4}(web|failed)$/, ['web', 'web', 'web', 'web', 'web']),

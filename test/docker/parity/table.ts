@@ -2,6 +2,7 @@
 import { CONTAINERS } from './containers.ts';
 import { EVENTS } from './events.ts';
 import { HOST } from './host.ts';
+import { IDENTITY } from './identity.ts';
 import { NAMES } from './names.ts';
 import { PORTS } from './ports.ts';
 import type { Scenario } from './scenario.ts';
@@ -10,6 +11,7 @@ import { SERVICES } from './services.ts';
 export const TABLE: Readonly<Record<string, readonly Scenario[]>> = {
   names: NAMES,
   events: EVENTS,
+  identity: IDENTITY,
   services: SERVICES,
   ports: PORTS,
   containers: CONTAINERS,

@@ -107,6 +107,29 @@ void t.test('where the service cannot be reached, its name gives those who serve
   test.strictSame(full.known.resolve(VNI, 'web', VNI), ['10.0.0.1', '10.0.0.2'], 'no room for it');
 });
 
+void t.test('a backend gets the addresses of the containers of its own service', async (test) => {
+  const { known, say } = scene();
+  const askedBy = (last: number): string | undefined =>
+    known
+      .resolve(VNI, 'web', VNI, [`10.0.0.${last}`])
+      ?.join(' ')
+      .replaceAll('10.0.0.', '');
+  say(1, { health: 'starting' });
+  say(2, { health: 'starting' });
+  test.equal(askedBy(2), '2 1', 'before any health check');
+  test.equal(askedBy(9), '9 1 2', 'and before its own record is known');
+  say(2, { health: 'healthy' });
+  test.equal(askedBy(2), '2 1', 'the first healthy one still finds the others');
+  say(3, { health: 'healthy' });
+  say(4, { health: 'draining' });
+  say(5, {}, true);
+  say(6, { health: 'starting' });
+  test.equal(askedBy(3), '3 2', 'a serving one avoids those that an update replaces');
+  test.equal(askedBy(6), '6 1 2 3');
+  test.equal(askedBy(4), '4 1 2 3 6');
+  test.strictSame(known.resolve(VNI, 'web', VNI), [WEB], 'other clients get the virtual IP');
+});
+
 void t.test('a thousand services and ten thousand backends, in a real core', async (test) => {
   const core = loadCore({ seed: 1 });
   const encoder = new CommandEncoder(core.constants);
