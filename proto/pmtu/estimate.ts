@@ -1,16 +1,16 @@
 /**
  * Round trip and loss of a path, from its probes: smoothed round trip and variation as in TCP (RFC 6298 §2),
- * loss as a moving average over some 32 probes small enough to pass.
+ * and loss as in loss.ts.
  */
-const LOSS_WEIGHT = 1 / 32;
+import { LOSS_WEIGHT, Loss } from './loss.ts';
+
 /** Accepted probability that random loss is taken for a black hole. */
 const BAD_LUCK = 1e-5;
 
 export class Estimate {
   #rttMs: number | undefined;
   #variationMs = 0;
-  #loss = 0;
-  #probes = 0;
+  readonly #loss = new Loss();
   /** The loss among probes of all sizes that fit the path. A full queue drops more of the large ones. */
   #fittingLoss = 0;
 
@@ -20,7 +20,7 @@ export class Estimate {
 
   /** 0 to 1; undefined before the first probe that counts. */
   get loss(): number | undefined {
-    return this.#probes === 0 ? undefined : this.#loss;
+    return this.#loss.ratio;
   }
 
   answered(rttMs: number): void {
@@ -36,13 +36,8 @@ export class Estimate {
    * or relay was not ready. An idle path has so few probes that one of them would show as loss for many
    * minutes.
    */
-  note(wasAnswered: boolean): number | undefined {
-    if (this.#rttMs === undefined) return undefined;
-    this.#probes += 1;
-    // A plain average at first.
-    const weight = Math.max(LOSS_WEIGHT, 1 / this.#probes);
-    this.#loss += ((wasAnswered ? 0 : 1) - this.#loss) * weight;
-    return this.#probes;
+  note(now: number, wasAnswered: boolean): number | undefined {
+    return this.#rttMs === undefined ? undefined : this.#loss.note(now, wasAnswered);
   }
 
   /** Records the result of a probe whose size has turned out to fit the path. */
@@ -50,11 +45,9 @@ export class Estimate {
     this.#fittingLoss += ((wasAnswered ? 0 : 1) - this.#fittingLoss) * LOSS_WEIGHT;
   }
 
-  /** A probe that was recorded as lost has been answered. Subtracts its present share of the average. */
+  /** A probe that was recorded as lost has been answered. */
   arrivedLate(probe: number): void {
-    const laterSteps = Math.max(0, this.#probes - Math.max(probe, 1 / LOSS_WEIGHT));
-    const share = Math.max(LOSS_WEIGHT, 1 / this.#probes) * (1 - LOSS_WEIGHT) ** laterSteps;
-    this.#loss = Math.max(0, this.#loss - share);
+    this.#loss.arrivedLate(probe);
   }
 
   /** How long to wait for an answer. */

@@ -292,7 +292,7 @@ export class PathSearch {
     const { probes, trial } = round;
     const largest = largestOf(probes.filter(({ isAnswered }) => isAnswered));
     this.#round = undefined;
-    this.#noteLoss(round, largest);
+    this.#noteLoss(now, round, largest);
 
     const isConclusive = trial?.judge(probes) ?? true;
     if (largest === 0) this.#silentRounds += 1;
@@ -304,10 +304,10 @@ export class PathSearch {
   }
 
   /** `largest` is the largest size that was answered in the round. */
-  #noteLoss({ sent, trial }: Round, largest: number): void {
+  #noteLoss(now: number, { sent, trial }: Round, largest: number): void {
     const [control] = sent;
     if (trial === undefined && control !== undefined)
-      control.lostAs = this.#estimate.note(control.probe.isAnswered === true);
+      control.lostAs = this.#estimate.note(now, control.probe.isAnswered === true);
 
     // A trial can end while its later probes are still on their way.
     const lastAnswered = sent.findLastIndex(({ probe }) => probe.isAnswered);

@@ -44,7 +44,7 @@ export function peerMetrics(peers: () => readonly Peer[]): Metric[] {
     ),
     gauge(
       'peer_loss_ratio',
-      'Share of recent path probes to a host that were lost',
+      'Share of recent path probes to a host that were lost, without a single outage that has ended',
       ['peer'],
       ofPeers(({ loss }) => loss),
     ),

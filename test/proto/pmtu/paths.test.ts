@@ -142,6 +142,62 @@ void t.test('a late answer is not shown as loss, and a missing one is', async (s
   }
 });
 
+function cutFor(link: Link, outageMs: number): void {
+  link.isUp = false;
+  link.run(outageMs);
+  link.isUp = true;
+}
+
+void t.test('an outage is shown as loss only until the path is back', async (sub) => {
+  for (const isBusy of [false, true])
+    for (const beforeMs of [5_000, 3_600_000])
+      for (const outageMs of [45_000, 600_000]) {
+        const link = new Link({ mtu: 1500 });
+        link.run(beforeMs);
+        link.isBusy = isBusy;
+        cutFor(link, outageMs);
+        const what = `${outageMs} ms on ${isBusy ? 'a busy' : 'an idle'} path of ${beforeMs} ms`;
+        sub.ok(link.path.loss! > 0.05, `during ${what}`);
+        link.run(40_000);
+        sub.equal(link.path.loss, 0, `after ${what}`);
+      }
+});
+
+void t.test('one lost probe of a new path stays below the threshold of the alert', async (sub) => {
+  const link = new Link({ mtu: 1500 });
+  link.run(5_000);
+  link.isUp = false;
+  link.run(60_000, () => link.path.loss! > 0);
+  link.isUp = true;
+  link.run(5_000);
+  sub.ok(link.path.loss! > 0 && link.path.loss! < 0.05, `the loss is ${link.path.loss}`);
+});
+
+void t.test('a path that fails again and again is shown as lossy', async (sub) => {
+  const link = new Link({ mtu: 1500 });
+  link.isBusy = true;
+  for (let i = 0; i < 4; i++) {
+    link.run(20_000);
+    cutFor(link, 10_000);
+  }
+  link.run(5_000);
+  sub.ok(link.path.loss! > 0.1, `the loss is ${link.path.loss}`);
+});
+
+void t.test('an idle path shows lasting loss, and forgets past loss before the alert fires', async (sub) => {
+  const link = new Link({ mtu: 1500 });
+  link.run(5_000);
+  link.loss = 0.3;
+  link.run(1_800_000);
+  for (let minute = 0; minute < 30; minute++) {
+    link.run(60_000);
+    sub.ok(link.path.loss! > 0.05, `the loss is ${link.path.loss}`);
+  }
+  link.loss = 0;
+  link.run(540_000);
+  sub.ok(link.path.loss! < 0.05, `nine minutes later, the loss is ${link.path.loss}`);
+});
+
 void t.test('loss and a dead path do not lower the MTU', async (sub) => {
   for (const loss of [0.01, 0.05, 0.1, 0.2]) {
     const link = new Link({ seed: 7, mtu: 1500, delayMs: 10, jitterMs: 5 });
