@@ -362,7 +362,7 @@ export class DockerContainer {
   }
 }
 
-function serving(text: string): string[] {
+export function serving(text: string): string[] {
   return ['sh', '-c', `mkdir -p /www && echo ${text} >/www/index.html && exec httpd -f -p 80 -h /www`];
 }
 

@@ -38,7 +38,7 @@ dockerTest('nothing is cut or merged silently', async (t) => {
   await Promise.all(hosts.engines.map((engine) => engine.run('shop-db-1', 'blue')));
   for (const index of [0, 1])
     t.match(await reported(index, 'duplicate-name', 1), [
-      { severity: 'warn', what: /network "blue".*: "shop-db-1"$/ },
+      { severity: 'warn', what: /network "blue".*: "shop-db-1" on h1, "shop-db-1" on h2$/ },
     ]);
   await there.docker('rename', 'shop-db-1', 'blog-db-1');
   await reported(0, 'duplicate-name', 0);

@@ -103,7 +103,7 @@ dockerTest('mishaps with containers on two hosts', async (t) => {
         const twelve = 'for i in 1 2 3 4 5 6 7 8 9 10 11 12; do timeout 2 wget -qO- db; done';
         return (await h2.attempt(`docker exec client sh -c '${twelve}'`)).stdout === 'db\n'.repeat(12);
       },
-      follow: (fix) => fix.do(/rename them/, () => h2.type('docker rename db other')),
+      follow: (fix) => fix.type(/^docker rename/, h2, { NAME: 'other' }),
     }),
   );
 

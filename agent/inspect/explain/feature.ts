@@ -3,6 +3,7 @@
  * does not arrive.
  */
 import { isDnsName } from '../../../proto/policy/rules.ts';
+import type { ConflictSources } from '../../../proto/services/name-conflicts.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { EXPLAIN } from '../../../proto/state/wire/rpc.ts';
@@ -38,6 +39,7 @@ import type {
   ExplainRequest,
   ExplainResponse,
 } from './schemas.ts';
+import { sharedNameWarning } from './shared-name.ts';
 import { notFound } from './target.ts';
 
 /** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
@@ -46,6 +48,7 @@ const LEGS_MAX = 4;
 const TEXT_MIN = 32;
 
 export type ExplainOptions = HopTracerOptions &
+  ConflictSources &
   HostPortsOptions &
   PathsOptions & {
     readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
@@ -90,8 +93,22 @@ export class ExplainFeature implements Feature {
     const { outcome, cause } = last;
     const arrives = (outcome === 'delivered' || outcome === 'to-host') && cause === undefined;
     const verdict = verdictOf(arrives, last);
-    const { from = connection.from, to = connection.to } = hops[0]!;
-    return { from, to, arrives, ...(verdict !== undefined && { verdict }), legs };
+    // The first host may be an older one, and this host may not know the network.
+    const { from = connection.from, to = connection.to, warning } = this.#withWarning(hops[0]!, connection);
+    return {
+      from,
+      to,
+      arrives,
+      ...(verdict !== undefined && { verdict }),
+      legs,
+      ...(warning && { warning }),
+    };
+  }
+
+  #withWarning(hop: HopResult, { to, toName = to }: Connection): HopResult {
+    if (hop.warning !== undefined || hop.to === undefined) return hop;
+    const warning = sharedNameWarning(this.#options, new Directory(this.#options), toName, hop.to);
+    return warning === undefined ? hop : shortened({ ...hop, warning });
   }
 
   /** Returns the first hop and, if that leads to a published port, the hop through that port. */
@@ -124,7 +141,7 @@ export class ExplainFeature implements Feature {
       if (hop === undefined) throw this.#notFound('container or service', to);
       return hop;
     }
-    const inbound = { ...connection, to: (container && canonicalIp(to)) ?? receiver.ip };
+    const inbound = { ...connection, to: (container && canonicalIp(to)) ?? receiver.ip, toName: to };
     return this.#unreachable(receiver) ?? this.#ask(receiver.host, { inbound });
   }
 
@@ -298,10 +315,11 @@ export class ExplainFeature implements Feature {
       return { location: this.#locateHere(directory, request) ?? null };
     }
     if ('arrival' in request) return shortened(this.#tracer.fromPeer(request.arrival));
-    if ('inbound' in request) return shortened(this.#tracer.toContainer(request.inbound));
+    if ('inbound' in request)
+      return shortened(this.#withWarning(this.#tracer.toContainer(request.inbound), request.inbound));
     if ('hostPort' in request) return shortened(await this.#tracer.fromHostPort(request.hostPort));
     const first = await this.#tracer.fromContainer(request.connection);
-    if (request.followsPorts === true) return shortened(first);
+    if (request.followsPorts === true) return shortened(this.#withWarning(first, request.connection));
     // A requester of release 0.3.0 would report that the packet arrives, so it gets the hop through the
     // published port instead.
     const hops = await this.#hostPorts.follow(first, request.connection);
@@ -334,8 +352,10 @@ function shortened(result: HopResult, max = TEXT_MAX): HopResult {
       policy: policy.map((each) => ({ ...each, container: cut(each.container), why: cut(each.why) })),
     }),
   };
-  const fits = Buffer.byteLength(JSON.stringify({ ...result, leg })) <= EXPLAIN.response.maxBytes;
-  return fits || max <= TEXT_MIN ? { ...result, leg } : shortened(result, max - TEXT_MIN);
+  const warning = result.warning && { detail: cut(result.warning.detail), fix: cut(result.warning.fix) };
+  const short = { ...result, leg, ...(warning && { warning }) };
+  const fits = Buffer.byteLength(JSON.stringify(short)) <= EXPLAIN.response.maxBytes;
+  return fits || max <= TEXT_MIN ? short : shortened(result, max - TEXT_MIN);
 }
 
 function connectionOf({

@@ -1,6 +1,7 @@
 /**
  * Keeps the policy of each local port current, and announces the policy names of its container while its
- * network has a mode.
+ * network has a mode. Without a mode it announces only the Compose project, which no rule matches, so that
+ * other hosts can tell unrelated containers from replicas.
  *
  * A port gets its first policy when it is opened (endpoints/links.ts). This file gives it the sets, and every
  * later policy.
@@ -136,7 +137,7 @@ export class PolicedPorts {
     dataplane.setPort(port, policed.rows);
     sets.release(setsOf(before?.policed.rows));
 
-    const value = mode === 'off' ? undefined : encodeNames(policed.names);
+    const value = encodeNames(mode === 'off' ? { project: policed.names.project } : policed.names);
     let record = value && { vni, mac, value };
     if (!isDeepStrictEqual(record, before?.record)) {
       if (record?.vni !== before?.record?.vni) this.#withdraw(port, before?.record);

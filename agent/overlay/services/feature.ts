@@ -10,7 +10,6 @@ import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -19,7 +18,7 @@ import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import { servicesApi } from './api.ts';
-import { sameNameFindings, serviceLimits, servicesFindings } from './findings.ts';
+import { serviceLimits, servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
 import type { AttachedNetwork, VirtualAddress } from './known-services.ts';
@@ -152,10 +151,19 @@ export class ServicesFeature implements Feature {
     );
   }
 
+  /** Whether a client of this host has connected to the virtual IP of a name. */
+  isUsed(network: AttachedNetwork, name: string): boolean {
+    const service = this.#known.of(network.vni).get(name);
+    if (service === undefined) return false;
+    const connections = this.#options.dataplane.serviceConnections();
+    return this.#known.indexesOf(network, service).some((index) => {
+      const { open = 0, total = 0 } = connections.get(index) ?? {};
+      return open + total > 0;
+    });
+  }
+
   findings(): Finding[] {
-    const { cache, networks } = this.#options;
-    const sameNames = networks().flatMap(({ name, vni }) => sameNameFindings(name, cache.view.winners(vni)));
-    return [...servicesFindings(this.#all()), ...limited(sameNames)];
+    return servicesFindings(this.#all());
   }
 
   limits(): Finding[] {

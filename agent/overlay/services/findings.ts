@@ -1,9 +1,7 @@
 /** Findings of `overlayd doctor` about services. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isServing } from '../../../proto/services/backends.ts';
 import type { BackendState } from '../../../proto/services/backends.ts';
 import type { Service } from '../../../proto/services/services.ts';
-import type { Winner } from '../../../proto/view/network-table.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -84,36 +82,4 @@ export function serviceLimits(
   });
   // A service with IPv4 and IPv6 has two rows.
   return [...new Map(findings.map((finding) => [finding.what, finding])).values()];
-}
-
-type Endpoint = Pick<Winner, 'name' | 'owner' | 'held' | 'role'>;
-
-/**
- * Finds containers of different hosts that have the same container name on one network.
- *
- * Docker keeps container names unique on a host, so a second container with the name is either a replica or
- * belongs to an unrelated Compose project with the same directory name. In the second case, aliases such as
- * `db` lead to both projects. Only the operator can tell which, so the finding is a warning until the
- * containers have a service label. One finding covers each set of hosts, because a Compose project has
- * several containers.
- */
-export function sameNameFindings(network: string, endpoints: Iterable<Endpoint>): Finding[] {
-  const byName = new Map<string, Endpoint[]>();
-  for (const endpoint of endpoints) {
-    // A container that is stopping, or whose host is down, is usually being replaced by its namesake.
-    if (endpoint.name === '' || endpoint.held || endpoint.role?.health === 'draining') continue;
-    getOrInsert(byName, endpoint.name.toLowerCase(), () => []).push(endpoint);
-  }
-  const byHosts = new Map<string, { hosts: string[]; names: string[] }>();
-  for (const [name, sharing] of byName) {
-    const hosts = [...new Set(sharing.map(({ owner }) => owner))].sort();
-    if (hosts.length < 2 || sharing.every(({ role }) => role?.isLabelled || role?.isRoundRobin)) continue;
-    getOrInsert(byHosts, JSON.stringify(hosts), () => ({ hosts, names: [] })).names.push(`"${name}"`);
-  }
-  return Array.from(byHosts.values(), ({ hosts, names }) => ({
-    check: 'duplicate-name',
-    severity: 'warn',
-    what: `the hosts ${listedHosts(hosts)} run containers with the same name on network "${network}", so requests for their names and aliases are spread over all of them: ${listed(names.sort())}`,
-    cure: 'If they are unrelated, rename them or their Compose project ("docker compose -p NAME"). If they are replicas, give each the label overlayd.service=NAME or overlayd.endpoint=dnsrr.',
-  }));
 }

@@ -39,6 +39,7 @@ import { openPorts } from '../../overlay/ports/open-ports.ts';
 import type { Upgrade } from '../../overlay/ports/upgrade-file.ts';
 import { EphemeralFeature } from '../../overlay/removal/ephemeral-feature.ts';
 import { RemovalFeature } from '../../overlay/removal/feature.ts';
+import { ConflictReport } from '../../overlay/services/conflict-report.ts';
 import { ServicesFeature } from '../../overlay/services/feature.ts';
 import { NamesCache } from '../../overlay/services/names-cache.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
@@ -329,6 +330,18 @@ async function openTraffic(
       sharedPorts: (network) => ports.sharedPorts(network),
       nameOf: (nameOrId) => networks.nameOf(nameOrId),
       dataplane,
+    }),
+  );
+  features.add(
+    new ConflictReport({
+      view: reconciler.view,
+      state,
+      networks: () => joined.list(),
+      networksChanged: joined.changed,
+      namesChanged: reconciler.changed.names,
+      records: gossip.changed.records,
+      isUsed: (network, name) => services.isUsed(network, name),
+      log,
     }),
   );
 

@@ -48,7 +48,7 @@ export const CHECKS = {
   'duplicate-ip': ['Two containers of a network have the same IP address.'],
   'duplicate-mac': ['Two containers of a network have the same MAC.'],
   'duplicate-name': [
-    'Containers on different hosts have the same name.',
+    'Containers that are not declared as replicas share a name.',
     '../guides/docker.md#the-same-name-on-several-hosts',
   ],
   'egress-hosts': ['The option `egress-via` does not work as written, or is unsafe.', 'egress.md'],
