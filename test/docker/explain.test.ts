@@ -130,6 +130,15 @@ dockerTest("a newcomer's mistakes are named, and each fix works", async (t) => {
     await at.type('overlayd networks update front --policy off');
   });
 
+  await t.test('the server is paused', async (sub) => {
+    await second.docker('pause', 'web');
+    const fix = await untilExplained('app web --port 80', /web is paused[^]* on h2\./);
+    sub.notOk(await fetches('web'));
+    await fix.type(/^docker unpause/, dockerTerminal(second));
+    await until('the fix works', 30_000, () => fetches('web'));
+    await untilExplained('app web --port 80', /\nThe packet arrives\.\n$/);
+  });
+
   await t.test('the firewall rules of Docker are no obstacle', async () => {
     const client = hosts.host(0).ipv4;
     await untilExplained(`${client} h2 --port 8080`, /firewall of h2 lets it pass[^]*The packet arrives\. /);

@@ -9,6 +9,7 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { SocketSource } from '../../agent/platform/io/sockets/socket-source.ts';
+import { explainApi } from '../../agent/inspect/explain/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { IS_SOAK } from '../soak.ts';
 import { CRASHING_PROGRAM, CRASH_STEPS, checkCrashes } from './attach-crashes.ts';
@@ -91,6 +92,12 @@ rootTest(
       t.equal(await seenAs(host, '127.0.0.1'), host.ipv4, `the port is published ${when}`);
     };
     await checkAll('at first');
+    for (const to of ['named', 'pause'])
+      t.match(
+        (await client.ask(explainApi.explain, { query: { from: 'web', to, port: '81' } })).legs,
+        [{ detail: `No program in ${to} listens on TCP port 81.` }],
+        'the helper lets "explain" list the sockets of a container',
+      );
     await service.stop();
     await service.systemctl('start');
     await checkAll('after a stop');

@@ -40,6 +40,7 @@ import type {
   ExplainResponse,
 } from './schemas.ts';
 import { sharedNameWarning } from './shared-name.ts';
+import { similarName } from './similar-name.ts';
 import { notFound } from './target.ts';
 
 /** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
@@ -122,7 +123,7 @@ export class ExplainFeature implements Feature {
     )
       return [await this.#fromOutside({ ...connection, from: ip })];
     const sender = container ?? (await this.#locate(connection.from, false, true));
-    if (sender === undefined) throw this.#notFound('container', connection.from);
+    if (sender === undefined) throw await this.#notFound('container', connection.from);
     const from = container === undefined ? sender.name || sender.ip : connection.from;
     const first = this.#unreachable(sender) ?? (await this.#firstLeg(sender.host, { ...connection, from }));
     return this.#hostPorts.follow({ from: sender.ip, ...first }, connection);
@@ -136,9 +137,9 @@ export class ExplainFeature implements Feature {
     if (receiver === undefined) {
       const hop = await this.#hostPorts.fromOutside({
         ...connection,
-        to: canonicalIp(to) ?? this.#hostIp(to),
+        to: canonicalIp(to) ?? (await this.#hostIp(to)),
       });
-      if (hop === undefined) throw this.#notFound('container or service', to);
+      if (hop === undefined) throw await this.#notFound('container or service', to);
       return hop;
     }
     const inbound = { ...connection, to: (container && canonicalIp(to)) ?? receiver.ip, toName: to };
@@ -171,9 +172,9 @@ export class ExplainFeature implements Feature {
         const named = await tryToAsk({ ...connection, isDnsName: true });
         if (named !== undefined) return named;
         const note = `If it is a DNS name, no lookup of it by ${connection.from} is known yet. Lookups are recorded on networks with a policy mode.`;
-        throw this.#notFound('container or service', to, note);
+        throw await this.#notFound('container or service', to, note);
       }
-      if (answer === undefined) return ask({ ...connection, to: this.#hostIp(to), toName: to });
+      if (answer === undefined) return ask({ ...connection, to: await this.#hostIp(to), toName: to });
       return this.#withDownHosts(answer);
     }
     const again = answer ?? (await ask({ ...connection, to: found.ip, toName: to }));
@@ -201,10 +202,10 @@ export class ExplainFeature implements Feature {
   }
 
   /** Resolves a name that no container or service has. Throws OverlaydError if no host has it either. */
-  #hostIp(name: string): string {
+  async #hostIp(name: string): Promise<string> {
     const { view } = this.#options;
     const host = this.#hostNamed(name);
-    if (host === undefined) throw this.#notFound('container or service', name);
+    if (host === undefined) throw await this.#notFound('container or service', name);
     // Its private address may be that of other hosts too.
     if (isStandIn(view.vtep(host.name)?.ip ?? ''))
       throw new OverlaydError(
@@ -262,16 +263,28 @@ export class ExplainFeature implements Feature {
     return undefined;
   }
 
-  #notFound(what: string, name: string, ...notes: string[]): OverlaydError {
+  async #notFound(
+    what: 'container' | 'container or service',
+    name: string,
+    ...notes: string[]
+  ): Promise<OverlaydError> {
     const { code, message, hint = '', exitCode } = notFound(what, name);
     const ip = canonicalIp(name);
     const [hidden] = this.#options.networks().flatMap((network) => (ip && hiddenSubnet(ip, network)) || []);
     const subnetNotes = hidden === undefined ? [] : [hidden.detail, hidden.fix];
+    const similar = ip === undefined ? await this.#similarName(name, what !== 'container') : '';
 
-    return new OverlaydError(code, message, {
+    return new OverlaydError(code, `${message}${similar}`, {
       hint: [...this.#downHostsNote(), ...notes, hint, ...subnetNotes].join(' '),
       exitCode,
     });
+  }
+
+  /** The name of a host is valid only as the destination. */
+  async #similarName(name: string, isDestination: boolean): Promise<string> {
+    const { listings, swim, downHosts } = this.#options;
+    const hosts = isDestination ? knownHosts(swim, downHosts).map((host) => host.name) : [];
+    return similarName(name, (await listings.services()).rows, hosts);
   }
 
   #downHostsNote(): string[] {
@@ -314,9 +327,9 @@ export class ExplainFeature implements Feature {
       const directory = new Directory(this.#options);
       return { location: this.#locateHere(directory, request) ?? null };
     }
-    if ('arrival' in request) return shortened(this.#tracer.fromPeer(request.arrival));
+    if ('arrival' in request) return shortened(await this.#tracer.fromPeer(request.arrival));
     if ('inbound' in request)
-      return shortened(this.#withWarning(this.#tracer.toContainer(request.inbound), request.inbound));
+      return shortened(this.#withWarning(await this.#tracer.toContainer(request.inbound), request.inbound));
     if ('hostPort' in request) return shortened(await this.#tracer.fromHostPort(request.hostPort));
     const first = await this.#tracer.fromContainer(request.connection);
     if (request.followsPorts === true) return shortened(this.#withWarning(first, request.connection));

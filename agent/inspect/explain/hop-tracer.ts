@@ -51,8 +51,10 @@ import {
 } from './target.ts';
 import type { Target } from './target.ts';
 import { portRemark, withPublishedPort } from './wrong-port.ts';
+import type { PortOptions } from './wrong-port.ts';
 
-export interface HopTracerOptions extends DirectoryOptions, PolicyOptions, EgressOptions, AttachOptions {
+export interface HopTracerOptions
+  extends DirectoryOptions, PolicyOptions, EgressOptions, AttachOptions, Pick<PortOptions, 'namespaces'> {
   readonly hasHostLink: boolean;
   readonly hasHairpin: boolean;
   readonly interfaces: Pick<InterfaceWatch, 'troubles'>;
@@ -105,7 +107,7 @@ export class HopTracer {
     const packet = { ...connection, ...ends };
 
     const sent = await this.#send(directory, target, packet);
-    const result = this.#withRights(target, withPublishedPort(this.#options, directory, sent, packet));
+    const result = this.#withRights(target, await withPublishedPort(this.#options, directory, sent, packet));
     const traced = { ...ends, ...this.#through(directory, target.sender, result) };
     if (traced.leg.outcome !== 'to-host') return traced;
 
@@ -177,7 +179,7 @@ export class HopTracer {
       return { from, to, leg: { host, outcome: protocol === 'tcp' ? 'refused' : 'dropped', ...cause } };
     }
 
-    const result = isMesh ? await this.#toMeshPort(connection) : this.#fromHostLink(connection);
+    const result = isMesh ? await this.#toMeshPort(connection) : await this.#fromHostLink(connection);
     const backend = isMesh ? 'a backend of that mesh port' : formatHostPort(connection.to, connection.port);
     const remark = `${host} ${proxy === undefined ? 'forwards' : 'proxies'} port ${port} to ${backend}, with the source ${connection.from}.`;
     const shown = isMesh ? ports.shownBackendOf(connection) : undefined;
@@ -210,7 +212,7 @@ export class HopTracer {
   }
 
   /** Traces a packet that arrives from another host. */
-  fromPeer({ from, vni, isSealed, frame: hex }: Arrival): HopResult {
+  async fromPeer({ from, vni, isSealed, frame: hex }: Arrival): Promise<HopResult> {
     const { self, view, dataplane, state } = this.#options;
     const directory = new Directory(this.#options);
     const vtep = view.vtep(from);
@@ -232,7 +234,7 @@ export class HopTracer {
     if (macAt(frame) === dataplane.hostLink.routerMac && (reason === undefined || UNROUTED.has(reason)))
       return this.#asEgressHost(location, network, frame, outcome);
 
-    const judged = (result: HopResult): HopResult =>
+    const judged = (result: HopResult): Promise<HopResult> =>
       withPublishedPort(
         this.#options,
         directory,
@@ -249,7 +251,7 @@ export class HopTracer {
     }
 
     return receiver?.host === self
-      ? judged(this.#through(directory, receiver, this.#delivered(location, receiver, frame)))
+      ? judged(this.#through(directory, receiver, await this.#delivered(location, receiver, frame)))
       : dropped(location, outdated);
   }
 
@@ -283,10 +285,10 @@ export class HopTracer {
   }
 
   /** Traces a packet from this host or an outside address to a container's own port, published or not. */
-  toContainer(connection: Connection): HopResult {
-    const hop = this.#fromHostLink(connection);
+  async toContainer(connection: Connection): Promise<HopResult> {
+    const hop = await this.#fromHostLink(connection);
     const packet = { ...connection, to: hop.to ?? connection.to };
-    const result = withPublishedPort(this.#options, new Directory(this.#options), hop, packet);
+    const result = await withPublishedPort(this.#options, new Directory(this.#options), hop, packet);
     if (crossings.isOwnAddress(connection.from))
       return withFirewall(result, () => crossings.inbound(packet, packet));
 
@@ -299,7 +301,7 @@ export class HopTracer {
    * Traces a packet from an outside address, as the kernel passes it to the host link after the DNAT of a
    * published port.
    */
-  #fromHostLink(connection: Connection): HopResult {
+  async #fromHostLink(connection: Connection): Promise<HopResult> {
     const { self, dataplane, hasHostLink } = this.#options;
     const directory = new Directory(this.#options);
     const receiver = directory.find(connection.to).find(({ host }) => host === self);
@@ -319,7 +321,7 @@ export class HopTracer {
       return { ...ends, ...dropped(location, causes.noInboundAccess(network, to)) };
     const result =
       reason === undefined
-        ? this.#through(directory, receiver, this.#delivered(location, receiver, frame))
+        ? this.#through(directory, receiver, await this.#delivered(location, receiver, frame))
         : dropped(location, causes.ofDropReason(reason, network), reason);
     return { ...ends, ...withPolicy(this.#options, result, verdicts) };
   }
@@ -478,7 +480,7 @@ export class HopTracer {
       if (receiver?.host !== location.host) continue;
       return receiver.isLost
         ? dropped(location, lost(receiver))
-        : this.#through(directory, receiver, this.#delivered(location, receiver, frame));
+        : this.#through(directory, receiver, await this.#delivered(location, receiver, frame));
     }
 
     const [first] = sent;
@@ -523,7 +525,7 @@ export class HopTracer {
       : withInterfaceTroubles(result, this.#options.interfaces.troubles(port));
   }
 
-  #delivered(location: HopLocation, receiver: Endpoint, frame: Uint8Array): HopResult {
+  async #delivered(location: HopLocation, receiver: Endpoint, frame: Uint8Array): Promise<HopResult> {
     const leg: Leg = { ...location, outcome: 'delivered', to: labelOf(receiver) };
     const { to: ip, transport } = readProbe(frame);
     if (!receiver.ips.includes(ip))
@@ -535,7 +537,7 @@ export class HopTracer {
       };
 
     if (transport === undefined) return { leg };
-    return { leg: { ...leg, ...portRemark(this.#options, receiver, { ip, ...transport }) } };
+    return { leg: { ...leg, ...(await portRemark(this.#options, receiver, { ip, ...transport })) } };
   }
 
   /**

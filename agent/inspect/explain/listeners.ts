@@ -1,59 +1,76 @@
-/**
- * Checks whether a program in a container listens on a port, from the socket tables of its network namespace
- * (proc(5)).
- */
-import { readFileSync } from 'node:fs';
-import { bytesToIp, ipToBytes } from '../../../proto/address.ts';
+/** Tells whether a program in a container listens at an address and port, and takes what arrives there. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { bytesToIp } from '../../../proto/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
-import { listenersIn, procNetBytes } from '../../platform/io/sockets/proc-net.ts';
+import type { Listener } from '../../platform/io/sockets/proc-net.ts';
+import type { Socket } from './container-sockets.ts';
 import type { Leg } from './schemas.ts';
 
-export interface Destination {
+export interface Destination extends Socket {
   readonly name: string;
-  readonly ip: string;
-  readonly protocol: 'tcp' | 'udp';
-  readonly port: number;
 }
 
-/**
- * Returns a remark for the user if no socket would accept the packet. Returns undefined if a socket would, or
- * if the socket tables of process `pid` cannot be read.
- */
-export function listenerRemark(
-  pid: number,
-  destination: Destination,
-): Pick<Leg, 'detail' | 'fix'> | undefined {
+export type Remark = Pick<Leg, 'detail' | 'fix'>;
+/** Reads the sockets on the destination's port. */
+type Read = () => Promise<readonly Listener[] | undefined>;
+
+/** A busy server has a queue too, but empties or shortens it within this many further looks. */
+const LOOKS = 4;
+const LOOK_EVERY_MS = 100;
+
+/** Returns undefined if the server seems healthy, or if its sockets cannot be read. */
+export async function listenerRemark(read: Read, destination: Destination): Promise<Remark | undefined> {
   const { name, ip, protocol, port } = destination;
-  const bound = boundAddresses(pid, destination);
-  const accepting = [ip, '::', ...(ipFamily(ip) === 4 ? ['0.0.0.0'] : [])];
-  if (bound === undefined || bound.some((address) => accepting.includes(address))) return undefined;
+  const listeners = await read();
+  if (listeners === undefined) return undefined;
 
   const where = `${protocol.toUpperCase()} port ${port}`;
-  if (bound.length === 0) return { detail: `No program in ${name} listens on ${where}.` };
+  if (listeners.length === 0) return { detail: `No program in ${name} listens on ${where}.` };
+
+  const accepting = listeners.filter((listener) => accepts(listener, ip));
+  if (accepting.length === 0) {
+    const bound = [...new Set(listeners.map(describeAddress))].join(' and ');
+    return {
+      detail: `${name} listens on ${where} only at ${bound}, not at ${ip}.`,
+      fix: `Make the program listen on ${ipFamily(ip) === 4 ? '0.0.0.0' : '::'}.`,
+    };
+  }
+
+  const stalled = await stalledAmong(accepting, read);
+  if (stalled === undefined) return undefined;
   return {
-    detail: `${name} listens on ${where} only at ${[...new Set(bound)].join(' and ')}, not at ${ip}.`,
-    fix: `Make the program listen on ${ipFamily(ip) === 4 ? '0.0.0.0' : '::'}.`,
+    detail: `${name} listens on ${where}, but ${describeQueue(stalled, protocol)}.`,
+    fix: `The program is stopped, hung or overloaded. Read the log of ${name}, and restart the container if it does not recover.`,
   };
 }
 
-/** The addresses at which programs listen on the port. Undefined if the socket tables cannot be read. */
-export function boundAddresses(pid: number, { ip, protocol, port }: Destination): string[] | undefined {
-  const read = (file: string): string | undefined => readIfPossible(`/proc/${pid}/net/${file}`);
-  // If overlayd runs in another PID namespace than Docker, `pid` is an unrelated process. So check that it
-  // has the address.
-  const addresses = read(ipFamily(ip) === 4 ? 'fib_trie' : 'if_inet6');
-  const entry = ipFamily(ip) === 4 ? `-- ${ip}\n` : Buffer.from(ipToBytes(ip) ?? []).toString('hex');
-  const table = read(protocol);
-  if (addresses?.includes(entry) !== true || table === undefined) return undefined;
-  return listenersIn(`${table}${read(`${protocol}6`) ?? ''}`, protocol).flatMap((socket) =>
-    socket.port === port ? (bytesToIp(procNetBytes(socket.address)) ?? []) : [],
-  );
+function accepts({ address, isIpv6Only = false }: Listener, ip: string): boolean {
+  const bound = bytesToIp(address);
+  if (bound === ip) return true;
+  return ipFamily(ip) === 4 ? bound === '0.0.0.0' || (bound === '::' && !isIpv6Only) : bound === '::';
 }
 
-function readIfPossible(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return undefined;
+function describeAddress({ address }: Listener): string {
+  const bound = bytesToIp(address) ?? '';
+  // Any other socket at :: accepts both families.
+  return bound === '::' ? ':: (IPv6 only)' : bound;
+}
+
+/** Returns a socket whose queue is not empty, and does not shrink. */
+async function stalledAmong(listeners: readonly Listener[], read: Read): Promise<Listener | undefined> {
+  let suspects = listeners.filter(({ queued }) => queued > 0);
+  for (let look = 0; look < LOOKS && suspects.length > 0; look++) {
+    await sleep(LOOK_EVERY_MS);
+    const before = suspects;
+    suspects = ((await read()) ?? []).filter(({ inode, queued }) =>
+      before.some((each) => each.inode === inode && each.queued <= queued),
+    );
   }
+  return suspects[0];
+}
+
+function describeQueue({ queued, backlog = Infinity }: Listener, protocol: Socket['protocol']): string {
+  if (protocol === 'udp') return 'does not read the datagrams that have arrived';
+  const waiting = `does not accept connections: ${queued} ${queued === 1 ? 'is' : 'are'} waiting`;
+  return queued > backlog ? `${waiting}, and further ones time out` : waiting;
 }

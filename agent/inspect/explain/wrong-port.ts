@@ -2,53 +2,65 @@
  * Explains a port on which the receiver does not listen. The client may use a published port inside the
  * network, as `web:8080` for `-p 8080:80`, where only the container's own port works.
  */
+import { parseMac } from '../../../proto/state/values/mac.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import { labelOf } from './directory.ts';
 import type { Directory, DirectoryOptions, Endpoint } from './directory.ts';
-import { boundAddresses, listenerRemark } from './listeners.ts';
-import type { Destination } from './listeners.ts';
-import type { Connection, HopResult, Leg } from './schemas.ts';
+import { listenersOn } from './container-sockets.ts';
+import type { ContainerPlace, Socket } from './container-sockets.ts';
+import { listenerRemark } from './listeners.ts';
+import type { Remark } from './listeners.ts';
+import type { Connection, HopResult } from './schemas.ts';
 
-interface Options extends Pick<DirectoryOptions, 'self' | 'endpoints'> {
+export interface PortOptions
+  extends Pick<DirectoryOptions, 'self' | 'endpoints'>, Pick<ContainerPlace, 'namespaces'> {
   readonly view: Pick<ForwardingView, 'endpointWith'>;
   readonly ports: Pick<PortsFeature, 'meshMappingsOf'>;
 }
 
-type Remark = Pick<Leg, 'detail' | 'fix'>;
-type Socket = Omit<Destination, 'name'>;
-
 /** For a packet that a container of this host receives. Empty if nothing is known to be wrong. */
-export function portRemark(options: Options, receiver: Endpoint, socket: Socket): Remark {
-  const pid = pidOf(options, receiver);
-  const listener = pid === undefined ? undefined : listenerRemark(pid, { name: receiver.name, ...socket });
-  return followedBy(listener ?? {}, publishedPortRemark(options, receiver, socket));
+export async function portRemark(options: PortOptions, receiver: Endpoint, socket: Socket): Promise<Remark> {
+  const name = labelOf(receiver);
+  const isPaused = options.view.endpointWith(receiver.network.vni, socket.ip)?.role?.health === 'paused';
+  if (isPaused)
+    return {
+      detail: `${name} is paused, so no program in it responds.`,
+      fix: `Run "docker unpause ${name}" or "podman unpause ${name}" on ${receiver.host}.`,
+    };
+
+  const place = placeOf(options, receiver);
+  const listener = await listenerRemark(() => listenersOn(place, socket), { name, ...socket });
+  return followedBy(listener ?? {}, await publishedPortRemark(options, receiver, socket));
 }
 
 /** Replaces the fix of a denial by policy, because a rule for a published port would not help the client. */
-export function withPublishedPort(
-  options: Options,
+export async function withPublishedPort(
+  options: PortOptions,
   directory: Directory,
   result: HopResult,
   { to, protocol, port }: Connection,
-): HopResult {
+): Promise<HopResult> {
   const { leg } = result;
   if (protocol === 'icmp' || (leg.cause !== 'policy-in' && leg.cause !== 'policy-out')) return result;
 
   const ip = directory.backendOf(to) ?? to;
   const [receiver] = directory.find(ip);
-  const remark = receiver && publishedPortRemark(options, receiver, { ip, protocol, port });
+  const remark = receiver && (await publishedPortRemark(options, receiver, { ip, protocol, port }));
   return { ...result, leg: followedBy(leg, remark) };
 }
 
-function publishedPortRemark(options: Options, receiver: Endpoint, socket: Socket): Remark | undefined {
+async function publishedPortRemark(
+  options: PortOptions,
+  receiver: Endpoint,
+  socket: Socket,
+): Promise<Remark | undefined> {
   const own = containerPortFor(options, receiver, socket);
   if (own === undefined) return undefined;
 
-  const pid = pidOf(options, receiver);
-  const bound = pid === undefined ? undefined : boundAddresses(pid, { name: receiver.name, ...socket });
-  if (bound !== undefined && bound.length > 0) return undefined;
+  const listeners = await listenersOn(placeOf(options, receiver), socket);
+  if (listeners !== undefined && listeners.length > 0) return undefined;
 
   return {
     detail: `${socket.port} is a published port, which leads from a host to port ${own} of ${labelOf(receiver)}.`,
@@ -57,7 +69,11 @@ function publishedPortRemark(options: Options, receiver: Endpoint, socket: Socke
 }
 
 /** Undefined unless the port is published for the receiver, and is no target of a published port itself. */
-function containerPortFor({ ports, view }: Options, receiver: Endpoint, socket: Socket): number | undefined {
+function containerPortFor(
+  { ports, view }: PortOptions,
+  receiver: Endpoint,
+  socket: Socket,
+): number | undefined {
   const { ip, protocol, port } = socket;
   const own = view.endpointWith(receiver.network.vni, ip)?.ports ?? [];
   const mesh = ports.meshMappingsOf(receiver.network.name, receiver.ips, protocol);
@@ -73,10 +89,14 @@ function containerPortFor({ ports, view }: Options, receiver: Endpoint, socket: 
   return mapping && mapping.port + port - mapping.hostPort;
 }
 
-/** Known only for a container of this host, and only if its runtime reports it. */
-function pidOf({ self, endpoints }: Options, { host, name }: Endpoint): number | undefined {
-  const endpoint = endpoints.list().find(({ workload }) => workload?.name === name);
-  return host === self ? endpoint?.workload?.container?.pid : undefined;
+/** The namespace and the process are known only for a container of this host. */
+function placeOf(
+  { self, endpoints, namespaces }: PortOptions,
+  { host, network, mac }: Endpoint,
+): ContainerPlace {
+  const local = host === self ? endpoints.list() : [];
+  const endpoint = local.findLast((each) => each.network === network.id && parseMac(each.mac) === mac);
+  return { namespaces, netns: endpoint?.netns, pid: endpoint?.workload?.container?.pid };
 }
 
 /** Appends the remark's detail, and takes its fix. */

@@ -9,6 +9,7 @@
  *   PATH tcp                    a socket for DNS over TCP
  *   PATH routes                 a netlink socket for routes
  *   PATH netfilter              a netlink socket for nftables
+ *   PATH listeners              a netlink socket that lists the listening sockets
  *   PATH tap NAME MAC 1         a descriptor of the existing TAP that overlayd created as NAME
  *
  * The first two are served for Docker's namespaces only, and `netfilter` for Podman's only. No request is
@@ -36,7 +37,7 @@ import {
 } from './container-namespace.ts';
 
 /** The path may contain spaces. */
-const REQUEST = /^(.+?) (tcp|routes|netfilter|tap .*)$/;
+const REQUEST = /^(.+?) (tcp|routes|netfilter|listeners|tap .*)$/;
 const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) 1$/;
 const STDIN = 0;
 const REQUEST_MAX_BYTES = 4_096;
@@ -63,7 +64,13 @@ function acceptedPath(path: string, purpose: string): string {
 }
 
 function openIn(path: string, purpose: string): readonly number[] {
-  if (purpose === 'names' || purpose === 'tcp' || purpose === 'routes' || purpose === 'netfilter')
+  if (
+    purpose === 'names' ||
+    purpose === 'tcp' ||
+    purpose === 'routes' ||
+    purpose === 'netfilter' ||
+    purpose === 'listeners'
+  )
     return openSockets(path, purpose);
   const [, name, mac] = TAP_REQUEST.exec(purpose) ?? [];
   if (name === undefined || mac === undefined) throw new Error('the helper does not know this request');

@@ -80,6 +80,7 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
       egressHosts: below.egressHosts,
       endpoints: below.endpoints,
       endpointLinks: below.endpointLinks,
+      namespaces: below.namespaces,
       names: below.names,
       interfaces: below.interfaces,
       ports: below.ports,

@@ -35,6 +35,8 @@ export interface RuntimesLayer extends OverlayLayer {
   readonly stoppedSources: readonly StoppedSource[];
   /** The container runtime that asked for the attachment with this endpoint ID. */
   readonly attachedBy: (id: string) => string | undefined;
+  /** Opens the network namespaces of containers. */
+  readonly namespaces: AttachmentsRuntime['namespaces'];
   /** Present with `--kubernetes`. */
   readonly kubernetesStatus?: () => NonNullable<Status['kubernetes']>;
   readonly podServices?: PodServices;
@@ -142,6 +144,7 @@ export async function openRuntimes(
     docker,
     stoppedSources: [docker.stopped, ({ name }) => podman.stopped(name)],
     attachedBy: (id) => attachmentsRuntime.records.get(id)?.runtime,
+    namespaces: attachmentsRuntime.namespaces,
   };
   return openKubernetes?.(opened, { attachments, plugins }) ?? opened;
 }

@@ -13,7 +13,7 @@ import { holdsCapability } from '../../platform/io/system-error.ts';
 const UNUSABLE = 'OVL_NETNS_UNUSABLE';
 const HINT = 'Use a path such as /run/netns/NAME or /proc/PID/ns/net.';
 
-type Purpose = 'routes' | 'netfilter';
+type Purpose = 'routes' | 'netfilter' | 'listeners';
 
 export class Namespaces {
   readonly #sockets = new SocketSource();
@@ -32,12 +32,12 @@ export class Namespaces {
     }
   }
 
-  /** Runs `use` with a socket for nftables in the namespace of an attachment. Rejects with OverlaydError. */
-  async withNetfilter(path: string, use: (netlink: number) => void): Promise<void> {
+  /** Runs `use` with a netlink socket in the namespace at `path`. Rejects with OverlaydError. */
+  async withSocket<T>(path: string, purpose: Purpose, use: (netlink: number) => T): Promise<T> {
     checkFile(path);
-    const netlink = await this.#netlinkIn(path, 'netfilter');
+    const netlink = await this.#netlinkIn(path, purpose);
     try {
-      use(netlink);
+      return use(netlink);
     } finally {
       close(netlink);
     }

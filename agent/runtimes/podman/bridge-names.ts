@@ -32,7 +32,7 @@ const RETRY_MS = 10_000;
 
 export interface BridgeNamesOptions {
   readonly records: Pick<AttachmentRecords, 'get' | 'list'>;
-  readonly namespaces: Pick<Namespaces, 'withNetfilter'>;
+  readonly namespaces: Pick<Namespaces, 'withSocket'>;
   readonly log: Log;
 }
 
@@ -149,7 +149,7 @@ export class BridgeNames implements Feature {
     if (monotonicMs() < (each.failure?.retryMs ?? 0)) return false;
     const { id, name, netns, dns } = each.record;
     try {
-      await this.#options.namespaces.withNetfilter(netns, (netlink) =>
+      await this.#options.namespaces.withSocket(netns, 'netfilter', (netlink) =>
         setRedirect(netlink, id, { servers, gateways: dns.servers }),
       );
     } catch (err) {

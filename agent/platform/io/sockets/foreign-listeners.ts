@@ -4,15 +4,11 @@
  */
 import { existsSync, readFileSync, readdirSync, readlinkSync } from 'node:fs';
 import { AF_INET, AF_INET6 } from '../libc.ts';
-import { NLM_F_DUMP, netlinkRequestOf, queryNetlink, u32Bytes } from '../netlink/netlink.ts';
-import { LISTENING_STATE, listenersIn } from './proc-net.ts';
-import type { ProcNetSocket } from './proc-net.ts';
-import { PROTOCOL_NUMBERS } from '../../base/ip-protocols.ts';
+import { queryNetlink } from '../netlink/netlink.ts';
+import { listenersIn } from './proc-net.ts';
+import type { Listener } from './proc-net.ts';
+import { NETLINK_SOCK_DIAG, listenerOf, listenersRequest } from './sock-diag.ts';
 
-const [NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY] = [4, 20];
-const SOCKID_BYTES = 48;
-/** Offsets in struct inet_diag_msg. */
-const AT = { port: 4, inode: 68 } as const;
 const PORT_RANGE = '/proc/sys/net/ipv4/ip_local_port_range';
 
 export interface ForeignListener {
@@ -46,19 +42,9 @@ export class ForeignListeners {
   }
 }
 
-function listeners(protocol: 'tcp' | 'udp', family: number): Pick<ProcNetSocket, 'port' | 'inode'>[] {
-  // The parts are a struct inet_diag_req_v2.
-  const request = netlinkRequestOf(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, [
-    Uint8Array.of(family, PROTOCOL_NUMBERS[protocol], 0, 0),
-    u32Bytes(1 << LISTENING_STATE[protocol]),
-    new Uint8Array(SOCKID_BYTES),
-  ]);
-  const bodies = queryNetlink(NETLINK_SOCK_DIAG, request);
-  if (typeof bodies !== 'string')
-    return bodies.map((body) => {
-      const view = new DataView(body.buffer, body.byteOffset);
-      return { port: view.getUint16(AT.port), inode: view.getUint32(AT.inode, true) };
-    });
+function listeners(protocol: 'tcp' | 'udp', family: number): Listener[] {
+  const bodies = queryNetlink(NETLINK_SOCK_DIAG, listenersRequest(protocol, family));
+  if (typeof bodies !== 'string') return bodies.map((body) => listenerOf(body, protocol));
   // The kernel lacks the module tcp_diag or udp_diag, and may also lack IPv6.
   const path = `/proc/net/${protocol}${family === AF_INET6 ? '6' : ''}`;
   return family === AF_INET6 && !existsSync(path) ? [] : listenersIn(readFileSync(path, 'latin1'), protocol);

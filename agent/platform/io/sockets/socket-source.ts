@@ -24,6 +24,7 @@ import { inNamespace, isOutOfReach } from '../netns.ts';
 import { closeAll, receiveDescriptors } from './passed-descriptors.ts';
 import { AF_NETLINK, NETLINK_NETFILTER, NETLINK_ROUTE } from '../netlink/netlink.ts';
 import { socketAddress } from './service-manager.ts';
+import { NETLINK_SOCK_DIAG } from './sock-diag.ts';
 import { systemError } from '../system-error.ts';
 
 /** The file descriptors that are opened for each purpose. */
@@ -32,6 +33,7 @@ export interface NamespaceSockets {
   readonly tcp: readonly [socket: number];
   readonly routes: readonly [netlink: number];
   readonly netfilter: readonly [netlink: number];
+  readonly listeners: readonly [netlink: number];
 }
 
 type Purpose = keyof NamespaceSockets;
@@ -45,6 +47,7 @@ const KINDS = {
   tcp: [[AF_INET, SOCK_STREAM, 0]],
   routes: [[AF_NETLINK, SOCK_RAW, NETLINK_ROUTE]],
   netfilter: [[AF_NETLINK, SOCK_RAW, NETLINK_NETFILTER]],
+  listeners: [[AF_NETLINK, SOCK_RAW, NETLINK_SOCK_DIAG]],
 } as const;
 
 export const HELPER_SOCKET = '/run/overlayd-names.sock';

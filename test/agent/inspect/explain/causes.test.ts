@@ -126,6 +126,7 @@ async function explain(
       relays: { relayOf: () => undefined },
     },
     downHosts: { list: () => [{ name: 'c', addr: '192.0.2.3', since: SINCE }] },
+    listings: { services: () => Promise.resolve({ rows: [] }) },
     dataPort: 4789,
     gossip: {
       onMessages: () => undefined,
