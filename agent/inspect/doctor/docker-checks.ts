@@ -11,6 +11,7 @@ import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
 import { recreateMacvlan, recreateWithDriver } from './docker-recreate.ts';
 import type { KnownNetwork } from './docker-recreate.ts';
+import { checkVersion } from './docker-version.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { OwnNetwork } from './own-networks.ts';
 
@@ -29,6 +30,7 @@ export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
   return [
     ...checkSwarm(docker, own.ports),
     ...checkSkipped(docker),
+    ...checkVersion(docker),
     ...docker.networks.flatMap((network) => checkBridgeOptions(network, own.known)),
     ...docker.networks.flatMap((network) => checkShownSubnets(network, own.known, docker.endpoints)),
     ...docker.networks.flatMap((network) => {

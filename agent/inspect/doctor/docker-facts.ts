@@ -41,6 +41,7 @@ export interface DockerEndpoint {
 }
 
 export interface DockerFacts {
+  readonly version?: string | undefined;
   /** Undefined: this Docker is not part of a swarm. */
   readonly swarmDataPort: number | undefined;
   readonly networks: readonly DockerNetwork[];
@@ -59,7 +60,7 @@ const SWARM_DATA_PORT = 4789;
 export async function readDocker(socketPath: string): Promise<DockerFacts> {
   const docker = new DockerApi(socketPath, ANSWER_MS);
   try {
-    const swarmDataPort = swarmPort(await docker.info());
+    const info = await docker.info();
     const networks = (await docker.networks()).map(networkOf);
     const endpoints: DockerEndpoint[] = [];
     const running = await docker.running();
@@ -68,7 +69,8 @@ export async function readDocker(socketPath: string): Promise<DockerFacts> {
       const container = await docker.container(id).catch(() => undefined);
       if (container !== undefined) endpoints.push(...endpointsOf(id, container));
     }
-    return { swarmDataPort, networks, endpoints, skipped: Math.max(0, running.length - CONTAINERS_MAX) };
+    const skipped = Math.max(0, running.length - CONTAINERS_MAX);
+    return { version: info.ServerVersion, swarmDataPort: swarmPort(info), networks, endpoints, skipped };
   } finally {
     docker.close();
   }

@@ -230,7 +230,7 @@ const swarmSchema = z.object({
 });
 
 /** `GET /info`. */
-export const infoSchema = z.object({ Swarm: swarmSchema.nullish() });
+export const infoSchema = z.object({ ServerVersion: z.string().optional(), Swarm: swarmSchema.nullish() });
 export type DockerInfo = z.infer<typeof infoSchema>;
 
 export const eventSchema = z.object({

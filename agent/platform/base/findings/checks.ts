@@ -45,6 +45,10 @@ export const CHECKS = {
   'docker-t6': ['A macvlan network has the wrong MTU or gateway.', 'macvlan.md'],
   'docker-t7': ['A VLAN tag makes the packets of a macvlan network larger.', 'macvlan.md'],
   'docker-t8': ['Docker on this host allocates addresses that other hosts allocate too.'],
+  'docker-version': [
+    'This version of Docker has a defect that affects some containers.',
+    'docker.md#docker-versions',
+  ],
   'duplicate-ip': ['Two containers of a network have the same IP address.'],
   'duplicate-mac': ['Two containers of a network have the same MAC.'],
   'duplicate-name': [

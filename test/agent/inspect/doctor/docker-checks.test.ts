@@ -57,6 +57,28 @@ void tap.test('a sound set-up, and networks that are none of ours: nothing', asy
   t.strictSame(checkDocker(driver, { ...OWN, known: [{ name: 'ov', subnet: '10.42.0.0/16' }] }), []);
 });
 
+void tap.test('the versions that write a mapped address into /etc/hosts', async (t) => {
+  const ours = { driver: 'overlayd', ipamDriver: 'overlayd', options: {} };
+  const isNoted = (version: string, more: Partial<DockerFacts> = {}): boolean =>
+    checkDocker(docker(ours, { version, ...more }), OWN).some(({ check }) => check === 'docker-version');
+  const versions = [
+    '20.10.24+dfsg1',
+    '27.5.1',
+    '28.0.0',
+    '28.5.2+dfsg4',
+    '29.0.4',
+    '29.1.0',
+    '30.0.0',
+    'dev',
+  ];
+  t.strictSame(
+    versions.filter((version) => isNoted(version)),
+    ['28.0.0', '28.5.2+dfsg4', '29.0.4'],
+  );
+  t.notOk(isNoted('28.0.0', { endpoints: [] }), 'no container');
+  t.notOk(isNoted('28.0.0', { endpoints: [{ ...ENDPOINT, ips: ['fd00::2'] }] }), 'no IPv4 address');
+});
+
 const CASES: [
   name: string,
   docker: DockerFacts,

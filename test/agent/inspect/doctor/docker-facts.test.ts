@@ -40,11 +40,12 @@ function container(name: string): object {
 void tap.test('networks, containers and the swarm, as far as the checks want them', async (t) => {
   const docker = await started(t);
   docker.networks.set('n1', NETWORK);
-  docker.others.set('/info', { Swarm: SWARM });
+  docker.others.set('/info', { ServerVersion: '28.5.2', Swarm: SWARM });
   docker.others.set('/containers/json', [{ Id: 'c1' }]);
   docker.others.set('/containers/c1/json', container('web'));
   t.strictSame(await readDocker(docker.socket), {
     skipped: 0,
+    version: '28.5.2',
     swarmDataPort: 7777,
     networks: [
       {
