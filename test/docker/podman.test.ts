@@ -17,6 +17,7 @@ import { RuntimeHost, backendsOf, runtimeProblem } from './runtime-host.ts';
 const CLIENT_ADDRESS_SERVER = fileURLToPath(new URL('ports-child.js', import.meta.url));
 const OUTSIDE_DNS = fileURLToPath(new URL('parity/outside-dns-child.js', import.meta.url));
 const SHORT_ID_CHARS = 12;
+const WAIT_MS = 30_000;
 
 const problem =
   testbedProblem()?.message ??
@@ -253,6 +254,48 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.sh('podman pod rm -f pair && podman rename api-1 api-2');
     await docker.untilPrints(`docker exec app ${fetchPage('api-2')}`, api);
     await podman.sh('podman rename api-2 api-1');
+  });
+
+  await t.test('the fixes for a second container of one name, and for a paused one', async (sub) => {
+    const conflict = async (): Promise<Finding | undefined> =>
+      (JSON.parse(await podman.sh('overlayd doctor -o json || true')) as Finding[]).find(
+        ({ check }) => check === 'duplicate-name',
+      );
+    const follow = async (text: string, verb: string): Promise<string> =>
+      podman.sh(
+        commandsIn(text)
+          .find(({ command }) => command.startsWith(`podman ${verb}`))!
+          .command.replace('NAME', 'renamed'),
+      );
+    const runTwin = (network = 'blue'): Promise<string> =>
+      podman.sh(`podman run -d --stop-signal KILL --network ${network} --name twin my-server`);
+    const original = await start(docker, 'docker run -d --network blue --name twin my-server');
+
+    for (const verb of ['rm', 'rename']) {
+      await runTwin();
+      const { what, cure = '' } = await until('the doctor warns', WAIT_MS, conflict);
+      sub.match(what, /"twin" on h1, "twin" on h2$/);
+      await follow(cure, verb);
+      await until(`"podman ${verb}" ends the warning`, WAIT_MS, async () => !(await conflict()));
+    }
+    const twelve = `for i in 1 2 3 4 5 6 7 8 9 10 11 12; do ${fetchPage('twin')}; done`;
+    await podman.untilPrints(`podman exec db sh -c '${twelve}'`, new RegExp(`^(${original}\\s*){12}$`));
+
+    const explain = 'overlayd explain twin renamed --port';
+    await podman.untilPrints(`${explain} 81`, /No program in renamed listens on TCP port 81/);
+    await podman.sh('podman pause renamed');
+    await podman.untilPrints(`${explain} 80`, /renamed is paused/);
+    await follow(await podman.sh(`${explain} 80`), 'unpause');
+    await podman.untilPrints(`${explain} 80`, /The packet arrives\.$/);
+
+    await docker.sh(
+      'docker rm -f twin && docker run -d --network blue --name twin --label overlayd.service=twin my-server',
+    );
+    await runTwin('blue:service=twin');
+    await podman.untilPrints('overlayd services inspect twin', /^(?=[^]*twin +h1)(?=[^]*twin +h2)/);
+    await until('declared replicas cause no warning', WAIT_MS, async () => !(await conflict()));
+    await podman.sh('podman rm -f -t 0 twin renamed');
+    await docker.sh('docker rm -f twin');
   });
 
   await t.test('the options of a network are rules, and a label is reported as ignored', async (sub) => {

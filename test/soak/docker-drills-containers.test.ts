@@ -95,7 +95,7 @@ dockerTest('mishaps with containers on two hosts', async (t) => {
   await t.test('an unrelated container on another host has the same name', (sub) =>
     runDrill(sub, {
       check: 'duplicate-name',
-      what: /same name .*"db"/,
+      what: /have the same name, .*: "db" on h1, "db" on h2$/,
       at: h2,
       others: [h1],
       mishap: () => two.run('db', 'blue', { says: 'other' }),

@@ -1,4 +1,4 @@
-/** Drills for the further fixes of unrelated containers under one name, also beside a host of release 0.7.0. */
+/** Drills for the further fixes of unrelated containers under one name, also beside release 0.7.0. */
 import { until } from '../../agent/demo/process.ts';
 import { SHOP, compose, composeTest, createNetwork, startShop } from '../drills/compose-hosts.ts';
 import type { Project } from '../drills/compose-hosts.ts';

@@ -3,7 +3,7 @@
  * does not arrive.
  */
 import { isDnsName } from '../../../proto/policy/rules.ts';
-import type { ConflictSources } from '../../../proto/services/name-conflicts.ts';
+import type { ConflictSources } from '../../overlay/services/name-conflicts.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { EXPLAIN } from '../../../proto/state/wire/rpc.ts';

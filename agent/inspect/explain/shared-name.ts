@@ -1,6 +1,6 @@
 /** Warns if the destination's name leads to unrelated containers, of which a trace follows only one. */
-import { nameConflicts } from '../../../proto/services/name-conflicts.ts';
-import type { ConflictSources } from '../../../proto/services/name-conflicts.ts';
+import { nameConflicts } from '../../overlay/services/name-conflicts.ts';
+import type { ConflictSources } from '../../overlay/services/name-conflicts.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
 import { describeContainer } from '../../overlay/services/conflict-findings.ts';
 import type { Directory } from './directory.ts';

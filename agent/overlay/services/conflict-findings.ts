@@ -1,10 +1,10 @@
 /**
- * Describes unrelated containers under one name (proto/services/name-conflicts.ts), for the doctor and the
+ * Describes unrelated containers under one name (name-conflicts.ts), for the doctor and the
  * log. Records do not name the runtime of a container, so the fixes name both Docker and Podman. No fix says
  * which container to remove, because a restart makes the original look like the newer one.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
-import type { ConflictingContainer, NameConflict } from '../../../proto/services/name-conflicts.ts';
+import type { ConflictingContainer, NameConflict } from './name-conflicts.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { quoted } from '../../platform/base/shell.ts';
@@ -13,7 +13,7 @@ const check = 'duplicate-name';
 const POD_NAME = /\.pod\.cluster\.local$/;
 const OWN_NETWORK = 'create a network with "overlayd networks create NETWORK"';
 const REPLICAS =
-  'If they are replicas, give each the label overlayd.service=NAME, or with Podman the network option service=NAME.';
+  'If they are replicas, give each the label overlayd.service=NAME, with Podman the network option service=NAME, or with CNI the argument SERVICE=NAME.';
 
 /**
  * One finding covers each set of hosts or projects, because a project has several containers. `isUsed` tells
@@ -52,12 +52,9 @@ function copiesFinding(network: string, group: readonly NameConflict[]): Finding
   const names = new Set(containers.map(({ name }) => name));
   const target = names.size === 1 ? quoted(containers[0]!.name) : 'CONTAINER';
   // A renamed container keeps its aliases, and would only hide the conflict.
-  const hasAliases = group.some((each) =>
-    each.names.some((name) => name !== each.containers[0]!.name.toLowerCase()),
-  );
-  const separate = hasAliases
+  const separate = group.some(({ hasAlias }) => hasAlias)
     ? `If both are needed, ${OWN_NETWORK}, and move one of them there with its clients.`
-    : `If both are needed, rename one with "docker rename ${target} NAME" or "podman rename ${target} NAME".`;
+    : `If both are needed, rename one with "docker rename ${target} NAME" or "podman rename ${target} NAME", or recreate it if the name is also its host name or alias.`;
   return { check, severity: 'warn', what, cure: `${removal(target)} ${separate} ${REPLICAS}` };
 }
 

@@ -3,8 +3,8 @@
  *
  * It reads only the replicated records, because the endpoints that were restored from disk may have moved.
  */
-import { nameConflicts } from '../../../proto/services/name-conflicts.ts';
-import type { ConflictSources, NameConflict } from '../../../proto/services/name-conflicts.ts';
+import { nameConflicts } from './name-conflicts.ts';
+import type { ConflictSources, NameConflict } from './name-conflicts.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { everySeconds } from '../../platform/base/beat.ts';

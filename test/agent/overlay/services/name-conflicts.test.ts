@@ -34,7 +34,7 @@ function reportOn(t: Test, containers: Given[], used: readonly string[] = []) {
   const { log, lines } = recordingLog();
   const [namesChanged, records] = [new Signal(), new Signal<readonly StateChange[]>()];
   const winners = () =>
-    containers.map(({ owner, name, aliases, held = false, project: _, ...role }, mac) => {
+    containers.map(({ owner, name, aliases, held = false, ...role }, mac) => {
       const ips = [{ ip: `${mac}`, isAssigned: true }];
       return { owner, name, aliases, held, ips, role: { ...NO_ROLE, ...role } };
     });
@@ -138,10 +138,11 @@ void tap.test('replicas, passing states and unknown projects are not reported', 
 });
 
 void tap.test('the fix suits the containers', async (t) => {
-  const fixFor = (names: string): string =>
-    reportOn(t, [on('a', names), on('b', names)]).report.findings()[0]!.cure!;
+  const fixFor = (names: string, more?: Partial<Given>): string =>
+    reportOn(t, [on('a', names, more), on('b', names, more)]).report.findings()[0]!.cure!;
   t.match(fixFor('db'), /"docker rm -f db".*"docker rename db NAME"/);
   t.notMatch(fixFor('shop-db-1 db'), /rename/, 'the alias would stay');
+  t.notMatch(fixFor('db db', { project: 'shop' }), /rename/, 'the container is named like its service');
   t.match(fixFor('db-0.shop.pod.cluster.local'), /^Kubernetes .* kubelet .* a, b\.$/);
 });
 

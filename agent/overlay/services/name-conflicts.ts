@@ -8,17 +8,17 @@
  *
  * A label that declares replicas ends both. A container whose project is unknown may belong to any project.
  */
-import { WireError, encodeText } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
-import { decodeNames } from '../policy/names-record.ts';
-import { TABLE } from '../state/interface.ts';
-import type { StateNode } from '../state/interface.ts';
-import { ENDPOINT_NAME_MAX_BYTES } from '../state/values/endpoint.ts';
-import { macKeyHex } from '../state/values/mac.ts';
-import type { ForwardingView } from '../view/forwarding.ts';
-import { namesOf } from '../view/network-table.ts';
-import type { Winner } from '../view/network-table.ts';
-import { SHORT_ID } from './services.ts';
+import { WireError, encodeText } from '../../../proto/bytes.ts';
+import { getOrInsert } from '../../../proto/maps.ts';
+import { decodeNames } from '../../../proto/policy/names-record.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateNode } from '../../../proto/state/interface.ts';
+import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
+import { macKeyHex } from '../../../proto/state/values/mac.ts';
+import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { namesOf } from '../../../proto/view/network-table.ts';
+import type { Winner } from '../../../proto/view/network-table.ts';
+import { SHORT_ID } from '../../../proto/services/services.ts';
 
 export interface ConflictSources {
   readonly view: Pick<ForwardingView, 'winners' | 'ipOwner'>;
@@ -38,6 +38,8 @@ export interface NameConflict {
   readonly containers: readonly ConflictingContainer[];
   /** One of the projects has another service on the network, which probably connects to the name. */
   readonly hasClients?: boolean;
+  /** The copies have an alias, which they would still share after a renaming. */
+  readonly hasAlias?: boolean;
 }
 
 interface Candidate {
@@ -140,7 +142,12 @@ function copiesAmong(candidates: readonly Candidate[]): NameConflict[] {
     const shared = [...groupedBy(group, ({ names }) => names)].filter(([, { length }]) => length > 1);
     if (shared.length === 0) return [];
     const containers = sorted(group.map(({ name, endpoint }) => ({ name, host: endpoint.owner })));
-    return { kind: 'copies', names: shared.map(([name]) => name).sort(), containers };
+    const names = shared.map(([name]) => name).sort();
+    // A record does not show an alias that equals the container's name, but Compose always adds an alias.
+    const hasAlias = group.some(
+      (each) => each.announcedProject !== undefined || names.some((name) => name !== each.name.toLowerCase()),
+    );
+    return { kind: 'copies', names, containers, hasAlias };
   });
 }
 
@@ -165,7 +172,7 @@ function projectsAmong(candidates: readonly Candidate[]): NameConflict[] {
  * too, because Compose would not give a replica that name.
  */
 function withProjects(name: string, sharing: readonly Candidate[]): ConflictingContainer[] {
-  // A chosen name may only look like one of Compose, so names are compared with names where a label is missing.
+  // A chosen name may only look like one of Compose. If a label is missing, all projects come from names.
   const areAnnounced = sharing.every((each) => each.announcedProject !== undefined);
   const isComposeService = sharing.some(({ composed }) => composed?.service === name);
   return sharing.flatMap((each): ConflictingContainer | [] => {
