@@ -92,6 +92,12 @@ export class Directory {
     return own.length > 0 ? own : found;
   }
 
+  containerNames(): { readonly name: string; readonly network: string }[] {
+    return this.#endpoints.flatMap(({ name, network }) =>
+      name === '' ? [] : { name, network: network.name },
+    );
+  }
+
   /** Finds a container in the expired records of a host that has been down for a while or is revoked. */
   findExpired(nameOrIp: string): Endpoint | undefined {
     const expired = this.#knownNetworks().flatMap((network) => this.#expiredOn(network));

@@ -40,7 +40,7 @@ import type {
   ExplainResponse,
 } from './schemas.ts';
 import { sharedNameWarning } from './shared-name.ts';
-import { similarName } from './similar-name.ts';
+import { knownNames, similarName } from './similar-name.ts';
 import { notFound } from './target.ts';
 
 /** The maximum number of hosts on a path. A longer path would be a forwarding loop. */
@@ -284,7 +284,7 @@ export class ExplainFeature implements Feature {
   async #similarName(name: string, isDestination: boolean): Promise<string> {
     const { listings, swim, downHosts } = this.#options;
     const hosts = isDestination ? knownHosts(swim, downHosts).map((host) => host.name) : [];
-    return similarName(name, (await listings.services()).rows, hosts);
+    return similarName(name, await knownNames(listings, new Directory(this.#options)), hosts);
   }
 
   #downHostsNote(): string[] {

@@ -64,6 +64,7 @@ async function explain(
   routers?: Routers,
   workers: Readonly<Record<string, readonly string[]>> = {},
   lag = new Lag(),
+  listing: Promise<unknown> = Promise.resolve({ rows: [] }),
 ): Promise<Explanation> {
   const expired = encodeEndpoint({
     mobility: 0,
@@ -126,7 +127,7 @@ async function explain(
       relays: { relayOf: () => undefined },
     },
     downHosts: { list: () => [{ name: 'c', addr: '192.0.2.3', since: SINCE }] },
-    listings: { services: () => Promise.resolve({ rows: [] }) },
+    listings: { services: () => listing },
     dataPort: 4789,
     gossip: {
       onMessages: () => undefined,
@@ -147,6 +148,16 @@ void t.test('a container of a host whose records have expired', async (test) => 
   test.match(await explain('client', 'nobody').catch((error: unknown) => error), {
     exitCode: 5,
     hint: /^c is down and could not be searched/,
+  });
+});
+
+void t.test('a similar name does not wait for a host that is silent', async (test) => {
+  const running = setInterval(() => undefined, 1_000);
+  test.teardown(() => clearInterval(running));
+  const never = new Promise(() => undefined);
+  await test.rejects(explain('client', 'clent', NOT_ROUTED, undefined, {}, new Lag(), never), {
+    exitCode: 5,
+    message: /\(did you mean "client"\?\)$/,
   });
 });
 
