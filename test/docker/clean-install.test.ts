@@ -37,13 +37,14 @@ rootTest(
       return stdout.trim();
     };
     /**
-     * Leaves out the mode of the fast path, and notes about what this machine's kernel lacks, which no
-     * installation can change.
+     * Leaves out the mode of the fast path, and notes about this machine's kernel and version of Docker,
+     * which no installation of overlayd can change.
      */
     const doctor = async (): Promise<Finding[]> => {
       const { stdout } = await run(systemd.inside(['overlayd', 'doctor', '-o', 'json']), 60_000);
       return (JSON.parse(stdout) as Finding[]).filter(
-        ({ check, severity }) => !['kernel', 'fast-path'].includes(check) || severity !== 'info',
+        ({ check, severity }) =>
+          !['kernel', 'fast-path', 'docker-version'].includes(check) || severity !== 'info',
       );
     };
     /** A daemon that has just started needs a moment to measure its peers. */
@@ -98,6 +99,17 @@ rootTest(
     await must('systemctl', 'enable', 'overlayd');
     await startContainer('two');
     await settlesTo([], 'no findings under the installed unit');
+
+    const ipv6Only = `--sysctl net.ipv6.bindv6only=1 ${IMAGE} /busybox httpd -f -p [::]:80`;
+    await must(DOCKER, ...`run -d --network blue --name six ${ipv6Only}`.split(' '));
+    await until('"explain" reads the sockets of a Docker container through the helper', 30_000, async () => {
+      const { stdout } = await run(
+        systemd.inside(['overlayd', 'explain', 'two', 'six', '--port', '80']),
+        60_000,
+      );
+      return stdout.includes('only at :: (IPv6 only)');
+    });
+    await must(DOCKER, 'rm', '-f', 'six');
 
     await t.test('uninstalling', async (sub) => {
       const configure = (more = ''): void =>
