@@ -24,6 +24,15 @@ export const SYMPTOMS: readonly Symptom[] = [
         'A container is not listed, because it was started without `--network`, or Compose lacks `external: true`.',
         'Run `docker network connect blue web`, or [correct the Compose file](docker.md#compose).',
       ],
+      ['The name is misspelt.', '`overlayd explain web db` suggests a similar name.'],
+      [
+        'The name comes and goes, because its container crashes and restarts. Only running containers have names.',
+        "On its host, `docker inspect -f '{{.RestartCount}}' db` counts the restarts, and `docker logs db` shows why.",
+      ],
+      [
+        "The name is an alias from Compose's `links`, and its service runs on another host.",
+        'Give that service [a network alias](docker.md#compose) instead.',
+      ],
       [
         'The containers are on different networks. Names resolve only within a network.',
         'Attach both to one network: `docker network connect blue web`.',
@@ -138,7 +147,7 @@ export const SYMPTOMS: readonly Symptom[] = [
   },
   {
     title: 'Containers on two hosts do not reach each other',
-    seen: 'The name resolves, but pings and connections time out.',
+    seen: 'The name resolves, but pings and connections time out, or connections are refused.',
     commands: [
       ['overlayd explain web db --port 5432', 'what does each host do with the first packet?'],
       ['overlayd flows --denied', 'does a policy drop it?'],
@@ -149,6 +158,18 @@ export const SYMPTOMS: readonly Symptom[] = [
       [
         'A policy denies the connection. Denied packets get no reply, also within one host.',
         '[Add a rule](policy.md#change-a-rule).',
+      ],
+      [
+        'The server is stopped, hung or paused, so it accepts no connections. `overlayd explain web db --port 5432` reports that.',
+        'Read `docker logs db`, and restart or unpause the container.',
+      ],
+      [
+        'The server listens only on IPv6, or only on 127.0.0.1, so connections are refused. `overlayd explain web db --port 5432` reports that.',
+        'Make it listen on `0.0.0.0`.',
+      ],
+      [
+        'The client uses a former address of the server. A container can get another address when it starts.',
+        'Connect to the name, and restart a client that resolves it only once.',
       ],
       [
         'One host is behind a home router, and the network is unencrypted (finding `router`).',
@@ -244,12 +265,16 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Run the command that `overlayd docker-command blue --driver overlayd` prints. With Podman, run `podman network create -d overlayd blue`.',
       ],
       [
+        '"network ID not found", with a long ID: `docker network prune` has removed the network while the container was stopped. The network has another ID when it returns, as a bridge network would.',
+        'When `docker network ls` lists the network again, recreate the container. Or run `docker network disconnect blue web` and `docker network connect blue web`, and repeat any `--alias` and `--ip` there.',
+      ],
+      [
         'The network was created without `--ipam-driver overlayd`, so Docker chooses addresses of other hosts.',
         'Recreate the network on this host with that option.',
       ],
       [
         'The network "already exists with other settings".',
-        'Recreate it on this host with the options that the other hosts use.',
+        'Recreate it on this host with the options that the other hosts use. If the error names a subnet that you did not choose, the network lacks `--ipam-driver overlayd`, or [`ipam.driver` in Compose](../reference/docker.md#compose).',
       ],
       [
         'No address is free, or the free addresses belong to a host that is down.',
