@@ -34,7 +34,7 @@ dockerTest("a container's own host name", async (t) => {
     works: async () => !(await isMapped('db')),
     unrelated: ['docker-t8'],
     follow: (fix) =>
-      fix.do(/recreate the container with the options (.*)\.$/, async ([, options]) => {
+      fix.do(/recreate the container with the further options in "docker run (.*)"/, async ([, options]) => {
         await at.type('docker rm -f db');
         const args = options!.replaceAll('ADDRESS', ipv4).replaceAll('NAME', 'node').split(' ');
         await engine.run('db', 'blue', { args });

@@ -26,7 +26,7 @@ export function checkVersion({ version = '', networks, endpoints }: DockerFacts)
       check: 'docker-version',
       severity: 'info',
       what: `Docker ${version} writes the address of each container on ${names} into its /etc/hosts as ::ffff:A.B.C.D, which programs such as Galera and Serf reject when they look up their own host name`,
-      cure: 'Docker 28.0.0 to 29.0.4 does this. If a program fails, upgrade to Docker 29.1.0 or newer and restart its container. Or recreate the container with the options --ip ADDRESS --hostname NAME --add-host NAME:ADDRESS.',
+      cure: 'Docker 28.0.0 to 29.0.4 does this. If a program fails, upgrade to Docker 29.1.0 or newer and restart its container. Or recreate the container with the further options in "docker run --ip ADDRESS --hostname NAME --add-host NAME:ADDRESS".',
     },
   ];
 }
