@@ -93,6 +93,7 @@ const rowSchema = z.object({
   wantedPorts: z.string().optional(),
   published: z.array(portSchema).readonly().optional(),
   publishedFamily: z.union([z.literal(4), z.literal(6)]).optional(),
+  isMeshOnly: z.boolean().optional(),
   workload: workloadSchema.optional(),
   /** Labels may contain secrets, so only their digest is stored. */
   description: z.object({ digest: digestSchema }).optional().catch(undefined),
@@ -180,7 +181,7 @@ export class EndpointJournal {
 
 function rowOf(endpoint: Endpoint): Row {
   const { id, runtime, mac, ips, claimed = [], floating, servicesVni, sinceMs } = endpoint;
-  const { wantedPorts, published, publishedFamily } = endpoint;
+  const { wantedPorts, published, publishedFamily, isMeshOnly } = endpoint;
   return {
     id,
     runtime: runtime === 'docker' ? undefined : runtime,
@@ -204,6 +205,7 @@ function rowOf(endpoint: Endpoint): Row {
     wantedPorts,
     published,
     publishedFamily,
+    isMeshOnly,
     workload: storedWorkload(endpoint),
     description: endpoint.description && { digest: endpoint.description.digest },
     policy: endpoint.policy,

@@ -101,6 +101,11 @@ export interface Endpoint {
    * gateway.
    */
   readonly publishedFamily?: 4 | 6 | undefined;
+  /**
+   * The runtime has published the ports through another endpoint of the container, and `published` has only
+   * the mesh ports among them.
+   */
+  readonly isMeshOnly?: boolean | undefined;
   /** Absent until the runtime has reported what runs behind the endpoint. */
   readonly workload?: Workload | undefined;
   /** Absent until the runtime has reported the container's labels. */
@@ -191,6 +196,11 @@ export interface PortMapping extends PublishedPort {
 export interface PortRequest {
   /** An empty list closes the endpoint's ports. */
   readonly ports: readonly PortMapping[];
+  /**
+   * `offer`: another endpoint is the container's gateway, and this one takes only the mesh ports.
+   * `postponed`: the ports stay closed until an offer.
+   */
+  readonly kind?: 'offer' | 'postponed';
   /** Different networks provide the container's IPv4 and IPv6 gateways. */
   readonly isSplit?: boolean;
   /**
@@ -218,6 +228,7 @@ export type EndpointUpdate = Partial<
     | 'portRequest'
     | 'published'
     | 'publishedFamily'
+    | 'isMeshOnly'
     | 'floating'
     | 'policy'
     | 'hasLostRecord'

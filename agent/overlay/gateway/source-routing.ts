@@ -2,7 +2,8 @@
  * Sets up source-based routing in containers that are on several networks, so that a reply leaves through the
  * network on which the request arrived. Otherwise the reply would follow the default route into another
  * network, where the source address guard drops it. New connections to the prefixes that a network's
- * `egress-via` names leave through that network, whichever has the default route.
+ * `egress-via` names leave through that network, whichever has the default route. So do the replies of a UDP
+ * server behind a mesh port.
  *
  * The rules and routes are in the container's namespace. They are removed with their endpoint, and stay while
  * overlayd is down.
@@ -16,10 +17,13 @@ import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { Endpoint, EndpointChange, EndpointSource } from '../endpoints/endpoint.ts';
-import { prefixesOf } from '../networks/egress-via.ts';
+import { publishedRanges } from '../endpoints/published-ranges.ts';
+import { egressHostsOf, prefixesOf } from '../networks/egress-via.ts';
 import { gatewayFor } from '../networks/host-gateway.ts';
+import { optionOf } from '../networks/options.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { close } from '../../platform/io/libc.ts';
+import type { PortSpan } from '../../platform/io/netlink/rtnetlink.ts';
 import { removeSourceRules, setSourceRoute } from '../../platform/io/netlink/source-route.ts';
 import type { SourceRoute } from '../../platform/io/netlink/source-route.ts';
 import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
@@ -167,7 +171,9 @@ export class SourceRouting implements Feature {
       const hasPrefixes = endpoints.some((endpoint) => this.#prefixesOf(endpoint).length > 0);
       if (!hasSeveralNetworks && !hasPrefixes && before === undefined) continue;
 
-      const routes = endpoints.flatMap((endpoint) => this.#routesOf(endpoint));
+      const routes = endpoints.flatMap((endpoint) =>
+        this.#routesOf(endpoint, hasSeveralNetworks ? this.#udpMeshPortsOf(endpoint, endpoints) : []),
+      );
       const attempt: Attempt = { name, routes: JSON.stringify(routes), hasSeveralNetworks };
       const isSame = before?.routes === attempt.routes && before.hasSeveralNetworks === hasSeveralNetworks;
       if (routes.length === 0 || isSame) continue;
@@ -184,7 +190,22 @@ export class SourceRouting implements Feature {
     return prefixesOf(definitions.find(network)?.labels, self);
   }
 
-  #routesOf(endpoint: Endpoint): SourceRoute[] {
+  /**
+   * The container's ports behind the endpoint's UDP mesh ports. There are none if another of its networks has
+   * egress hosts, which a server's own datagrams must not avoid.
+   */
+  #udpMeshPortsOf(endpoint: Endpoint, all: readonly Endpoint[]): PortSpan[] {
+    const { definitions } = this.#options;
+    const hasEgressHosts = (other: Endpoint): boolean =>
+      other !== endpoint && egressHostsOf(definitions.find(other.network)?.labels).length > 0;
+    if (!optionOf(definitions.find(endpoint.network) ?? {}, 'mesh') || all.some(hasEgressHosts)) return [];
+
+    const { published = [] } = endpoint;
+    const ports = published.filter(({ protocol, hostIp }) => protocol === 'udp' && hostIp === undefined);
+    return publishedRanges(ports).map(({ port, count }) => [port, port + count - 1]);
+  }
+
+  #routesOf(endpoint: Endpoint, udpPorts: readonly PortSpan[]): SourceRoute[] {
     const { network, ips } = endpoint;
     const { definitions, egress } = this.#options;
     const definition = definitions.find(network);
@@ -192,7 +213,7 @@ export class SourceRouting implements Feature {
     const [table, prefixes] = [sourceTableOf(definition.vni), this.#prefixesOf(endpoint)];
     return ips.flatMap((ip) => {
       const gateway = gatewayFor(definition, ipFamily(ip), egress.working(network));
-      return gateway === undefined ? [] : { ip, gateway, table, prefixes };
+      return gateway === undefined ? [] : { ip, gateway, table, prefixes, udpPorts };
     });
   }
 

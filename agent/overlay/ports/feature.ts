@@ -34,6 +34,7 @@ import { hostPortFindings } from './host-port-rules.ts';
 import { PROXY_LIMIT, rangeLimits } from './limits.ts';
 import { portsMetrics } from './metrics.ts';
 import { policyFindings } from './checks/policy-findings.ts';
+import { severalNetworksFindings } from './checks/several-networks.ts';
 import { portPath } from './port-path.ts';
 import type { PortConnection, PortPath } from './port-path.ts';
 import { Publisher } from './publisher.ts';
@@ -53,8 +54,7 @@ import type { Unpublished } from './checks/unpublished.ts';
 export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'defined' | 'role'> {
   readonly self: string;
   readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway' | 'showsBackends'>;
-  readonly mesh: PublisherOptions['mesh'] &
-    Pick<Mesh, 'networks' | 'hasOption' | 'ports' | 'isRestoring' | 'limits'>;
+  readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'hasOption' | 'isRestoring' | 'limits'>;
   /** Signals for every change of the mesh networks, their backends or their service ports. */
   readonly meshChanges: readonly Watchable<unknown>[];
   readonly services: Pick<KeptServicePorts, 'change' | 'list' | 'close'>;
@@ -338,6 +338,7 @@ export class PortsFeature implements Feature {
       ...found,
       ...(occupied.failure === undefined ? [] : [findingOf('published-ports', occupied.failure)]),
       ...ofPolicy,
+      ...severalNetworksFindings(this.#options.endpoints.list(), mesh),
       ...blockedPortFindings(4, unreported, source()),
       ...blockedPortFindings(6, forwarded[6], source()),
       ...limited([

@@ -18,7 +18,7 @@ import { ALL_ADDRESSES } from './reserve.ts';
 export interface GatewayFacts {
   /** Docker has set `no_proxy_6to4`. */
   readonly isSplit: boolean;
-  /** Another endpoint of the container that has published ports. */
+  /** Another endpoint through which Docker has published the container's ports. */
   readonly other: Endpoint | undefined;
   /** The source address of the container's IPv4 default route, if known. */
   readonly ipv4Source: string | undefined;
@@ -58,7 +58,10 @@ export function inFamily<T extends { readonly hostIp?: string | undefined }>(
 }
 
 /** Keeps the host ports that were chosen when the endpoint's ports were first published. */
-export function withChosenPorts(ports: readonly PortMapping[], { published = [] }: Endpoint): PortMapping[] {
+export function withChosenPorts(
+  ports: readonly PortMapping[],
+  { published = [] }: Pick<Endpoint, 'published'>,
+): PortMapping[] {
   const isFixed = ({ hostPort, hostPortEnd }: PortMapping): boolean =>
     hostPort !== 0 && hostPort === hostPortEnd;
   const fixed = new Set(ports.filter(isFixed).map(({ protocol, hostPort }) => `${protocol} ${hostPort}`));

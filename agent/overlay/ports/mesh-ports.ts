@@ -107,6 +107,12 @@ export function canBeMeshPort({ protocol, hostIp }: Pick<PublishedPort, 'protoco
   return protocol !== 'sctp' && hostIp === undefined;
 }
 
+/** Whether the port would be open without the container that has these addresses. */
+export function hasOtherBackends(port: MeshPort, ownIps: readonly string[]): boolean {
+  const isPublishedService = port.network.services.some((each) => keyOfPort(each) === keyOfPort(port));
+  return isPublishedService || [...port.backends.values()].some(({ ip }) => !ownIps.includes(ip));
+}
+
 /**
  * Returns the mesh ports by `portKey`. `networks` must be sorted oldest first. Ports that exceed a limit are
  * added to `omitted`. The containers of a worker open no mesh port, and with `-p` they are backends only on

@@ -94,6 +94,12 @@ export class Mesh {
     return ingressPorts()?.some((range) => rangeContains(range, port)) === false ? 'excluded' : undefined;
   }
 
+  /** Stops keeping these ports open without records. Takes effect with the next `update`. */
+  forgetRestored(ports: readonly Pick<PublishedPort, 'protocol' | 'hostPort'>[]): void {
+    const keys = new Set(ports.map(keyOfPort));
+    this.#restored = this.#restored.filter((port) => !keys.has(keyOfPort(port)));
+  }
+
   /** Recomputes the table from the networks and their endpoints. Call it before `update`. */
   readNetworks(): void {
     this.#networks = this.#options.networks();

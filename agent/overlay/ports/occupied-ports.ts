@@ -10,6 +10,7 @@
  * Entries expire only by the running time of the daemon, and a contested entry not while it is a mesh port.
  */
 import { z } from 'zod';
+import { dropOldest } from '../../../proto/maps.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
@@ -62,6 +63,8 @@ export interface Occupant {
 /** A port that a container of this host publishes. */
 export interface ContainerPort extends HostPort {
   readonly endpoint: string;
+  /** The container's network namespace. */
+  readonly netns?: string | undefined;
   readonly isMesh: boolean;
   /** The runtime has bound the port itself. */
   readonly isHeld: boolean;
@@ -83,6 +86,10 @@ export class OccupiedPorts {
   #published = new Set<string>();
   /** The endpoints and ports of the last `noteContainers`. */
   #containerPorts: ReadonlySet<string> | undefined;
+  /** The container that last had each mesh port on this host. */
+  readonly #meshUsers = new Map<string, Pick<ContainerPort, 'endpoint' | 'netns'>>();
+  /** The local ports that were mesh ports on another network of their container. */
+  #formerMeshPorts = new Set<string>();
   /** The mesh ports that this host would open. */
   #wanted = new Set<string>();
   #hasNewPorts = false;
@@ -138,7 +145,7 @@ export class OccupiedPorts {
     const before = this.#containerPorts;
     this.#containerPorts = new Set(ports.map(idOf));
     this.#published = new Set();
-    for (const { isMesh, isHeld, ...port } of ports) {
+    for (const { isMesh, isHeld, netns: _, ...port } of ports) {
       const key = keyOfPort(port);
       const entry = this.#entries.get(key)?.entry;
       // Podman binds a port before overlayd learns of its container, so it may have passed for a program.
@@ -153,6 +160,27 @@ export class OccupiedPorts {
       const isStopped = this.#entries.get(key)?.entry.endpoint !== undefined && !this.#published.has(key);
       if (isStopped && before?.has(idOf(port)) === false) this.#entries.delete(key);
     }
+    this.#forgetFormerMeshPorts(ports);
+  }
+
+  /**
+   * When a container stops, Docker 28 and older publish its ports through each network that it has not left
+   * yet. A mesh port is then a local port for a moment, and must not stay reserved for that container.
+   */
+  #forgetFormerMeshPorts(ports: readonly ContainerPort[]): void {
+    for (const key of this.#formerMeshPorts)
+      if (!this.#published.has(key) && this.#entries.get(key)?.entry.endpoint !== undefined)
+        this.#entries.delete(key);
+
+    this.#formerMeshPorts = new Set();
+    for (const port of ports) {
+      const key = keyOfPort(port);
+      const user = this.#meshUsers.get(key);
+      if (port.isMesh) this.#meshUsers.set(key, port);
+      else if (user?.netns !== undefined && user.netns === port.netns && user.endpoint !== port.endpoint)
+        this.#formerMeshPorts.add(key);
+    }
+    dropOldest(this.#meshUsers, OCCUPIED_MAX);
   }
 
   /** Takes all ports that other programs have now. Returns whether that concerns a mesh port. */

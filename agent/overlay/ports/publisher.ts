@@ -2,9 +2,10 @@
  * Opens and closes the published ports of this host.
  *
  * A runtime asks for ports by setting an endpoint's `portRequest`. The publisher reserves them and stores the
- * result in the endpoint's `published`. The listeners (reservations.ts) and the firewall rules (rules.ts) are
- * derived from the stored endpoints and the mesh ports, so they are restored after a failure or restart, and
- * removed with their endpoint. Mesh ports leave the ports of other programs alone (occupied-ports.ts).
+ * result in `published` of the container's endpoints (container-ports.ts). The listeners (reservations.ts)
+ * and the firewall rules (rules.ts) are derived from the stored endpoints and the mesh ports, so they are
+ * restored after a failure or restart, and removed with their endpoint. Mesh ports leave the ports of other
+ * programs alone (occupied-ports.ts).
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -28,8 +29,8 @@ import type { EgressTable } from '../networks/local/egress.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { ClientRules } from './proxy/client-rules.ts';
 import type { Closure } from './closed-ports.ts';
-import { hasFamily, inFamily, routeSourceIn, publishedFamily, withChosenPorts } from './gateway-families.ts';
-import type { GatewayFacts } from './gateway-families.ts';
+import { ContainerPorts } from './container-ports.ts';
+import { hasFamily, routeSourceIn } from './gateway-families.ts';
 import { hostPortChain } from './host-port-rules.ts';
 import type { Mesh } from './mesh.ts';
 import { keyOfPort } from './mesh-ports.ts';
@@ -57,13 +58,24 @@ export interface PublisherOptions {
   readonly egressHosts?: Pick<EgressHostsFeature, 'served'> | undefined;
   readonly mesh: Pick<
     Mesh,
-    'isMeshPort' | 'readNetworks' | 'update' | 'targets' | 'shown' | 'choose' | 'whyLeftOut'
+    | 'isMeshPort'
+    | 'ports'
+    | 'forgetRestored'
+    | 'readNetworks'
+    | 'update'
+    | 'targets'
+    | 'shown'
+    | 'choose'
+    | 'whyLeftOut'
   >;
   readonly occupied: OccupiedPorts;
   readonly foreignListeners: Pick<ForeignListeners, 'list'>;
   readonly network: (
     id: string,
-  ) => Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> | undefined;
+  ) =>
+    | (Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> &
+        Partial<Pick<NetworkDefinition, 'labels'>>)
+    | undefined;
   readonly hasHairpin: boolean;
   readonly upgrade: Upgrade;
   readonly log: Log;
@@ -73,6 +85,7 @@ type PublishedEndpoint = Endpoint & { readonly published: readonly PublishedPort
 
 export class Publisher {
   readonly #options: PublisherOptions;
+  readonly #containers: ContainerPorts;
   readonly #proxy = new ProxyThread();
   readonly #reservations = new Reservations(this.#proxy);
   readonly #cache = new TargetCache();
@@ -92,6 +105,11 @@ export class Publisher {
 
   constructor(options: PublisherOptions) {
     this.#options = options;
+    this.#containers = new ContainerPorts({
+      ...options,
+      reserve: (endpoint, ports) => this.#reserve(endpoint, ports),
+      sync: () => this.#syncReservations(),
+    });
   }
 
   /**
@@ -249,12 +267,11 @@ export class Publisher {
       before !== undefined &&
       (after === undefined || (before.netns !== undefined && after.netns === undefined))
     ) {
-      await this.#revoke(before);
+      if (mayHavePorts(before)) await this.#change(() => this.#containers.leave(before));
       await this.#takeOverIpv6(before);
     } else if (after?.portRequest !== undefined && after.portRequest !== before?.portRequest) {
-      await (after.portRequest.ports.length > 0
-        ? this.#publish(after, after.portRequest)
-        : this.#revoke(before ?? after));
+      if (after.portRequest.ports.length > 0) await this.#publish(after, after.portRequest);
+      else if (mayHavePorts(before ?? after)) await this.#change(() => this.#containers.revoke(after.id));
     }
     // The hairpin rules list the subnets of all local containers.
     if (before?.network !== after?.network) this.schedule();
@@ -310,19 +327,17 @@ export class Publisher {
 
   async #publish(endpoint: Endpoint, request: PortRequest): Promise<void> {
     const { gateway, egress } = this.#options;
-    const { ports, isSplit = false, isForBothFamilies = false } = request;
+    const { kind, isSplit = false, isForBothFamilies = false } = request;
     const { id, network, netns } = endpoint;
     await gateway.refresh();
     // The container starts anyway, and unpublished.ts explains why its ports are closed.
     if (egress.expected(network).length === 0) return;
-    if (isForBothFamilies) return this.#change(() => this.#open(id, ports, undefined));
-    const ipv4Source = netns !== undefined && hasFamily(endpoint, 6) ? await routeSourceIn(netns) : undefined;
-    await this.#change(() => this.#open(id, ports, { isSplit, ipv4Source }));
-  }
 
-  async #revoke({ id, published, portRequest }: Endpoint): Promise<void> {
-    const mayBeOpen = published !== undefined || (portRequest?.ports.length ?? 0) > 0;
-    if (mayBeOpen) await this.#change(() => this.#store(id, undefined, undefined));
+    const ports = kind === 'postponed' ? [] : request.ports;
+    if (kind === 'offer') return this.#change(() => this.#containers.offer(id, ports));
+    if (isForBothFamilies) return this.#change(() => this.#containers.open(id, ports, undefined));
+    const ipv4Source = netns !== undefined && hasFamily(endpoint, 6) ? await routeSourceIn(netns) : undefined;
+    await this.#change(() => this.#containers.open(id, ports, { isSplit, ipv4Source }));
   }
 
   /**
@@ -330,7 +345,7 @@ export class Publisher {
    * gateway leaves.
    */
   async #takeOverIpv6(left: Endpoint): Promise<void> {
-    const other = hasFamily(left, 6) ? this.#otherOf(left) : undefined;
+    const other = hasFamily(left, 6) ? this.#containers.otherGatewayOf(left) : undefined;
     if (other?.publishedFamily !== 4 || other.portRequest === undefined) return;
     await this.#publish(other, { ports: other.portRequest.ports }).catch((err: unknown) =>
       this.#options.log.debug({ err }, "another network publishes the container's IPv6 ports"),
@@ -371,11 +386,11 @@ export class Publisher {
   }
 
   #containerPorts(): ContainerPort[] {
-    return this.endpoints().flatMap(({ id: endpoint, network, published }) =>
+    return this.endpoints().flatMap(({ id: endpoint, netns, network, published }) =>
       published.flatMap((port) => {
         const { protocol, hostPort, isHeld = false } = port;
         const isMesh = this.#options.mesh.isMeshPort(network, port);
-        return protocol === 'sctp' ? [] : { protocol, hostPort, endpoint, isMesh, isHeld };
+        return protocol === 'sctp' ? [] : { protocol, hostPort, endpoint, netns, isMesh, isHeld };
       }),
     );
   }
@@ -407,58 +422,6 @@ export class Publisher {
       ],
     });
     return !isSameList(before, this.#forwarded, (a, b) => a === b || JSON.stringify(a) === JSON.stringify(b));
-  }
-
-  /**
-   * Reserves and stores the endpoint's ports. If that fails, the endpoint keeps the ports that it had.
-   * Without `facts`, the ports are open for both address families.
-   */
-  async #open(
-    id: string,
-    ports: readonly PortMapping[],
-    facts: Omit<GatewayFacts, 'other'> | undefined,
-  ): Promise<void> {
-    const { endpoints, mesh } = this.#options;
-    // Containers that are gone may still have reservations for these ports.
-    await this.#syncReservations();
-    const endpoint = endpoints.get(id);
-    if (endpoint === undefined) return;
-    const other = this.#otherOf(endpoint);
-    const family = facts && publishedFamily(endpoint, { ...facts, other });
-    if (endpoint.published !== undefined && endpoint.publishedFamily === family) return;
-    // A mesh port is open for both families. It belongs to the network of the IPv4 gateway.
-    const portsOf = <T extends PublishedPort>(all: readonly T[], { network }: Endpoint, only?: 4 | 6): T[] =>
-      all.flatMap((port) => (only === 4 && mesh.isMeshPort(network, port) ? port : inFamily([port], only)));
-    const remaining =
-      family === 6 && other !== undefined
-        ? ports.filter((port) => !mesh.isMeshPort(other.network, port))
-        : ports;
-    const requested = portsOf(withChosenPorts(remaining, endpoint), endpoint, family);
-    try {
-      await this.#store(id, undefined, undefined);
-      if (other !== undefined && family !== undefined) {
-        const otherFamily = family === 4 ? 6 : 4;
-        await this.#store(other.id, portsOf(other.published, other, otherFamily), otherFamily);
-      }
-      await this.#syncReservations();
-      await this.#store(id, await this.#reserve(endpoint, requested), family);
-    } catch (error) {
-      for (const before of [endpoint, other ?? []].flat())
-        await this.#store(before.id, before.published, before.publishedFamily);
-      throw error;
-    }
-  }
-
-  /** Another endpoint of the same container that has published ports. */
-  #otherOf({ id, netns }: Endpoint): PublishedEndpoint | undefined {
-    if (netns === undefined) return undefined;
-    return this.endpoints().find((other) => other.id !== id && other.netns === netns);
-  }
-
-  async #store(id: string, published: Endpoint['published'], family: 4 | 6 | undefined): Promise<void> {
-    const { endpoints } = this.#options;
-    if (endpoints.get(id)?.published !== published)
-      await endpoints.update(id, { published, publishedFamily: family });
   }
 
   /** Reserves all ports or none, and returns them in the order of the request. */
@@ -510,4 +473,8 @@ export class Publisher {
   #meshIds(): Set<string> {
     return new Set(this.#options.mesh.targets().map(({ id }) => id));
   }
+}
+
+function mayHavePorts({ published, portRequest }: Endpoint): boolean {
+  return published !== undefined || (portRequest?.ports.length ?? 0) > 0;
 }

@@ -19,7 +19,9 @@ import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
 import { FIRST_SOURCE_TABLE } from '../../overlay/gateway/source-routing.ts';
 import type { AddressPools } from '../../overlay/ipam/address-pools.ts';
 import { subnetOf } from '../../overlay/networks/host-gateway.ts';
-import type { NetworkDefinition } from '../../overlay/networks/interface.ts';
+import type { NetworkDefinition, Networks } from '../../overlay/networks/interface.ts';
+import { optionOf } from '../../overlay/networks/options.ts';
+import { canBeMeshPort } from '../../overlay/ports/mesh-ports.ts';
 import { wantedText } from '../../overlay/ports/wanted-text.ts';
 import { bringLoopbackUp, checkNameIsFree, configureInterface } from './container-interface.ts';
 import { isUnusable, namespaceIdentity } from './namespaces.ts';
@@ -32,6 +34,7 @@ import type { AttachRequest, AttachmentPort } from './schemas.ts';
 export interface AttacherOptions {
   readonly runtime: AttachmentsRuntime;
   readonly endpoints: Endpoints;
+  readonly networks: Pick<Networks, 'find'>;
   readonly addresses: Pick<AddressPools, 'request' | 'release' | 'name'>;
   readonly log: Log;
 }
@@ -141,6 +144,7 @@ export class Attacher {
       ...(request.ignored && { ignored: request.ignored }),
     };
     configureInterface(interfaces, endpoint, record, { vni: network.vni, prefixes: config.prefixes });
+    await this.#takeOverMeshPorts(record, plan.network);
     await this.#publish(record);
     await endpoints.update(id, { workload: workloadOf(record) });
     return record;
@@ -217,13 +221,43 @@ export class Attacher {
   }
 
   /**
+   * Podman attaches a container's networks in any order. A mesh network takes the ports that it would have got
+   * as the first one. If that fails, they return to the other network.
+   */
+  async #takeOverMeshPorts(record: AttachmentRecord, network: NetworkDefinition): Promise<void> {
+    const { runtime, endpoints, log } = this.#options;
+    if (!optionOf(network, 'mesh')) return;
+
+    const wanted = new Set(record.ports.filter(canBeMeshPort).map(portKey));
+    const holders = runtime.records.list().filter(({ id, netns }) => {
+      const { published = [] } = endpoints.get(id) ?? {};
+      return (
+        netns === record.netns && !this.#isOnMesh(id) && published.some((port) => wanted.has(portKey(port)))
+      );
+    });
+    if (holders.length === 0) return;
+
+    for (const { id } of holders) await endpoints.update(id, { portRequest: { ports: [] } });
+    await this.#publish(record).catch((err: unknown) =>
+      log.warn({ err, container: record.name }, 'published ports could not become mesh ports'),
+    );
+    for (const holder of holders) await this.#publish(holder);
+  }
+
+  #isOnMesh(id: string): boolean {
+    const { endpoints, networks } = this.#options;
+    return optionOf(networks.find(endpoints.get(id)?.network ?? '') ?? {}, 'mesh');
+  }
+
+  /**
    * Publishes the ports of a removed attachment through another network of the same container. Never rejects.
    */
   async #handOverPorts(netns: string | undefined): Promise<void> {
     const { runtime, endpoints, log } = this.#options;
-    for (const record of runtime.records.list()) {
-      const isCandidate = record.netns === netns && endpoints.isOpen(record.id);
-      if (!isCandidate || endpoints.get(record.id)?.published !== undefined) continue;
+    const rank = ({ id }: AttachmentRecord): number => (this.#isOnMesh(id) ? 0 : 1);
+    const records = runtime.records.list().filter((record) => record.netns === netns);
+    for (const record of records.sort((a, b) => rank(a) - rank(b))) {
+      if (!endpoints.isOpen(record.id) || endpoints.get(record.id)?.published !== undefined) continue;
       await this.#publish(record).catch((err: unknown) =>
         log.warn({ err, container: record.name }, 'published ports could not be moved to another network'),
       );

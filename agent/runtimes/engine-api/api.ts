@@ -138,9 +138,12 @@ export class DockerApi {
     return this.#change('POST', path, { Container: container, Force: true });
   }
 
-  /** Containers on one of these networks (names or IDs), running or not. Docker answers this at any time. */
+  /**
+   * Containers on one of these networks (names or IDs), or all without any, running or not. Docker answers
+   * this at any time.
+   */
   existing(networks: readonly string[], signal: AbortSignal): Promise<ExistingContainer[]> {
-    const filters = encodeURIComponent(JSON.stringify({ network: networks }));
+    const filters = encodeURIComponent(JSON.stringify(networks.length === 0 ? {} : { network: networks }));
     return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(existingSchema), signal);
   }
 

@@ -36,7 +36,7 @@ export function unpublished(
   const siblings = all.filter((each) => each.netns === netns);
   const requesting = siblings.filter(({ wantedPorts }) => wantedPorts !== undefined);
   const responsible = requesting.find((each) => network(each.network)?.internal === false) ?? requesting[0];
-  if (responsible?.id !== id || siblings.some(({ published }) => published !== undefined)) return undefined;
+  if (responsible?.id !== id || siblings.some(({ published = [] }) => published.length > 0)) return undefined;
   // The runtime revokes the ports of a container that is ending, and its name may arrive only after that.
   if (siblings.some(({ portRequest }) => portRequest?.ports.length === 0)) return undefined;
   const { name = networkId, internal = false } = network(networkId) ?? {};

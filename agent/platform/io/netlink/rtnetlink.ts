@@ -5,6 +5,7 @@
 import { bytesToIp } from '../../../../proto/address.ts';
 import { viewOf } from '../../../../proto/bytes.ts';
 import { addressOf, lengthOf } from '../../../../proto/prefix.ts';
+import { PROTOCOL_NUMBERS } from '../../base/ip-protocols.ts';
 import { AF_INET, AF_INET6 } from '../libc.ts';
 import {
   NETLINK_ROUTE,
@@ -47,7 +48,16 @@ export const RTA = {
   multipath: 9,
   table: 15,
 } as const;
-const FRA = { dst: 1, src: 2, priority: 6, suppressPrefixLength: 14, table: 15, protocol: 21 } as const;
+const FRA = {
+  dst: 1,
+  src: 2,
+  priority: 6,
+  suppressPrefixLength: 14,
+  table: 15,
+  protocol: 21,
+  ipProtocol: 22,
+  sourcePorts: 23,
+} as const;
 export const SCOPE = { universe: 0, link: 253, nowhere: 255 } as const;
 /** The origins of routes. */
 export const RTPROT = { redirect: 1, kernel: 2, static: 4, ra: 9 } as const;
@@ -98,6 +108,8 @@ export interface NewRoute extends Route {
 }
 
 /** `[from FROM] [to TO] lookup TABLE`. One of the two must be given. */
+export type PortSpan = readonly [first: number, last: number];
+
 export interface RoutingRule {
   readonly priority: number;
   /** The source address. */
@@ -106,6 +118,8 @@ export interface RoutingRule {
   readonly choosesSource?: boolean | undefined;
   /** The destination prefix, in CIDR notation. */
   readonly to?: string | undefined;
+  /** The rule matches only UDP from this range of ports. */
+  readonly udpSourcePorts?: PortSpan | undefined;
   readonly table: number;
   /** The rule ignores the routes whose prefix is at most this long. */
   readonly suppressedLength?: number | undefined;
@@ -253,11 +267,14 @@ export class Rtnetlink {
     try {
       return this.#list(RULES).map(({ body, attributes, ...entry }) => {
         const to = ipOf(attributes.get(FRA.dst));
+        const isUdp = attributes.get(FRA.ipProtocol)?.[0] === PROTOCOL_NUMBERS.udp;
+        const ports = isUdp ? attributes.get(FRA.sourcePorts) : undefined;
         return {
           ...entry,
           priority: hostU32(attributes.get(FRA.priority)) ?? 0,
           from: ipOf(attributes.get(FRA.src)),
           to: to && `${to}/${body[1]}`,
+          udpSourcePorts: ports && [viewOf(ports).getUint16(0, true), viewOf(ports).getUint16(2, true)],
           table: body[7] === FR_ACT_TO_TBL ? hostU32(attributes.get(FRA.table)) : undefined,
           suppressedLength: hostU32(attributes.get(FRA.suppressPrefixLength)),
           protocol: attributes.get(FRA.protocol)?.[0],
@@ -311,7 +328,7 @@ function routeParts({ to, device, via, table = MAIN_TABLE }: Route, tail: readon
 }
 
 function ruleParts(rule: RoutingRule): Uint8Array[] {
-  const { priority, from, choosesSource, to, table, suppressedLength, protocol } = rule;
+  const { priority, from, choosesSource, to, udpSourcePorts, table, suppressedLength, protocol } = rule;
   const [subnet, length] = to === undefined ? [undefined, 0] : [addressOf(to), lengthOf(to)];
   const sourceLength = from === undefined ? 0 : addressBits(from);
   return [
@@ -319,6 +336,12 @@ function ruleParts(rule: RoutingRule): Uint8Array[] {
     u32Bytes(choosesSource === true ? FIB_RULE_FIND_SADDR : 0),
     ...ipAttribute(FRA.src, from),
     ...ipAttribute(FRA.dst, subnet),
+    ...(udpSourcePorts === undefined
+      ? []
+      : [
+          attributeOf(FRA.ipProtocol, Uint8Array.of(PROTOCOL_NUMBERS.udp)),
+          attributeOf(FRA.sourcePorts, new Uint8Array(Uint16Array.from(udpSourcePorts).buffer)),
+        ]),
     ...u32Attribute(FRA.priority, priority),
     ...u32Attribute(FRA.table, table),
     ...u32Attribute(FRA.suppressPrefixLength, suppressedLength),

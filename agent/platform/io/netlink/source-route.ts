@@ -5,7 +5,9 @@
 import { addressOf } from '../../../../proto/prefix.ts';
 import { AF_INET } from '../libc.ts';
 import { setPrefixRules } from './prefix-rules.ts';
+import { setReplyRules } from './reply-rules.ts';
 import { DEFAULT_ROUTES, MAIN_TABLE, Rtnetlink } from './rtnetlink.ts';
+import type { PortSpan } from './rtnetlink.ts';
 import { addressFamily } from '../sockaddr.ts';
 
 export interface SourceRoute {
@@ -15,6 +17,8 @@ export interface SourceRoute {
   readonly table: number;
   /** New connections to these prefixes get this source address. Those of the other family are ignored. */
   readonly prefixes: readonly string[];
+  /** Datagrams from these ports get this source address. */
+  readonly udpPorts?: readonly PortSpan[];
 }
 
 /** Right before the kernel's own rule for the main table, which is at 32766. */
@@ -22,10 +26,10 @@ const [MAIN_PRIORITY, OWN_PRIORITY] = [32_764, 32_765];
 
 /**
  * Adds the route and its rules through a NETLINK_ROUTE socket of the target namespace. Existing rules are
- * kept, except those of former prefixes. Returns undefined, or the name of the error.
+ * kept, except those of former prefixes and ports. Returns undefined, or the name of the error.
  */
 export function setSourceRoute(netlink: number, route: SourceRoute): string | undefined {
-  const { ip, gateway, table } = route;
+  const { ip, gateway, table, udpPorts = [] } = route;
   const kernel = new Rtnetlink(netlink);
   const family = addressFamily(ip);
   const prefixes = route.prefixes.filter((prefix) => addressFamily(addressOf(prefix)) === family);
@@ -39,7 +43,8 @@ export function setSourceRoute(netlink: number, route: SourceRoute): string | un
     }) ??
     kernel.addRule({ priority: MAIN_PRIORITY, from: ip, table: MAIN_TABLE, suppressedLength: 0 }) ??
     kernel.addRule({ priority: OWN_PRIORITY, from: ip, table }) ??
-    setPrefixRules(kernel, { ip, table, prefixes });
+    setPrefixRules(kernel, { ip, table, prefixes }) ??
+    setReplyRules(kernel, { ip, table, udpPorts });
   if (error !== undefined) return error;
 
   // The rules replace the routes with which Docker has started the container.
@@ -60,7 +65,10 @@ export function removeSourceRules(netlink: number, ips: readonly string[], first
         : priority === MAIN_PRIORITY && table === MAIN_TABLE && suppressedLength === 0;
     if (!isOwn || !ips.includes(from)) continue;
 
-    if (priority === OWN_PRIORITY) setPrefixRules(kernel, { ip: from, table, prefixes: [] });
+    if (priority === OWN_PRIORITY) {
+      setPrefixRules(kernel, { ip: from, table, prefixes: [] });
+      setReplyRules(kernel, { ip: from, table, udpPorts: [] });
+    }
     remove();
   }
 }

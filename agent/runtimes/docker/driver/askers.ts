@@ -1,5 +1,6 @@
 /**
- * Finds out which container requests an address, so that it can get its former one. Docker does not tell.
+ * Finds out which container is starting, because Docker's calls do not tell. The container can then get its
+ * former address, and its ports can wait for its other networks.
  *
  * Docker's API shows the containers on a network, which of them are stopped, and which request a fixed
  * address (--ip). While a container starts, Docker does not answer questions about it until it has an
@@ -56,8 +57,24 @@ export class AskingContainers {
     const isStopped = new Set(found.flatMap(({ name, isRunning }) => (isRunning ? [] : [name])));
     const former = addresses.formerHolders?.(overlay, family) ?? new Set();
     const stopped = [...former].filter((name) => isStopped.has(name));
-    const patienceMs = Math.min(Math.max(PATIENCE_MIN_MS, PATIENCE * (now() - startMs)), PATIENCE_MAX_MS);
-    return starting(docker, stopped, patienceMs);
+    return starting(docker, stopped, patienceAfter(now() - startMs));
+  }
+
+  /**
+   * Whether a container may be starting that has all the `joined` networks, and one of the `others`. Both are
+   * IDs of Docker networks. True if Docker does not tell.
+   */
+  async mayBeStarting(joined: readonly string[], others: readonly string[]): Promise<boolean> {
+    const { docker, now } = this.#deps;
+    if (docker === undefined) return true;
+
+    const startMs = now();
+    const found = await within(this.#listMs(), (signal) => stoppedOn(docker, joined, others, signal)).catch(
+      () => undefined,
+    );
+    this.#isReceived = found !== undefined;
+    if (found === undefined || found.length > ASKED_MAX) return true;
+    return (await starting(docker, found, patienceAfter(now() - startMs))).length > 0;
   }
 
   #listMs(): number {
@@ -96,6 +113,30 @@ export class AskingContainers {
       (network) => store.networks.get(network.Id)?.overlay?.id === overlay || users.has(network),
     );
   }
+}
+
+function patienceAfter(listMs: number): number {
+  return Math.min(Math.max(PATIENCE_MIN_MS, PATIENCE * listMs), PATIENCE_MAX_MS);
+}
+
+/** The names of the containers that do not run, and have all of some networks and one of the others. */
+async function stoppedOn(
+  docker: Docker,
+  all: readonly string[],
+  others: readonly string[],
+  signal: AbortSignal,
+): Promise<string[]> {
+  const names = new Map((await docker.networks()).map(({ Id, Name }) => [Id, Name]));
+  // A container that never ran has each network as the user has named it, which may be a short ID.
+  const isOn = ({ NetworkSettings }: ExistingContainer, id: string): boolean =>
+    Object.entries(NetworkSettings?.Networks ?? {}).some(
+      ([key, { NetworkID }]) => NetworkID === id || key === names.get(id) || id.startsWith(key),
+    );
+
+  return (await docker.existing([], signal))
+    .filter((each) => all.every((id) => isOn(each, id)) && others.some((id) => isOn(each, id)))
+    .map((each) => readExisting(each, new Set()))
+    .flatMap(({ name, isRunning }) => (isRunning ? [] : name));
 }
 
 interface Existing {

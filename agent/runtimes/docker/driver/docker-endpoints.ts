@@ -20,12 +20,12 @@ import type { Endpoint, PortRequest } from '../../../overlay/endpoints/endpoint.
 import type { AttachRequest } from '../../../overlay/endpoints/endpoints.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import { optionOf } from '../../../overlay/networks/options.ts';
-import { wantedText } from '../../../overlay/ports/wanted-text.ts';
 import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { firstRoutes } from './first-routes.ts';
 import { setUpLikeDocker } from './new-interface.ts';
+import { PortRequests } from './port-requests.ts';
 import type { Resolver } from './resolver.ts';
 
 /** A TAP is named with this prefix and the start of the endpoint's ID, within the limit of 15 characters. */
@@ -42,6 +42,7 @@ interface EndpointKey {
 export class DockerEndpoints {
   readonly #deps: DriverDeps;
   readonly #resolver: Resolver;
+  readonly #ports: PortRequests;
   /** Serializes CreateEndpoint and DeleteEndpoint of an endpoint. */
   readonly #queue = new KeyedQueue();
   /** The Docker networks whose lost containers release addresses that later containers may have. */
@@ -50,6 +51,7 @@ export class DockerEndpoints {
   constructor(deps: DriverDeps, resolver: Resolver) {
     this.#deps = deps;
     this.#resolver = resolver;
+    this.#ports = new PortRequests(deps);
   }
 
   /** The driver's endpoints, or those on one Docker network. */
@@ -110,8 +112,7 @@ export class DockerEndpoints {
       dns: DOCKER_DNS,
       gateways: gatewaysOn(network),
     });
-    const { ports } = request.Options;
-    if (ports.length > 0) await endpoints.update(endpoint.id, { wantedPorts: wantedText(ports) });
+    await this.#ports.join(endpoint.id, request.Options.ports);
 
     const { gateways, routes } = config;
     const others = this.list().filter(({ id, netns }) => id !== endpoint.id && netns === request.SandboxKey);
@@ -136,18 +137,13 @@ export class DockerEndpoints {
     };
   }
 
-  /** Resolves when the ports are open. Rejects if one of them cannot be opened. */
   async publish({ EndpointID, Options }: EndpointKey & { readonly Options: PortRequest }): Promise<object> {
-    const { endpoints } = this.#deps;
-    const { id } = endpoints.known(EndpointID);
-    if (Options.ports.length > 0) await endpoints.update(id, { portRequest: Options });
+    await this.#ports.publish(this.#deps.endpoints.known(EndpointID).id, Options);
     return {};
   }
 
-  async revoke({ EndpointID: id }: EndpointKey): Promise<object> {
-    const { endpoints } = this.#deps;
-    const { portRequest, published } = endpoints.get(id) ?? {};
-    if (portRequest?.ports.length || published) await endpoints.update(id, { portRequest: { ports: [] } });
+  async revoke({ EndpointID }: EndpointKey): Promise<object> {
+    await this.#ports.revoke(EndpointID);
     return {};
   }
 

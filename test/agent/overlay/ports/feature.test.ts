@@ -50,6 +50,7 @@ function setUp(
       ports: new Map(),
       hasOption: () => false,
       isMeshPort: () => false,
+      forgetRestored: () => undefined,
       readNetworks: () => undefined,
       update: () => undefined,
       whyLeftOut: () => undefined,

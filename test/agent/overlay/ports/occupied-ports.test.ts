@@ -7,6 +7,7 @@ import {
   OCCUPIED_MAX,
   RESTART_MS,
 } from '../../../../agent/overlay/ports/occupied-ports.ts';
+import type { ContainerPort } from '../../../../agent/overlay/ports/occupied-ports.ts';
 import { StateFile } from '../../../../agent/platform/store/state-file.ts';
 import { memoryOccupied } from './memory-occupied.ts';
 
@@ -163,4 +164,18 @@ void t.test('the record is bounded, and keeps the contested ports', async (sub) 
   const next = restart();
   sub.ok(next.occupantOf(ssh));
   sub.equal(many.filter((port) => next.occupantOf(port) !== undefined).length, OCCUPIED_MAX - 1);
+});
+
+void t.test('a mesh port that a stopping container has as a local port is not kept for it', async (sub) => {
+  const admittedAfter = (local: Partial<ContainerPort>): object[] => {
+    const { occupied } = memoryOccupied();
+    occupied.noteContainers([{ ...container, netns: 'n1', isMesh: true }]);
+    occupied.noteContainers([]);
+    occupied.noteContainers([{ ...container, ...local }]);
+    occupied.noteContainers([]);
+    return occupied.admit([web]);
+  };
+  sub.same(admittedAfter({ endpoint: 'e2', netns: 'n1' }), [web]);
+  sub.same(admittedAfter({ endpoint: 'e2', netns: 'n2' }), [], 'it is kept for another container');
+  sub.same(admittedAfter({ netns: 'n1' }), [], 'and if the network has lost its option');
 });
