@@ -27,6 +27,8 @@ const FAMILIES = {
 } as const;
 /** A struct mmsghdr, followed by the buffers that it points to. `info` is the data of the control message. */
 const AT = { received: 56, iovec: 64, name: 80, control: 112, info: 128, payload: 152 } as const;
+/** The offset of the address in struct sockaddr_in6. */
+const SIN6_ADDR = 8;
 const PAYLOAD_MAX_BYTES = 65_535;
 /** Other sockets get their turn after this many datagrams. */
 const BURST = 32;
@@ -77,6 +79,7 @@ export class UdpListener {
       for (let i = 0; i < BURST && this.#isOpen; i++) {
         this.#setLengths(PAYLOAD_MAX_BYTES);
         if (libc.recvmmsgAt(this.#fd, base, 1, 0) !== 1) return;
+        if (this.#hasMappedSource()) continue;
         const end = AT.payload + view.getUint32(AT.received, true);
         handle(Buffer.from(memory.subarray(AT.payload, end)), this.#client());
       }
@@ -97,6 +100,16 @@ export class UdpListener {
     this.#isOpen = false;
     this.#stopWatching?.();
     closeSync(this.#fd);
+  }
+
+  /**
+   * The kernel delivers an IPv6 datagram whose source is IPv4-mapped, although no real sender has such an
+   * address. It would pass for any IPv4 client, such as 127.0.0.1.
+   */
+  #hasMappedSource(): boolean {
+    if (this.#family !== libc.AF_INET6) return false;
+    const at = AT.name + SIN6_ADDR;
+    return view.getUint32(at) === 0 && view.getUint32(at + 4) === 0 && view.getUint32(at + 8) === 0xffff;
   }
 
   /** Describes the sender of the datagram in `memory`. */
