@@ -74,6 +74,7 @@ const ROWS = {
     needs: 'nat',
     protection: { texts: ['protected by egress-via'], isRestored: true },
   },
+  hostSource: { name: 'host-source', letter: 'h' },
   hostGateway: { name: 'host-gateway' },
   masquerade: { name: 'masquerade' },
 } as const satisfies Record<string, OptionRow>;

@@ -29,6 +29,7 @@ import { HOST, NET, ROUTER, macsOf, only } from '../model/router.ts';
 import { isSound } from '../model/segment.ts';
 
 const OUTSIDE = { 4: '198.51.100.9', 6: '2001:db8::9' } as const;
+const GATEWAY = { 4: '10.42.0.1', 6: 'fd42::1' } as const;
 const PUBLISHED = 8080;
 
 /** A published port of TCP and UDP; this host only reads the members' network if it `isPassive`. */
@@ -98,6 +99,35 @@ for (const version of [4, 6] as const) {
     });
   }
 }
+
+for (const version of [4, 6] as const)
+  void t.test(`IPv${version}: this host connects from the gateway address to a backend here`, async (sub) => {
+    const h = ingress(version, [NEIGHBOUR[version]], false);
+    const [link, gateway] = [h.constant('HOST_PORT'), GATEWAY[version]];
+    for (const build of [tcp, udp]) {
+      h.tap(link, vnet(), build(calls(version, { source: gateway })).frame);
+      const there = only(sub, h);
+      sub.same(endsOf(there.frame).source, shown(gateway));
+      h.reset();
+
+      const ends = { from: MAC_B, to: ROUTER, source: NEIGHBOUR[version], destination: gateway };
+      const reply = { ...answers(version, there.frame), ...ends };
+      h.tap(1, vnet(), build(reply).frame);
+      const out = only(sub, h);
+      sub.equal(out.port, link);
+      sub.ok(isSound(out.frame));
+      sub.has(endsOf(out.frame), { source: shown(HOST_VIP[version]), sourcePort: PUBLISHED });
+      h.reset();
+
+      h.tap(1, vnet(), build({ ...reply, destinationPort: 5001 }).frame);
+      sub.same(
+        endsOf(only(sub, h).frame).source,
+        shown(NEIGHBOUR[version]),
+        'another port is not translated',
+      );
+      h.reset();
+    }
+  });
 
 void t.test('nobody publishes the port, or nobody is left', async (sub) => {
   const h = ingress(4, REMOTES[4], false);

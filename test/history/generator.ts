@@ -23,7 +23,7 @@ type Move = string;
 /** In seconds: five minutes, an hour, 60 days and five years. */
 const CLOCK_ERROR = `(${[300, 3_600, 5_184_000, 157_680_000].flatMap((each) => [each, -each]).join('|')})`;
 const OPTION =
-  '(policy=deny|policy=deny|policy=labels|policy=off|mesh=true|mesh=false|routed=true|guard=strict|guard=default|discovery=all|discovery=false)';
+  '(policy=deny|policy=deny|policy=labels|policy=off|mesh=true|mesh=false|routed=true|guard=strict|guard=default|discovery=all|discovery=false|host-source=gateway|host-source=host)';
 const LIST = '(red|red|blue|blue,red|*|-)';
 const CREATE = 'create H N (||policy=labels|policy=labels|mesh=true|host-gateway=false)';
 const RUN = 'run H N BOX (|||||10)';

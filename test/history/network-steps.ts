@@ -1,4 +1,5 @@
 /** The steps of a history (steps.ts) that change networks, their rules and ports, or their containers. */
+import { OPTION_KEYS, STORED_OPTIONS } from '../../proto/networks/options.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { optionOf } from '../../agent/overlay/networks/options.ts';
@@ -60,7 +61,8 @@ export const NETWORK_STEPS = {
 
   /** `update HOST NETWORK OPTION=VALUE` */
   update(context, name, option) {
-    const [key = '', value = ''] = option.split('=');
+    const [optionName, value = ''] = option.split('=');
+    const key = OPTION_KEYS.find((each) => STORED_OPTIONS[each].name === optionName)!;
     const network = networkOn(context, name);
     const update = { [key]: { true: true, false: false }[value] ?? value };
     return change(context, [[network.options[key]!, value]], (daemon) =>

@@ -14,7 +14,7 @@ const HISTORIES = {
   'of two additions on two hosts, the one that is lost warns': 'grant a p blue & grant b p green',
   'an addition warns of an administrator that it cannot ask': 'cut b; demote a p -; grant b p blue',
   'a command keeps the options and rules that another one has changed meanwhile':
-    'confine a red 80 & rules a red 81; update a red policy=deny & update a red mesh=true; update a red guard=strict & encrypt b red',
+    'confine a red 80 & rules a red 81; update a red policy=deny & update a red mesh=true; update a red guard=strict & encrypt b red; update a red host-source=gateway & update b red discovery=all',
 };
 
 for (const [title, steps] of Object.entries(HISTORIES))

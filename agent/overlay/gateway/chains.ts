@@ -27,6 +27,8 @@ export interface Chain {
   readonly derivedRules?: (filter: Table) => readonly string[];
 }
 
+/** The NAT chain of the option `host-source=gateway`. It also serves the proxy, so it needs no forwarding. */
+export const HOST_SOURCE_CHAIN = 'OVERLAYD-SOURCE';
 const OWN_JUMP = /^-j OVERLAYD/;
 
 export function isOwnChain(name: string): boolean {

@@ -15,6 +15,7 @@ import type { TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
 import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/subnets/local-routes.ts';
+import { HOST_SOURCE_CHAIN } from './chains.ts';
 import type { Chain } from './chains.ts';
 import { Firewall } from './firewall.ts';
 import type { Leftover } from './firewall.ts';
@@ -157,6 +158,7 @@ export class Egress {
     if (isRestored) log.warn({}, repairMessage([`the iptables rules for IPv${family}`]));
     if (isChanged) log.info({}, `firewall rules of the host link were set for IPv${family}`);
     link.sync(family, subnets, source());
+    if (portChains.some(({ name }) => name === HOST_SOURCE_CHAIN)) link.addOwnClientsAddress(family);
     // The kernel chooses a source address for a new route only once the route exists.
     const chosen = this.#gatewayTargets(links);
     if (chosen.some(({ host }, i) => host !== targets[i]?.host))

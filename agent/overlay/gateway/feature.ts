@@ -31,6 +31,7 @@ import type { OpenNetworks } from '../networks/open-networks.ts';
 import { remoteAddresses } from '../networks/subnets/remote-addresses.ts';
 import { NO_HOST_LINK, failureCause, noGatewayCause, userGatewayCause } from './causes.ts';
 import type { Cause } from './causes.ts';
+import { HOST_SOURCE_CHAIN } from './chains.ts';
 import type { Chain } from './chains.ts';
 import { dnsSourcesOf } from './dns-clients.ts';
 import { Egress } from './egress.ts';
@@ -363,7 +364,8 @@ export class GatewayFeature implements Feature {
   /** Without IP forwarding DNAT cannot work, and the proxy handles all clients. */
   #portChains(family: 4 | 6): readonly Chain[] {
     const chains = this.#ports?.chains(family, this.#options.running.now.advertiseAddr) ?? [];
-    return isForwarding(family) ? chains : chains.filter(({ table }) => table !== 'nat');
+    if (isForwarding(family)) return chains;
+    return chains.filter(({ table, name }) => table !== 'nat' || name === HOST_SOURCE_CHAIN);
   }
 
   async #sync(): Promise<void> {

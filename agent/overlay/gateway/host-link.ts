@@ -34,10 +34,13 @@ import type { RouteCache } from './route-cache.ts';
 /**
  * The two addresses of this point-to-point link. The host's IPv6 address is not link-local, because
  * containers must reach it through their gateway.
+ *
+ * The proxy connects from `ownClients` for the clients on this host (ports/host-source.ts). The kernel must
+ * never choose that address by itself, so it is link-local.
  */
 export const LINK_ADDRESSES = {
-  4: { host: '169.254.77.2', router: '169.254.77.1' },
-  6: { host: 'fd8e:6f76:6c64::2', router: 'fe80::1' },
+  4: { host: '169.254.77.2', router: '169.254.77.1', ownClients: '169.254.77.3' },
+  6: { host: 'fd8e:6f76:6c64::2', router: 'fe80::1', ownClients: 'fe80::3' },
 } as const;
 
 export interface HostLinkOptions {
@@ -94,6 +97,12 @@ export class HostLink {
   addAddress(family: 4 | 6): string {
     this.#setAddress(this.open(), family);
     return LINK_ADDRESSES[family].host;
+  }
+
+  /** The address stays as long as the link, because connections may still use it. Throws OverlaydError. */
+  addOwnClientsAddress(family: 4 | 6): void {
+    const { ownClients } = LINK_ADDRESSES[family];
+    this.#note(`the address ${ownClients}`, setAddress(this.#index, ownClients));
   }
 
   /**

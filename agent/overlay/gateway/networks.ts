@@ -119,9 +119,14 @@ function sourcePortsOf(
   // The hosts must agree, and they may remember different absent ones.
   const uses = network === undefined ? [] : definitions.usesOf(network).filter(({ away }) => !away);
   const hosts = [...new Set([self, ...uses.map(({ host }) => host)])].sort();
-  if (hosts.length === 1) return undefined;
-  const count = Math.floor(PORT_COUNT / hosts.length);
-  const first = FIRST_PORT + count * hosts.indexOf(self);
+  return sourcePortShare(hosts.indexOf(self), hosts.length);
+}
+
+/** The first and last port of one of several equal shares; undefined if there is only one. */
+export function sourcePortShare(index: number, shares: number): GatewayNetwork['sourcePorts'] {
+  if (shares === 1) return undefined;
+  const count = Math.floor(PORT_COUNT / shares);
+  const first = FIRST_PORT + count * index;
   return [first, first + count - 1];
 }
 

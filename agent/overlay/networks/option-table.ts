@@ -142,6 +142,14 @@ export const OPTION_ROWS = {
     },
     show: describeEgressRoutes,
   }),
+  hostSource: row({
+    schema: z.enum(['host', 'gateway']),
+    default: 'host',
+    values: [
+      { value: 'gateway', help: "a host's own connections to published ports come from the gateway address" },
+    ],
+    page: 'ports.md#the-hosts-own-connections',
+  }),
   hostGateway: row({
     schema: z.boolean(),
     default: true,

@@ -16,6 +16,7 @@ import type { SetMember } from '../../../proto/policy/rows.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import type { Policy } from '../../datapath/dataplane/policy.ts';
+import { optionOf } from '../networks/options.ts';
 import type { Hosts } from './hosts.ts';
 import type { SetDefinition } from './interface.ts';
 import type { PolicyNetworks } from './networks.ts';
@@ -177,12 +178,27 @@ export class Sets {
   #sourcesOf(key: string): { readonly named?: Named | undefined; readonly fixed: readonly SetMember[] } {
     const { networks, hosts, linkAddresses, definitions } = this.#options;
     if (key === THIS_HOST)
-      return { fixed: thisHostMembers(hosts.ownAddresses, linkAddresses, networks.withMode()) };
+      return {
+        fixed: [
+          ...thisHostMembers(hosts.ownAddresses, linkAddresses, networks.withMode()),
+          ...this.#gatewaySources(),
+        ],
+      };
     const builtIn = builtInSetOf(key);
     if (builtIn !== undefined) return this.#builtIn(builtIn);
     const { network = '', pods, members: fixed = [] } = definitions.get(key) ?? {};
     const vni = networks.find(network)?.network.vni;
     return { fixed, named: pods && vni !== undefined ? { vni, keys: new Set(pods.map(podKey)) } : undefined };
+  }
+
+  /** With `host-source=gateway`, this host connects to published ports from the gateway address. */
+  #gatewaySources(): SetMember[] {
+    const { networks, hostGateways } = this.#options;
+    return networks
+      .withMode()
+      .filter(({ id }) => optionOf(networks.find(id)?.definition ?? {}, 'hostSource') === 'gateway')
+      .flatMap(hostGateways)
+      .map((prefix) => ({ prefix }));
   }
 
   #builtIn(set: BuiltInSet): { readonly named?: Named; readonly fixed: readonly SetMember[] } {

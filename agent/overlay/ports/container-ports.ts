@@ -3,8 +3,8 @@
  *
  * Docker publishes through the endpoint that provides the default route, which is called the gateway here. It
  * joins the networks in random order, and asks each interim gateway for all ports. So the result must follow
- * from the networks alone: a port that can be a mesh port goes to an endpoint on a mesh network, and the other
- * ports stay with the gateway. A gateway always has `published`, even if that list is empty.
+ * from the networks alone: a port that can be a mesh port goes to an endpoint on a mesh network, and the
+ * other ports stay with the gateway. A gateway always has `published`, even if that list is empty.
  *
  * The publisher calls all methods in its queue.
  */

@@ -12,6 +12,7 @@ import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
+import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
 import type { Endpoint, EndpointChange, PublishedPort } from '../endpoints/endpoint.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
 import type { Cause } from '../gateway/causes.ts';
@@ -34,6 +35,8 @@ import { hostPortFindings } from './host-port-rules.ts';
 import { PROXY_LIMIT, rangeLimits } from './limits.ts';
 import { portsMetrics } from './metrics.ts';
 import { policyFindings } from './checks/policy-findings.ts';
+import { publicSourceFindings } from './checks/public-source.ts';
+import type { PublicSourceFacts } from './checks/public-source.ts';
 import { severalNetworksFindings } from './checks/several-networks.ts';
 import { portPath } from './port-path.ts';
 import type { PortConnection, PortPath } from './port-path.ts';
@@ -51,8 +54,9 @@ import type { KeptServicePorts } from './service-ports.ts';
 import { unpublished } from './checks/unpublished.ts';
 import type { Unpublished } from './checks/unpublished.ts';
 
-export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'defined' | 'role'> {
+export interface PortsOptions extends PublisherOptions, Pick<ServicePublisherOptions, 'defined'> {
   readonly self: string;
+  readonly role: ServicePublisherOptions['role'] & PublicSourceFacts['role'];
   readonly gateway: PublisherOptions['gateway'] & Pick<GatewayFeature, 'whyNoGateway' | 'showsBackends'>;
   readonly mesh: PublisherOptions['mesh'] & Pick<Mesh, 'networks' | 'hasOption' | 'isRestoring' | 'limits'>;
   /** Signals for every change of the mesh networks, their backends or their service ports. */
@@ -165,6 +169,7 @@ export class PortsFeature implements Feature {
     return portPath(connection, isGateway, {
       targets: this.publisher.reserved(),
       subnets: this.publisher.subnets()[ipFamily(connection.to)],
+      gatewayDestinations: this.publisher.gatewayDestinations(),
       filter: new ClientFilter(clientRulesOf(this.#options.policy)),
     });
   }
@@ -338,6 +343,12 @@ export class PortsFeature implements Feature {
       ...found,
       ...(occupied.failure === undefined ? [] : [findingOf('published-ports', occupied.failure)]),
       ...ofPolicy,
+      ...publicSourceFindings({
+        endpoints: endpoints.filter((each) => this.#whyClosed(each.network) === undefined),
+        network,
+        sourceTowards: (to) => lookUpRoute({ to })?.source,
+        role: this.#options.role,
+      }),
       ...severalNetworksFindings(this.#options.endpoints.list(), mesh),
       ...blockedPortFindings(4, unreported, source()),
       ...blockedPortFindings(6, forwarded[6], source()),

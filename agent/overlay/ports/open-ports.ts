@@ -3,11 +3,17 @@ import { existsSync } from 'node:fs';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
+import type { Watchable } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
+import { watchAddresses } from '../../cluster/gossip/members.ts';
+import type { GatewayFeature } from '../gateway/feature.ts';
+import { outbound } from '../gateway/plan.ts';
+import type { NetworkDefinition } from '../networks/interface.ts';
+import { optionOf } from '../networks/options.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
 import type { NamesCache } from '../services/names-cache.ts';
 import { ServiceRows } from '../services/service-rows.ts';
@@ -16,6 +22,8 @@ import { ForeignListeners } from '../../platform/io/sockets/foreign-listeners.ts
 import { StateFile } from '../../platform/store/state-file.ts';
 import { PortsFeature } from './feature.ts';
 import type { PortsOptions } from './feature.ts';
+import { sourcePortsOf } from './host-source.ts';
+import type { HostSources } from './host-source.ts';
 import { Mesh } from './mesh.ts';
 import { meshNetworks, portNetwork } from './mesh-networks.ts';
 import { MESH_FILE, MESH_IPS } from './mesh-targets.ts';
@@ -26,11 +34,12 @@ import { KeptServicePorts } from './service-ports.ts';
 
 export interface PortsParts extends Pick<
   PortsOptions,
-  'endpoints' | 'egressHosts' | 'gateway' | 'policy' | 'upgrade' | 'log'
+  'endpoints' | 'egressHosts' | 'policy' | 'upgrade' | 'log'
 > {
   readonly running: RunningConfig;
   readonly state: StateNode;
-  readonly gossip: Pick<Gossip, 'changed'>;
+  readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
+  readonly gateway: PortsOptions['gateway'] & Pick<GatewayFeature, 'networks'>;
   readonly reconciler: Pick<Reconciler, 'changed'>;
   readonly dataplane: Pick<Dataplane, 'apply' | 'hostLink'>;
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'local' | 'egress'>;
@@ -98,6 +107,12 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     file,
   });
 
+  const hostsChanged: Watchable<unknown> = {
+    watch: (listener) =>
+      watchAddresses(gossip, (members) => {
+        if (hostSourcesOf(parts).networks.length > 0) listener(members);
+      }),
+  };
   const ports = new PortsFeature({
     self,
     role: definitions.role,
@@ -111,7 +126,14 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     foreignListeners: new ForeignListeners(),
     isIngress,
     services,
-    meshChanges: [definitions.changed, joined.changed, changed, reconciler.changed.ports, services.changed],
+    meshChanges: [
+      definitions.changed,
+      joined.changed,
+      changed,
+      reconciler.changed.ports,
+      services.changed,
+      hostsChanged,
+    ],
     network: (id) => local.find(id),
     defined: () => definitions.resolution.networks.map((network) => portNetwork(network, services.list())),
     attachedWith: (name) =>
@@ -129,6 +151,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
         }));
     },
     source: () => running.now.advertiseAddr,
+    hostSources: () => hostSourcesOf(parts),
     hasHostLink,
     hasHairpin,
     upgrade: parts.upgrade,
@@ -136,6 +159,20 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
   });
 
   return { ports, servicePorts: services };
+}
+
+function hostSourcesOf({ networks: { definitions }, gateway, gossip, running }: PortsParts): HostSources {
+  const hasOption = (network: NetworkDefinition | undefined): boolean =>
+    optionOf(network ?? {}, 'hostSource') === 'gateway';
+  if (!definitions.resolution.networks.some(({ id }) => hasOption(definitions.find(id))))
+    return { networks: [] };
+
+  const networks = outbound(gateway.networks()).flatMap(({ id, subnet, gateway: address, userGateway }) => {
+    const isGateway = subnet !== undefined && address !== undefined && userGateway === undefined;
+    return isGateway && hasOption(definitions.find(id)) ? { subnet, gateway: address } : [];
+  });
+  const hosts = gossip.swim.members().flatMap(({ name, state }) => (state === 'left' ? [] : name));
+  return { networks, sourcePorts: sourcePortsOf(running.now.nodeName, hosts) };
 }
 
 /** A mesh port is one service per address family, at the mesh virtual IP on the host link's network. */

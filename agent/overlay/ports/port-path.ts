@@ -1,15 +1,18 @@
 /**
  * Predicts where this host sends a new connection to one of its ports, and with which source address. The
- * prediction repeats the decisions of the NAT rules (rules.ts) and of the proxy's listeners (reserve.ts), and
- * must change with them.
+ * prediction repeats the decisions of the NAT rules (rules.ts, host-source.ts) and of the proxy's listeners
+ * (reserve.ts), and must change with them.
  */
 import { cidrContains } from '../../../proto/prefix.ts';
 import { ipFamily, ipKind } from '../../platform/config/address.ts';
 import { underlayAddresses } from '../../platform/config/own-address.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
+import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 import { isForwarding } from '../gateway/kernel-settings.ts';
 import type { ClientFilter } from './proxy/client-rules.ts';
+import type { GatewayDestination } from './host-source.ts';
+import { isOwnClient } from './proxy/own-clients.ts';
 import { MESH_IPS } from './mesh-targets.ts';
 import type { DnatTarget } from './mesh-targets.ts';
 import { targetIp } from './proxy/proxy.ts';
@@ -34,6 +37,7 @@ interface PortFacts {
   readonly targets: readonly DnatTarget[];
   /** The subnets of this host's containers, which get hairpin NAT. */
   readonly subnets: readonly string[];
+  readonly gatewayDestinations: readonly GatewayDestination[];
   readonly filter: ClientFilter;
 }
 
@@ -43,7 +47,7 @@ interface PortFacts {
 export function portPath(
   { from, to, protocol, port }: PortConnection,
   isGateway: boolean,
-  { targets, subnets, filter }: PortFacts,
+  { targets, subnets, gatewayDestinations, filter }: PortFacts,
 ): PortPath | undefined {
   const family = ipFamily(to);
   // The DNAT rule of a gateway address leads to the address from which this host sends to the network.
@@ -55,8 +59,15 @@ export function portPath(
     if (published === undefined) continue;
     const next = { to: targetIp({ ips: target.ips, port }, family), protocol, port: published.port || port };
     const isMesh = next.to === MESH_IPS[ipFamily(next.to)];
+    const { gateway } =
+      gatewayDestinations.find(
+        ({ ip, port: only }) =>
+          ip === next.to && (only === undefined || (only.protocol === protocol && only.number === next.port)),
+      ) ?? {};
     const isLoopback = ipKind(to) === 'loopback';
     if (!isGateway && !isLoopback && ipFamily(next.to) === family && isForwarding(family)) {
+      if (gateway !== undefined && rtnetlink.localIps().includes(from))
+        return { connection: { ...next, from: gateway }, isMesh };
       const isHairpin = subnets.some((subnet) => cidrContains(subnet, from));
       const source = isMesh || family === 6 ? routeSource : masqueradeSource;
       return { connection: { ...next, from: isHairpin ? source(next.to) : from }, isMesh };
@@ -67,7 +78,8 @@ export function portPath(
     );
     if (!isLoopback && (isHeld || (published.isHeld === true && published.hostIp !== undefined))) continue;
     const proxy = filter.admits(from, protocol, { ip: next.to, port: next.port }) ? 'admits' : 'denies';
-    return { connection: { ...next, from: routeSource(next.to) }, isMesh, proxy };
+    const source = isOwnClient({ ip: from, localIp: to }, protocol) ? gateway : undefined;
+    return { connection: { ...next, from: source ?? routeSource(next.to) }, isMesh, proxy };
   }
   return undefined;
 }

@@ -32,6 +32,8 @@ import type { Closure } from './closed-ports.ts';
 import { ContainerPorts } from './container-ports.ts';
 import { hasFamily, routeSourceIn } from './gateway-families.ts';
 import { hostPortChain } from './host-port-rules.ts';
+import { ProxySources, gatewayDestinations, hostSourceChains } from './host-source.ts';
+import type { GatewayDestination, HostSources } from './host-source.ts';
 import type { Mesh } from './mesh.ts';
 import { keyOfPort } from './mesh-ports.ts';
 import { MESH_IPS, withHeldPorts } from './mesh-targets.ts';
@@ -74,8 +76,9 @@ export interface PublisherOptions {
     id: string,
   ) =>
     | (Pick<NetworkDefinition, 'name' | 'internal' | 'subnet' | 'subnet6'> &
-        Partial<Pick<NetworkDefinition, 'labels'>>)
+        Partial<Pick<NetworkDefinition, 'labels' | 'createdBy'>>)
     | undefined;
+  readonly hostSources: () => HostSources;
   readonly hasHairpin: boolean;
   readonly upgrade: Upgrade;
   readonly log: Log;
@@ -88,6 +91,7 @@ export class Publisher {
   readonly #containers: ContainerPorts;
   readonly #proxy = new ProxyThread();
   readonly #reservations = new Reservations(this.#proxy);
+  readonly #proxySources = new ProxySources((rules) => this.#proxy.setOwnClientRules(rules));
   readonly #cache = new TargetCache();
   /** Serializes all changes of reservations. */
   readonly #queue = new SerialQueue();
@@ -102,6 +106,8 @@ export class Publisher {
   #syncedCount = 0;
   /** The targets and subnets that the gateway got last. */
   #forwarded: readonly object[] = [];
+  /** The destinations whose rules the gateway got last. */
+  #destinations: readonly GatewayDestination[] = [];
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -127,11 +133,15 @@ export class Publisher {
   }
 
   /**
-   * Whether a sync is needed without any signal: a namespace has disappeared, or a reservation must be
-   * retried.
+   * Whether a sync is needed without any signal: a namespace has disappeared, a reservation must be retried,
+   * or the proxy waits for its source address.
    */
   get isPending(): boolean {
-    return this.endpoints().length !== this.#syncedCount || this.#reservations.isPending;
+    return (
+      this.endpoints().length !== this.#syncedCount ||
+      this.#reservations.isPending ||
+      this.#proxySources.isPending
+    );
   }
 
   /** The DNAT targets of this host's published ports and of the mesh ports. */
@@ -181,6 +191,14 @@ export class Publisher {
       4: [...used].flatMap((id) => network(id)?.subnet ?? []),
       6: [...used].flatMap((id) => network(id)?.subnet6 ?? []),
     };
+  }
+
+  /** The containers and mesh ports that see this host's own connections come from their gateway address. */
+  gatewayDestinations(): GatewayDestination[] {
+    const { hostSources, mesh } = this.#options;
+    const sources = hostSources();
+    if (sources.networks.length === 0) return [];
+    return gatewayDestinations(sources, this.targets(), [mesh.shown(4), mesh.shown(6)]);
   }
 
   get slots(): ProxySlots {
@@ -288,7 +306,7 @@ export class Publisher {
       await this.#syncReservations();
       return this.#updateGateway();
     });
-    if (isChanged) await this.#options.gateway.refresh();
+    if (isChanged) await this.#refreshGateway();
   }
 
   /**
@@ -367,8 +385,14 @@ export class Publisher {
         }
       });
     } finally {
-      await this.#options.gateway.refresh();
+      await this.#refreshGateway();
     }
+  }
+
+  async #refreshGateway(): Promise<void> {
+    const destinations = this.#destinations;
+    await this.#options.gateway.refresh();
+    this.#proxySources.noteInstalled(destinations);
   }
 
   async #syncReservations(): Promise<void> {
@@ -379,6 +403,7 @@ export class Publisher {
     // Binding takes time, in which a program that has only just started could pause.
     if (occupied.hasNewPorts && this.#observe()) mesh.update();
     this.#syncedCount = this.endpoints().length;
+    this.#proxySources.want(this.gatewayDestinations());
     await this.#reservations.sync(this.targets());
     if (this.unopened.length === 0 || !this.#observe()) return;
     mesh.update();
@@ -411,12 +436,15 @@ export class Publisher {
     const subnets = this.subnets();
     const before = this.#forwarded;
     const shown = { 4: mesh.shown(4), 6: mesh.shown(6) };
-    this.#forwarded = [subnets, shown, ...targets];
+    const destinations = this.gatewayDestinations();
+    this.#destinations = destinations;
+    this.#forwarded = [subnets, shown, destinations, ...targets];
     gateway.setPortForwarding({
       addresses: Object.values(MESH_IPS).filter((ip) => targets.some(({ ips }) => ips.includes(ip))),
       shown,
       chains: (family, source) => [
         ...portChains(family, targets, subnets[family], source, hasHairpin),
+        ...hostSourceChains(family, destinations),
         ...refusalChains(family, targets),
         ...(upgrade.copiesMeshRules ? [hostPortChain(shown[family])] : []),
       ],

@@ -221,8 +221,8 @@ export class Attacher {
   }
 
   /**
-   * Podman attaches a container's networks in any order. A mesh network takes the ports that it would have got
-   * as the first one. If that fails, they return to the other network.
+   * Podman attaches a container's networks in any order. A mesh network takes the ports that it would have
+   * got as the first one. If that fails, they return to the other network.
    */
   async #takeOverMeshPorts(record: AttachmentRecord, network: NetworkDefinition): Promise<void> {
     const { runtime, endpoints, log } = this.#options;

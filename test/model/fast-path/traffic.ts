@@ -22,6 +22,7 @@ import {
   SERVICE_PORT,
   STATIONS,
   VERSIONS,
+  addressesOf,
 } from './topology.ts';
 import type { Addresses, Place, Station } from './topology.ts';
 
@@ -49,6 +50,7 @@ type Endpoint = Pick<Station, 'mac' | 'addresses'>;
 type Route = readonly [from: Endpoint & Pick<Station, 'place'> & Pick<Connection, 'replyMac'>, to: Endpoint];
 
 const viaRouter = (addresses: Addresses): Endpoint => ({ mac: ROUTER, addresses });
+const GATEWAY = addressesOf(MAIN, 1);
 const FROM_HOST_LINK = { place: { port: 'host link' }, mac: HOST, addresses: OUTSIDE } as const;
 
 function neighbourOf(dice: Dice, from: Station, candidates: readonly Station[]): Route {
@@ -68,6 +70,7 @@ const ROUTES = {
     viaRouter(SERVICE),
   ],
   'published port': () => [FROM_HOST_LINK, viaRouter(PUBLISHED)],
+  'published port from the gateway': () => [{ ...FROM_HOST_LINK, addresses: GATEWAY }, viaRouter(PUBLISHED)],
   'through an ingress host': (dice) => {
     const to = dice.pick(CONTAINERS);
     return [{ place: { peer: dice.roll(2), network: to.network }, ...viaRouter(OUTSIDE) }, to];

@@ -135,13 +135,19 @@ const ADDRTYPE = {
   source: 0,
   destination: 2,
   flags: 4,
+  invertsSource: 1,
   invertsDestination: 2,
   unicast: 2,
   local: 4,
 } as const;
 
-function matchAddressType(field: Field, { isToHost }: Probe): Match {
+function matchAddressType(field: Field, { from, isToHost }: Probe): Match {
   const flags = field(ADDRTYPE.flags);
+  // A packet that arrives on an interface has the unicast address of another machine as its source.
+  const isSourceOnly = field(ADDRTYPE.destination) === 0 && (flags & ~ADDRTYPE.invertsSource) === 0;
+  if (isSourceOnly && from !== '' && from !== 'lo')
+    return ((field(ADDRTYPE.source) & ADDRTYPE.unicast) !== 0) === (flags === 0) ? 'yes' : 'no';
+
   const hasMore = field(ADDRTYPE.source) !== 0 || (flags & ~ADDRTYPE.invertsDestination) !== 0;
   if (isToHost === undefined || hasMore) return 'maybe';
 

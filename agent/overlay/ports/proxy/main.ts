@@ -4,6 +4,7 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ClientFilter, NO_CLIENT_RULES } from './client-rules.ts';
+import { NO_OWN_CLIENT_RULES, OwnClients } from './own-clients.ts';
 import { ProxySlots } from './proxy-slots.ts';
 import type { ProxyListener } from './proxy.ts';
 import type { ProxyResponse, ProxyRequest, RulesMessage } from './proxy-thread.ts';
@@ -14,12 +15,17 @@ const LISTEN = { tcp: listenTcp, udp: listenUdp } as const;
 const slots = new ProxySlots(workerData as Uint32Array);
 const listeners = new Map<number, ProxyListener>();
 let filter = new ClientFilter(NO_CLIENT_RULES);
+let ownClients = new OwnClients(NO_OWN_CLIENT_RULES);
 
 async function listen(request: ProxyRequest & { readonly op: 'listen' }): Promise<ProxyResponse> {
   const { id, protocol, at, target } = request;
   try {
-    const listener = await LISTEN[protocol](at, target, slots, (client, to) =>
-      filter.admits(client, protocol, to),
+    const listener = await LISTEN[protocol](
+      at,
+      target,
+      slots,
+      (client, to) => filter.admits(client, protocol, to),
+      (client, to) => ownClients.sourceFor(client, protocol, to),
     );
     listeners.set(id, listener);
     return { id, port: listener.port };
@@ -37,6 +43,10 @@ parentPort?.on('message', (request: ProxyRequest | RulesMessage) => {
   if (request.op === 'rules') {
     filter = new ClientFilter(request.rules);
     for (const listener of listeners.values()) listener.recheck();
+    return;
+  }
+  if (request.op === 'own-clients') {
+    ownClients = new OwnClients(request.rules);
     return;
   }
   if (request.op === 'listen') {

@@ -4,6 +4,8 @@ import { Worker } from 'node:worker_threads';
 import { PROGRAM_ROOT } from '../../../platform/base/program-root.ts';
 import { NO_CLIENT_RULES } from './client-rules.ts';
 import type { ClientRules } from './client-rules.ts';
+import { NO_OWN_CLIENT_RULES } from './own-clients.ts';
+import type { OwnClientRules } from './own-clients.ts';
 import { ProxySlots } from './proxy-slots.ts';
 import type { Address, Listener, Target } from './proxy.ts';
 
@@ -17,11 +19,10 @@ export type ProxyRequest =
     }
   | { readonly op: 'close'; readonly id: number; readonly listener: number };
 
-/** The proxy thread sends no response to this message. */
-export interface RulesMessage {
-  readonly op: 'rules';
-  readonly rules: ClientRules;
-}
+/** The proxy thread sends no response to these messages. */
+export type RulesMessage =
+  | { readonly op: 'rules'; readonly rules: ClientRules }
+  | { readonly op: 'own-clients'; readonly rules: OwnClientRules };
 
 export type ProxyResponse =
   | { readonly id: number; readonly port: number }
@@ -34,12 +35,20 @@ export class ProxyThread {
   #thread: Worker | undefined;
   #ids = 0;
   #rules = NO_CLIENT_RULES;
+  #ownClients = NO_OWN_CLIENT_RULES;
 
   /** The rules apply to all listeners that are opened later, and end the connections that they forbid. */
   setClientRules(rules: ClientRules): void {
     if (isDeepStrictEqual(rules, this.#rules)) return;
     this.#rules = rules;
     this.#thread?.postMessage({ op: 'rules', rules } satisfies RulesMessage, []);
+  }
+
+  /** The rules apply to new connections. */
+  setOwnClientRules(rules: OwnClientRules): void {
+    if (isDeepStrictEqual(rules, this.#ownClients)) return;
+    this.#ownClients = rules;
+    this.#thread?.postMessage({ op: 'own-clients', rules } satisfies RulesMessage, []);
   }
 
   /** Rejects with the error of the failed system call, such as EADDRINUSE. */
@@ -68,6 +77,7 @@ export class ProxyThread {
       name: 'published-ports',
     });
     thread.postMessage({ op: 'rules', rules: this.#rules } satisfies RulesMessage, []);
+    thread.postMessage({ op: 'own-clients', rules: this.#ownClients } satisfies RulesMessage, []);
     thread.on('message', (response: ProxyResponse) => {
       this.#waiting.get(response.id)?.(response);
       this.#waiting.delete(response.id);

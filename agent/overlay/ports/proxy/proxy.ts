@@ -35,12 +35,22 @@ export interface ProxyListener extends Listener {
 /** Whether network policy lets the client with this IP address reach a container's port. */
 export type Admits = (client: string, to: Address) => boolean;
 
+export interface Client {
+  readonly ip: string;
+  /** The address of this host to which the client has connected. */
+  readonly localIp: string;
+}
+
+/** The address from which the proxy connects to a container's port; undefined if the kernel chooses it. */
+export type SourceFor = (client: Client, to: Address) => string | undefined;
+
 /** Opens a listener. Rejects with the error of the failed system call, such as EADDRINUSE. */
 export type Listen = (
   at: Address,
   target: Target,
   slots: ProxySlots,
   admits: Admits,
+  sourceFor?: SourceFor,
 ) => Promise<ProxyListener>;
 
 /** Returns the container's address in the client's family, or else its other address. */

@@ -14,7 +14,7 @@ const IDLE_MS = 24 * 3_600_000;
 const KEEP_ALIVE_MS = 60_000;
 const OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
 
-export const listenTcp: Listen = (at, target, slots, admits) => {
+export const listenTcp: Listen = (at, target, slots, admits, sourceFor) => {
   const family = ipFamily(at.ip);
   const open = new Set<Socket>();
   const takeSlot = slots.forListener();
@@ -28,7 +28,8 @@ export const listenTcp: Listen = (at, target, slots, admits) => {
     clients.set(client, ip);
     let sockets: readonly Socket[] = [];
     const slot = isAdmitted ? takeSlot(() => sockets.forEach(reset)) : undefined;
-    if (slot !== undefined) sockets = [client, forward(client, to, slot, open)];
+    const source = sourceFor?.({ ip, localIp: client.localAddress ?? '' }, to);
+    if (slot !== undefined) sockets = [client, forward(client, to, source, slot, open)];
     else reset(client.on('error', () => undefined));
   });
   return new Promise((resolve, reject) => {
@@ -56,8 +57,19 @@ export const listenTcp: Listen = (at, target, slots, admits) => {
 };
 
 /** Returns the socket to the container. Frees the slot when both sockets have closed. */
-function forward(client: Socket, { ip, port }: Address, slot: Slot, open: Set<Socket>): Socket {
-  const container = connect({ ...OPTIONS, host: ip, port });
+function forward(
+  client: Socket,
+  { ip, port }: Address,
+  source: string | undefined,
+  slot: Slot,
+  open: Set<Socket>,
+): Socket {
+  const container = connect({
+    ...OPTIONS,
+    host: ip,
+    port,
+    ...(source !== undefined && { localAddress: source }),
+  });
   let left = 2;
   for (const [from, to] of [
     [client, container],

@@ -8,7 +8,7 @@ import { numericSocket, sendDatagram } from '../../../platform/io/sockets/numeri
 import { UdpListener } from '../../../platform/io/sockets/udp-listener.ts';
 import type { UdpClient } from '../../../platform/io/sockets/udp-listener.ts';
 import { targetIp } from './proxy.ts';
-import type { Address, Admits, Listen } from './proxy.ts';
+import type { Address, Admits, Listen, SourceFor } from './proxy.ts';
 import type { ProxySlots, Slot, TakeSlot } from './proxy-slots.ts';
 
 /** The same timeout as the kernel's connection tracking uses for UDP connections with replies. */
@@ -28,10 +28,10 @@ interface Connection {
   answeredMs: number;
 }
 
-export const listenUdp: Listen = async (at, target, slots, admits) => {
+export const listenUdp: Listen = async (at, target, slots, admits, sourceFor) => {
   const listener = new UdpListener(at.ip, at.port);
   const to = { ip: targetIp(target, ipFamily(at.ip)), port: target.port || listener.port };
-  const connections = new Connections(listener, to, slots, admits);
+  const connections = new Connections(listener, to, slots, admits, sourceFor);
   listener.start((bytes, client) => connections.forward(bytes, client));
   return {
     port: listener.port,
@@ -50,14 +50,16 @@ class Connections {
   readonly #slots: ProxySlots;
   readonly #takeSlot: TakeSlot;
   readonly #admits: Admits;
+  readonly #sourceFor: SourceFor | undefined;
   readonly #connections = new Map<string, Connection>();
 
-  constructor(listener: UdpListener, to: Address, slots: ProxySlots, admits: Admits) {
+  constructor(listener: UdpListener, to: Address, slots: ProxySlots, admits: Admits, sourceFor?: SourceFor) {
     this.#listener = listener;
     this.#to = to;
     this.#slots = slots;
     this.#takeSlot = slots.forListener();
     this.#admits = admits;
+    this.#sourceFor = sourceFor;
   }
 
   forward(bytes: Uint8Array, client: UdpClient): void {
@@ -95,7 +97,10 @@ class Connections {
       this.#listener.reply(client, bytes);
     });
     this.#connections.set(key, connection);
-    return connection;
+
+    const source = this.#sourceFor?.(client, this.#to);
+    if (source !== undefined) socket.bind(0, source);
+    return this.#connections.get(key);
   }
 
   #touch({ timer, slot, answeredMs }: Connection): void {

@@ -107,9 +107,9 @@ export interface NewRoute extends Route {
   readonly replaces?: boolean;
 }
 
-/** `[from FROM] [to TO] lookup TABLE`. One of the two must be given. */
 export type PortSpan = readonly [first: number, last: number];
 
+/** `[from FROM] [to TO] lookup TABLE`. One of the two must be given. */
 export interface RoutingRule {
   readonly priority: number;
   /** The source address. */

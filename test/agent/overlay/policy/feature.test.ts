@@ -8,8 +8,10 @@ import type { PolicyOptions } from '../../../../agent/overlay/policy/feature.ts'
 import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
 import { PolicyNetworks } from '../../../../agent/overlay/policy/networks.ts';
 import { Sets } from '../../../../agent/overlay/policy/sets.ts';
+import type { SetsOptions } from '../../../../agent/overlay/policy/sets.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { setKey } from '../../../../proto/policy/compile.ts';
+import { THIS_HOST } from '../../../../proto/policy/declared.ts';
 import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { encodeNames } from '../../../../proto/policy/names-record.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
@@ -93,6 +95,23 @@ async function start(test: Test) {
   };
 }
 
+function setsOf(
+  test: Test,
+  options: Pick<SetsOptions, 'networks' | 'hosts' | 'dataplane'> & Partial<SetsOptions>,
+): Sets {
+  const sets = new Sets({
+    index: { holders: () => new Map() },
+    hostGateways: ({ gateways }) => [...gateways],
+    linkAddresses: [],
+    definitions: new Map(),
+    lookedUp: () => [],
+    onChange: () => undefined,
+    ...options,
+  });
+  test.teardown(() => sets.close());
+  return sets;
+}
+
 void t.test('the host link may not use the addresses of a network that enforces policy', async (test) => {
   const { definitions, members } = await start(test);
   const containers = [
@@ -110,6 +129,29 @@ void t.test('the host link may not use the addresses of a network that enforces 
   }
 });
 
+void t.test("with host-source=gateway, a pod's own Node includes the gateway address", async (test) => {
+  const { definitions, policyNetworks, policy, members } = await start(test);
+  const sets = setsOf(test, {
+    networks: policyNetworks,
+    hosts: { addresses: new Map(), ownAddresses: ['192.0.2.1'], lans: [], ownerOf: () => undefined },
+    dataplane: policy,
+  });
+  sets.acquire([THIS_HOST]);
+
+  const expected = { gateway: ['192.0.2.1', '10.43.0.1', 'fd43::1'], host: ['192.0.2.1'] };
+  for (const hostSource of ['gateway', 'host'] as const) {
+    const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
+    definitions.update('shop', { policy: 'labels', hostSource });
+    await changed;
+    sets.renew([THIS_HOST]);
+    test.strictSame(
+      members.get(THIS_HOST)?.map(({ prefix }) => prefix),
+      expected[hostSource],
+      hostSource,
+    );
+  }
+});
+
 void t.test('a member of a named set counts only from the host that owns it', async (test) => {
   const { shop, policyNetworks, policy, members } = await start(test);
   const holders = new Map(
@@ -119,18 +161,12 @@ void t.test('a member of a named set counts only from the host that owns it', as
     ['a', 'local'],
     ['b', 0],
   ]);
-  const sets = new Sets({
+  const sets = setsOf(test, {
     index: { holders: () => holders },
     networks: policyNetworks,
     hosts: { addresses: new Map(), ownAddresses: [], lans: [], ownerOf: (host) => owners.get(host) },
-    hostGateways: () => [],
-    linkAddresses: [],
-    definitions: new Map(),
-    lookedUp: () => [],
     dataplane: policy,
-    onChange: () => undefined,
   });
-  test.teardown(() => sets.close());
   const web = setKey({ kind: 'name', network: shop.id, name: 'web' });
   const local = { prefix: '10.43.0.2', owner: 'local' };
   sets.acquire([web]);

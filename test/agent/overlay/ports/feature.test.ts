@@ -73,6 +73,7 @@ function setUp(
     attachedWith: () => [],
     unread: () => [],
     source: () => '192.0.2.1',
+    hostSources: () => ({ networks: [] }),
     hasHostLink,
     hasHairpin: false,
     upgrade: { copiesMeshRules: false, path: '' },
