@@ -12,7 +12,7 @@ import type { Lab } from './parity/site.ts';
 import { TABLE } from './parity/table.ts';
 
 /** The other subjects do not depend on the version of Docker, so they run on the newer engine only. */
-const SUBJECTS_ON_DOCKER_20 = new Set(['names', 'events']);
+const SUBJECTS_ON_DOCKER_20 = new Set(['names', 'events', 'application ports']);
 
 dockerTest('overlayd behaves like a bridge network', async (t) => {
   const hosts = await DriverHosts.start(t, { hosts: 2, dockerd: { liveRestore: true } });

@@ -48,6 +48,7 @@ function differs(by: Difference, bridge: unknown, overlayd: unknown): Results {
   return { expected: bridge, differs: { by, overlayd } };
 }
 
+const NO_SECOND_REPLICA = 'Podman cannot publish a port that is open as a mesh port.';
 /** aardvark-dns lists the replicas in a fixed order, so a client sends all requests to one of them. */
 const ONE_REPLICA = /^web[12]$/;
 /** aardvark-dns lists the short ID and all names of an address. */
@@ -142,6 +143,10 @@ export const CHANGES: Readonly<Record<string, string | Results>> = {
   // On Podman's bridge, hairpin NAT and broadcasts fail on some hosts, so both results count.
   'published port/the port answers another machine, the host, another container and the container itself':
     differs(OWN.hairpin, /^(web,){4}(web|failed)$/, ['web', 'web', 'web', 'web', 'web']),
+  'replica with two networks/a replica that is also on back always starts, and its port answers':
+    NO_SECOND_REPLICA,
+  'replica with two networks/a replica that is also on store always starts, and its port answers':
+    NO_SECOND_REPLICA,
   'published port/docker port lists the port': { expected: true },
   'given gateway/the gateway address reaches the host and its published ports': differs(
     OWN.gatewayPorts,

@@ -1,4 +1,5 @@
 /** All scenarios, by subject. */
+import { APPLICATION_PORTS } from './applications-ports.ts';
 import { CONTAINERS } from './containers.ts';
 import { EVENTS } from './events.ts';
 import { HOST } from './host.ts';
@@ -12,6 +13,7 @@ export const TABLE: Readonly<Record<string, readonly Scenario[]>> = {
   events: EVENTS,
   services: SERVICES,
   ports: PORTS,
+  'application ports': APPLICATION_PORTS,
   containers: CONTAINERS,
   host: HOST,
 };
