@@ -8,6 +8,7 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
 import { ApiClient } from '../../agent/platform/api/client.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
 import { CHILD, ask } from '../docker/mesh-clients.ts';
 import { AttachClient, addNamespace, startHost } from './attached.ts';
@@ -185,6 +186,9 @@ netnsTest(
         back: await driver.createNetwork('back', '10.55.0.0/16'),
         front: await driver.createNetwork('front', '10.56.0.0/16', [], mesh),
         store: await driver.createNetwork('store', '10.57.0.0/16'),
+        routed: await driver.createNetwork('routed', '10.60.0.0/16', '10.60.0.254', {
+          'host-gateway': 'false',
+        }),
         dual: await driver.createNetwork('dual', ['10.58.0.0/16', 'fd58::/64']),
         wide: await driver.createNetwork('wide', ['10.59.0.0/16', 'fd59::/64'], [], mesh),
       },
@@ -208,6 +212,38 @@ netnsTest(
         await checkOrders(sub, bed, ['admin', 'back', 'front'], 'front');
       }),
     );
+
+    await t.test("the default route leads to the user's own router", async (sub) => {
+      const warnings = async (): Promise<string[]> =>
+        (await daemons[0]!.json<Finding[]>('doctor')).flatMap(({ check, what }) =>
+          check === 'published-ports' ? what : [],
+        );
+      const meshPorts = ['*:5000/tcp front', '*:5000/udp front'];
+
+      for (const order of ordersOf(['routed', 'front', 'store'])) {
+        const container = new DockerContainer(bed, ['routed', 'front', 'store'], 28, MESH_PORTS);
+        await container.join(...order);
+        sub.strictSame(await container.ports(), meshPorts, order.join(', '));
+        await container.remove();
+      }
+
+      const container = new DockerContainer(bed, ['routed', 'front']);
+      await container.join('routed', 'front');
+      sub.strictSame(await container.ports(), meshPorts, 'a local port stays closed');
+      sub.match((await warnings()).join('\n'), 'published ports of network "routed" do not reach');
+      await container.leave('front');
+      sub.strictSame(await container.ports(), [], 'the ports do not move to that network');
+      await container.remove();
+    });
+
+    await t.test('a port on 0.0.0.0 stays local', async (sub) => {
+      const container = new DockerContainer(bed, ['back', 'front'], 28, [
+        { ...MESH_PORTS[0], HostIP: '0.0.0.0' },
+      ]);
+      await container.join('front', 'back');
+      sub.strictSame(await container.ports(), ['0.0.0.0:5000/tcp back']);
+      await container.remove();
+    });
 
     for (const version of [28, 29] as const) {
       await t.test(`Docker ${version} has different gateways for IPv4 and IPv6`, async (sub) => {

@@ -5,6 +5,7 @@
  * joins the networks in random order, and asks each interim gateway for all ports. So the result must follow
  * from the networks alone: a port that can be a mesh port goes to an endpoint on a mesh network, and the
  * other ports stay with the gateway. A gateway always has `published`, even if that list is empty.
+ * A gateway whose network has no outbound access through this host gets no ports.
  *
  * The publisher calls all methods in its queue.
  */
@@ -15,6 +16,7 @@ import type { Endpoint, EndpointSource, PortMapping, PublishedPort } from '../en
 import { egressHostsOf } from '../networks/egress-via.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';
 import type { EgressTable } from '../networks/local/egress.ts';
+import { optionOf } from '../networks/options.ts';
 import { hasFamily, inFamily, publishedFamily, withChosenPorts } from './gateway-families.ts';
 import type { GatewayFacts } from './gateway-families.ts';
 import type { Mesh } from './mesh.ts';
@@ -122,13 +124,22 @@ export class ContainerPorts {
     this.#options.mesh.forgetRestored(ports);
     await this.#options.sync();
     const meshPorts = this.#placeMeshPorts(ports, siblings, gateways);
-    const placement = new Map(ports.map((port) => [port, meshPorts.get(port) ?? gateway]));
+    const placement = this.#canPublish(gateway)
+      ? new Map(ports.map((port) => [port, meshPorts.get(port) ?? gateway]))
+      : meshPorts;
     await this.#add(placement).catch((err: unknown) =>
       this.#options.log.warn(
         { err, container: nameOf(left) },
         `published ports (-p) are closed, because the container has left their mesh network: ${wantedText(ports)}`,
       ),
     );
+  }
+
+  /** Whether another endpoint of the container can get mesh ports. */
+  hasMeshSibling(endpoint: Endpoint): boolean {
+    const isOnMesh = ({ network }: Endpoint): boolean =>
+      optionOf(this.#options.network(network) ?? {}, 'mesh');
+    return this.#siblingsOf(endpoint).some((each) => isOnMesh(each) && this.#canPublish(each));
   }
 
   /** Another gateway of the same container. */
@@ -169,7 +180,7 @@ export class ContainerPorts {
 
     const own = chosen.flatMap((port) => {
       const holder = placement.get(port);
-      if (holder === undefined) return inFamily([port], family);
+      if (holder === undefined) return this.#canPublish(endpoint) ? inFamily([port], family) : [];
       return holder === endpoint ? port : [];
     });
     await this.#store(endpoint.id, { published: await reserve(endpoint, own), publishedFamily: family });
@@ -189,10 +200,10 @@ export class ContainerPorts {
     candidates: readonly Endpoint[],
     gateways: readonly Endpoint[],
   ): Placement {
-    const { mesh, egress, network } = this.#options;
+    const { mesh, network } = this.#options;
     const networkName = (endpoint: Endpoint): string => network(endpoint.network)?.name ?? '';
     const usable = candidates
-      .filter((each) => egress.expected(each.network).length > 0)
+      .filter((each) => this.#canPublish(each))
       .sort((a, b) => (networkName(a) < networkName(b) ? -1 : 1));
     const ownIps = candidates.flatMap(({ ips }) => ips);
     const hasEgressHosts = gateways.some((each) => egressHostsOf(network(each.network)?.labels).length > 0);
@@ -263,6 +274,10 @@ export class ContainerPorts {
     const { endpoints } = this.#options;
     if (endpoints.get(id)?.published !== published)
       await endpoints.update(id, { published, publishedFamily: family, isMeshOnly });
+  }
+
+  #canPublish({ network }: Endpoint): boolean {
+    return this.#options.egress.expected(network).length > 0;
   }
 
   #meshPortsOf({ network, published = [] }: Endpoint): PublishedPort[] {

@@ -306,7 +306,10 @@ export class PortsFeature implements Feature {
     await this.publisher.survey();
     await gateway.refresh();
 
-    const unlinked = [...new Set(endpoints.map((each) => each.network))].flatMap((id) => {
+    // A container's gateway has no ports if they are all mesh ports of another network.
+    const needsLink = ({ published = [], portRequest }: Endpoint): boolean =>
+      published.length > 0 || portRequest?.ports.every(canBeMeshPort) === false;
+    const unlinked = [...new Set(endpoints.filter(needsLink).map((each) => each.network))].flatMap((id) => {
       const cause = this.#whyClosed(id);
       return cause === undefined ? [] : { network: network(id)?.name ?? id, ...cause };
     });
@@ -415,7 +418,7 @@ export class PortsFeature implements Feature {
     if (after === undefined) this.#logged.delete(before?.id ?? '');
 
     // A container that ends leaves its networks one by one, and the one with its ports may be the first.
-    if (after?.published !== undefined && before?.published === undefined) {
+    if (after?.published?.length && !before?.published?.length) {
       for (const { id, netns } of this.#options.endpoints.list())
         if (netns === after.netns) this.#logged.add(id);
     }

@@ -348,8 +348,10 @@ export class Publisher {
     const { kind, isSplit = false, isForBothFamilies = false } = request;
     const { id, network, netns } = endpoint;
     await gateway.refresh();
+    const servesMeshNetwork =
+      kind !== 'offer' && !isForBothFamilies && this.#containers.hasMeshSibling(endpoint);
     // The container starts anyway, and unpublished.ts explains why its ports are closed.
-    if (egress.expected(network).length === 0) return;
+    if (egress.expected(network).length === 0 && !servesMeshNetwork) return;
 
     const ports = kind === 'postponed' ? [] : request.ports;
     if (kind === 'offer') return this.#change(() => this.#containers.offer(id, ports));

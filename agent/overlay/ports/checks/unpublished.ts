@@ -38,7 +38,9 @@ export function unpublished(
   const responsible = requesting.find((each) => network(each.network)?.internal === false) ?? requesting[0];
   if (responsible?.id !== id || siblings.some(({ published = [] }) => published.length > 0)) return undefined;
   // The runtime revokes the ports of a container that is ending, and its name may arrive only after that.
-  if (siblings.some(({ portRequest }) => portRequest?.ports.length === 0)) return undefined;
+  // Docker also revokes them from an interim gateway, but then asks another endpoint.
+  const requests = siblings.flatMap(({ portRequest: each }) => (each?.kind === 'offer' ? [] : (each ?? [])));
+  if (requests.length > 0 && requests.every((request) => request.ports.length === 0)) return undefined;
   const { name = networkId, internal = false } = network(networkId) ?? {};
   const { why, fix } = internal
     ? {

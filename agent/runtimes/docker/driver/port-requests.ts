@@ -29,8 +29,17 @@ export class PortRequests {
     await endpoints.update(id, { wantedPorts: wantedText(ports) });
 
     const endpoint = endpoints.known(id);
-    const hasGateway = this.#endpointsOfContainer(endpoint).some(({ published }) => published !== undefined);
-    if (hasGateway && this.#isMesh(endpoint.network)) await this.#tryRequest(id, { ports, kind: 'offer' });
+    if (!this.#isMesh(endpoint.network)) return;
+
+    const all = this.#endpointsOfContainer(endpoint);
+    if (all.some(({ published }) => published !== undefined)) {
+      await this.#tryRequest(id, { ports, kind: 'offer' });
+      return;
+    }
+    // The request of a gateway without outbound access through this host has had no effect so far.
+    for (const { id: gateway, portRequest } of all)
+      if (portRequest !== undefined && portRequest.kind === undefined)
+        await this.publish(gateway, { ...portRequest });
   }
 
   /** Resolves when the ports are open or postponed. Rejects if one of them cannot be opened. */

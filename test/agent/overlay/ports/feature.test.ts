@@ -135,6 +135,21 @@ void t.test('a container that ends before its name is known is not reported', as
   sub.same(lines, [], 'the container has left the network that published them');
 });
 
+void t.test('ports that were postponed in vain are reported, also after an interim gateway', async (sub) => {
+  const { feature, lines, endpoints } = setUp([4], true);
+  const { workload, ...attached } = endpoint('a1', 'blue');
+  const wantedPorts = wantedText([http]);
+  for (const id of ['a1', 'a2']) await endpoints.set(id, { ...attached, id, wantedPorts });
+  const postponed = { ports: [http], kind: 'postponed' } as const;
+  await endpoints.update('a2', { portRequest: postponed });
+  await endpoints.update('a2', { portRequest: { ports: [] } });
+  await endpoints.update('a1', { portRequest: postponed });
+  await endpoints.update('a1', { workload });
+
+  sub.match(lines.at(-1)?.message, 'published ports (-p) are not open: 8080:80/tcp');
+  sub.match(await feature.findings(), [{ what: /container "a1" are not open/, cure: 'docker restart a1' }]);
+});
+
 void t.test('requests for no ports, and for too many', async (sub) => {
   const { feature, endpoints } = setUp([4], true);
   await endpoints.set('a1', endpoint('a1', 'blue'));
