@@ -127,7 +127,13 @@ for (const fastPath of withSoak(['on'], ['off']))
     if (fastPath === 'on') await addForeignFilters(t, host);
     await reaches(client.place, server.ip);
     const fallbacks = fastPath === 'on' ? [/overlayd-tc.* fwd to/, /overlayd-tc.* "overlayd-vx"/] : [];
-    const before = await settledState(host, [/overlayd-mesh/, /ip6 overlayd-dns/, /rule: 99:/, ...fallbacks]);
+    const before = await settledState(host, [
+      /overlayd-mesh/,
+      /ip6 overlayd-dns/,
+      /rule: 99:/,
+      /OVERLAYD-SOURCE/,
+      ...fallbacks,
+    ]);
 
     // The second round hands over what the first has inherited.
     for (const round of [1, 2])
