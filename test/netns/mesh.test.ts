@@ -9,6 +9,7 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { inNamespace, Background, ip, run, until } from '../../agent/demo/process.ts';
 import { ADDRESS_SPACES } from '../../agent/runtimes/docker/driver/ipam-driver.ts';
 import type { Asked } from '../docker/mesh-child.ts';
+import { soakOk } from '../soak.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { ANSWER_MS } from './answers.ts';
@@ -17,6 +18,9 @@ const CHILD = fileURLToPath(new URL('../docker/mesh-child.js', import.meta.url))
 const [SUBNET, NETWORK] = ['10.55.0.0/16', 'a'.repeat(64)];
 const SPACE = ADDRESS_SPACES.LocalDefaultAddressSpace;
 const [TCP, UDP] = [6, 17];
+const CONNECT = `const startMs = performance.now();
+  const end = (result) => { console.log(result, Math.round(performance.now() - startMs)); process.exit(); };
+  require('net').connect(8082, process.argv[1], () => end('connected')).on('error', ({ code }) => end(code));`;
 const COUNT = 40;
 const WHOLE = { strangers: [], retried: 0 };
 
@@ -63,7 +67,8 @@ netnsTest('a port of two containers on one host', ['iptables', 'sysctl'], async 
     await call('NetworkDriver.CreateEndpoint', { ...place, Interface: { Address } });
     const namespace = testbed.addNamespace(name);
     const port = { Port: 81, HostPort: 8080 };
-    const ports = isPublished ? [TCP, UDP].map((Proto) => ({ Proto, ...port })) : [];
+    const unserved = { Proto: TCP, Port: 82, HostPort: 8082 };
+    const ports = isPublished ? [...[TCP, UDP].map((Proto) => ({ Proto, ...port })), unserved] : [];
     const Options = { 'com.docker.network.portmap': ports };
     const joined = await call('NetworkDriver.Join', {
       ...place,
@@ -97,6 +102,23 @@ netnsTest('a port of two containers on one host', ['iptables', 'sysctl'], async 
     t.match(await ask(near, host.ipv4), WHOLE, `${protocol}: a container is seen as its host`);
     t.match(await ask(first, host.ipv4), WHOLE, `${protocol}: also one that gets itself`);
   }
+
+  const clients = { 'another machine': outside.inside([]), 'the host': host.inside([]), 'a container': near };
+  const connectOnce = async (inside: readonly string[]): Promise<string[]> =>
+    (await run([...inside, process.execPath, '-e', CONNECT, host.ipv4], 60_000)).stdout.trim().split(' ');
+  for (const [who, inside] of Object.entries(clients)) {
+    const [result, ms] = await connectOnce(inside);
+    t.equal(result, 'ECONNREFUSED', `${who} is refused if no backend listens`);
+    soakOk(t, Number(ms) < 500, `${who} is refused before Linux would repeat its SYN by itself: ${ms} ms`);
+  }
+  const server = new Background(
+    [...first, process.execPath, CHILD, 'serve', 'first', '82'],
+    join(host.scratch, '82.log'),
+  );
+  await until('one backend listens', 10_000, () => server.log().includes('ready'));
+  for (const [who, inside] of Object.entries(clients))
+    for (let i = 0; i < 4; i++)
+      t.equal((await connectOnce(inside))[0], 'connected', `${who} reaches that backend`);
 
   const rules = async (): Promise<string> => (await host.exec(['iptables-save'])).stdout;
   t.match(await rules(), /--dport 8080 /);
