@@ -40,7 +40,7 @@ echo 'This file tells the installation scripts that overlayd was installed as an
 rpmbuild -bb --quiet --target "$machine-linux" --define "_topdir $work" --define "_rpmdir $work/out" \
   --define "_dbpath $work/database" --define "_tmppath $work" \
   --define "overlayd_version ${version//-/\~}" --define "overlayd_release ${RPM_RELEASE:-1}" \
-  --define "overlayd_work $work" --define "_binary_payload ${RPM_PAYLOAD:-w6.xzdio}" "$here/overlayd.spec" >&2
+  --define "overlayd_work $work" --define "_binary_payload ${RPM_PAYLOAD:-w6.xzdio}" "$here/overlayd.spec" >/dev/null
 package=$(find "$work/out" -name '*.rpm')
 mv "$package" "$directory/"
 echo "$directory/${package##*/}"
