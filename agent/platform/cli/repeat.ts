@@ -17,8 +17,9 @@ export async function repeat(everyMs: number, step: () => Promise<boolean>): Pro
   try {
     for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
       if (!(await Promise.race([step(), ended]))) return;
-      dueMs = Math.max(dueMs, performance.now());
-      if (!(await Promise.race([pause(dueMs - performance.now()), ended]))) return;
+      const nowMs = performance.now();
+      dueMs = Math.max(dueMs, nowMs);
+      if (!(await Promise.race([pause(dueMs - nowMs), ended]))) return;
     }
   } finally {
     clearTimeout(timer);
