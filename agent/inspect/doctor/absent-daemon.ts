@@ -7,6 +7,7 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { serviceState } from '../../cluster/enrolment/cli/service.ts';
+import { isDaemonSilent, silentDaemonFix } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { DEFAULT_CONFIG, DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../platform/config/defaults.ts';
@@ -47,12 +48,7 @@ export async function explainAbsence(error: OverlaydError, options: AbsenceOptio
   const [socket, configured] = [error.details['socket'], values?.socket ?? DEFAULT_SOCKET];
   const isUnitConfig = configFile === undefined || configFile === unitConfig;
   const isService = socket === configured && isUnitConfig && (await hasService());
-  if ((error.cause as NodeJS.ErrnoException | undefined)?.code === 'ETIMEDOUT') {
-    const next = isService
-      ? 'read its log with "journalctl -u overlayd", and run "systemctl restart overlayd"'
-      : 'read its log, and restart it';
-    return { kind: 'hung', hint: `The machine may be overloaded. If the daemon stays silent, ${next}.` };
-  }
+  if (isDaemonSilent(error)) return { kind: 'hung', hint: silentDaemonFix(isService) };
   const report = readStartFailure(String(socket));
   if (report !== undefined) return { kind: 'stopped', hint: `${report.what}. ${report.cure}`, report };
   if (socket !== configured) {

@@ -1,6 +1,7 @@
 /** For the command `overlayd doctor --all`: joins the findings of all hosts, and groups the equal ones. */
 import { hostname } from 'node:os';
 import { getOrInsert } from '../../../proto/maps.ts';
+import { isDaemonSilent } from '../../platform/api/client.ts';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
 import type { Folded } from '../../platform/base/findings/causes.ts';
@@ -47,7 +48,7 @@ export async function withOtherHosts(client: ApiClient, own: readonly Finding[])
     if (!(error instanceof OverlaydError)) throw error;
     const why = error.code === 'OVL_NO_SUCH_ROUTE' ? 'the running daemon is too old' : error.message;
     const cure =
-      error.code === 'OVL_NOT_ADMIN'
+      error.code === 'OVL_NOT_ADMIN' || isDaemonSilent(error)
         ? error.hint!
         : 'Run this command on a host whose daemon is running and up to date.';
     return here({ check: 'unchecked', severity: 'warn', what: `no other host was checked: ${why}`, cure });

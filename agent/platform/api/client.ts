@@ -19,6 +19,9 @@ const ANSWER_TIMEOUT_MS = 15_000;
  */
 const JOIN_TIMEOUT_MS = 120_000;
 
+/** EAGAIN: the daemon has stopped accepting connections, and its listen queue is full. */
+const SILENCE_CODES = ['ETIMEDOUT', 'EAGAIN'];
+
 type Method = RouteSpec['method'];
 
 export interface Question<Body> {
@@ -27,6 +30,19 @@ export interface Question<Body> {
   readonly body?: Body;
   /** The request may take this long, if that exceeds the usual timeout, but no longer than a join. */
   readonly waitMs?: number;
+}
+
+/** Whether a request has failed although a daemon has the socket, because that daemon does not respond. */
+export function isDaemonSilent({ code, cause }: OverlaydError): boolean {
+  const { code: reason = '' } = (cause ?? {}) as NodeJS.ErrnoException;
+  return code === 'OVL_DAEMON_UNREACHABLE' && SILENCE_CODES.includes(reason);
+}
+
+export function silentDaemonFix(isService = false): string {
+  const next = isService
+    ? 'read its log with "journalctl -u overlayd", and run "systemctl restart overlayd"'
+    : 'read its log, and restart it';
+  return `The machine may be overloaded. If the daemon stays silent, ${next}.`;
 }
 
 export class ApiClient {
@@ -134,14 +150,17 @@ export class ApiClient {
       ENOENT: 'the socket does not exist',
       ECONNREFUSED: 'nothing listens on it',
       ENOTSOCK: 'it is not a socket',
-      ETIMEDOUT: 'the daemon does not respond',
     };
+    const isSilent = SILENCE_CODES.includes(code);
+    const reason = isSilent ? 'the daemon does not respond' : (why[code] ?? reasonOf(error));
     return new OverlaydError(
       'OVL_DAEMON_UNREACHABLE',
-      `cannot reach the daemon on ${this.#socket}: ${why[code] ?? reasonOf(error)}`,
+      `cannot reach the daemon on ${this.#socket}: ${reason}`,
       {
         // The command line replaces this hint if it knows more (agent/inspect/doctor/absent-daemon.ts).
-        hint: 'Start it with "overlayd run", or set its socket with --socket or OVERLAYD_SOCKET.',
+        hint: isSilent
+          ? silentDaemonFix()
+          : 'Start it with "overlayd run", or set its socket with --socket or OVERLAYD_SOCKET.',
         details: { socket: this.#socket },
         cause: error,
         exitCode: 3,
