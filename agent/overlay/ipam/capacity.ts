@@ -5,7 +5,7 @@
  * that no member owns become free. A census therefore waits for each member that is down or too old.
  */
 import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
-import { hostDown } from '../../platform/base/findings/causes.ts';
+import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { WARN_SHARE, listedHosts } from '../../platform/base/findings/limits.ts';
 import { recreation } from '../networks/subnets/route-overlaps.ts';
@@ -114,7 +114,7 @@ export function capacityFindings(networkPool: NetworkPool): Finding[] {
       severity: 'warn',
       what: `${percent(unavailable)} of the IPv${family} addresses of ${where} are in use, or belong to no host that is up`,
       cure: shortageFix(networkPool),
-      possibleCauses: absent.map(hostDown),
+      possibleCauses: [...absent.map(hostDown), ...CUT_OFF],
     });
 
   const paused = pausedHint(networkPool);

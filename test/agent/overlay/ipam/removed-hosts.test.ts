@@ -6,6 +6,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { capacityFindings } from '../../../../agent/overlay/ipam/capacity.ts';
 import { addressFindings } from '../../../../agent/overlay/ipam/findings.ts';
+import { CAUSE, withCauses } from '../../../../agent/platform/base/findings/causes.ts';
 import { intersect, total } from '../../../../proto/ipam/block.ts';
 import { encodeAllocationRecord } from '../../../../proto/ipam/records.ts';
 import { stateOf } from '../../../sim/range-cluster.ts';
@@ -162,4 +163,24 @@ void t.test('the doctor warns before a host has no room for further takeovers', 
   while (view.fits(withOneMore())) stateOf(view).change(withOneMore());
   test.ok(warnedAt > 100, `the warning comes after ${warnedAt} takeovers`);
   test.equal(view.allocation.takenOver.length - warnedAt, 45, 'a fifth of the record is left');
+});
+
+void t.test('a host that is locked out is not told to remove the owners of the addresses', async (test) => {
+  const cluster = await hosts(test, 'bcdefgh');
+  cluster.members = new Map(Array.from('abcdefgh', (name) => [name, name]));
+  for (const name of 'abcdefg') cluster.stop(name);
+  cluster.hosts.get('h')!.pools.sync(cluster.now);
+  cluster.run(2_000);
+  const shortage = capacityFindings(cluster.hosts.get('h')!.pool).filter(
+    ({ severity }) => severity === 'warn',
+  );
+  test.match(shortage, [{ cure: /peers rm/ }]);
+  const lockedOut = {
+    check: 'seed',
+    severity: 'error',
+    what: '',
+    cure: 'unblock',
+    id: CAUSE.excluded,
+  } as const;
+  test.match(withCauses([...shortage, lockedOut]), [{ cure: 'unblock' }, { cure: 'unblock' }]);
 });
