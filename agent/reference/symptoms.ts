@@ -326,6 +326,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Join with a token from `overlayd invite --replace HOST`, or for a worker `overlayd invite --replace HOST --worker`.',
       ],
       [
+        'The host has the IP address of a removed host, which is [blocked](../reference/hosts.md#what-a-revocation-does) (findings `seed` and `identity`).',
+        'On an administrator, run `overlayd identities forget HOST` with the name of the removed host.',
+      ],
+      [
         'The host is permanently gone, and stays listed as down (finding `peer`).',
         'Remove it with `overlayd peers rm HOST`.',
       ],

@@ -13,6 +13,7 @@ import { Signal } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { isNameConflictOver } from './conflicts.ts';
 import type { AddressMap } from './address-map.ts';
+import type { BlockedSenders } from './blocked-senders.ts';
 import type { JoinProblems } from './join-problems.ts';
 import type { Notices } from '../../platform/base/findings/notices.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
@@ -50,6 +51,7 @@ export interface GossipNodeOptions {
   readonly onFailure: (error: Error) => void;
   readonly notices?: Notices;
   readonly joinProblems?: JoinProblems;
+  readonly blockedSenders?: BlockedSenders;
   readonly log: Log;
 }
 
@@ -64,6 +66,7 @@ export class GossipNode {
   readonly state: StateNode;
   readonly #notices: Notices | undefined;
   readonly #joinProblems: JoinProblems | undefined;
+  readonly #blockedSenders: BlockedSenders | undefined;
   readonly #sharedAddresses: SharedAddresses;
   readonly #gate: VersionGate;
   readonly #log: Log;
@@ -83,6 +86,7 @@ export class GossipNode {
     this.state.onWrite = () => this.touch();
     this.#notices = options.notices;
     this.#joinProblems = options.joinProblems;
+    this.#blockedSenders = options.blockedSenders;
     this.#sharedAddresses = new SharedAddresses(options.swim, options.notices, options.log);
     this.#log = options.log;
     this.#gate = new VersionGate((peer, reason) => {
@@ -255,9 +259,10 @@ export class GossipNode {
         );
         break;
       case 'banned':
+        this.#blockedSenders?.note(now, event.addr.ip);
         this.#log.warn(
           { peer: event.name, addr: shown(event.addr) },
-          'a revoked host still sends gossip to this one',
+          'dropped gossip from a revoked host, or from another host at its blocked address',
         );
         break;
       case 'join-result':

@@ -10,6 +10,7 @@ import type { StateChange } from '../../../proto/state/interface.ts';
 import { monotonicMs, wallMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
+import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Notices } from '../../platform/base/findings/notices.ts';
 import { AwaitedSignal, Signal, polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
@@ -24,6 +25,7 @@ import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
 import type { AddressMap } from './address-map.ts';
 import { gossipRoutes } from './api.ts';
+import { BlockedSenders } from './blocked-senders.ts';
 import { GossipNode } from './gossip-node.ts';
 import type { MessageListener } from './gossip-node.ts';
 import { JoinProblems } from './join-problems.ts';
@@ -72,6 +74,7 @@ export class Gossip implements Feature {
   readonly routes;
   readonly metrics;
   readonly #node: GossipNode;
+  readonly #blockedSenders: BlockedSenders;
   readonly #state: State;
   readonly #known: KnownPeers;
   readonly #seeds: SeedKeeper;
@@ -84,12 +87,18 @@ export class Gossip implements Feature {
   #expected: ExpectedHosts | undefined;
   #hasLeftOnRequest = false;
 
-  private constructor(options: GossipOptions, node: GossipNode, joinProblems: JoinProblems) {
+  private constructor(
+    options: GossipOptions,
+    node: GossipNode,
+    joinProblems: JoinProblems,
+    blockedSenders: BlockedSenders,
+  ) {
     const { config, swim, state, known, log } = options;
     this.swim = swim;
     this.addressMap = options.addressMap;
     this.joinProblems = joinProblems;
     this.#node = node;
+    this.#blockedSenders = blockedSenders;
     this.#state = state;
     this.#known = known;
     this.#family = ipFamily(config.advertiseAddr);
@@ -155,12 +164,18 @@ export class Gossip implements Feature {
 
   /** Binds the gossip port and joins the protocol. Throws OverlaydError if the port is taken. */
   static async open(options: GossipOptions): Promise<Gossip> {
-    const { config, keys, log } = options;
-    const joinProblems = new JoinProblems(keys, log, () => options.state.bans());
+    const { config, keys, swim, state, log } = options;
+    const joinProblems = new JoinProblems(
+      keys,
+      log,
+      () => state.bans(),
+      () => swim.self.addr.ip,
+    );
+    const blockedSenders = new BlockedSenders(options);
     const { gossipPort } = config;
     const bindAddr = bindAddress(config, config.advertiseAddr);
-    const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems });
-    return new Gossip(options, node, joinProblems);
+    const node = await GossipNode.open({ ...options, bindAddr, gossipPort, joinProblems, blockedSenders });
+    return new Gossip(options, node, joinProblems, blockedSenders);
   }
 
   onMessages(listener: MessageListener): void {
@@ -319,6 +334,10 @@ export class Gossip implements Feature {
     // A host that has left stays out, and has nothing more to announce.
     if (this.swim.self.state === 'left') return Promise.resolve();
     return this.#node.announceStop(LEAVE_DEADLINE_MS);
+  }
+
+  findings(): Finding[] {
+    return this.#blockedSenders.findings(monotonicMs());
   }
 
   prepareReload({ join }: RunConfig): ReloadStep {

@@ -2,20 +2,20 @@ import { dropOldest } from '../../../proto/maps.ts';
 import type { Banned } from '../../../proto/swim/interface.ts';
 import { NO_KEY_YET } from '../../../proto/swim/encryption.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
-import { CAUSE, CUT_OFF } from '../../platform/base/findings/causes.ts';
+import { CAUSE, CUT_OFF, blockedAddress } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { parseHostPort } from '../../platform/config/address.ts';
-import { closedFix, revokedFix, unlessRevoked } from '../keyring/key-mismatch.ts';
+import { closedFix, revokedFix, unblockFix, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
 import { NEW_TOKEN } from '../../platform/base/invite-advice.ts';
 
 /**
- * Explains why reachable hosts refuse to let this one join: mostly different keys, for which the other side
- * sends no error. Refused and blocked connections are reported by the doctor's check of the seeds.
+ * Explains why reachable hosts refuse to let this one join: mostly different keys or a blocked address, for
+ * which the other side sends no error. The doctor's check of the seeds reports connections that do not open.
  */
 const REPORTED_EVERY_MS = 10 * 60_000;
 const MAX_PROBLEMS = 64;
@@ -31,6 +31,9 @@ const REVOKED = 'this host is revoked';
  */
 const CURRENT_MS = 60_000;
 
+const MAY_BE_BLOCKED =
+  'That host also closes the connection if a revoked host had this host\'s address; "overlayd doctor" there then prints the fix.';
+
 /** A single failure is no problem: the other host may just have been stopped. */
 const PROVEN_TIMES = 2;
 
@@ -41,14 +44,26 @@ interface Problem {
   reportedMs: number;
 }
 
+interface Explanation {
+  readonly what: string;
+  readonly cure: string;
+}
+
 export class JoinProblems {
   readonly #keys: KeySource;
   readonly #log: Log;
   readonly #revoked: () => readonly Banned[];
+  readonly #ownIp: () => string | undefined;
   /** By `IP:PORT`, oldest first. */
   readonly #problems = new Map<string, Problem>();
 
-  constructor(keys: KeySource, log: Log, revoked: () => readonly Banned[] = () => []) {
+  constructor(
+    keys: KeySource,
+    log: Log,
+    revoked: () => readonly Banned[] = () => [],
+    ownIp: () => string | undefined = () => undefined,
+  ) {
+    this.#ownIp = ownIp;
     this.#revoked = revoked;
     this.#keys = keys;
     this.#log = log;
@@ -78,9 +93,7 @@ export class JoinProblems {
     return proven.map(([addr, { error }]) => ({
       check: 'seed',
       severity: 'error',
-      // That a seed is revoked does not explain why other hosts are unreachable.
-      id: error === REVOKED ? CAUSE.noSeed : CAUSE.refused,
-      possibleCauses: CUT_OFF,
+      ...this.#causesOf(addr, error),
       ...this.#explain(addr, error),
     }));
   }
@@ -96,14 +109,48 @@ export class JoinProblems {
     return { addr, error: reasonOf(new Error(error)), hint };
   }
 
-  #explain(addr: string, error: string): { what: string; cure: string } {
-    const ip = parseHostPort(addr, 0)?.host ?? addr;
-    const revoked = this.#revoked();
+  #causesOf(addr: string, error: string): Pick<Finding, 'id' | 'possibleCauses'> {
+    // That a seed is revoked does not explain why other hosts are unreachable.
     if (error === REVOKED)
+      return { id: CAUSE.noSeed, possibleCauses: [...CUT_OFF, blockedAddress(ipOf(addr))] };
+    const isBlocked = CLOSED.test(error) && this.#revokedAt(this.#ownIp()) !== undefined;
+    return { id: isBlocked ? CAUSE.excluded : CAUSE.refused, possibleCauses: CUT_OFF };
+  }
+
+  /** The name of the revoked host because of which this IP address is blocked. */
+  #revokedAt(ip: string | undefined): string | undefined {
+    return this.#revoked().find(({ addr }) => addr !== undefined && addr.ip === ip)?.name;
+  }
+
+  #explain(addr: string, error: string): Explanation {
+    if (error === REVOKED) return this.#explainRevoked(addr);
+    if (!CLOSED.test(error)) return this.#explainRefusal(addr, error);
+    const ownIp = this.#ownIp();
+    const revoked = this.#revokedAt(ownIp);
+    if (revoked !== undefined)
       return {
-        what: `${addr} belongs to a revoked host, so this host does not join it`,
-        cure: revokedFix(revoked.find((host) => host.addr?.ip === ip)?.name ?? 'NAME', this.#keys.isClosed),
+        what: `${addr} blocks this host's address ${ownIp}, because the revoked host ${revoked} had it`,
+        cure: `To lift the block, ${unblockFix(revoked)}`,
       };
+    // Only in a closed cluster can a blocked host fetch the revocations, and so rule out a block.
+    const { what, cure } = this.#explainRefusal(addr, error);
+    return { what, cure: this.#keys.isClosed ? cure : `${cure} ${MAY_BE_BLOCKED}` };
+  }
+
+  #explainRevoked(addr: string): Explanation {
+    const name = this.#revokedAt(ipOf(addr));
+    return {
+      what:
+        name === undefined
+          ? `${addr} belongs to a revoked host, so this host does not join it`
+          : `${addr} is blocked, because the revoked host ${name} had this address`,
+      cure: revokedFix(name ?? 'NAME', this.#keys.isClosed),
+    };
+  }
+
+  #explainRefusal(addr: string, error: string): Explanation {
+    const ip = ipOf(addr);
+    const revoked = this.#revoked();
     if (error === NO_KEY_YET)
       return {
         what: `${addr} was not contacted: this host is not admitted to a cluster`,
@@ -144,4 +191,8 @@ export class JoinProblems {
             `copy the key file of the other hosts, set ${setting('keyring')} to the copy, and restart overlayd.`,
         };
   }
+}
+
+function ipOf(addr: string): string {
+  return parseHostPort(addr, 0)?.host ?? addr;
 }

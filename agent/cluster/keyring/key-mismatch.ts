@@ -41,8 +41,7 @@ export function unlessRevoked(fix: string, ip: string, revoked: readonly Banned[
   // A host that was down when it was revoked has no known address.
   const names = revoked.filter(({ addr }) => addr === undefined).map(({ name }) => name);
   if (names.length === 0) return fix;
-  const some = `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
-  return `If that machine is a revoked host (${some}), stop overlayd there and give it no keys. Otherwise: ${fix}`;
+  return `If that machine is a revoked host (${someNames(names)}), stop overlayd there and give it no keys. Otherwise: ${fix}`;
 }
 
 export function closedFix(ip: string, revoked: readonly Banned[]): string {
@@ -51,7 +50,19 @@ export function closedFix(ip: string, revoked: readonly Banned[]): string {
   return known === undefined ? unlessRevoked(sharing, ip, revoked) : revokedFix(known.name, true);
 }
 
+/** The advice about a machine at the blocked address of the revoked host `name`. */
 export function revokedFix(name: string, isClosed = false): string {
-  const again = isClosed ? `give it a token from ${ANY_INVITE}` : `run "overlayd identities forget ${name}"`;
-  return `That host is revoked: stop overlayd there, and remove it from ${setting('join')}. If it was reinstalled, ${again}.`;
+  const stop = `If ${name} still runs there, stop overlayd there, and remove it from ${setting('join')}.`;
+  return isClosed
+    ? `If another member has that address now, ${unblockFix(name)} ${stop} If ${name} was reinstalled, give it a token from ${ANY_INVITE}.`
+    : `If another host has that address now, or ${name} was reinstalled, ${unblockFix(name)} ${stop}`;
+}
+
+/** The end of a sentence that tells how to free the address of the revoked host `name`. */
+export function unblockFix(name: string): string {
+  return `run "overlayd identities forget ${name}" on an administrator. That frees the name and the address of ${name}, and its key stays revoked.`;
+}
+
+export function someNames(names: readonly string[]): string {
+  return `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
 }

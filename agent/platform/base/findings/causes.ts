@@ -10,7 +10,7 @@ import type { Finding } from './finding.ts';
 
 /** The IDs of findings that cause others. */
 export const CAUSE = {
-  /** This host is outside its cluster: it was revoked, has left, or is not admitted. */
+  /** This host is outside its cluster: it is revoked, has left, is not admitted, or is blocked by address. */
   excluded: 'excluded',
   /** This Kubernetes Node is a member, but cannot start pods. */
   noPodNetwork: 'no-pod-network',
@@ -46,6 +46,7 @@ export const CAUSE = {
 
 export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`;
 export const duplicateIp = (network: string, ip: string): string => `duplicate-ip/${network}/${ip}`;
+export const blockedAddress = (ip: string): string => `blocked-address/${ip}`;
 export const uplinkUnsteady = (name: string): string => `uplink/${name}`;
 export const dataPortBlocked = (name: string): string => `${CAUSE.anyDataPort}/${name}`;
 

@@ -73,7 +73,10 @@ export const CHECKS = {
     'routing.md#outbound-access',
   ],
   identities: ['The identities file is unreadable or invalid.'],
-  identity: ["Two hosts have the same name, or a host's key is refused.", 'hosts.md#what-a-revocation-does'],
+  identity: [
+    "Two hosts have the same name, or a host's key or address is refused.",
+    'hosts.md#what-a-revocation-does',
+  ],
   interface: ['A running container has lost its interface.', 'docker.md#lost-interfaces'],
   'interface-changed': ["A container's interface is down, or has lost its address.", 'repairs.md'],
   'interface-repair': ["overlayd cannot undo another program's change to an interface.", 'repairs.md'],
