@@ -20,7 +20,7 @@ export type HostName = 'a' | 'b';
 
 const WAIT_MS = 180_000;
 const BUILD_PACKAGE = fileURLToPath(new URL('packaging/deb.sh', PROGRAM_ROOT));
-const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp "$(command -v busybox)" bin &&
+export const IMPORT_BUSYBOX = `cd "$(mktemp -d)" && mkdir bin && cp "$(command -v busybox)" bin &&
   for name in httpd mkdir ping sh sleep wget; do ln -s busybox bin/$name; done && tar -c bin | docker import - busybox`;
 /** Like the official image, this one runs nginx in the foreground with the files of conf.d. */
 export const IMPORT_NGINX = `cd "$(mktemp -d)" && mkdir -p etc/nginx/conf.d run var/lib/nginx var/log/nginx &&

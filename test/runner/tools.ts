@@ -106,6 +106,13 @@ const RUNTIMES = [
     args: [],
   },
   {
+    name: 'debian13-guest',
+    what: 'Debian 13 with its kernel',
+    files: /^test\/soak\/guest\/whole-machine\./,
+    script: 'debian13.sh',
+    args: ['--guest'],
+  },
+  {
     name: 'npm-versions',
     what: 'npm 11 and 12',
     files: /^test\/soak\/npm-install\./,

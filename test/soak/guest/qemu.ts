@@ -30,6 +30,14 @@ export interface GuestOutput {
   readonly console: string;
 }
 
+export interface BootOptions {
+  readonly kernel: string;
+  readonly initramfs: string;
+  readonly consoleFile: string;
+  /** Further parameters of the kernel. */
+  readonly parameters?: readonly string[];
+}
+
 const GUESTS = fileURLToPath(new URL('.cache/guests', PROGRAM_ROOT));
 export const TOOLS = join(GUESTS, 'tools');
 const TIMEOUT_MS = 900_000;
@@ -78,17 +86,28 @@ export async function boot(guest: Guest, fill: (root: string) => void): Promise<
 }
 
 function qemuCommand(guest: Guest, initramfs: string, consoleFile: string): string[] {
-  const { qemu, options, serial } = MACHINES[guest.arch];
+  const kernel = join(systemOf(guest), `boot/vmlinuz-${releaseOf(guest)}`);
+  return [
+    emulator(guest.arch, { kernel, initramfs, consoleFile }),
+    // The guest's clock counts instructions, so a busy host causes no timeouts in the guest, and waiting
+    // takes no time.
+    ['-icount', 'shift=0,sleep=off', '-nic', 'none'],
+  ].flat();
+}
+
+/** The command for a machine whose only device is its console. QEMU exits when the machine reboots. */
+export function emulator(
+  arch: Guest['arch'],
+  { kernel, initramfs, consoleFile, parameters = [] }: BootOptions,
+): string[] {
+  const { qemu, options, serial } = MACHINES[arch];
   const firmware = ['qemu', 'seabios'].flatMap((name) => ['-L', join(TOOLS, 'unpacked/usr/share', name)]);
+  // The timer check fails when the host is busy, and kernel messages would cut into the script's output.
+  const usual = `console=${serial} loglevel=1 panic=-1 no_timer_check cryptomgr.notests`;
   return [
     ['env', `QEMU_MODULE_DIR=${join(TOOLS, 'unpacked/usr/lib/x86_64-linux-gnu/qemu')}`],
     [join(TOOLS, 'bin', qemu), ...firmware, ...options, '-accel', 'tcg', '-m', '1536'],
-    // The guest's clock counts instructions, so a busy host causes no timeouts in the guest, and waiting
-    // takes no time.
-    ['-icount', 'shift=0,sleep=off'],
-    ['-nodefaults', '-nic', 'none', '-display', 'none', '-serial', `file:${consoleFile}`, '-no-reboot'],
-    ['-kernel', join(systemOf(guest), `boot/vmlinuz-${releaseOf(guest)}`), '-initrd', initramfs],
-    // The timer check fails when the host is busy, and kernel messages would cut into the script's output.
-    ['-append', `console=${serial} loglevel=1 panic=-1 no_timer_check cryptomgr.notests`],
+    ['-nodefaults', '-display', 'none', '-serial', `file:${consoleFile}`, '-no-reboot'],
+    ['-kernel', kernel, '-initrd', initramfs, '-append', [usual, ...parameters].join(' ')],
   ].flat();
 }
