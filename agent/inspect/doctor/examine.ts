@@ -5,6 +5,7 @@
  */
 import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
+import { isDaemonSilent } from '../../platform/api/client.ts';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { chooseConfigFile } from '../../platform/config/files/default-file.ts';
 import type { Environment } from '../../platform/config/environment.ts';
@@ -259,6 +260,7 @@ async function checkDockerAt(
         known.push(withoutDefaultGateways(await client.ask(networksApi.show, { parameters: { name } })));
     return checkDocker(docker, { ...own, known });
   } catch (error) {
+    if (error instanceof OverlaydError && isDaemonSilent(error)) return [findingOf('daemon', error)];
     const { message, cause } = error as Error;
     const { code } = (cause ?? error) as NodeJS.ErrnoException;
     if (!isNamed && (code === 'ENOENT' || code === 'ECONNREFUSED')) return [];
