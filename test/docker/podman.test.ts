@@ -182,7 +182,9 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
   });
 
   const api = await start(podman, documented.take('service=api'));
-  const backends = backendsOf('docker exec app', 'api');
+  // A backend's own calls to its service would reach itself.
+  await start(docker, 'docker run -d --network blue --name visitor my-server');
+  const backends = backendsOf('docker exec visitor', 'api');
   const both = [api, app].toSorted().join(' ');
   podman.writeFile('/etc/no-events.conf', '[engine]\nhealthcheck_events = false\n');
   const setHealthy = (isHealthy: boolean, variables = ''): Promise<string> =>
