@@ -80,6 +80,8 @@ mount --rbind /run/netns run/netns
 # What this machine starts is not for here.
 find etc/systemd/system usr/lib/systemd/system -name '*.wants' -prune -exec rm -r {} +
 rm -rf etc/overlayd var/lib/overlayd
+# The kernel is this machine's. With its SELinux settings, an installer would load a policy into it.
+rm -f etc/selinux/config
 # Otherwise each installation and removal of a package indexes all manual pages.
 rm -f var/lib/man-db/auto-update
 pivot_root . mnt
