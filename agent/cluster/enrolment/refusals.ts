@@ -2,6 +2,7 @@
 import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
 import type { JoinStatus, Objection, Refusal } from '../../../proto/enrolment/interface.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { someNames } from '../../platform/base/findings/limits.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { NO_SERVER_FIX } from '../../platform/base/routers.ts';
 import { setting } from '../../platform/base/setting.ts';
@@ -22,7 +23,6 @@ export const NAME_PENDING = 'OVL_NAME_PENDING';
 export const copiedStateFix = (original: string): string =>
   `If this machine replaces "${original}", stop overlayd, run "overlayd claim-state", and start it again. Do not run "overlayd init". If it is a further host: ${NEW_TOKEN}`;
 const FORGET = 'Run "overlayd leave --forget" first.';
-const PEERS_SHOWN_MAX = 3;
 
 /** A token shows whether it is reusable, but not whether it is ephemeral. */
 export const newTokenFix = (mayBeEphemeral = false): string =>
@@ -38,8 +38,7 @@ export function checkNoFormerPeers(stateDir: string, command: 'init' | 'join'): 
 /** Throws OverlaydError. */
 export function checkNoPeers(peers: readonly string[], command: 'init' | 'join'): void {
   if (peers.length === 0) return;
-  const shown = `${peers.slice(0, PEERS_SHOWN_MAX).join(', ')}${peers.length > PEERS_SHOWN_MAX ? ', …' : ''}`;
-  throw new OverlaydError('OVL_HAS_PEERS', `this host is already in a cluster with ${shown}`, {
+  throw new OverlaydError('OVL_HAS_PEERS', `this host is already in a cluster with ${someNames(peers)}`, {
     hint:
       command === 'init'
         ? 'To close that cluster, run "overlayd init --adopt" while it is running. To start a new one, run "overlayd leave --forget" first.'

@@ -11,7 +11,8 @@ import { isUp } from '../../../proto/swim/peer.ts';
 import { CUT_OFF, blockedAddress } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
-import { revokedFix, someNames } from '../keyring/key-mismatch.ts';
+import { someNames } from '../../platform/base/findings/limits.ts';
+import { revokedFix } from '../keyring/key-mismatch.ts';
 
 /** Gossip reports a sender at most every 30 seconds, so a longer silence means that it has stopped. */
 const CURRENT_MS = 90_000;

@@ -8,7 +8,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { parseHostPort } from '../../platform/config/address.ts';
-import { closedFix, revokedFix, unblockFix, unlessRevoked } from '../keyring/key-mismatch.ts';
+import { closedFix, revokedAt, revokedFix, unblockFix, unlessRevoked } from '../keyring/key-mismatch.ts';
 import type { KeySource } from '../keyring/key-mismatch.ts';
 import type { JoinResult } from './schemas.ts';
 import { NEW_TOKEN } from '../../platform/base/invite-advice.ts';
@@ -113,23 +113,23 @@ export class JoinProblems {
     // That a seed is revoked does not explain why other hosts are unreachable.
     if (error === REVOKED)
       return { id: CAUSE.noSeed, possibleCauses: [...CUT_OFF, blockedAddress(ipOf(addr))] };
-    const isBlocked = CLOSED.test(error) && this.#revokedAt(this.#ownIp()) !== undefined;
+    const isBlocked = CLOSED.test(error) && this.#revokedHere() !== undefined;
     return { id: isBlocked ? CAUSE.excluded : CAUSE.refused, possibleCauses: CUT_OFF };
   }
 
-  /** The name of the revoked host because of which this IP address is blocked. */
-  #revokedAt(ip: string | undefined): string | undefined {
-    return this.#revoked().find(({ addr }) => addr !== undefined && addr.ip === ip)?.name;
+  /** The name of the revoked host that had this host's IP address. */
+  #revokedHere(): string | undefined {
+    const ownIp = this.#ownIp();
+    return ownIp === undefined ? undefined : revokedAt(ownIp, this.#revoked());
   }
 
   #explain(addr: string, error: string): Explanation {
     if (error === REVOKED) return this.#explainRevoked(addr);
     if (!CLOSED.test(error)) return this.#explainRefusal(addr, error);
-    const ownIp = this.#ownIp();
-    const revoked = this.#revokedAt(ownIp);
+    const revoked = this.#revokedHere();
     if (revoked !== undefined)
       return {
-        what: `${addr} blocks this host's address ${ownIp}, because the revoked host ${revoked} had it`,
+        what: `${addr} blocks this host's address ${this.#ownIp()}, because the revoked host ${revoked} had it`,
         cure: `To lift the block, ${unblockFix(revoked)}`,
       };
     // Only in a closed cluster can a blocked host fetch the revocations, and so rule out a block.
@@ -138,7 +138,7 @@ export class JoinProblems {
   }
 
   #explainRevoked(addr: string): Explanation {
-    const name = this.#revokedAt(ipOf(addr));
+    const name = revokedAt(ipOf(addr), this.#revoked());
     return {
       what:
         name === undefined

@@ -6,6 +6,7 @@ import type { Banned } from '../../../proto/swim/interface.ts';
 import { CUT_OFF } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
+import { someNames } from '../../platform/base/findings/limits.ts';
 import { aged } from '../../platform/base/findings/notices.ts';
 import { ANY_INVITE } from '../../platform/base/invite-advice.ts';
 import { setting } from '../../platform/base/setting.ts';
@@ -34,10 +35,15 @@ export function checkUndecryptable(
   return limited(findings);
 }
 
+/** The name of the revoked host because of which this IP address is blocked. */
+export function revokedAt(ip: string, revoked: readonly Banned[]): string | undefined {
+  return revoked.find(({ addr }) => addr?.ip === ip)?.name;
+}
+
 /** `fix`: the advice to share keys with the machine at `ip`. */
 export function unlessRevoked(fix: string, ip: string, revoked: readonly Banned[]): string {
-  const known = revoked.find(({ addr }) => addr?.ip === ip);
-  if (known !== undefined) return revokedFix(known.name);
+  const known = revokedAt(ip, revoked);
+  if (known !== undefined) return revokedFix(known);
   // A host that was down when it was revoked has no known address.
   const names = revoked.filter(({ addr }) => addr === undefined).map(({ name }) => name);
   if (names.length === 0) return fix;
@@ -46,8 +52,8 @@ export function unlessRevoked(fix: string, ip: string, revoked: readonly Banned[
 
 export function closedFix(ip: string, revoked: readonly Banned[]): string {
   const sharing = `A member fetches the key by itself within seconds. To add a host, give it a token from ${ANY_INVITE}.`;
-  const known = revoked.find(({ addr }) => addr?.ip === ip);
-  return known === undefined ? unlessRevoked(sharing, ip, revoked) : revokedFix(known.name, true);
+  const known = revokedAt(ip, revoked);
+  return known === undefined ? unlessRevoked(sharing, ip, revoked) : revokedFix(known, true);
 }
 
 /** The advice about a machine at the blocked address of the revoked host `name`. */
@@ -61,8 +67,4 @@ export function revokedFix(name: string, isClosed = false): string {
 /** The end of a sentence that tells how to free the address of the revoked host `name`. */
 export function unblockFix(name: string): string {
   return `run "overlayd identities forget ${name}" on an administrator. That frees the name and the address of ${name}, and its key stays revoked.`;
-}
-
-export function someNames(names: readonly string[]): string {
-  return `${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}`;
 }

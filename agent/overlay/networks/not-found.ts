@@ -1,5 +1,6 @@
 /** Error for an unknown network name or id. */
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { someNames } from '../../platform/base/findings/limits.ts';
 import { quoted } from '../../platform/base/shell.ts';
 
 /** The hint lists at most this many names. */
@@ -7,12 +8,11 @@ const SHOWN_MAX = 32;
 
 export function networkNotFound(nameOrId: string, known: readonly string[]): OverlaydError {
   const names = [...known].sort();
-  const more = names.length > SHOWN_MAX ? ', …' : '';
   return new OverlaydError('OVL_NETWORK_NOT_FOUND', `there is no network ${JSON.stringify(nameOrId)}`, {
     hint:
       names.length === 0
         ? `Create it with "overlayd networks create ${quoted(nameOrId)}".`
-        : `Known networks: ${names.slice(0, SHOWN_MAX).join(', ')}${more}.`,
+        : `Known networks: ${someNames(names, SHOWN_MAX)}.`,
     exitCode: 5,
   });
 }

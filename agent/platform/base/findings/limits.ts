@@ -33,6 +33,11 @@ export function listed(names: readonly string[], shownMax = 10): string {
   return names.slice(0, shownMax).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
+/** Like `listed`, but without the number of the other names: `a, b, c, …`. */
+export function someNames(names: readonly string[], shownMax = 3): string {
+  return names.slice(0, shownMax).join(', ') + (names.length > shownMax ? ', …' : '');
+}
+
 /** It is created on first use, because that loads locale data. */
 let collator: Intl.Collator | undefined;
 
