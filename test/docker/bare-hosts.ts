@@ -100,9 +100,19 @@ export function outputOf(host: SystemdHost, line: string): Promise<string> {
 }
 
 /** Repeats a command line until its output matches. */
-export async function untilPrinted(host: SystemdHost, line: string, promised: RegExp): Promise<void> {
+export function untilPrinted(host: SystemdHost, line: string, promised: RegExp): Promise<void> {
+  return untilOutputMatches(line, promised, WAIT_MS, () => outputOf(host, line));
+}
+
+/** Like `untilPrinted`, for any machine. `attempt` runs the command line, and returns its output. */
+export async function untilOutputMatches(
+  line: string,
+  promised: RegExp,
+  waitMs: number,
+  attempt: () => Promise<string>,
+): Promise<void> {
   let output = '';
-  await until(line, WAIT_MS, async () => promised.test((output = await outputOf(host, line)))).catch(() => {
+  await until(line, waitMs, async () => promised.test((output = await attempt()))).catch(() => {
     throw new Error(`${line}: expected ${promised}, but got: ${output}`);
   });
 }

@@ -6,12 +6,12 @@
  */
 import tap from 'tap';
 import type { Test } from 'tap';
-import { until } from '../../../agent/demo/process.ts';
 import {
   IMPORT_BUSYBOX,
   bareHostStarter,
   bareHostsProblem,
   shell,
+  untilOutputMatches,
   untilPrinted,
 } from '../../docker/bare-hosts.ts';
 import { rootTest } from '../../netns/guard.ts';
@@ -38,13 +38,8 @@ function fetchFrom(container: string, target: string): string {
   return `docker exec ${container} busybox timeout 20 wget -q -O - http://${target}/`;
 }
 
-async function untilGuestPrints(guest: DebianMachine, line: string, promised: RegExp): Promise<void> {
-  let output = '';
-  await until(line, WAIT_MS, async () =>
-    promised.test(({ output } = await guest.attempt(line)).output),
-  ).catch(() => {
-    throw new Error(`${line}: expected ${promised}, but got: ${output}`);
-  });
+function untilGuestPrints(guest: DebianMachine, line: string, promised: RegExp): Promise<void> {
+  return untilOutputMatches(line, promised, WAIT_MS, async () => (await guest.attempt(line)).output);
 }
 
 /** `addresses` are those of the guest's containers, in the order of the networks. */
