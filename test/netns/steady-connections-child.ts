@@ -87,7 +87,8 @@ function socketWithoutDf(): number {
 
 function openUdp(target: ConnectionTarget, meter: Meter): () => void {
   const { address, port, sourcePort = 0, withoutDf = false } = target;
-  const socket = createSocket({ type: isIPv6(address) ? 'udp6' : 'udp4', reuseAddr: true });
+  // With reuseAddr, Linux may choose the same port for two sockets, and one then gets the echoes of both.
+  const socket = createSocket({ type: isIPv6(address) ? 'udp6' : 'udp4', reuseAddr: sourcePort !== 0 });
   socket.bind(withoutDf ? { fd: socketWithoutDf() } : { port: sourcePort });
   const messages = messagesFor(target);
   let turn = 0;

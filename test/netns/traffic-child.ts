@@ -121,12 +121,13 @@ function tcpGive([address, port, mebibytes, rate]: readonly string[]): void {
   server.listen(Number(port), address, () => say('ready'));
 }
 
-function udpSocket(address: string): UdpSocket {
-  return createSocket({ type: address.includes(':') ? 'udp6' : 'udp4', reuseAddr: true });
+/** `reuseAddr` is only for a fixed port, because Linux could otherwise choose one that is in use. */
+function udpSocket(address: string, { reuseAddr = false } = {}): UdpSocket {
+  return createSocket({ type: address.includes(':') ? 'udp6' : 'udp4', reuseAddr });
 }
 
 function udpEcho([address = '', port]: readonly string[]): void {
-  const socket = udpSocket(address);
+  const socket = udpSocket(address, { reuseAddr: true });
   socket.on('message', (message, from) => socket.send(message, from.port, from.address));
   socket.bind(Number(port), address, () => say('ready'));
 }
@@ -179,7 +180,7 @@ function udpCount([address = '', port, count, bytes, idleMs]: readonly string[])
 }
 
 function udpListen([port, group = '', iface = '']: readonly string[]): void {
-  const socket = udpSocket(group);
+  const socket = udpSocket(group, { reuseAddr: true });
   socket.on('message', (message, from) => say(`${from.address} ${message.toString()}`));
   socket.bind(Number(port), () => {
     if (group !== '') socket.addMembership(group, iface);
