@@ -44,6 +44,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
       ];
       return servicesCommand(context, more);
     },
+    compose: async (context) => (await import('./compose/cli.ts')).composeCommand(context),
     peers: async (context) => (await import('./inspect/status/cli/peers.ts')).peersCommand(context),
     doctor: async (context) => (await import('./inspect/doctor/cli.ts')).doctorCommand(context),
   },
