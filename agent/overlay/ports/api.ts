@@ -32,13 +32,21 @@ const servicePortSchema = z.object({
 });
 named('ServicePort', servicePortSchema);
 
+const publishedServicePortSchema = z.object({
+  network: z.string().describe('The name of the network'),
+  name: z.string().describe('The name or alias of the containers, in lower case'),
+  ...servicePortSchema.omit({ changed: true }).shape,
+});
+export type PublishedServicePort = z.infer<typeof publishedServicePortSchema>;
+named('PublishedServicePort', publishedServicePortSchema);
+
 /** The limit of ports in one command. */
 export const COMMAND_PORTS_MAX = 256;
 const servicePortsSchema = z.array(servicePortSchema).min(1).max(COMMAND_PORTS_MAX);
 export type ServicePorts = z.infer<typeof servicePortsSchema>;
 
 const changeSchema = z.strictObject({
-  network: z.string().optional().describe('Required if several networks have the name'),
+  network: z.string().optional().describe('Required if no network or several networks have the name'),
   ports: servicePortsSchema,
 });
 named('ServicePortsChange', changeSchema);
@@ -95,10 +103,16 @@ export const portsApi = {
     summary: 'List the ports that this host publishes for its containers (docker run -p)',
     response: z.array(openPortSchema),
   }),
+  published: defineRoute({
+    method: 'GET',
+    path: '/v1/service-ports',
+    summary: 'List the mesh ports that are published for services, with or without containers',
+    response: z.array(publishedServicePortSchema),
+  }),
   publish: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/publish',
-    summary: 'Open mesh ports for running containers',
+    summary: 'Open mesh ports for the containers of a name',
     response: servicePortsSchema,
     parameters,
     body: changeSchema,
@@ -130,6 +144,7 @@ export const portsApi = {
 
 interface PortCommands {
   list(): readonly OpenPort[];
+  servicePorts(): readonly PublishedServicePort[];
   /** Rejects with OverlaydError. */
   claim(ports: readonly HostPort[]): Promise<z.infer<typeof claimedSchema>>;
 }
@@ -138,6 +153,7 @@ interface PortCommands {
 export function portsRoutes(commands: PortCommands): Route[] {
   return [
     route(portsApi.list, () => commands.list()),
+    route(portsApi.published, () => commands.servicePorts()),
     route(portsApi.claim, ({ body }) => commands.claim(portsOfTexts(body.ports))),
   ];
 }

@@ -10,6 +10,7 @@ import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { LimitCounter } from '../../platform/base/findings/limits.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { sortBy } from '../../platform/base/sort-by.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
 import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
@@ -26,7 +27,7 @@ import type { Saved } from '../gateway/saved-rules.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import type { PolicyEnforcer } from '../policy/interface.ts';
 import { portsRoutes } from './api.ts';
-import type { ClosedRange, OpenPort } from './api.ts';
+import type { ClosedRange, OpenPort, PublishedServicePort } from './api.ts';
 import { ClientFilter, clientRulesOf } from './proxy/client-rules.ts';
 import { causeOf, groupClosed } from './closed-ports.ts';
 import { portsFindings } from './checks/findings.ts';
@@ -106,6 +107,7 @@ export class PortsFeature implements Feature {
     const { mesh } = options;
     this.routes = portsRoutes({
       list: () => this.published(),
+      servicePorts: () => this.servicePorts(),
       claim: async (ports) => {
         await this.publisher.claim(ports);
 
@@ -161,6 +163,15 @@ export class PortsFeature implements Feature {
         containerIps: [...ips],
         containerPort: port,
       })),
+    );
+  }
+
+  /** The ports of `overlayd services publish`. Every host has them, also without the networks' endpoints. */
+  servicePorts(): PublishedServicePort[] {
+    return sortBy(this.#options.defined(), ({ name }) => name).flatMap(({ name: network, services }) =>
+      services
+        .map(({ name, protocol, hostPort, port }) => ({ network, name, protocol, hostPort, port }))
+        .sort((a, b) => a.hostPort - b.hostPort || a.protocol.localeCompare(b.protocol)),
     );
   }
 

@@ -5,6 +5,8 @@
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
+import { SERVICE_NAME_MAX_BYTES } from '../../../proto/state/values/service-port.ts';
+import { networkNotFound } from '../networks/not-found.ts';
 import type { OwnRole } from '../networks/own-role.ts';
 import type { KeptServicePorts } from './service-ports.ts';
 import { MESH_PORTS_MAX, keyOfPort, portKey } from './mesh-ports.ts';
@@ -24,13 +26,16 @@ export interface ServicePublisherOptions {
   readonly publisher: Pick<Publisher, 'openMeshPorts' | 'sync'>;
 }
 
-/** A service as the user names it. The network is needed only if several networks have the name. */
+/** A service as the user names it. The network is needed unless exactly one network has the name. */
 export interface ServiceName {
   readonly name: string;
   readonly network?: string | undefined;
 }
 
 type Port = Omit<ServicePort, 'name'>;
+
+/** The names of Docker's and Podman's containers, and those of Compose's services, in lower case. */
+const CONTAINER_NAME = /^[a-z0-9_][a-z0-9_.-]*$/;
 
 export class ServicePublisher {
   readonly #options: ServicePublisherOptions;
@@ -142,7 +147,13 @@ export class ServicePublisher {
     const tracked = networks().filter((each) => isPreferred(each) && has(each));
     const located = tracked.length > 0 ? tracked.map((each) => each.name) : await locate(name);
 
-    const all = defined().filter((each) => isNamed(each, network) && located.includes(each.name));
+    const named = defined().filter((each) => isNamed(each, network));
+    const withContainers = named.filter((each) => located.includes(each.name));
+    const isBeforeDeployment = network !== undefined && withContainers.length === 0;
+    if (isBeforeDeployment && named.length === 0) throw unknownNetwork(network, defined());
+    if (isBeforeDeployment) checkName(name);
+
+    const all = isBeforeDeployment ? named : withContainers;
     const usable = all.filter(({ obstacle }) => obstacle === undefined);
     const found = usable.some(isPreferred) ? usable.filter(isPreferred) : usable;
     if (found.length === 1) return found[0]!;
@@ -157,17 +168,15 @@ export class ServicePublisher {
     if (all[0] !== undefined) {
       const message = `a mesh port needs the hosts as the gateway, but network "${all[0].name}" ${all[0].obstacle}`;
       throw new OverlaydError('OVL_MESH', message, {
-        hint: `Connect "${name}" to another network as well, and repeat this command.`,
+        hint: isBeforeDeployment
+          ? `Publish the port on another network, and connect "${name}" to that one as well.`
+          : `Connect "${name}" to another network as well, and repeat this command.`,
       });
     }
-    throw new OverlaydError(
-      'OVL_SERVICE_NOT_FOUND',
-      `no running container has the name "${name}"${network === undefined ? '' : ` on network "${network}"`}`,
-      {
-        hint: '"overlayd services" lists the names and their networks.',
-        exitCode: 5,
-      },
-    );
+    throw new OverlaydError('OVL_SERVICE_NOT_FOUND', `no running container has the name "${name}"`, {
+      hint: 'To publish the port before the containers start, name their network with --network. "overlayd services" lists the names and their networks.',
+      exitCode: 5,
+    });
   }
 
   /**
@@ -198,6 +207,19 @@ function distinct(ports: readonly Port[]): Port[] {
   });
 }
 
+/** Throws OverlaydError unless a container can have the name, and the port's record can hold it. */
+function checkName(name: string): void {
+  if (CONTAINER_NAME.test(name) && name.length <= SERVICE_NAME_MAX_BYTES) return;
+  throw new OverlaydError(
+    'OVL_SERVICE_NOT_FOUND',
+    `no running container has the name ${JSON.stringify(name)}, and it is not a valid name for a future one`,
+    {
+      hint: `Use up to ${SERVICE_NAME_MAX_BYTES} letters, digits, dots, dashes and underscores, and do not begin with a dot or a dash.`,
+      exitCode: 5,
+    },
+  );
+}
+
 function isOnPort(record: ServicePortRecord, { protocol, hostPort }: Omit<Port, 'port'>): boolean {
   return record.protocol === PROTOCOL_NUMBERS[protocol] && record.hostPort === hostPort;
 }
@@ -213,6 +235,12 @@ function isPublished({ services }: PortNetwork, name: string, port: Port): boole
 /** True for every network if the user has named none. */
 function isNamed({ name, ids }: PortNetwork, nameOrId: string | undefined): boolean {
   return nameOrId === undefined || name === nameOrId || ids.has(nameOrId);
+}
+
+function unknownNetwork(network: string, known: readonly PortNetwork[]): OverlaydError {
+  const names = known.map(({ name }) => name);
+  const { message, hint = '', exitCode } = networkNotFound(network, names);
+  return new OverlaydError('OVL_SERVICE_NOT_FOUND', message, { hint, exitCode });
 }
 
 function networkRemoved(network: string): OverlaydError {

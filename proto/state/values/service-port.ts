@@ -39,7 +39,7 @@ const ID_BYTES = 16;
 const FLAG_CLOSED = 1;
 const FLAG_STANDALONE = 2;
 const PORT_MAX = 0xffff;
-const NAME_MAX_BYTES = 64;
+export const SERVICE_NAME_MAX_BYTES = 64;
 const NODE_MAX_BYTES = 255;
 
 export function servicePortKey({ network, protocol, hostPort }: ServicePortKey): Uint8Array {
@@ -78,7 +78,7 @@ export function decodeServicePort(value: Uint8Array): ServicePortValue {
     ...((flags & FLAG_STANDALONE) !== 0 && { isStandalone: true }),
     atMs: r.varint(),
     port: r.varint(PORT_MAX),
-    name: r.text(NAME_MAX_BYTES),
+    name: r.text(SERVICE_NAME_MAX_BYTES),
     by: r.text(NODE_MAX_BYTES),
   };
 }

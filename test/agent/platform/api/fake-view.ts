@@ -192,7 +192,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       forget: (name) => view.identityForget(name),
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
-    ...portsRoutes({ list: () => [], claim: async () => [] }),
+    ...portsRoutes({ list: () => [], servicePorts: () => [], claim: async () => [] }),
     ...servicePortRoutes({ publish: async () => new Set(), unpublish: async () => undefined }),
     route(portsApi.check, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
