@@ -280,7 +280,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'No address is free, or the free addresses belong to a host that is down.',
         'Start that host. If it is permanently gone, run `overlayd peers rm HOST`; see [addresses](../reference/failures.md#when-another-host-is-down).',
       ],
-      ['"port is already allocated".', 'Publish another port. `overlayd services` lists the ports in use.'],
+      [
+        '"port is already allocated".',
+        'Publish another port, or free this one as the message says. `overlayd services` lists the ports in use, also those without containers.',
+      ],
     ],
   },
   {

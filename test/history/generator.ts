@@ -57,6 +57,7 @@ const DECISIONS: readonly Move[] = [
   'confine H N PORT',
   'create H green; run H green BOX; wait 3; down H green; rm H green',
   PUBLISH,
+  `publish H N PORT; wait 12; ${RUN}`,
   `${PUBLISH}; wait 12; unpublish ANY N`,
   `update H N mesh=true; ${PUBLISH}; wait 12; update ANY N mesh=false`,
   `${RUN}; alias H N BOX`,

@@ -284,7 +284,7 @@ const PRIVILEGED = `(async () => {
   const { Reservations } = await import('${new URL('../../agent/overlay/ports/reservations.js', import.meta.url).href}');
   const proxy = new ProxyThread();
   const mapping = { protocol: 'tcp', port: 80, hostPort: 80, hostPortEnd: 80 };
-  await new Reservations(proxy).open({ id: 'a', ips: [] }, [mapping]).catch((e) => console.log(e.message, e.hint));
+  await new Reservations(proxy, () => undefined).open({ id: 'a', ips: [] }, [mapping]).catch((e) => console.log(e.message, e.hint));
   await proxy.close();
 })()`;
 
@@ -302,7 +302,7 @@ netnsTest('published ports: a port below 1024 without the right', ['setpriv'], a
 netnsTest('published ports: which port is taken', [], async (t) => {
   enter(t, testbedFor(t).testbed.addHost());
   const proxy = new ProxyThread();
-  const ports = new Reservations(proxy);
+  const ports = new Reservations(proxy, () => undefined);
   t.teardown(() => proxy.close());
   const mapping = { protocol: 'tcp', port: 80, hostPort: 0, hostPortEnd: 0 } as const;
   const at = (hostPort: number, hostPortEnd = hostPort) => ({ ...mapping, hostPort, hostPortEnd });

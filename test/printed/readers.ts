@@ -22,7 +22,7 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/definitions\/uses\./, 'networks rm'],
   [/local\/(network-taps|local-networks)\./, 'networks attach'],
   [/networks\/given-options\.|docker\/driver\/|netavark\/|ports\/publisher\./, 'docker'],
-  [/ports\/service-publisher\./, 'services publish'],
+  [/ports\/(service-publisher|absent-name)\./, 'services publish'],
   [/flows\/cli\/override-file\./, 'policy suggest', 'docker'],
   [/listings\/cli\/listing\./, 'containers'],
   [/config\/(files\/default-file|options|reference)\./, 'run'],

@@ -1,7 +1,8 @@
-/** Port ranges beside a host of 0.4.0, and the upgrade of a host whose program has a mesh port's number. */
+/** Mesh ports beside released hosts, and the upgrade of a host whose program has a mesh port's number. */
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { testbedFor } from '../netns/cluster.ts';
+import { publishEarly } from '../netns/early-ports.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { WAIT_MS, serverAt, startBackend, startServer, tracesOf } from '../netns/mesh-owners.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
@@ -37,5 +38,20 @@ rootTest(
     await until('a later port is open', WAIT_MS, async () => (await tracesOf(home, 24)).length > 1);
     t.same(await tracesOf(home, 22), []);
     t.equal(await serverAt(client, home, 23), 'git');
+  },
+);
+
+rootTest(
+  'a host of 0.7.0 opens a port that was published before its container',
+  testbedProblem()?.message ?? buildProblem('176d79d') ?? missing(['iptables', 'ss']),
+  async (t) => {
+    const { testbed, daemons } = testbedFor(t);
+    const args = ['--ip-forward', 'on'];
+    const own = testbed.addHost().startDaemon({ args });
+    const released = testbed.addHost().startDaemon({ args, program: buildRelease('176d79d') });
+    daemons.push(own, released);
+    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
+
+    await publishEarly(t, own, released, testbed.addHost());
   },
 );

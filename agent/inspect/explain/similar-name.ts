@@ -1,6 +1,7 @@
 /** Suggests the name that the user may have meant, for a source or destination that does not exist. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { didYouMean } from '../../platform/config/nearest.ts';
+import { hasBackends } from '../../overlay/services/listing.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import type { ListingsFeature } from '../listings/feature.ts';
 import type { Directory } from './directory.ts';
@@ -16,7 +17,7 @@ export async function knownNames(
   directory: Directory,
 ): Promise<readonly Named[]> {
   const listing = await Promise.race([listings.services(), sleep(LISTING_MS, undefined, { ref: false })]);
-  return listing?.rows ?? directory.containerNames();
+  return listing?.rows.filter(hasBackends) ?? directory.containerNames();
 }
 
 /** Returns ` (did you mean "x"?)`, or nothing. */

@@ -16,6 +16,7 @@ import { fdbEntrySchema } from '../../overlay/networks/schemas.ts';
 import { portsApi, portsOfTexts } from '../../overlay/ports/api.ts';
 import type { MeshPortCheck } from '../../overlay/ports/api.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
+import { hasBackends, withPublished } from '../../overlay/services/listing.ts';
 import { serviceSchema } from '../../overlay/services/schemas.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import type { ServicesFeature } from '../../overlay/services/feature.ts';
@@ -32,7 +33,7 @@ import type { ClosedPorts, Filter, Gap, Listing, ListingRequest, Row } from './s
 export interface ListingsOptions extends ListingHosts {
   readonly networks: Pick<NetworksFeature, 'open' | 'fdb' | 'nameOf'>;
   readonly services: Pick<ServicesFeature, 'list' | 'show'>;
-  readonly ports: Pick<PortsFeature, 'closedAmong' | 'networksOf'>;
+  readonly ports: Pick<PortsFeature, 'closedAmong' | 'networksOf' | 'publishedServices'>;
 }
 
 interface Subject<R extends Row> {
@@ -65,7 +66,10 @@ export class ListingsFeature implements Feature {
       rows: (request) =>
         request.subject === 'containers'
           ? matchingContainers(networks.fdb.entries(), request)
-          : services.list().filter(({ name }) => request.names.length === 0 || request.names.includes(name)),
+          : services
+              .list()
+              .filter(hasBackends)
+              .filter(({ name }) => request.names.length === 0 || request.names.includes(name)),
     });
     gossip.onMessages(this.#exchange);
     this.routes = [
@@ -83,14 +87,23 @@ export class ListingsFeature implements Feature {
     ];
   }
 
-  services(network?: string, name?: string): Promise<Listing<Service>> {
-    const { networks, services } = this.#options;
+  async services(network?: string, name?: string): Promise<Listing<Service>> {
+    const { networks, services, ports } = this.#options;
     const { joined, definitions } = networks.open;
     const filter = checked({ names: name === undefined ? [] : [name.toLowerCase()] });
     const local = name === undefined ? services.list() : services.show(name);
     const read = joined.passive().map(({ definition }) => definition.id);
     const alsoCovered = read.filter((id) => definitions.mesh.some((mesh) => mesh.id === id));
-    return this.#list({ name: 'services', schema: remoteServices, local, alsoCovered }, filter, network);
+    const only = network === undefined ? undefined : networks.nameOf(network);
+    const subject = { name: 'services', schema: remoteServices, local, alsoCovered } as const;
+    const { rows, missing } = await this.#list(subject, filter, network);
+
+    // Every host has the published ports, also those of a network whose endpoint records no host holds.
+    const published = ports
+      .publishedServices()
+      .filter((row) => (only ?? row.network) === row.network && definitions.role.mayUse(row.network))
+      .filter((row) => name === undefined || filter.names.includes(row.name));
+    return { rows: sortBy(withPublished(rows, published), (row) => row.network), missing };
   }
 
   close(): void {

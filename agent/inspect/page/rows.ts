@@ -265,7 +265,9 @@ export function serviceRows(names: readonly Service[]): Map<ServiceRow, ServiceL
     entries.push([row, { backends, ports }]);
   }
 
-  return new Map(inOrder(entries, ([{ name, away }]) => `${Object.keys(away).length > 0 ? 0 : 1} ${name}`));
+  const needsAttention = ({ backends, away }: ServiceRow): boolean =>
+    backends === 0 || Object.keys(away).length > 0;
+  return new Map(inOrder(entries, ([row]) => `${needsAttention(row) ? 0 : 1} ${row.name}`));
 }
 
 const SERVING: ReadonlySet<string> = new Set(['running', 'healthy']);

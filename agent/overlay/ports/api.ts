@@ -29,13 +29,14 @@ const servicePortSchema = z.object({
   hostPort: port.describe('The port on every ingress host'),
   port: port.describe('The port on which the containers listen'),
   changed: z.boolean().optional().describe('In a response: the command has changed this port'),
+  note: z.string().optional().describe('In a response: present if no container has the name yet'),
 });
 named('ServicePort', servicePortSchema);
 
 const publishedServicePortSchema = z.object({
   network: z.string().describe('The name of the network'),
   name: z.string().describe('The name or alias of the containers, in lower case'),
-  ...servicePortSchema.omit({ changed: true }).shape,
+  ...servicePortSchema.omit({ changed: true, note: true }).shape,
 });
 export type PublishedServicePort = z.infer<typeof publishedServicePortSchema>;
 named('PublishedServicePort', publishedServicePortSchema);
@@ -86,7 +87,7 @@ named('MeshPortCheck', checkSchema);
 const claimedSchema = z.array(
   named(
     'ClaimedPort',
-    servicePortSchema.omit({ port: true, changed: true }).extend({
+    servicePortSchema.pick({ protocol: true, hostPort: true }).extend({
       state: z
         .string()
         .describe(`open, unpublished, or the reason why the port is closed: ${CLOSED_REASONS}`),
@@ -161,8 +162,8 @@ export function portsRoutes(commands: PortCommands): Route[] {
 export function servicePortRoutes(commands: Pick<ServicePublisher, 'publish' | 'unpublish'>): Route[] {
   return [
     route(portsApi.publish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
-      const changed = await commands.publish({ name, network }, ports);
-      return ports.map((each) => ({ ...each, changed: changed.has(keyOfPort(each)) }));
+      const { changed, note } = await commands.publish({ name, network }, ports);
+      return ports.map((each) => ({ ...each, changed: changed.has(keyOfPort(each)), note }));
     }),
     route(portsApi.unpublish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
       await commands.unpublish({ name, network }, ports);

@@ -24,14 +24,14 @@ type Flags = ClientOptions & { readonly network?: string };
 type Mapping = PortRange & { readonly port: number };
 
 export function publishCommand(context: CliContext): Command {
-  return clientVerb('publish', 'open mesh ports for running containers', [
+  return clientVerb('publish', 'open mesh ports for the containers of a name', [
     'overlayd services publish web 8080:80',
     'overlayd services publish sip 10000-10100:10000-10100/udp',
     'overlayd services publish web 443:443/udp 443:443 --network blue',
   ])
     .argument('<NAME>', 'name or alias of the containers')
     .argument('<PORT...>', 'host port and container port: 8080:80, 8080:80/udp or 8000-8010:9000-9010')
-    .option('--network <NAME>', 'required if several networks have the name')
+    .option('--network <NAME>', 'required before the containers exist, or if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
       const { network, ...options } = command.optsWithGlobals<Flags>();
       const mappings = texts.map((text) => readMapping(text, true));
@@ -47,7 +47,8 @@ export function publishCommand(context: CliContext): Command {
       });
       const json = published.map((port) => ({ ...port, ...hostFields(check, port) }));
       print(context, options, json, lines);
-      for (const line of checkWarnings(check)) context.err(`overlayd: ${printable(line)}\n`);
+      const note = published[0]?.note ?? [];
+      for (const line of [note, checkWarnings(check)].flat()) context.err(`overlayd: ${printable(line)}\n`);
     });
 }
 

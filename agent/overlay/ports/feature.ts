@@ -2,6 +2,7 @@
  * Published ports: those of this host's containers (`docker run -p`), and mesh ports, which every ingress
  * host opens. This file has the API routes, metrics and findings; publisher.ts opens and closes the ports.
  */
+import { getOrInsert } from '../../../proto/maps.ts';
 import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -44,6 +45,7 @@ import type { PortConnection, PortPath } from './port-path.ts';
 import { Publisher } from './publisher.ts';
 import type { PublisherOptions } from './publisher.ts';
 import type { SharedPorts } from '../services/listing.ts';
+import type { Service, ServicePorts } from '../services/schemas.ts';
 import { findBlockingRule } from './checks/blocking-rules.ts';
 import type { Mesh } from './mesh.ts';
 import { canBeMeshPort, keyOfPort, meshPorts, portKey } from './mesh-ports.ts';
@@ -144,7 +146,11 @@ export class PortsFeature implements Feature {
       networks: () => mesh.networks,
       ports: () => mesh.ports,
       defined,
-      locate: async (name) => [...attachedWith(name), ...(await locate(name))],
+      locate: async (name) => {
+        const attached = name === undefined ? [] : attachedWith(name).map((network) => ({ network, name }));
+        const { rows, isComplete } = await locate(name);
+        return { rows: [...attached, ...rows], isComplete };
+      },
       role,
       kept,
       publisher: this.publisher,
@@ -173,6 +179,16 @@ export class PortsFeature implements Feature {
         .map(({ name, protocol, hostPort, port }) => ({ network, name, protocol, hostPort, port }))
         .sort((a, b) => a.hostPort - b.hostPort || a.protocol.localeCompare(b.protocol)),
     );
+  }
+
+  /** The rows of `overlayd services` that the names with published ports have without any container. */
+  publishedServices(): Service[] {
+    const rows = new Map<string, Service & { ports: ServicePorts[] }>();
+    for (const { network, name, ...port } of this.servicePorts()) {
+      const row = getOrInsert(rows, `${network} ${name}`, () => ({ network, name, ports: [], members: [] }));
+      row.ports.push({ ...port, count: 1, ...this.#asMeshPort(network, keyOfPort(port)) });
+    }
+    return [...rows.values()];
   }
 
   /** Predicts the path of a connection to a port of this host, for `overlayd explain`. */
@@ -278,7 +294,7 @@ export class PortsFeature implements Feature {
    * Describes the mesh ports of a network for `overlayd services`. Returns undefined if it can have none.
    */
   sharedPorts(network: string): SharedPorts | undefined {
-    const { networks, ports } = this.#options.mesh;
+    const { networks } = this.#options.mesh;
     const { services, hasOption } = networks.find(({ name }) => name === network) ?? {};
     if (services === undefined) return undefined;
 
@@ -286,9 +302,7 @@ export class PortsFeature implements Feature {
       if (protocol === 'sctp' || hostAddress !== undefined) return {};
       if (host !== undefined && !hasOption) return {};
       if (host === this.#options.self && this.#options.role.isWorker) return {};
-
-      const holder = ports.get(portKey(protocol, hostPort))?.network.name ?? network;
-      return { everywhere: true, ...(holder !== network && { conflict: holder }) };
+      return this.#asMeshPort(network, portKey(protocol, hostPort));
     };
 
     const opened: SharedPorts['opened'] = (name) =>
@@ -300,6 +314,11 @@ export class PortsFeature implements Feature {
         });
 
     return { opened, sharing };
+  }
+
+  #asMeshPort(network: string, key: string): Pick<ServicePorts, 'everywhere' | 'conflict'> {
+    const holder = this.#options.mesh.ports.get(key)?.network.name ?? network;
+    return { everywhere: true, ...(holder !== network && { conflict: holder }) };
   }
 
   limits(): Finding[] {

@@ -16,7 +16,9 @@ import type { MeshNetwork, MeshPort } from './mesh-ports.ts';
 import { openMeshPort, meshTargets, shownPorts } from './mesh-targets.ts';
 import type { OpenMeshPort, DnatTarget } from './mesh-targets.ts';
 import type { OccupiedPorts } from './occupied-ports.ts';
+import { heldAsMeshPort } from './port-holder.ts';
 import { DYNAMIC_PORTS, RANDOM_PORT_ATTEMPTS, portTaken } from './reserve.ts';
+import type { ReserveOptions } from './reserve.ts';
 
 export interface MeshOptions {
   /** Returns the networks with `--opt mesh` or a published service, oldest first. */
@@ -138,6 +140,7 @@ export class Mesh {
     network: string,
     mapping: PortMapping,
     isFree: (target: DnatTarget, port: HostPort) => Promise<boolean>,
+    localHolderOf?: ReserveOptions['holderOf'],
   ): Promise<PublishedPort> {
     const { protocol, port, hostPort: first, hostPortEnd: last } = mapping;
     const own = this.#networks.find(({ ids }) => ids.has(network));
@@ -159,6 +162,9 @@ export class Mesh {
       if (this.whyLeftOut(candidate) !== undefined || (await isFree(target!, candidate)))
         return { protocol, port, hostPort };
     }
-    throw portTaken(mapping);
+
+    if (first !== last) throw portTaken(mapping);
+    const held = this.#ports.get(portKey(protocol, first));
+    throw portTaken(mapping, held === undefined ? localHolderOf?.(mapping) : heldAsMeshPort(held));
   }
 }

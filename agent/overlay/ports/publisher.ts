@@ -42,8 +42,10 @@ import type { ContainerPort, OccupiedPorts } from './occupied-ports.ts';
 import type { ProxySlots } from './proxy/proxy-slots.ts';
 import { ProxyThread } from './proxy/proxy-thread.ts';
 import { refusalChains } from './refusals.ts';
-import { Reservations } from './reservations.ts';
+import { heldAsMeshPort, heldByContainers } from './port-holder.ts';
+import { Reservations, collide } from './reservations.ts';
 import { PORT_TAKEN, portTaken } from './reserve.ts';
+import type { BoundPort } from './reserve.ts';
 import { portChains } from './rules.ts';
 import { TargetCache, isSameList } from './target-cache.ts';
 import type { Upgrade } from './upgrade-file.ts';
@@ -90,7 +92,7 @@ export class Publisher {
   readonly #options: PublisherOptions;
   readonly #containers: ContainerPorts;
   readonly #proxy = new ProxyThread();
-  readonly #reservations = new Reservations(this.#proxy);
+  readonly #reservations = new Reservations(this.#proxy, (port) => this.#holderOf(port));
   readonly #proxySources = new ProxySources((rules) => this.#proxy.setOwnClientRules(rules));
   readonly #cache = new TargetCache();
   /** Serializes all changes of reservations. */
@@ -324,9 +326,10 @@ export class Publisher {
           const isKept = occupied.occupantOf(candidate) !== undefined;
           if (isKept ? !occupied.isInUse(candidate) : await this.#bindMeshPort(target, candidate))
             return true;
+          const holder = this.#holderOf(candidate) ?? 'The port is in use on this host.';
           throw portTaken(
             candidate,
-            'The port is in use on this host. To open it only on other hosts, run this command on one of them.',
+            `${holder} To open it only on other hosts, run this command on one of them.`,
           );
         });
       announce();
@@ -481,7 +484,7 @@ export class Publisher {
   async #chooseMeshPort(network: string, port: PortMapping): Promise<PublishedPort> {
     const { mesh, occupied } = this.#options;
     const isHeld = port.isHeld === true;
-    const chosen = await mesh.choose(network, port, async (target, candidate) => {
+    const isFree = async (target: DnatTarget, candidate: HostPort): Promise<boolean> => {
       // As on a bridge network, `-p` gets a port of its own host that a program has just given up.
       if (isHeld || occupied.occupantOf(candidate)?.isContested !== true)
         return this.#bindMeshPort(withHeldPorts(target, isHeld ? [port] : []), candidate);
@@ -489,7 +492,8 @@ export class Publisher {
       if (port.hostPort === 0 || port.hostPort !== port.hostPortEnd) return false;
       this.#observe();
       return !occupied.isInUse(candidate);
-    });
+    };
+    const chosen = await mesh.choose(network, port, isFree, (taken) => this.#holderOf(taken));
     return { ...chosen, ...(isHeld && { isHeld }) };
   }
 
@@ -498,6 +502,22 @@ export class Publisher {
     const isFree = await this.#reservations.openIfFree(target);
     if (isFree) this.#options.occupied.forget(port);
     return isFree;
+  }
+
+  /** The hint for a port that this host has opened for a container or as a mesh port. */
+  #holderOf(port: BoundPort): string | undefined {
+    const { mesh, network } = this.#options;
+    const key = keyOfPort(port);
+    const container = this.endpoints().find((each) =>
+      each.published.some((own) => collide(own, port) && !mesh.isMeshPort(each.network, own)),
+    );
+    if (container !== undefined) {
+      const name = network(container.network)?.name ?? container.network;
+      return heldByContainers(name, key, [container.workload?.name ?? '']);
+    }
+
+    const shared = mesh.ports.get(key);
+    return shared !== undefined && this.closures()(shared) === undefined ? heldAsMeshPort(shared) : undefined;
   }
 
   #meshIds(): Set<string> {

@@ -5,7 +5,7 @@ import type { PortMapping, PublishedPort } from '../endpoints/endpoint.ts';
 import type { ProxyThread } from './proxy/proxy-thread.ts';
 import type { DnatTarget, Redirect } from './mesh-targets.ts';
 import { ALL_ADDRESSES, PORT_TAKEN, reserve, tryReserve } from './reserve.ts';
-import type { Reservation, ReserveOptions } from './reserve.ts';
+import type { BoundPort, Reservation, ReserveOptions } from './reserve.ts';
 import { isSameList } from './target-cache.ts';
 
 /** The adapter behind CNI, whose standard plugin portmap binds no port. Docker's bridge does. */
@@ -19,6 +19,7 @@ interface TargetPort {
 
 export class Reservations {
   readonly #proxy: ProxyThread;
+  readonly #holderOf: ReserveOptions['holderOf'];
   readonly #open = new Map<string, Reservation>();
   /** The reason for each port that could not be reserved. */
   readonly #failed = new Map<string, string>();
@@ -27,8 +28,9 @@ export class Reservations {
   #synced: readonly DnatTarget[] = [];
   readonly #ports = new WeakMap<DnatTarget, readonly TargetPort[]>();
 
-  constructor(proxy: ProxyThread) {
+  constructor(proxy: ProxyThread, holderOf: ReserveOptions['holderOf']) {
     this.#proxy = proxy;
+    this.#holderOf = holderOf;
   }
 
   /**
@@ -140,21 +142,30 @@ export class Reservations {
 
   #options({ ips, runtime }: Omit<DnatTarget, 'published'>): ReserveOptions {
     const mayShare = runtime === SHARING_RUNTIME;
-    return { ips, mayShare, proxy: this.#proxy, isTaken: (port) => this.#isTaken(port) };
+    return {
+      ips,
+      mayShare,
+      proxy: this.#proxy,
+      isTaken: (port) => this.#isTaken(port),
+      holderOf: this.#holderOf,
+    };
   }
 
   /** Detects the conflicts that the kernel cannot report: SCTP, held and shared ports lack listeners. */
   #isTaken(port: PublishedPort): boolean {
-    for (const { published: other, isOpen } of this.#open.values()) {
-      if (other.hostPort !== port.hostPort || other.protocol !== port.protocol) continue;
-      if (isOpen() && (covers(port, other) || covers(other, port))) return true;
-    }
+    for (const { published, isOpen } of this.#open.values())
+      if (collide(port, published) && isOpen()) return true;
     return false;
   }
 }
 
+/** Whether a host cannot open both ports. */
+export function collide(a: BoundPort, b: BoundPort): boolean {
+  return a.hostPort === b.hostPort && a.protocol === b.protocol && (covers(a, b) || covers(b, a));
+}
+
 /** Whether `wide` is open on the host addresses of `narrow`. */
-function covers({ hostIp: wide }: PublishedPort, { hostIp: narrow }: PublishedPort): boolean {
+function covers({ hostIp: wide }: BoundPort, { hostIp: narrow }: BoundPort): boolean {
   if (wide === undefined || wide === narrow) return true;
   return narrow !== undefined && wide === ALL_ADDRESSES[ipFamily(narrow)];
 }

@@ -47,6 +47,9 @@ export interface Reservation {
   close(): Promise<void>;
 }
 
+/** The host's side of a published port. */
+export type BoundPort = Pick<PublishedPort, 'protocol' | 'hostIp' | 'hostPort'>;
+
 export interface ReserveOptions {
   /** The addresses to which the proxy connects. */
   readonly ips: readonly string[];
@@ -55,6 +58,8 @@ export interface ReserveOptions {
   readonly mayShare: boolean;
   /** Whether overlayd already publishes the port for another container. */
   readonly isTaken: (port: PublishedPort) => boolean;
+  /** Returns the hint that names the service or container that has a port, if overlayd knows it. */
+  readonly holderOf: (port: BoundPort) => string | undefined;
 }
 
 /**
@@ -77,7 +82,7 @@ export async function reserve(mapping: PortMapping, options: ReserveOptions): Pr
     const reserved = await tryReserve(published, options);
     if (reserved !== undefined) return reserved;
   }
-  throw portTaken(mapping);
+  throw portTaken(mapping, first === last ? options.holderOf(mapping) : undefined);
 }
 
 export function portTaken(

@@ -1,16 +1,18 @@
 /**
  * Implements `overlayd services publish` and `unpublish`, which open and close mesh ports without restarting
- * containers.
+ * containers. A port belongs to a name on a network, and exists whether or not a container has that name.
  */
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
-import { SERVICE_NAME_MAX_BYTES } from '../../../proto/state/values/service-port.ts';
 import { networkNotFound } from '../networks/not-found.ts';
 import type { OwnRole } from '../networks/own-role.ts';
+import { checkFutureName, nameNotFound, noContainerNote, serviceNotFound } from './absent-name.ts';
+import type { ContainerNames } from './absent-name.ts';
 import type { KeptServicePorts } from './service-ports.ts';
 import { MESH_PORTS_MAX, keyOfPort, portKey } from './mesh-ports.ts';
 import type { MeshNetwork, MeshPort, PortNetwork, ServicePort } from './mesh-ports.ts';
+import { heldAsMeshPort, heldByService } from './port-holder.ts';
 import type { Publisher } from './publisher.ts';
 import { portTaken } from './reserve.ts';
 
@@ -20,8 +22,8 @@ export interface ServicePublisherOptions {
   readonly defined: () => readonly PortNetwork[];
   readonly role: Pick<OwnRole, 'isWorker' | 'checkAdministrator'>;
   readonly ports: () => ReadonlyMap<string, MeshPort>;
-  /** The names of the networks that have containers of this name on any host. */
-  readonly locate: (name: string) => Promise<readonly string[]>;
+  /** Lists the containers of all hosts that have this name, or the names of all containers. */
+  readonly locate: (name?: string) => Promise<ContainerNames>;
   readonly kept: Pick<KeptServicePorts, 'change' | 'list'>;
   readonly publisher: Pick<Publisher, 'openMeshPorts' | 'sync'>;
 }
@@ -34,8 +36,12 @@ export interface ServiceName {
 
 type Port = Omit<ServicePort, 'name'>;
 
-/** The names of Docker's and Podman's containers, and those of Compose's services, in lower case. */
-const CONTAINER_NAME = /^[a-z0-9_][a-z0-9_.-]*$/;
+export interface Publication {
+  /** The keys of the ports that have changed. */
+  readonly changed: ReadonlySet<string>;
+  /** Present if no container has the name yet. */
+  readonly note?: string;
+}
 
 export class ServicePublisher {
   readonly #options: ServicePublisherOptions;
@@ -44,25 +50,25 @@ export class ServicePublisher {
     this.#options = options;
   }
 
-  /** Opens all ports or none, and resolves to the keys of those that have changed. Throws OverlaydError. */
-  async publish(service: ServiceName, given: readonly Port[]): Promise<Set<string>> {
+  /** Opens all ports or none. Throws OverlaydError. */
+  async publish(service: ServiceName, given: readonly Port[]): Promise<Publication> {
     const ports = distinct(given);
     const name = service.name.toLowerCase();
     if (this.#options.role.isWorker) {
       this.#checkRepeat({ ...service, name }, ports);
-      return new Set();
+      return { changed: new Set() };
     }
 
     // The mesh networks follow a container's start only after a moment.
     await this.#options.publisher.sync();
-    const network = await this.#networkOf({ ...service, name });
+    const { network, note } = await this.#choose({ ...service, name }, ports);
     const [id = ''] = network.ids;
 
     let changed = new Set<string>();
     await this.#options.publisher.openMeshPorts(id, ports, () => {
       changed = this.#store(network, name, ports);
     });
-    return changed;
+    return { changed, ...(note !== undefined && { note }) };
   }
 
   /** Throws OverlaydError. If one of the ports is not published, none is closed. */
@@ -136,47 +142,52 @@ export class ServicePublisher {
   }
 
   /**
-   * Prefers a network that has `--opt mesh` or already publishes the name, so a command keeps its meaning
-   * when the name appears on a further network.
+   * Chooses the network. A command keeps its meaning when its containers stop, and when the name appears on a
+   * further network. Throws OverlaydError.
    */
-  async #networkOf({ name, network }: ServiceName): Promise<PortNetwork> {
-    const { networks, defined, locate } = this.#options;
-    const isPreferred = (each: PortNetwork): boolean =>
-      isNamed(each, network) && (each.hasOption || each.services.some((port) => port.name === name));
+  async #choose(
+    service: ServiceName,
+    ports: readonly Port[],
+  ): Promise<{ network: PortNetwork; note?: string }> {
+    const { defined, locate } = this.#options;
+    const { name } = service;
+    const located = await this.#locate(service, ports);
+    const candidates = this.#candidates(service, ports);
+    const deployed = candidates.filter((each) => located.rows.some((row) => row.network === each.name));
+    if (deployed.length > 0) return { network: onlyUsable(deployed, name) };
+
+    if (service.network !== undefined && candidates.length === 0)
+      throw unknownNetwork(service.network, defined());
+    // A host that has not answered would delay the command a second time.
+    const known = located.isComplete ? await locate() : located;
+
+    const publishing = candidates.filter((each) => publishes(each, name));
+    if (publishing.length === 0) {
+      if (service.network === undefined) throw nameNotFound(name, known);
+      checkFutureName(name);
+    }
+    const network = onlyUsable(publishing.length > 0 ? publishing : candidates, name);
+    return { network, note: noContainerNote(name, network.name, known) };
+  }
+
+  /** The networks that the command can mean. A repetition means the network that has its ports. */
+  #candidates({ name, network }: ServiceName, ports: readonly Port[]): PortNetwork[] {
+    const named = this.#options.defined().filter((each) => isNamed(each, network));
+    const repeated = named.filter((each) => ports.every((port) => isPublished(each, name, port)));
+    return repeated.length > 0 ? repeated : named;
+  }
+
+  /** Asks other hosts only if this host knows no container of the name on a preferred network. */
+  async #locate(service: ServiceName, ports: readonly Port[]): Promise<ContainerNames> {
+    const { networks, locate } = this.#options;
+    const { name } = service;
+    const candidates = new Set(this.#candidates(service, ports).map((each) => each.name));
     const has = ({ endpoints }: MeshNetwork): boolean => endpoints.some(({ names }) => names.includes(name));
-    const tracked = networks().filter((each) => isPreferred(each) && has(each));
-    const located = tracked.length > 0 ? tracked.map((each) => each.name) : await locate(name);
-
-    const named = defined().filter((each) => isNamed(each, network));
-    const withContainers = named.filter((each) => located.includes(each.name));
-    const isBeforeDeployment = network !== undefined && withContainers.length === 0;
-    if (isBeforeDeployment && named.length === 0) throw unknownNetwork(network, defined());
-    if (isBeforeDeployment) checkName(name);
-
-    const all = isBeforeDeployment ? named : withContainers;
-    const usable = all.filter(({ obstacle }) => obstacle === undefined);
-    const found = usable.some(isPreferred) ? usable.filter(isPreferred) : usable;
-    if (found.length === 1) return found[0]!;
-
-    if (found.length > 1) {
-      const names = found.map((each) => `"${each.name}"`).join(' and ');
-      throw new OverlaydError('OVL_SERVICE_AMBIGUOUS', `the name "${name}" exists on the networks ${names}`, {
-        hint: 'Choose one with --network.',
-        exitCode: 2,
-      });
-    }
-    if (all[0] !== undefined) {
-      const message = `a mesh port needs the hosts as the gateway, but network "${all[0].name}" ${all[0].obstacle}`;
-      throw new OverlaydError('OVL_MESH', message, {
-        hint: isBeforeDeployment
-          ? `Publish the port on another network, and connect "${name}" to that one as well.`
-          : `Connect "${name}" to another network as well, and repeat this command.`,
-      });
-    }
-    throw new OverlaydError('OVL_SERVICE_NOT_FOUND', `no running container has the name "${name}"`, {
-      hint: 'To publish the port before the containers start, name their network with --network. "overlayd services" lists the names and their networks.',
-      exitCode: 5,
-    });
+    const tracked = networks().filter(
+      (each) => candidates.has(each.name) && isPreferred(each, name) && has(each),
+    );
+    if (tracked.length === 0) return locate(name);
+    return { rows: tracked.map((each) => ({ network: each.name, name })), isComplete: true };
   }
 
   /**
@@ -184,15 +195,19 @@ export class ServicePublisher {
    * their records, and then knows only the ports of services.
    */
   #refuseIfTaken(all: readonly PortNetwork[], id: string, name: string, port: Port): void {
-    const holders = all.flatMap(({ ids, services }) =>
-      services.flatMap((each) => (isSamePort(each, port) ? ids.has(id) && each.name === name : [])),
+    const holders = all.flatMap((network) =>
+      network.services.flatMap((service) => (isSamePort(service, port) ? { network, service } : [])),
     );
-    if (holders.length > 0 && !holders.includes(true)) throw portTaken(port);
+    const [holder] = holders;
+    const isOwn = holders.some(({ network, service }) => network.ids.has(id) && service.name === name);
+    if (holder !== undefined && !isOwn)
+      throw portTaken(port, heldByService(holder.network.name, holder.service));
 
     const there = this.#options.ports().get(keyOfPort(port));
     if (there?.network.ids.has(id) !== true) return;
     const own = there.network.endpoints.filter(({ names }) => names.includes(name)).flatMap(({ ips }) => ips);
-    if ([...there.backends.values()].some(({ ip }) => !own.includes(ip))) throw portTaken(port);
+    if ([...there.backends.values()].some(({ ip }) => !own.includes(ip)))
+      throw portTaken(port, heldAsMeshPort(there));
   }
 }
 
@@ -207,17 +222,33 @@ function distinct(ports: readonly Port[]): Port[] {
   });
 }
 
-/** Throws OverlaydError unless a container can have the name, and the port's record can hold it. */
-function checkName(name: string): void {
-  if (CONTAINER_NAME.test(name) && name.length <= SERVICE_NAME_MAX_BYTES) return;
-  throw new OverlaydError(
-    'OVL_SERVICE_NOT_FOUND',
-    `no running container has the name ${JSON.stringify(name)}, and it is not a valid name for a future one`,
-    {
-      hint: `Use up to ${SERVICE_NAME_MAX_BYTES} letters, digits, dots, dashes and underscores, and do not begin with a dot or a dash.`,
-      exitCode: 5,
-    },
-  );
+/** Returns the one network that can have the ports of the name. Throws OverlaydError. */
+function onlyUsable(networks: readonly PortNetwork[], name: string): PortNetwork {
+  const usable = networks.filter(({ obstacle }) => obstacle === undefined);
+  const preferred = usable.filter((each) => isPreferred(each, name));
+  const found = preferred.length > 0 ? preferred : usable;
+  if (found.length === 1) return found[0]!;
+
+  if (found.length > 1) {
+    const names = found.map((each) => `"${each.name}"`).join(' and ');
+    throw new OverlaydError('OVL_SERVICE_AMBIGUOUS', `the name "${name}" exists on the networks ${names}`, {
+      hint: 'Choose one with --network.',
+      exitCode: 2,
+    });
+  }
+  const { name: network, obstacle } = networks[0]!;
+  const message = `a mesh port needs the hosts as the gateway, but network "${network}" ${obstacle}`;
+  throw new OverlaydError('OVL_MESH', message, {
+    hint: `Connect "${name}" to another network as well, and publish the port on that network.`,
+  });
+}
+
+function isPreferred(network: PortNetwork, name: string): boolean {
+  return network.hasOption || publishes(network, name);
+}
+
+function publishes({ services }: PortNetwork, name: string): boolean {
+  return services.some((port) => port.name === name);
 }
 
 function isOnPort(record: ServicePortRecord, { protocol, hostPort }: Omit<Port, 'port'>): boolean {
@@ -239,18 +270,14 @@ function isNamed({ name, ids }: PortNetwork, nameOrId: string | undefined): bool
 
 function unknownNetwork(network: string, known: readonly PortNetwork[]): OverlaydError {
   const names = known.map(({ name }) => name);
-  const { message, hint = '', exitCode } = networkNotFound(network, names);
-  return new OverlaydError('OVL_SERVICE_NOT_FOUND', message, { hint, exitCode });
+  const { message, hint = '' } = networkNotFound(network, names);
+  return serviceNotFound(message, hint);
 }
 
 function networkRemoved(network: string): OverlaydError {
-  return new OverlaydError(
-    'OVL_SERVICE_NOT_FOUND',
+  return serviceNotFound(
     `network "${network}" was removed while this command ran`,
-    {
-      hint: '"overlayd services" lists the names and their networks.',
-      exitCode: 5,
-    },
+    '"overlayd services" lists the names and their networks.',
   );
 }
 

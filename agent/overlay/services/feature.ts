@@ -21,7 +21,7 @@ import { serviceLimits, servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
 import type { AttachedNetwork, VirtualAddress } from './known-services.ts';
-import { listServices } from './listing.ts';
+import { listServices, withPublished } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
 import type { NamesCache } from './names-cache.ts';
@@ -41,6 +41,8 @@ export interface ServicesOptions {
   /** The networks whose records this host only reads, in order to open their mesh ports. */
   readonly others: () => readonly Pick<AttachedNetwork, 'name' | 'vni'>[];
   readonly sharedPorts: (network: string) => SharedPorts | undefined;
+  /** The names with published ports on all networks, without their backends. */
+  readonly publishedServices: () => readonly Service[];
   readonly isDown: (host: string) => boolean;
   /** Returns the name of a network. Throws OverlaydError if the network does not exist. */
   readonly nameOf: (nameOrId: string) => string;
@@ -192,12 +194,15 @@ export class ServicesFeature implements Feature {
     const { cache, networks, others, sharedPorts, nameOf } = this.#options;
     const { view } = cache;
     const only = network === undefined ? undefined : nameOf(network);
+    const published = this.#options.publishedServices();
     const attached = new Set(networks().map(({ vni }) => vni));
     return [...networks(), ...others()]
       .filter(({ name }) => only === undefined || name === only)
       .map(({ name, vni }) => {
         const known = attached.has(vni) ? this.#known.of(vni) : new NetworkServices(vni, view).read();
-        return { vni, services: listServices(name, view.winners(vni), known, sharedPorts(name)) };
+        const rows = listServices(name, view.winners(vni), known, sharedPorts(name));
+        const ofNetwork = published.filter((row) => row.network === name);
+        return { vni, services: withPublished(rows, ofNetwork) };
       });
   }
 

@@ -1,6 +1,6 @@
 /**
  * Builds the output of `overlayd services` from the endpoint records: each name on a network, with its
- * backends.
+ * backends. A name with a published port is listed even without backends.
  */
 import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
 import { backendOf } from '../../../proto/services/backends.ts';
@@ -34,7 +34,7 @@ export function listServices(
     const names = new Set([endpoint.name.toLowerCase(), ...(endpoint.aliases ?? [])]);
     const backend = shown(endpoint, shared);
     for (const name of names) {
-      if (name === '' || SHORT_ID.test(name)) continue;
+      if (name === '' || (SHORT_ID.test(name) && !shared?.opened(name).length)) continue;
       backends.set(name, [...(backends.get(name) ?? []), backend]);
     }
   }
@@ -53,6 +53,18 @@ export function listServices(
     }),
     ({ name }) => name,
   );
+}
+
+/** Adds the `published` rows whose name has no containers, and sorts all rows by name. */
+export function withPublished(rows: readonly Service[], published: readonly Service[]): Service[] {
+  const keyOf = ({ network, name }: Service): string => `${network} ${name}`;
+  const listed = new Set(rows.map(keyOf));
+  return sortBy([...rows, ...published.filter((row) => !listed.has(keyOf(row)))], ({ name }) => name);
+}
+
+/** False for a name that is listed only because it has a published port. */
+export function hasBackends({ members }: Service): boolean {
+  return members.length > 0;
 }
 
 function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {

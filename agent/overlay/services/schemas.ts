@@ -54,7 +54,7 @@ export const serviceSchema = z.object({
     .array(servicePortsSchema)
     .optional()
     .describe('The mesh ports opened with "overlayd services publish"'),
-  members: z.array(serviceBackendSchema).describe('The backends'),
+  members: z.array(serviceBackendSchema).describe('The backends; empty if the name has only published ports'),
 });
 
 export type Service = z.infer<typeof serviceSchema>;

@@ -3,6 +3,7 @@ import { isUp } from '../../../proto/swim/peer.ts';
 import { writerOf } from '../../platform/store/state-writer.ts';
 import { networkRoutes } from '../../overlay/networks/commands/api.ts';
 import { servicePortRoutes } from '../../overlay/ports/api.ts';
+import { hasBackends } from '../../overlay/services/listing.ts';
 import { StrandedSearch } from '../../inspect/listings/stranded.ts';
 import { HostReports } from '../../commands/host-reports.ts';
 import { ClusterNetworkCommands } from '../../commands/network-commands.ts';
@@ -51,8 +52,8 @@ export function openCommands(below: InspectLayer): { readonly ruleCommands: Rule
   features.add({ routes: networkRoutes(networkCommands) });
 
   const servicePublisher = below.ports.servicePublisher(async (name) => {
-    const { rows } = await listings.services(undefined, name);
-    return rows.map(({ network }) => network);
+    const { rows, missing } = await listings.services(undefined, name);
+    return { rows: rows.filter(hasBackends), isComplete: missing.length === 0 };
   });
   features.add({ routes: servicePortRoutes(servicePublisher) });
 

@@ -7,6 +7,7 @@ import { clusterApi } from '../../cluster/enrolment/api.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
 import { ownPortFindings } from '../../overlay/gateway/foreign/own-ports.ts';
 import { notReadyFinding } from '../../cluster/gossip/readiness.ts';
+import { hasBackends } from '../../overlay/services/listing.ts';
 import { CaptureFeature } from '../../inspect/capture/feature.ts';
 import { DiscoveryFeature } from '../../inspect/discovery/feature.ts';
 import { doctorApi, doctorRoutes } from '../../inspect/doctor/api.ts';
@@ -110,10 +111,13 @@ export function openInspect(below: RuntimesLayer, socketGroupId?: number): Inspe
   );
 
   const meshNetworks = (): string[] =>
-    services.list().flatMap(({ network, members, ports = [] }) => {
-      const allPorts = [...ports, ...members.flatMap((member) => member.ports)];
-      return allPorts.some(({ everywhere }) => everywhere) ? network : [];
-    });
+    services
+      .list()
+      .filter(hasBackends)
+      .flatMap(({ network, members, ports = [] }) => {
+        const allPorts = [...ports, ...members.flatMap((member) => member.ports)];
+        return allPorts.some(({ everywhere }) => everywhere) ? network : [];
+      });
   features.add(
     new StatusFeature({
       running,

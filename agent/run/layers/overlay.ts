@@ -328,6 +328,7 @@ async function openTraffic(
       },
       isDown: (host) => below.downHosts.list().some(({ name }) => name === host),
       sharedPorts: (network) => ports.sharedPorts(network),
+      publishedServices: () => ports.publishedServices(),
       nameOf: (nameOrId) => networks.nameOf(nameOrId),
       dataplane,
     }),

@@ -12,6 +12,7 @@ import { didYouMean } from '../../../platform/config/nearest.ts';
 import { formatPorts, formatSpan, joinedPorts, portsOfRange } from '../../../platform/config/port-ranges.ts';
 import { checkMeshPorts, checkWarnings, hostFields } from '../../../overlay/ports/host-check.ts';
 import { servicesApi } from '../../../overlay/services/api.ts';
+import { hasBackends } from '../../../overlay/services/listing.ts';
 import type { Service, ServiceBackend, ServicePorts } from '../../../overlay/services/schemas.ts';
 import { listingsApi } from '../api.ts';
 import type { Listing } from '../schemas.ts';
@@ -97,11 +98,14 @@ function inspectCommand(context: CliContext): Command {
       if (rows.length > 0 && options.output === 'json') printJson(context, rows);
       else rows.forEach((service, index) => print(context, options, service, index === 0 ? '' : '\n'));
       printGaps(context, missing);
-      if (rows.length > 0) return;
+      if (rows.some(hasBackends)) return;
       const none = missing.length === 0 ? 'no container' : 'no container that could be listed';
       const where = options.network === undefined ? '' : ` in network "${options.network}"`;
       throw new OverlaydError('OVL_SERVICE_UNKNOWN', `${none} is named "${name}"${where}`, {
-        hint: '"overlayd services" lists the names.',
+        hint:
+          rows.length > 0
+            ? 'Its published ports refuse clients until such a container starts.'
+            : '"overlayd services" lists the names.',
       });
     });
 }
@@ -145,16 +149,17 @@ function askListing({ socket, network }: ServicesOptions, name?: string): Promis
 }
 
 function print(context: CliContext, options: ServicesOptions, service: Service, gap: string): void {
-  const { name, network, mode, members } = service;
+  const { name, network, mode, ports, members } = service;
   const rows: [string, string][] = [
     ['name', name],
     ['network', network],
     ['mode', mode ?? ''],
     ['addresses', addressesOf(service).join(', ')],
   ];
+  if (ports !== undefined) rows.push(['ports', list(joinedPorts(ports).map((each) => portText('', each)))]);
   const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
   printFields(context, `${gap}${head}\n`);
-  printRows(context, options, members, BACKEND_COLUMNS);
+  if (members.length > 0) printRows(context, options, members, BACKEND_COLUMNS);
 }
 
 /** The addresses that the name resolves to. */

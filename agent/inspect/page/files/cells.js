@@ -128,6 +128,8 @@ export function virtualIpCell({ mode, virtualIps }) {
 
 /** `2 of 3 up, 1 unhealthy`. @param {ServiceRow} service @returns {Cell} */
 export function backendsCell({ backends, away }) {
+  if (backends === 0) return { text: 'no containers', kind: 'state dead' };
+
   const states = Object.entries(away);
   const up = states.reduce((rest, [, number]) => rest - number, backends);
   const parts = [

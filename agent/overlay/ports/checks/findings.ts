@@ -15,6 +15,7 @@ import { causeOf } from '../closed-ports.ts';
 import type { groupClosed } from '../closed-ports.ts';
 import { portKey } from '../mesh-ports.ts';
 import type { MeshPort } from '../mesh-ports.ts';
+import { unpublishLine } from '../port-holder.ts';
 import type { Unpublished } from './unpublished.ts';
 
 export interface PortsFacts {
@@ -131,7 +132,8 @@ function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort):
 
   const why = backends.size === 0 ? 'is running' : 'is healthy';
   const service = network.services.find((each) => each.protocol === protocol && each.hostPort === hostPort);
-  const close = `"overlayd services unpublish ${quoted(service?.name ?? 'NAME')} ${portKey(protocol, hostPort)} --network ${network.name}"`;
+  const close = unpublishLine(network.name, { name: service?.name ?? 'NAME', protocol, hostPort });
+  const containers = service === undefined ? 'the containers' : `the containers named "${service.name}"`;
   return [
     {
       check,
@@ -139,7 +141,7 @@ function noBackendFindings({ protocol, hostPort, network, backends }: MeshPort):
       what: `port ${portKey(protocol, hostPort)} refuses clients: none of its backends on network "${network.name}" ${why}`,
       ...(backends.size === 0
         ? {
-            cure: `Start the containers, and overlayd on their hosts. If the port is no longer needed, close it with ${close}.`,
+            cure: `Start ${containers}, and overlayd on their hosts. If the port is no longer needed, close it with ${close}.`,
             // This host forgets the containers of a host that stays down.
             possibleCauses: [...CUT_OFF, CAUSE.anyHostDown],
           }

@@ -86,6 +86,16 @@ void tap.test('options and egress hosts are shown only to clients on this host',
   t.notMatch(JSON.stringify(outside), /tomorrow|egress/);
 });
 
+void tap.test('a published port without containers comes before the services that work', async (t) => {
+  const api = endpoint('api-1', 'host-b', '10.9.0.3');
+  const { listed } = pageWith(complete([api]), [
+    { network: 'elsewhere', name: 'api', mode: 'vip', members: [backend(api)] },
+    { network: 'elsewhere', name: 'site', ports: [{ ...PORT, everywhere: true }], members: [] },
+  ]);
+  const rows = (await listed()).services?.rows.filter(({ network }) => network === 'elsewhere');
+  t.match(rows, [{ name: 'site', backends: 0, ports: { first: [PORT] } }, { name: 'api' }]);
+});
+
 void tap.test('containers and services of networks that this host is not attached to', async (t) => {
   const [db, dbOnBlue, api1, api2] = [
     endpoint('db', 'host-c', '10.9.0.2'),

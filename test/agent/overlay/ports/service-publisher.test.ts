@@ -25,7 +25,7 @@ function network(name: string, names: readonly string[], more: Partial<MeshNetwo
 }
 
 /** `remote` are the networks whose endpoint records the host lacks. */
-function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] = []) {
+function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] = [], isComplete = true) {
   const all = [...networks, ...remote];
   const records: ServicePortRecord[] = [];
   const role = { isWorker: false, checkAdministrator(): void {} };
@@ -36,8 +36,12 @@ function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] 
     networks: () => networks,
     ports: () => meshPorts(networks),
     defined: () => all,
-    locate: async (name) =>
-      all.flatMap((each) => (each.endpoints.some(({ names }) => names.includes(name)) ? each.name : [])),
+    locate: async (wanted) => {
+      const rows = all.flatMap(({ name: of, endpoints }) =>
+        endpoints.flatMap(({ names }) => names.map((name) => ({ network: of, name }))),
+      );
+      return { rows: rows.filter(({ name }) => (wanted ?? name) === name), isComplete };
+    },
     kept: {
       list: () => records.filter(({ isClosed }) => !isClosed),
       change: (ports) => {
@@ -165,7 +169,7 @@ void t.test('a command sees the network as it is after the port is bound', async
   const publish = () => services.publish({ name: 'web' }, [http]);
 
   waits.duringBind = () => void all.splice(0, 1, { ...all[0]!, services: [{ ...http, name: 'web' }] });
-  sub.equal((await publish()).size, 0, 'another command has published the port');
+  sub.equal((await publish()).changed.size, 0, 'another command has published the port');
 
   waits.duringBind = () => void all.splice(0, 1, { ...all[0]!, ids: new Set(['twin', 'id of blue']) });
   await publish();
@@ -180,4 +184,18 @@ void t.test('a command sees the network as it is after the port is bound', async
 
   waits.duringBind = () => void all.pop();
   await sub.rejects(publish(), { code: 'OVL_SERVICE_NOT_FOUND' }, 'it was removed');
+});
+
+void t.test('the containers of a host that has not answered are unknown, and not absent', async (sub) => {
+  const { services } = setUp([network('blue', [])], [], false);
+  await sub.rejects(services.publish({ name: 'web' }, [http]), { message: /that could be listed/ });
+  sub.match(await services.publish({ name: 'web', network: 'blue' }, [http]), {
+    note: /that could be listed/,
+  });
+});
+
+void t.test('without containers, a network that cannot have mesh ports is refused too', async (sub) => {
+  const { services, records } = setUp([], [network('inside', [], { obstacle: 'is internal' })]);
+  await sub.rejects(services.publish({ name: 'web', network: 'inside' }, [http]), { code: 'OVL_MESH' });
+  sub.strictSame(records, []);
 });

@@ -40,6 +40,7 @@ function start(test: Test, stateDir: string) {
     networks: () => [{ index: 3, name: 'blue', vni: VNI, encrypted: false }],
     others: () => [],
     isDown: () => false,
+    publishedServices: () => [],
     sharedPorts: () => undefined,
     nameOf: (name) => name,
     dataplane: {

@@ -130,6 +130,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     networksChanged: new Signal(),
     networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
     others: () => [],
+    publishedServices: () => [],
     sharedPorts: () => undefined,
     nameOf,
     dataplane: {
@@ -193,7 +194,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], servicePorts: () => [], claim: async () => [] }),
-    ...servicePortRoutes({ publish: async () => new Set(), unpublish: async () => undefined }),
+    ...servicePortRoutes({ publish: async () => ({ changed: new Set() }), unpublish: async () => undefined }),
     route(portsApi.check, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
     ...pluginRoutes(async () => ({ exitCode: 0 })),
