@@ -8,12 +8,13 @@ import type { NetworksFeature } from '../overlay/networks/feature.ts';
 import type { DockerState, NetworkDefinition, NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
 import type { NetworkUpdate } from '../overlay/networks/options.ts';
-import type { NetworkDetail, NetworkRemoval, NetworkSummary } from '../overlay/networks/schemas.ts';
+import type { NetworkDetail, NetworkRemoval, NetworkSummary, Stranded } from '../overlay/networks/schemas.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';
 import { withOutboundList } from '../inspect/flows/outbound-list.ts';
+import type { StoredEntry } from '../inspect/flows/schemas.ts';
 import type { StrandedSearch } from '../inspect/listings/stranded.ts';
-import { runCreate } from './network-creation.ts';
-import type { CreationParts } from './network-creation.ts';
+import { runCreate, runCreateWithRules } from './network-creation.ts';
+import type { CreationOutcome, CreationParts } from './network-creation.ts';
 import { runUpdate } from './network-update.ts';
 import type { UpdateParts } from './network-update.ts';
 import type { RuleCommands } from './rule-commands.ts';
@@ -27,9 +28,9 @@ interface DockerNetworks {
 
 interface Parts extends CreationParts, UpdateParts {
   readonly networks: Pick<NetworksFeature, 'view' | 'losses' | 'open'>;
-  readonly local: Pick<LocalNetworks, 'create' | 'removeNetwork' | 'attach' | 'detach'>;
+  readonly local: Pick<LocalNetworks, 'create' | 'removeNetwork' | 'checkRemoval' | 'attach' | 'detach'>;
   readonly rules: Pick<KeptRules, 'get'>;
-  readonly ruleCommands: Pick<RuleCommands, 'prepareList' | 'listOf'>;
+  readonly ruleCommands: Pick<RuleCommands, 'prepareList' | 'prepareEntries' | 'listOf'>;
   readonly egressHosts: Pick<EgressHostsFeature, 'routesOf'>;
   readonly egressReport: Pick<EgressReport, 'findings'>;
   readonly docker: DockerNetworks | undefined;
@@ -81,7 +82,14 @@ export class ClusterNetworkCommands implements NetworkCommands {
   }
 
   async create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail> {
-    const { id, changed, warnings } = await runCreate(this.#parts, spec, allowOut);
+    return this.#afterCreation(await runCreate(this.#parts, spec, allowOut));
+  }
+
+  async createWithRules(spec: NetworkSpec, entries?: readonly StoredEntry[]): Promise<NetworkDetail> {
+    return this.#afterCreation(await runCreateWithRules(this.#parts, spec, entries));
+  }
+
+  async #afterCreation({ id, changed, warnings }: CreationOutcome): Promise<NetworkDetail> {
     const inherited = this.#parts.networks.open.inheritance.findings(id).map(warningOf);
 
     const network = await this.#afterChange(id);
@@ -96,7 +104,25 @@ export class ClusterNetworkCommands implements NetworkCommands {
   }
 
   async remove(nameOrId: string, force: boolean): Promise<NetworkRemoval> {
-    const { definitions, local, docker } = this.#parts;
+    const { local, docker } = this.#parts;
+    const { result, ...losses } = await this.#withLosses(nameOrId, (id) => local.removeNetwork(id, force));
+
+    await docker?.sync();
+    return { ...result, ...losses };
+  }
+
+  /** Resolves to the warnings of `remove`, or rejects as it does without `force`. Removes nothing. */
+  async previewRemoval(nameOrId: string): Promise<string[]> {
+    const { warnings } = await this.#withLosses(nameOrId, (id) => this.#parts.local.checkRemoval(id));
+    return warnings;
+  }
+
+  /** Finds what the removal of a network strands, and adds that to the result or the refusal of `removal`. */
+  async #withLosses<T>(
+    nameOrId: string,
+    removal: (id: string) => T | Promise<T>,
+  ): Promise<{ result: T; stranded: Stranded; warnings: string[] }> {
+    const { definitions } = this.#parts;
     definitions.refresh();
     const network = definitions.mustResolve(nameOrId);
     definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
@@ -104,13 +130,12 @@ export class ClusterNetworkCommands implements NetworkCommands {
     const stranded = await this.#parts.stranded.find(network);
     const warnings = strandedWarnings(network.value.name, stranded);
 
-    // The name may belong to another network after the wait, so the ID is used.
-    const removal = await local.removeNetwork(network.id, force).catch((error: unknown) => {
+    try {
+      // The name may belong to another network after the wait, so the ID is used.
+      return { result: await removal(network.id), stranded, warnings };
+    } catch (error) {
       throw withStranded(error, warnings);
-    });
-
-    await docker?.sync();
-    return { ...removal, stranded, warnings };
+    }
   }
 
   async attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail> {

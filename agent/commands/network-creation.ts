@@ -1,19 +1,23 @@
-/** Runs `networks create`. Its flag `--allow-out` also stores an enforcing policy mode and the entry `*`. */
+/**
+ * Runs `networks create`, and the creations of `apply`, which also store rules. The flag `--allow-out` stores
+ * an enforcing policy mode and the entry `*`.
+ */
 import { OverlaydError } from '../platform/base/errors.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
 import { NETWORK_OPTIONS, optionOf, requestLabels } from '../overlay/networks/options.ts';
 import { modeForList } from '../inspect/flows/outbound-list.ts';
+import type { StoredEntry } from '../inspect/flows/schemas.ts';
 import type { PendingList, RuleCommands } from './rule-commands.ts';
 
 export interface CreationParts {
   readonly definitions: NetworkDefinitions;
   readonly local: Pick<LocalNetworks, 'create'>;
-  readonly ruleCommands: Pick<RuleCommands, 'prepareList'>;
+  readonly ruleCommands: Pick<RuleCommands, 'prepareList' | 'prepareEntries'>;
 }
 
-interface CreationOutcome {
+export interface CreationOutcome {
   readonly id: string;
   readonly changed: boolean;
   readonly warnings: readonly string[];
@@ -30,10 +34,41 @@ export async function runCreate(
   const list = allowOut && ruleCommands.prepareList(spec.name, allowOut);
   const request = list === undefined ? spec : withModeForList(definitions, spec, list, isNew);
 
-  // The list is stored first, so the network is never open, not even after a crash.
-  const { id } = await local.create(request, list?.store);
+  return create(local, request, list, isNew);
+}
 
-  const confirmed = isNew ? await list?.confirm() : undefined;
+/** Rejects with OverlaydError. */
+export async function runCreateWithRules(
+  { definitions, local, ruleCommands }: CreationParts,
+  spec: NetworkSpec,
+  entries: readonly StoredEntry[] | undefined,
+): Promise<CreationOutcome> {
+  definitions.refresh();
+  const isNew = definitions.find(spec.name) === undefined;
+  const rules = entries && ruleCommands.prepareEntries(spec.name, entries);
+  if (!isNew && rules?.isChange === true) {
+    throw new OverlaydError(
+      'OVL_NETWORK_EXISTS',
+      `network "${spec.name}" already exists, and has other rules`,
+      {
+        hint: `"overlayd policy show ${spec.name}" prints them.`,
+      },
+    );
+  }
+
+  return create(local, spec, rules, isNew);
+}
+
+async function create(
+  local: CreationParts['local'],
+  spec: NetworkSpec,
+  rules: PendingList | undefined,
+  isNew: boolean,
+): Promise<CreationOutcome> {
+  // The rules are stored first, so the network is never open, not even after a crash.
+  const { id } = await local.create(spec, rules?.store);
+
+  const confirmed = isNew ? await rules?.confirm() : undefined;
   return { id, changed: isNew, warnings: confirmed?.warnings ?? [] };
 }
 

@@ -13,6 +13,7 @@ import { listedHosts } from '../platform/base/findings/limits.ts';
 import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import { isChange } from '../overlay/networks/definitions/update.ts';
+import type { NetworkDefinition } from '../overlay/networks/interface.ts';
 import type { Confirmation } from '../overlay/networks/option-table.ts';
 import {
   NETWORK_OPTIONS,
@@ -23,6 +24,7 @@ import {
 } from '../overlay/networks/options.ts';
 import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import { modeForList } from '../inspect/flows/outbound-list.ts';
+import { REPEAT_TO_CHECK } from './definitions-api.ts';
 import type { Expectation, HostReports } from './host-reports.ts';
 import type { Obstacles } from './obstacles.ts';
 import type { Confirmed, PendingList, RuleCommands } from './rule-commands.ts';
@@ -103,6 +105,18 @@ export async function runUpdate(
   const unconfirmed = new Set(results.flatMap((result) => result.unconfirmed));
   warnings.push(...results.flatMap((result) => result.warnings));
   return { id, changed, unconfirmed: [...unconfirmed].sort(), warnings };
+}
+
+/** Returns the network as `runUpdate` would leave it, and stores nothing. Rejects with OverlaydError. */
+export async function previewUpdate(
+  parts: UpdateParts,
+  nameOrId: string,
+  given: NetworkUpdate,
+): Promise<NetworkDefinition> {
+  const plan = planUpdate(parts, nameOrId, withCanonicalTexts(given));
+  await checkObstacles(parts, plan);
+
+  return parts.definitions.previewUpdate(plan.network.id, plan.update);
 }
 
 /** The API's schema accepts any text for an option that has its own parser. Throws OverlaydError. */
@@ -205,6 +219,6 @@ async function confirmSetting(
   const unconfirmed = await reports.confirm(network, setting);
   if (unconfirmed.length === 0) return { unconfirmed, warnings: [] };
 
-  const warning = `${setting.warning(listedHosts(unconfirmed))} Repeat this command to check.`;
+  const warning = `${setting.warning(listedHosts(unconfirmed))} ${REPEAT_TO_CHECK}`;
   return { unconfirmed, warnings: [warning] };
 }

@@ -20,7 +20,7 @@ import { FlowJudge, sideOf } from '../inspect/flows/judge.ts';
 import { paced } from '../inspect/flows/merge.ts';
 import { Matches, openingsOf } from '../inspect/flows/openings.ts';
 import { listOf, listWarnings, withList } from '../inspect/flows/outbound-list.ts';
-import { changesOf, nextDeclined, validEntries } from '../inspect/flows/rule-changes.ts';
+import { changesOf, checkSize, nextDeclined, validEntries } from '../inspect/flows/rule-changes.ts';
 import { scopedChange } from '../inspect/flows/rule-scope.ts';
 import type { ScopedChange } from '../inspect/flows/rule-scope.ts';
 import { ruleWarnings } from '../inspect/flows/rule-warnings.ts';
@@ -31,9 +31,11 @@ import type {
   RulesChange,
   RulesRequest,
   RuleSetJson,
+  StoredEntry,
 } from '../inspect/flows/schemas.ts';
 import { suggest } from '../inspect/flows/suggest.ts';
 import type { NewRule } from '../inspect/flows/suggest.ts';
+import { REPEAT_TO_CHECK } from './definitions-api.ts';
 import type { HostReports } from './host-reports.ts';
 import type { Obstacles } from './obstacles.ts';
 
@@ -43,7 +45,7 @@ export interface Confirmed {
   readonly warnings: readonly string[];
 }
 
-/** An outbound list that has passed all checks. They hold until the caller awaits something. */
+/** Rules that have passed all checks. The checks hold until the caller awaits something. */
 export interface PendingList {
   readonly isChange: boolean;
   /** Throws OverlaydError, and then changes nothing. */
@@ -166,6 +168,29 @@ export class RuleCommands {
       isChange: isChanged,
       store: () => void write(false),
       confirm: () => this.#confirmList(name, revision, network === undefined),
+    };
+  }
+
+  /**
+   * Like `prepareList`, for all entries of a network that does not exist yet. They replace those of a removed
+   * network of this name.
+   */
+  prepareEntries(name: string, given: readonly StoredEntry[]): PendingList {
+    const { rules, obstacles } = this.#options;
+    const entries = validEntries(given);
+    checkSize(entries);
+    if (new StoredRules(entries).hasEntryForAll) obstacles.checkEntryForAll(name);
+
+    const write = (isDryRun: boolean): Written => {
+      rules.refresh();
+      return this.#write(name, entries, isDryRun, nextDeclined);
+    };
+
+    const { isChanged, revision } = write(true);
+    return {
+      isChange: isChanged,
+      store: () => void write(false),
+      confirm: () => this.#confirmList(name, revision, true),
     };
   }
 
@@ -365,7 +390,7 @@ export class RuleCommands {
       );
     else if (unconfirmed.length > 0)
       warnings.push(
-        `the change is stored, but ${listedHosts(unconfirmed)} did not confirm it. A host applies it when it is reachable. Repeat this command to check.`,
+        `the change is stored, but ${listedHosts(unconfirmed)} did not confirm it. A host applies it when it is reachable. ${REPEAT_TO_CHECK}`,
       );
 
     return warnings;

@@ -25,11 +25,13 @@ import { servicesApi } from '../overlay/services/api.ts';
 import { machinesApi } from '../runtimes/manual/api.ts';
 import { pluginsApi } from '../runtimes/plugins/api.ts';
 import { statusApi } from '../inspect/status/api.ts';
+import { definitionsApi } from '../commands/definitions-api.ts';
 import { configApi } from './config-api.ts';
 
 const APIS = [
   statusApi,
   networksApi,
+  definitionsApi,
   servicesApi,
   ipamApi,
   gossipApi,

@@ -7,6 +7,7 @@ import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
+import { definitionsApi } from '../../agent/commands/definitions-api.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
@@ -389,6 +390,15 @@ export const NETWORKS: readonly Decision[] = [
     route: networksApi.remove,
     run: (api) => api.ask(networksApi.remove, { ...named('blue'), query: { force: 'true' } }),
     holds: not(hasNetwork),
+  },
+  {
+    command: 'apply',
+    route: definitionsApi.create,
+    run: (api) =>
+      api.ask(definitionsApi.create, {
+        body: { network: { name: 'blue' }, entries: [{ name: 'db', allow: [] }] },
+      }),
+    holds: async (api, bed) => (await hasNetwork(api, bed)) && hasRules(api, bed),
   },
   {
     command: 'networks reclaim',

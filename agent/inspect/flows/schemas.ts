@@ -175,7 +175,7 @@ export const containerPolicySchema = z.object({
 
 export const policyListingSchema = z.object({ rows: z.array(containerPolicySchema), networks, missing });
 
-const storedEntrySchema = z.strictObject({
+export const storedEntrySchema = z.strictObject({
   name: text.describe('The policy name of the containers, such as db or shop/db'),
   allow: z.array(text).optional().describe('Ingress rules. An empty list allows nothing'),
   allowOut: z.array(text).optional().describe('Egress rules. With this list, all other egress is closed'),

@@ -1,5 +1,6 @@
 /** What networks need to know about the cluster's hosts. */
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
+import { POD_NETWORK } from '../../platform/config/defaults.ts';
 
 export type Capability = keyof typeof CAPABILITY;
 
@@ -14,4 +15,10 @@ export interface ClusterHosts {
 export function lacksCapability(hosts: ClusterHosts, host: string, capability: Capability): boolean {
   const capabilities = hosts.capabilitiesOf(host);
   return capabilities !== undefined && (capabilities & CAPABILITY[capability]) === 0;
+}
+
+/** Whether Kubernetes manages the network of this name. Without Nodes, the name has no special meaning. */
+export function isPodNetwork(name: string, hosts: ClusterHosts): boolean {
+  const isNode = (host: string): boolean => ((hosts.capabilitiesOf(host) ?? 0) & CAPABILITY.node) !== 0;
+  return name === POD_NETWORK && hosts.names().some(isNode);
 }

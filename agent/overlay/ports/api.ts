@@ -118,6 +118,15 @@ export const portsApi = {
     parameters,
     body: changeSchema,
   }),
+  previewPublish: defineRoute({
+    method: 'POST',
+    path: '/v1/previews/publish/:name',
+    skipsWrites: true,
+    summary: 'Check that mesh ports have no other holder. The network need not exist. Nothing is changed',
+    response: servicePortsSchema,
+    parameters,
+    body: changeSchema,
+  }),
   unpublish: defineRoute({
     method: 'POST',
     path: '/v1/services/:name/unpublish',
@@ -159,8 +168,14 @@ export function portsRoutes(commands: PortCommands): Route[] {
   ];
 }
 
-export function servicePortRoutes(commands: Pick<ServicePublisher, 'publish' | 'unpublish'>): Route[] {
+export function servicePortRoutes(
+  commands: Pick<ServicePublisher, 'publish' | 'checkFree' | 'unpublish'>,
+): Route[] {
   return [
+    route(portsApi.previewPublish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
+      await commands.checkFree({ name, network }, ports);
+      return ports;
+    }),
     route(portsApi.publish, async ({ parameters: { name = '' }, body: { network, ports } }) => {
       const { changed, note } = await commands.publish({ name, network }, ports);
       return ports.map((each) => ({ ...each, changed: changed.has(keyOfPort(each)), note }));

@@ -316,24 +316,39 @@ export class Publisher {
    * kept for another program is accepted, and stays closed on this host. Throws OverlaydError.
    */
   openMeshPorts(network: string, ports: readonly PublishedPort[], announce: () => void): Promise<void> {
-    const { mesh, occupied } = this.#options;
     return this.#change(async () => {
       await this.#syncReservations();
-      this.#observe();
-      for (const port of ports)
-        await mesh.choose(network, { ...port, hostPortEnd: port.hostPort }, async (target, candidate) => {
-          // A test with `bind` could make a restarting program fail.
-          const isKept = occupied.occupantOf(candidate) !== undefined;
-          if (isKept ? !occupied.isInUse(candidate) : await this.#bindMeshPort(target, candidate))
-            return true;
-          const holder = this.#holderOf(candidate) ?? 'The port is in use on this host.';
-          throw portTaken(
-            candidate,
-            `${holder} To open it only on other hosts, run this command on one of them.`,
-          );
-        });
+      await this.#refuseTaken(network, ports, (target, port) => this.#bindMeshPort(target, port));
       announce();
     });
+  }
+
+  /** Rejects if `openMeshPorts` would find a holder for one of the ports. Binds none of them. */
+  checkMeshPorts(network: string, ports: readonly PublishedPort[]): Promise<void> {
+    return this.#queue.run(() => this.#refuseTaken(network, ports, async () => true));
+  }
+
+  /** `bind` is called for each port that has no known occupant. */
+  async #refuseTaken(
+    network: string,
+    ports: readonly PublishedPort[],
+    bind: (target: DnatTarget, port: HostPort) => Promise<boolean>,
+  ): Promise<void> {
+    const { mesh, occupied } = this.#options;
+    this.#observe();
+
+    for (const port of ports)
+      await mesh.choose(network, { ...port, hostPortEnd: port.hostPort }, async (target, candidate) => {
+        // A test with `bind` could make a restarting program fail.
+        const isKept = occupied.occupantOf(candidate) !== undefined;
+        if (isKept ? !occupied.isInUse(candidate) : await bind(target, candidate)) return true;
+
+        const holder = this.#holderOf(candidate) ?? 'The port is in use on this host.';
+        throw portTaken(
+          candidate,
+          `${holder} To open it only on other hosts, run this command on one of them.`,
+        );
+      });
   }
 
   /** Stops the proxy. The firewall rules stay, so connections that the kernel forwards continue. */

@@ -25,7 +25,7 @@ export interface ServicePublisherOptions {
   /** Lists the containers of all hosts that have this name, or the names of all containers. */
   readonly locate: (name?: string) => Promise<ContainerNames>;
   readonly kept: Pick<KeptServicePorts, 'change' | 'list'>;
-  readonly publisher: Pick<Publisher, 'openMeshPorts' | 'sync'>;
+  readonly publisher: Pick<Publisher, 'openMeshPorts' | 'checkMeshPorts' | 'sync'>;
 }
 
 /** A service as the user names it. The network is needed unless exactly one network has the name. */
@@ -69,6 +69,17 @@ export class ServicePublisher {
       changed = this.#store(network, name, ports);
     });
     return { changed, ...(note !== undefined && { note }) };
+  }
+
+  /** Rejects if one of the ports has another holder. The network need not exist yet. Nothing is opened. */
+  async checkFree({ name, network }: ServiceName, ports: readonly Port[]): Promise<void> {
+    const { defined, publisher } = this.#options;
+    await publisher.sync();
+
+    const all = defined();
+    const [id = ''] = all.find((each) => network !== undefined && isNamed(each, network))?.ids ?? [];
+    for (const port of ports) this.#refuseIfTaken(all, id, name.toLowerCase(), port);
+    await publisher.checkMeshPorts(id, ports);
   }
 
   /** Throws OverlaydError. If one of the ports is not published, none is closed. */

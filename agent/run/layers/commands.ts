@@ -5,6 +5,7 @@ import { networkRoutes } from '../../overlay/networks/commands/api.ts';
 import { servicePortRoutes } from '../../overlay/ports/api.ts';
 import { hasBackends } from '../../overlay/services/listing.ts';
 import { StrandedSearch } from '../../inspect/listings/stranded.ts';
+import { definitionRoutes } from '../../commands/definition-routes.ts';
 import { HostReports } from '../../commands/host-reports.ts';
 import { ClusterNetworkCommands } from '../../commands/network-commands.ts';
 import { Obstacles } from '../../commands/obstacles.ts';
@@ -14,7 +15,7 @@ import type { InspectLayer } from './inspect.ts';
 
 export function openCommands(below: InspectLayer): { readonly ruleCommands: RuleCommands } {
   const { features, log, networks, rules, flows, listings } = below;
-  const { definitions, local, networkHosts } = networks.open;
+  const { definitions, local, hosts, networkHosts } = networks.open;
 
   const reports = features.add(openHostReports(below));
   const obstacles = new Obstacles({ definitions, networkHosts, rules, reports });
@@ -50,6 +51,7 @@ export function openCommands(below: InspectLayer): { readonly ruleCommands: Rule
     stranded,
   });
   features.add({ routes: networkRoutes(networkCommands) });
+  features.add({ routes: definitionRoutes({ ...shared, hosts, ruleCommands, networkCommands }) });
 
   const servicePublisher = below.ports.servicePublisher(async (name) => {
     const { rows, missing } = await listings.services(undefined, name);

@@ -383,22 +383,8 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       return standing;
     }
 
-    if (this.role.isWorker) {
-      // The command has no flag that adds a chosen IPv4 subnet to a given IPv6 one.
-      const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
-      this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
-    }
-    if (spec.isRestored !== true && this.#options.hosts) checkEgressHosts(spec, [], this.#options.hosts);
-
-    const { request, changes } = this.#inherit(spec);
-    // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
-    // check is repeated.
-    const encrypted = request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false;
-    const complete = { ...request, encrypted };
-    checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
-
+    const { network, changes } = this.#planCreation(spec);
     try {
-      const network = this.#newNetwork(complete);
       beforeStoring?.();
       if (spec.isRestored !== true)
         this.confirmSubnets([network.subnet, network.made.subnet6].filter(Boolean));
@@ -425,6 +411,38 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     }
 
     return made;
+  }
+
+  /** The network that `create` would return. Stores nothing, and throws what `create` would throw. */
+  previewCreation(given: NetworkSpec): NetworkDefinition {
+    const spec = withoutComparedDefaults(given);
+    checkSpec(spec, this.#options.limits);
+    this.refresh();
+
+    const standing = this.find(spec.name);
+    if (standing === undefined) return definitionOfRecord(this.#planCreation(spec).network);
+
+    refuseDifferent(given, standing);
+    return standing;
+  }
+
+  /** Throws OverlaydError. */
+  #planCreation(spec: NetworkSpec): { network: MadeNetwork; changes: readonly OptionChange[] } {
+    if (this.role.isWorker) {
+      // The command has no flag that adds a chosen IPv4 subnet to a given IPv6 one.
+      const subnet = spec.subnet ?? (spec.isDualStack ? this.#keeper.chooseSubnet(spec.name) : undefined);
+      this.role.checkCreate({ ...spec, ...(subnet !== undefined && { subnet }) });
+    }
+    if (spec.isRestored !== true && this.#options.hosts) checkEgressHosts(spec, [], this.#options.hosts);
+
+    const { request, changes } = this.#inherit(spec);
+    // The default for encryption applies only to new networks. Encryption lowers the largest MTU, so the
+    // check is repeated.
+    const encrypted = request.encrypted ?? this.#options.isEncryptedByDefault?.() ?? false;
+    const complete = { ...request, encrypted };
+    checkSpec({ ...complete, labels: withoutTimes(request.labels ?? {}) }, this.#options.limits);
+
+    return { network: this.#newNetwork(complete), changes };
   }
 
   /** Throws OverlaydError. */
@@ -494,20 +512,31 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   #update(nameOrId: string, update: NetworkUpdate, agreed: MadeNetwork | undefined): NetworkDefinition {
     const network = this.mustResolve(nameOrId);
     const definition = definitionOf(network);
-    if (network.made === undefined || network.definers.length > 0) {
-      throw new OverlaydError(
-        'OVL_NETWORK_CONFIGURED',
-        `network "${definition.name}" is defined in the configuration of ${network.definers.join(', ')}, which does not support these options`,
-        { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
-      );
-    }
+    const record = createdRecord(network, update);
 
     const hasLostOption = (): boolean => this.lostOptions().some(({ name }) => name === definition.name);
-    const isAgreed = network.made === agreed && !hasLostOption();
+    const isAgreed = record === agreed && !hasLostOption();
     const isRedundant = !isChange(definition, update) && (!setsOptions(update) || isAgreed);
     if (isRedundant) return definition;
 
-    let record = network.made;
+    const next = this.#nextRecord(network, update);
+    this.#keeper.revise(monotonicMs(), next);
+    this.#options.log.info({ network: definition.name }, 'the options of a network were set');
+    this.#timer.afterCommand();
+    return definitionOf(this.mustResolve(network.id));
+  }
+
+  /** The network that `update` would return. Stores nothing, and throws what `update` would throw. */
+  previewUpdate(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+    this.checkUpdate(nameOrId, update);
+    return definitionOfRecord(this.#nextRecord(this.mustResolve(nameOrId), update));
+  }
+
+  /** Throws OverlaydError. */
+  #nextRecord(network: ResolvedNetwork, update: NetworkUpdate): MadeNetwork {
+    const definition = definitionOf(network);
+
+    let record = createdRecord(network, update);
     if (update.encrypted === true && !record.encrypted) {
       const mtu = encryptedMtu(record.mtu, this.#options.limits.largestMtu(true));
       checkEncryption(definition, mtu, update, this.routing);
@@ -521,13 +550,22 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       checkEgressHosts({ name: next.name, labels: next.made.labels }, attached, this.#options.hosts);
     }
 
-    this.#keeper.revise(monotonicMs(), next);
-    this.#options.log.info({ network: definition.name }, 'the options of a network were set');
-    this.#timer.afterCommand();
-    return definitionOf(this.mustResolve(network.id));
+    return next;
   }
 
   remove(nameOrId: string, force: boolean): NetworkRemoval {
+    const network = this.checkRemoval(nameOrId, force);
+    const { name } = network.value;
+    const cut = this.usersOf(network);
+
+    this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
+    this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
+    this.#timer.afterCommand();
+    return { name, id: network.id, cut };
+  }
+
+  /** Returns the network if it can be removed. Throws OverlaydError. */
+  checkRemoval(nameOrId: string, force: boolean): ResolvedNetwork {
     this.#timer.step();
     const network = this.mustResolve(nameOrId);
     const { name } = network.value;
@@ -553,10 +591,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const unknown = unseen.filter((host) => this.role.mayUse(name, host));
     if (used.length + unknown.length > 0 && !force) throw inUseError(name, used, unknown);
 
-    this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
-    this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
-    this.#timer.afterCommand();
-    return { name, id: network.id, cut: used };
+    return network;
   }
 
   /** The number of endpoints that all hosts announce for this VNI. */
@@ -698,7 +733,26 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 }
 
-export function definitionOf({ id, value, made }: ResolvedNetwork): NetworkDefinition {
+/** The record that an update changes. Throws OverlaydError for a configured network, which has none. */
+function createdRecord({ made, definers, value }: ResolvedNetwork, update: NetworkUpdate): MadeNetwork {
+  if (made !== undefined && definers.length === 0) return made;
+
+  throw new OverlaydError(
+    'OVL_NETWORK_CONFIGURED',
+    `network "${value.name}" is defined in the configuration of ${definers.join(', ')}, which does not support these options`,
+    { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
+  );
+}
+
+function definitionOfRecord(record: MadeNetwork): NetworkDefinition {
+  return definitionOf({ id: record.made.id, value: record, made: record });
+}
+
+export function definitionOf({
+  id,
+  value,
+  made,
+}: Pick<ResolvedNetwork, 'id' | 'value' | 'made'>): NetworkDefinition {
   const { ipv4, ipv6 } = subnetsOf(value);
   const origin = value.made ?? made?.made;
 

@@ -164,6 +164,12 @@ export class LocalNetworks implements Networks {
     return removal;
   }
 
+  /** Throws what `removeNetwork` would throw without `force`. */
+  checkRemoval(nameOrId: string): void {
+    this.#options.joined.announce();
+    this.#options.definitions.checkRemoval(nameOrId, false);
+  }
+
   // A TAP for a whole network
 
   attach(nameOrId: string, wanted?: string): Promise<JoinedNetwork> {

@@ -1,10 +1,8 @@
 /** Refuses a list of egress hosts that could not take effect. */
-import { CAPABILITY } from '../../../../proto/swim/meta.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { listedHosts } from '../../../platform/base/findings/limits.ts';
-import { POD_NETWORK } from '../../../platform/config/defaults.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
-import { lacksCapability } from '../cluster-hosts.ts';
+import { isPodNetwork, lacksCapability } from '../cluster-hosts.ts';
 import type { ClusterHosts } from '../cluster-hosts.ts';
 import { egressHostsOf } from '../egress-via.ts';
 import type { NetworkSpec } from '../interface.ts';
@@ -32,11 +30,10 @@ export function checkEgressHosts(
   if (!optionOf(network, 'masquerade'))
     refuse('it has masquerade=false, and an egress host needs NAT', 'Use a network without that option.');
 
-  const names = hosts.names();
-  const isNode = (host: string): boolean => ((hosts.capabilitiesOf(host) ?? 0) & CAPABILITY.node) !== 0;
-  if (network.name === POD_NETWORK && names.some(isNode))
+  if (isPodNetwork(network.name, hosts))
     refuse("ClusterIPs need the kernel of a pod's own Node", 'Use a network other than that of the pods.');
 
+  const names = hosts.names();
   const unknown = named.find((host) => !names.includes(host));
   if (unknown !== undefined)
     refuse(

@@ -53,6 +53,7 @@ function setUp(networks: readonly MeshNetwork[], remote: readonly MeshNetwork[] 
         waits.duringBind();
         record();
       },
+      checkMeshPorts: () => Promise.resolve(),
       sync: () => Promise.resolve(),
     },
   });

@@ -24,6 +24,7 @@ import type { KeyringCommands } from '../../../../agent/cluster/keyring/api.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from '../../../../agent/overlay/networks/commands/api.ts';
 import type { NetworkCommands } from '../../../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../../../agent/overlay/networks/schemas.ts';
+import { definitionsApi } from '../../../../agent/commands/definitions-api.ts';
 import { portsApi, portsRoutes, servicePortRoutes } from '../../../../agent/overlay/ports/api.ts';
 import { removalRoutes } from '../../../../agent/overlay/removal/api.ts';
 import { configApi } from '../../../../agent/run/config-api.ts';
@@ -94,6 +95,8 @@ interface FakeKeys {
 }
 
 /** The routes of all features, answered by a view. */
+const SETTINGS = { name: 'blue', vni: 7, mtu: 1450, encrypted: false, internal: false, labels: {} };
+
 export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
   const networks: NetworkCommands = {
     examine: async (network) => network,
@@ -142,6 +145,13 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
   return [
     ...statusRoutes(view),
     ...networkRoutes(networks),
+    route(definitionsApi.list, () => [
+      { ...SETTINGS, id: '1', origin: 'command' as const, chosen: [], hasConflict: false },
+    ]),
+    route(definitionsApi.create, () => knownNetwork(networks, 'overlay')),
+    route(definitionsApi.previewCreation, () => SETTINGS),
+    route(definitionsApi.previewUpdate, () => SETTINGS),
+    route(definitionsApi.previewRemoval, () => ({ warnings: [] })),
     ...fdbRoutes({ entries: (network) => view.fdb(network) }, nameOf),
     ...services.routes,
     route(mirrorApi.cleanUp, () => ({ removed: ['blue'], inUse: ['red'] })),
@@ -194,7 +204,11 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     }),
     ...removalRoutes({ remove: (node) => view.revoke({ node }), progress: () => ({ ranges: [] }) }),
     ...portsRoutes({ list: () => [], servicePorts: () => [], claim: async () => [] }),
-    ...servicePortRoutes({ publish: async () => ({ changed: new Set() }), unpublish: async () => undefined }),
+    ...servicePortRoutes({
+      publish: async () => ({ changed: new Set() }),
+      checkFree: async () => undefined,
+      unpublish: async () => undefined,
+    }),
     route(portsApi.check, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
     ...pluginRoutes(async () => ({ exitCode: 0 })),
