@@ -55,6 +55,10 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
     leave: async (context) => (await import('./cluster/enrolment/cli/leave.ts')).leaveCommand(context),
     'claim-state': async (context) => (await import('./run/clones/claim.ts')).claimStateCommand(context),
   },
+  "Keep the cluster's set-up in a file:": {
+    apply: async (context) => (await import('./cluster-file/cli.ts')).applyCommand(context),
+    export: async (context) => (await import('./cluster-file/cli.ts')).exportCommand(context),
+  },
   'Control who may talk to whom:': {
     flows: async (context) => (await import('./inspect/flows/cli/flows.ts')).flowsCommand(context),
     policy: async (context) => (await import('./inspect/flows/cli/policy.ts')).policyCommand(context),

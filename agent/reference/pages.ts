@@ -5,7 +5,9 @@
 import { readFileSync } from 'node:fs';
 import { openApiDocument } from '../platform/api/openapi.ts';
 import { PROGRAM_ROOT } from '../platform/base/program-root.ts';
+import { jsonText } from '../platform/cli/output.ts';
 import { renderReference } from '../platform/config/reference.ts';
+import { jsonSchema } from '../cluster-file/schema.ts';
 import { ROUTE_SPECS } from '../run/routes.ts';
 import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
@@ -28,7 +30,8 @@ export async function renderPages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/findings.md', page(findingsPage())],
     ['docs/reference/drop-reasons.md', page(dropReasonsPage(reasons))],
     ['agent/platform/base/findings/drop-reasons.ts', dropReasonsModule(reasons)],
-    ['agent/platform/api/openapi.json', `${JSON.stringify(openApiDocument(ROUTE_SPECS), null, 2)}\n`],
+    ['agent/platform/api/openapi.json', jsonText(openApiDocument(ROUTE_SPECS))],
+    ['docs/reference/cluster-file.schema.json', jsonText(jsonSchema())],
     ['packaging/overlayd.yaml', renderReference()],
   ]);
 }

@@ -29,6 +29,7 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/config\/advertise\./, 'init'],
   [/api\/client\.|doctor\/absent-daemon\./, 'status'],
   [/^agent\/demo\//, 'demo'],
+  [/^agent\/cluster-file\//, 'apply'],
   [/plugins\/installation\./, 'plugins install'],
 ];
 

@@ -27,6 +27,7 @@ const QUICK_PACKAGES: Packages = {
 
 const ALL_PACKAGES: Packages = {
   ...QUICK_PACKAGES,
+  'ansible-playbook': 'ansible-core',
   busybox: 'busybox-static',
   capsh: 'libcap2-bin',
   cc: 'gcc',
@@ -148,7 +149,7 @@ const RUNTIMES = [
     what: 'OpenSSH',
     files: /^test\/soak\/cluster-guide\./,
     script: 'unpack-packages.sh',
-    args: ['openssh-client', 'openssh-server', 'jq'],
+    args: ['openssh-client', 'openssh-server'],
   },
   {
     name: 'wireguard',

@@ -177,10 +177,7 @@ async function startSsh(hosts: readonly SystemdHost[], servers: readonly Systemd
     await shell(host, 'rm -rf /root/.ssh && mkdir -m 700 /root/.ssh');
     for (const [name, text] of Object.entries(files))
       writeFileSync(host.path(`/root/.ssh/${name}`), text, { mode: 0o600 });
-    for (const name of ['ssh', 'jq'])
-      writeFileSync(host.path(`/usr/local/bin/${name}`), `#!/bin/sh\nexec ${TOOLS}/${name} "$@"\n`, {
-        mode: 0o755,
-      });
+    writeFileSync(host.path('/usr/local/bin/ssh'), `#!/bin/sh\nexec ${TOOLS}/ssh "$@"\n`, { mode: 0o755 });
   }
   for (const server of servers)
     await shell(
@@ -250,18 +247,6 @@ rootTest('the procedures of the guide keep a cluster with hosts at home working'
   await cluster.follow('Enlarge a network', byPrompt);
   t.match(await shell(cluster.server, 'overlayd networks inspect web'), '10.80.0.0/16');
   await cluster.check('after the enlargement', 'third');
-
-  writeFileSync(
-    join(home.directory, 'rules.yaml'),
-    'services:\n  db:\n    labels:\n      overlayd.allow: host:5432\n',
-  );
-  for (const changed of [true, false]) {
-    const outputs = await cluster.follow('Automate', byPrompt);
-    t.strictSame(
-      outputs.join('').match(/^(true|false|null)$/gm),
-      Array.from({ length: 4 }, () => `${changed}`),
-    );
-  }
 
   await cluster.reinstall(cluster.spare, 'b');
   await shell(cluster.spare, `overlayd join ${await shell(cluster.server, 'overlayd invite -q')}`);

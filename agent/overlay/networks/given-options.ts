@@ -72,7 +72,7 @@ export function parseOption<K extends OptionKey>(key: K, text: string, code = 'O
 }
 
 /** An option without a value, such as `--opt encrypted`, arrives as an empty string. */
-function truthOf(value: string): boolean | undefined {
+export function truthOf(value: string): boolean | undefined {
   if (['', 'true', '1', 'yes'].includes(value.toLowerCase())) return true;
   return ['false', '0', 'no'].includes(value.toLowerCase()) ? false : undefined;
 }

@@ -3,11 +3,13 @@
  * labels to the plugin, but drops its options. An unknown label with this prefix is an error, so that a typo
  * is not ignored.
  */
+import { withoutLabels } from '../../../proto/networks/change-times.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
 import { OPTION_NAMES, readOptions } from './given-options.ts';
 import type { NetworkOptions } from './given-options.ts';
 import { RESERVED_GATEWAY_LABEL } from './host-gateway.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS } from './options.ts';
 import type { Labels } from './options.ts';
 
 const PREFIX = 'overlayd.';
@@ -24,7 +26,7 @@ export function withLabelOptions<T extends object>(options: T, labels: Labels): 
   const merged: Record<string, unknown> = { ...(options as object) };
   for (const [label, text] of Object.entries(labels)) {
     if (!label.startsWith(PREFIX) || OWN_LABELS.has(label)) continue;
-    if (!OPTION_LABELS.includes(label))
+    if (!isKnownLabel(label))
       throw invalid(
         `unknown label ${label}${didYouMean(label, OPTION_LABELS)}`,
         `Valid labels: ${OPTION_LABELS.join(', ')}.`,
@@ -44,6 +46,17 @@ export function withLabelOptions<T extends object>(options: T, labels: Labels): 
 /** The labels that are not options. */
 export function plainLabels(labels: Labels): Labels {
   return Object.fromEntries(Object.entries(labels).filter(([label]) => !OPTION_LABELS.includes(label)));
+}
+
+/** Like `plainLabels`, but also without the other names of options. */
+export function userLabels(labels: Labels): Labels {
+  const aliases = OPTION_KEYS.flatMap((key) => NETWORK_OPTIONS[key].alias ?? []);
+  return withoutLabels(plainLabels(labels), aliases);
+}
+
+/** False for a label with overlayd's prefix that a request for a network must not have. */
+export function isKnownLabel(label: string): boolean {
+  return !label.startsWith(PREFIX) || OWN_LABELS.has(label) || OPTION_LABELS.includes(label);
 }
 
 function readLabel(label: string, text: string): NetworkOptions {

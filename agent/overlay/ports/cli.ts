@@ -92,7 +92,8 @@ export function claimCommand(context: CliContext): Command {
     });
 }
 
-function readMapping(text: string, needsBoth: boolean): Mapping {
+/** Throws OverlaydError. */
+export function readMapping(text: string, needsBoth: boolean): Mapping {
   const [, left, right = ''] = /^(?:([\d-]+):)?(.*)$/.exec(text) ?? [];
   const [host, container] = [parsePortRange(left ?? right), parsePortRange(right)];
   const invalid = (why: string): OverlaydError =>

@@ -1,5 +1,6 @@
 /** For the `services` commands: asks which hosts do not open some mesh ports, and formats the result. */
 import { getOrInsert } from '../../../proto/maps.ts';
+import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { withClient } from '../../platform/cli/client-command.ts';
@@ -14,13 +15,16 @@ const ALL_HOSTS = '*';
 
 /** Asks all hosts about mesh ports. The caller has done its work, so a failure only makes them unknown. */
 export function checkMeshPorts(socket: ClientOptions['socket'], ports: string[]): Promise<MeshPortCheck> {
-  return withClient(socket, (client) => client.ask(portsApi.check, { body: { ports } })).catch(
-    (error: unknown) => {
-      if (!(error instanceof OverlaydError)) throw error;
-      const reason = error.code === 'OVL_NO_SUCH_ROUTE' ? 'older-version' : 'no-answer';
-      return { closed: [], unknown: [{ host: ALL_HOSTS, reason }] };
-    },
-  );
+  return withClient(socket, (client) => askAboutMeshPorts(client, ports));
+}
+
+/** Like `checkMeshPorts`, for a command that has a client already. */
+export function askAboutMeshPorts(client: Pick<ApiClient, 'ask'>, ports: string[]): Promise<MeshPortCheck> {
+  return client.ask(portsApi.check, { body: { ports } }).catch((error: unknown) => {
+    if (!(error instanceof OverlaydError)) throw error;
+    const reason = error.code === 'OVL_NO_SUCH_ROUTE' ? 'older-version' : 'no-answer';
+    return { closed: [], unknown: [{ host: ALL_HOSTS, reason }] };
+  });
 }
 
 /** The JSON fields of a mesh port or range that name the hosts on which it is closed, or may be. */

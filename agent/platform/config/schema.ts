@@ -28,7 +28,7 @@ export const VNI_MAX = 2 ** 24 - 1;
  * RFC 791 requires 68 bytes on every IPv4 link. The maximum is what fits one UDP datagram after VXLAN and
  * Ethernet headers.
  */
-const MTU_MIN = 68;
+export const MTU_MIN = 68;
 export const MTU_MAX = 65535 - 50;
 
 /**

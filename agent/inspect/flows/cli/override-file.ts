@@ -96,7 +96,7 @@ export function reviewedBy(text: string): RulesRequest['reviewed'] {
   return first && last ? { first, last } : undefined;
 }
 
-function servicesOf(entries: readonly StoredEntry[]): Map<string, object> {
+export function servicesOf(entries: readonly StoredEntry[]): Map<string, object> {
   return new Map(
     entries.map((entry) => {
       const labels = POLICY_LISTS.flatMap((list) =>

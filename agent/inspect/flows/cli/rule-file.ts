@@ -16,6 +16,7 @@ import {
 } from '../../../../proto/policy/rules.ts';
 import type { PolicyText } from '../../../../proto/policy/rules.ts';
 import { ENTRIES_MAX } from '../../../platform/api/input.ts';
+import { printable } from '../../../platform/cli/output.ts';
 import { didYouMean, nearest } from '../../../platform/config/nearest.ts';
 import { CONTAINER_LABELS } from '../../../overlay/endpoints/label-keys.ts';
 import type { RulesRequest, StoredEntry } from '../schemas.ts';
@@ -66,6 +67,11 @@ export function parseRuleFile(text: string, source: string, warnings: string[] =
   };
 }
 
+/** Reads a mapping in another file that is like the `services` of a rule file. Throws OverlaydError. */
+export function parseServices(yaml: YamlFile, services: Field, warnings: string[]): StoredEntry[] {
+  return new RuleFile(yaml, warnings).readServices(services);
+}
+
 class RuleFile {
   readonly #yaml: YamlFile;
   readonly #warnings: string[];
@@ -102,6 +108,17 @@ class RuleFile {
       ...(!isGenerated && { services: services.map(({ key }) => key) }),
       ...(fileProject !== undefined && { fileProject }),
     };
+  }
+
+  /** Unlike in a Compose file, each of these services exists only for its rules. */
+  readServices(section: Field): StoredEntry[] {
+    const services = this.#filled(section);
+    const entries = this.#entries(services);
+    if (entries.length === services.length) return entries;
+
+    const { key, at } = services.find((service) => this.#entries([service]).length === 0)!;
+    const hint = `Write its rules as in ${key}: { labels: { overlayd.allow: 'web:80' } }, or remove it.`;
+    throw this.#yaml.error(at, `${quote(key)} has no policy label`, printable(hint));
   }
 
   #checkSection(section: Field): void {

@@ -1,15 +1,12 @@
 /** `overlayd policy apply`, `show` and `rm`: the rules that are stored with a network. */
-import { createReadStream } from 'node:fs';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { OverlaydError } from '../../../platform/base/errors.ts';
-import { reasonOf } from '../../../platform/base/reason.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
+import { readInputFile } from '../../../platform/cli/input-file.ts';
 import { ifEmpty, noResults } from '../../../platform/cli/no-match.ts';
-import { printJson, printNotes, printable } from '../../../platform/cli/output.ts';
-import { decodeText } from '../../../platform/config/files/text.ts';
+import { printJson, printNotes } from '../../../platform/cli/output.ts';
 import { queryOf } from '../../listings/cli/listing.ts';
 import { rulesApi } from '../api.ts';
 import { printChange } from './change.ts';
@@ -24,7 +21,7 @@ interface ApplyFlags extends ChangeFlags {
   readonly ifUnchanged?: boolean;
 }
 
-const FILE_MAX_BYTES = 1 << 20;
+const RULES_INPUT = { code: 'OVL_RULES_INVALID', contents: 'rules', maxMiB: 1 };
 const DRY_RUN =
   'show what would change, which containers would open, and which logged flows would be denied; change nothing';
 
@@ -56,13 +53,9 @@ export function applyCommand(context: CliContext): Command {
     )
     .action(async (name: string, path: string, options: ApplyFlags) => {
       const { parseRuleFile } = await import('./rule-file.ts');
-      const source = path === '-' ? 'stdin' : path;
+      const { text, source } = await readInputFile(path, RULES_INPUT);
       const warnings: string[] = [];
-      const { services, fileProject, ...file } = parseRuleFile(
-        await readText(path, source),
-        source,
-        warnings,
-      );
+      const { services, fileProject, ...file } = parseRuleFile(text, source, warnings);
       const { dryRun, project, all = false, ifUnchanged } = options;
       const scope = project !== undefined ? { project, services } : all ? {} : { fileProject, services };
       const body = { ...file, ...scope, ifUnchanged, dryRun };
@@ -107,27 +100,4 @@ export function removeCommand(context: CliContext): Command {
       if (options.project !== undefined && change.changes.length === 0)
         printNotes(context, [noResults(`stored rules of project "${options.project}"`, { network: name })]);
     });
-}
-
-/** Counts while it reads, because a pipe has no size, and a device never ends. */
-async function readText(path: string, source: string): Promise<string> {
-  const refusal = (message: string, hint: string): OverlaydError =>
-    new OverlaydError('OVL_RULES_INVALID', printable(message), { hint, exitCode: 2 });
-  if (path === '-' && process.stdin.isTTY)
-    throw refusal('stdin is a terminal', 'Name a file, or pipe the rules into this command.');
-  const chunks: Buffer[] = [];
-  let size = 0;
-  try {
-    for await (const chunk of (path === '-'
-      ? process.stdin
-      : createReadStream(path)) as AsyncIterable<Buffer>) {
-      chunks.push(chunk);
-      size += chunk.length;
-      if (size > FILE_MAX_BYTES) break;
-    }
-  } catch (error) {
-    throw refusal(`cannot read ${source}: ${reasonOf(error)}`, 'Name a file of rules, or "-" for stdin.');
-  }
-  if (size <= FILE_MAX_BYTES) return decodeText(Buffer.concat(chunks));
-  throw refusal(`${source} is larger than the limit of 1 MiB`, 'Name a file that has only the rules.');
 }

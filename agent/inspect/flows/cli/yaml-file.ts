@@ -1,4 +1,7 @@
-/** Reads the YAML of a rule file as Compose does, with aliases and merge keys. Each error names its line. */
+/**
+ * Reads the YAML of a rule file or the cluster's file as Compose does, with aliases and merge keys.
+ * Each error names its line.
+ */
 import { LineCounter, isAlias, isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { quote } from '../../../../proto/policy/rules.ts';
@@ -19,6 +22,7 @@ const MERGES_MAX = 16;
 
 export class YamlFile {
   readonly #source: string;
+  readonly #code: string;
   readonly #raw: string;
   readonly #lines = new LineCounter();
   readonly #document: Document.Parsed;
@@ -26,8 +30,9 @@ export class YamlFile {
   #fieldCount = 0;
 
   /** `source` names the file in messages. Throws OverlaydError, as all methods do. */
-  constructor(text: string, source: string) {
+  constructor(text: string, source: string, code = 'OVL_RULES_INVALID') {
     this.#source = source;
+    this.#code = code;
     this.#raw = text;
     // In this schema every scalar is text, so `007` and `no` stay names.
     this.#document = parseYaml(text, { lineCounter: this.#lines, schema: 'failsafe' }, (offset, message) =>
@@ -109,11 +114,19 @@ export class YamlFile {
   }
 
   /** `at` is a node or an offset. */
-  error(at: unknown, message: string, hint: string): OverlaydError {
+  lineOf(at: unknown): number {
     const offset = typeof at === 'number' ? at : (isNode(at) && at.range?.[0]) || 0;
-    const line = Math.max(1, this.#lines.linePos(offset).line);
+    return Math.max(1, this.#lines.linePos(offset).line);
+  }
+
+  /** `at` is a node or an offset. */
+  error(at: unknown, message: string, hint: string): OverlaydError {
+    return this.errorInLine(this.lineOf(at), message, hint);
+  }
+
+  errorInLine(line: number, message: string, hint: string): OverlaydError {
     const text = printable(`${this.#source}, line ${line}: ${message}`);
-    return new OverlaydError('OVL_RULES_INVALID', text, {
+    return new OverlaydError(this.#code, text, {
       hint: `${hint} Nothing was changed.`,
       exitCode: 2,
     });

@@ -24,6 +24,7 @@ void tap.test('help of every verb, examples first', async (t) => {
   t.strictSame(groups.slice(2), [
     ['Everyday', 'status networks containers services compose peers doctor'],
     ['Add and remove hosts', 'init invite join leave claim-state'],
+    ["Keep the cluster's set-up in a file", 'apply export'],
     ['Control who may talk to whom', 'flows policy'],
     ['Find a fault', 'explain ping capture fdb'],
     ['Connect containers', 'attach detach cni-config plugins docker-command docker-cleanup'],

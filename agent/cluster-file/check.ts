@@ -1,0 +1,277 @@
+/**
+ * Finds out whether the daemon would accept every step of a plan, before the first one runs. The daemon
+ * answers with the code that makes the changes, so the checks here cover only what depends on other steps.
+ */
+import { getOrInsert } from '../../proto/maps.ts';
+import { isEnforcing } from '../../proto/policy/compile.ts';
+import { OverlaydError } from '../platform/base/errors.ts';
+import { listed } from '../platform/base/findings/limits.ts';
+import { EXIT } from '../platform/cli/context.ts';
+import { printable } from '../platform/cli/output.ts';
+import { gatewayObstacle } from '../overlay/networks/host-gateway.ts';
+import { NETWORK_OPTIONS, optionOf } from '../overlay/networks/options.ts';
+import type { NetworkUpdate } from '../overlay/networks/options.ts';
+import { portsApi } from '../overlay/ports/api.ts';
+import { keyOfPort } from '../overlay/ports/mesh-ports.ts';
+import { portText } from '../inspect/flows/advice.ts';
+import { rulesApi } from '../inspect/flows/api.ts';
+import { entryJson } from '../inspect/flows/entries.ts';
+import { changesOf } from '../inspect/flows/rule-changes.ts';
+import { modeOffWarning } from '../inspect/flows/rule-warnings.ts';
+import type { RulesChange } from '../inspect/flows/schemas.ts';
+import { definitionsApi } from '../commands/definitions-api.ts';
+import { refuseConflict } from './cluster.ts';
+import type { Api, ClusterNetwork } from './cluster.ts';
+import type { Difference } from './difference.ts';
+import type { ServicePort } from './model.ts';
+import { asPreview } from './plan.ts';
+import type { Plan, PlannedTransition } from './plan.ts';
+import { refusing } from './refusal.ts';
+import { lacksOutboundBridge, rulesUnderFormerMode } from './rule-bridge.ts';
+import { pausesRouting, policiesOf, portBatches } from './steps.ts';
+
+const FLOWS_SHOWN = 5;
+
+/** Resolves to warnings about the changes. Rejects with OverlaydError. */
+export async function checkPlan(api: Api, plan: Plan): Promise<string[]> {
+  const checker = new Checker(api, plan);
+  await checker.run();
+  return checker.warnings;
+}
+
+class Checker {
+  readonly warnings: string[] = [];
+  readonly #api: Api;
+  readonly #plan: Plan;
+  readonly #freedPorts: ReadonlySet<string>;
+
+  constructor(api: Api, plan: Plan) {
+    this.#api = api;
+    this.#plan = plan;
+    this.#freedPorts = freedPorts(plan);
+  }
+
+  async run(): Promise<void> {
+    const { file, cluster, differences, removals, transitions } = this.#plan;
+    const hasChanges = differences.some(({ action }) => action !== 'keep');
+    if (cluster.isWorker && hasChanges) throw notAdministrator();
+    if (file.networks.length === 0 && hasChanges) await refusing(file, undefined, refuseEmptyPruning);
+
+    for (const network of removals) await refusing(file, undefined, () => this.#checkRemoval(network));
+    for (const transition of transitions) await this.#checkNetwork(transition);
+  }
+
+  async #checkRemoval({ settings }: ClusterNetwork): Promise<void> {
+    const { id, name } = settings;
+    refuseConflict(settings);
+
+    try {
+      const { warnings } = await this.#api.ask(definitionsApi.previewRemoval, { parameters: { name: id } });
+      this.warnings.push(...warnings);
+    } catch (error) {
+      if (!(error instanceof OverlaydError) || error.code !== 'OVL_NETWORK_IN_USE') throw error;
+      throw new OverlaydError(
+        error.code,
+        `--prune cannot remove a network that is needed: ${error.message}`,
+        {
+          hint: `Add the network to the file, or end its use on these hosts. "overlayd networks rm ${name} --force" disconnects its containers.`,
+          details: error.details,
+        },
+      );
+    }
+  }
+
+  async #checkNetwork(transition: PlannedTransition): Promise<void> {
+    const { network, wanted, change, creation } = transition;
+    const at = <T>(key: string | undefined, check: () => T | Promise<T>): Promise<T> =>
+      refusing(this.#plan.file, wanted?.lineOf(key), check);
+
+    const present = this.#plan.cluster.networks.find(({ settings }) => settings.name === network);
+    const isCompared = wanted !== undefined || change.differences.some(({ action }) => action !== 'keep');
+    if (present !== undefined && isCompared) await at(undefined, () => refuseConflict(present.settings));
+
+    const fixed = change.differences.find(({ action }) => action === 'refuse');
+    if (fixed !== undefined)
+      await at(fixed.kind === 'label' ? 'labels' : fixed.name, () => refuseFixed(fixed));
+
+    if (creation?.entries !== undefined) {
+      const body = asPreview(creation, this.#plan);
+      await at('rules', () => this.#api.ask(definitionsApi.previewCreation, { body }));
+    }
+    if (creation === undefined) {
+      await at('options', () => this.#checkOptions(transition));
+      await at('encrypted', () => this.#checkEncryption(transition));
+      await at('rules', () => this.#checkRules(transition));
+    }
+    await at(NETWORK_OPTIONS.egressVia.name, () => checkEgressChange(transition));
+    await at('publish', () => checkGateway(transition));
+    await this.#checkPorts(transition);
+
+    const { mode, entries } = policiesOf(transition).after;
+    if (mode === 'off' && entries.length > 0 && wanted !== undefined)
+      this.warnings.push(
+        `network "${network}" has the policy mode off, so it ignores its rules. Add "policy: audit" to its options.`,
+      );
+  }
+
+  async #checkOptions({ reference: name, change }: PlannedTransition): Promise<void> {
+    const body = change.options as NetworkUpdate;
+    if (Object.keys(body).length > 0)
+      await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body });
+  }
+
+  async #checkEncryption(transition: PlannedTransition): Promise<void> {
+    const { network, reference: name, wanted, change } = transition;
+    if (!change.encrypts) return;
+
+    // The next run would not know that an interrupted one has paused the routing.
+    if (pausesRouting(transition) && wanted?.options.routed === undefined) {
+      const message = `network "${network}" is routed, and its encryption changes the networks that it reaches`;
+      throw new OverlaydError('OVL_ENCRYPTION_OBSTACLE', message, {
+        hint: 'Add "routed: true" or "routed: false" to its options.',
+      });
+    }
+
+    // The daemon refuses to cut the routes to networks that stay unencrypted.
+    const routed = pausesRouting(transition) && this.#keepsUnencryptedRoutes();
+    const body = { encrypted: true, routed } as const;
+    const { mtu } = await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body });
+
+    const wantedMtu = wanted?.settings.mtu ?? mtu;
+    if (wantedMtu === mtu) return;
+    throw new OverlaydError(
+      'OVL_ENCRYPTION_OBSTACLE',
+      `encryption lowers the MTU of network "${network}" to ${mtu}`,
+      {
+        hint: 'Remove the key "mtu".',
+      },
+    );
+  }
+
+  /** Whether a network that is routed now will be routed and unencrypted afterwards. */
+  #keepsUnencryptedRoutes(): boolean {
+    const { cluster, removals, transitions } = this.#plan;
+
+    return cluster.networks.some((network) => {
+      const { settings } = network;
+      const change = transitions.find((each) => each.network === settings.name)?.change;
+      const isLeft =
+        removals.includes(network) || change?.encrypts === true || change?.options.routed === false;
+      return !isLeft && !settings.encrypted && optionOf(settings, 'routed');
+    });
+  }
+
+  async #checkRules(transition: PlannedTransition): Promise<void> {
+    const { network, reference: name } = transition;
+    const { before, after } = policiesOf(transition);
+    const beginsToDeny = before.mode === 'audit' && after.mode === 'deny';
+    if (changesOf(before.entries, after.entries).length === 0 && !beginsToDeny) return;
+
+    const entries = rulesUnderFormerMode(before, after).map(entryJson);
+    const body = { entries, reviewed: 'none', dryRun: true } as const;
+    const { warnings, denied } = await this.#api.ask(rulesApi.apply, { parameters: { name }, body });
+    this.warnings.push(...ruleWarningsOf(network, warnings));
+
+    // The daemon judges the logged flows by the present mode, and those of the mode audit as with deny.
+    if (beginsToDeny) this.#warnOfFlows(network, denied);
+    else if (isEnforcing(before.mode) && isEnforcing(after.mode))
+      this.#warnOfFlows(
+        network,
+        denied.filter(({ isAllowedNow }) => isAllowedNow),
+      );
+  }
+
+  #warnOfFlows(network: string, denied: RulesChange['denied']): void {
+    const texts = denied.map(
+      ({ flow }) => `${flow.from.name} > ${flow.to.dnsName ?? flow.to.name} ${portText(flow)}`,
+    );
+    if (texts.length === 0) return;
+
+    const shown = listed([...new Set(texts)], FLOWS_SHOWN);
+    this.warnings.push(`network "${network}": the change denies logged flows that pass now: ${shown}.`);
+  }
+
+  /** The daemon does not know that the plan frees some ports, so it is not asked about those. */
+  async #checkPorts({ reference, wanted, change }: PlannedTransition): Promise<void> {
+    const opened = new Set(change.openedPorts);
+    const ports =
+      wanted?.ports.filter((port) => opened.has(port) && !this.#freedPorts.has(keyOfPort(port))) ?? [];
+
+    const byLine = new Map<number, ServicePort[]>();
+    for (const port of ports) getOrInsert(byLine, port.line, () => []).push(port);
+
+    for (const [line, inLine] of byLine)
+      for (const { service: name, ports: some } of portBatches(inLine))
+        await refusing(this.#plan.file, line, () =>
+          this.#api.ask(portsApi.previewPublish, {
+            parameters: { name },
+            body: { network: reference, ports: some },
+          }),
+        );
+  }
+}
+
+function freedPorts({ removals, transitions }: Plan): Set<string> {
+  const closed = [
+    ...removals.flatMap(({ ports }) => ports),
+    ...transitions.flatMap(({ change }) => change.closedPorts),
+  ];
+  return new Set(closed.map(keyOfPort));
+}
+
+/** The daemon's advice for the mode off names a command, and the mode may be about to change. */
+export function ruleWarningsOf(network: string, warnings: readonly string[]): string[] {
+  return warnings
+    .filter((warning) => warning !== modeOffWarning(network))
+    .map((warning) => `network "${network}": ${warning}`);
+}
+
+function checkEgressChange(transition: PlannedTransition): void {
+  const { before, after } = policiesOf(transition);
+  if (transition.change.options.egressVia === undefined || !lacksOutboundBridge(before, after)) return;
+
+  const message = `the egress hosts and the groups of network "${transition.network}" cannot change in one run, because traffic could leave on a path that neither version allows`;
+  throw new OverlaydError('OVL_EGRESS_OBSTACLE', message, {
+    hint: 'Apply a file with one of the two changes first, and then this file.',
+  });
+}
+
+function checkGateway({ network, before, change }: PlannedTransition): void {
+  const obstacle = gatewayObstacle(before.settings);
+  if (obstacle === undefined || change.openedPorts.length === 0) return;
+
+  const message = `a mesh port needs the hosts as the gateway, but network "${network}" ${obstacle}`;
+  throw new OverlaydError('OVL_MESH', message, {
+    hint: 'Publish the port on another network, and connect its containers to that one as well.',
+  });
+}
+
+function refuseFixed({ network, kind, name, before, after }: Difference): never {
+  const subject = `${kind === 'label' ? 'the label ' : ''}"${name}"`;
+  const message =
+    after === undefined
+      ? `network "${network}" has "${name}: ${before}", which --prune cannot remove`
+      : `${subject} of network "${network}" is ${before}, and cannot change to ${after}`;
+
+  throw new OverlaydError('OVL_NETWORK_EXISTS', printable(message), {
+    hint: `Make the file match the network, as "overlayd export" prints it. Or remove the network's containers, run "overlayd networks rm ${network}", and apply the file again.`,
+  });
+}
+
+/** A template without its variables produces such a file. */
+function refuseEmptyPruning(): never {
+  throw new OverlaydError(
+    'OVL_FILE_INVALID',
+    'the file names no network, so --prune would remove everything',
+    {
+      hint: 'If that is intended, name the networks to "overlayd networks rm NETWORK".',
+    },
+  );
+}
+
+function notAdministrator(): OverlaydError {
+  return new OverlaydError('OVL_NOT_ADMIN', 'this host is a worker, so it cannot change the cluster', {
+    hint: 'Run this command on an administrator. "overlayd peers" shows the roles.',
+    exitCode: EXIT.notPermitted,
+  });
+}
