@@ -243,6 +243,8 @@ export type BackendChange =
       readonly port: number;
       /** A draining backend keeps its connections but gets no new ones. */
       readonly isDraining: boolean;
+      /** A spare backend gets new connections only if no other one takes them. */
+      readonly isSpare?: boolean;
     }
   /** Removing a backend ends its connections. */
   | { readonly op: 'backend-del'; readonly service: number; readonly backend: number };

@@ -216,8 +216,8 @@ const serviceRows: RowKind<'service-put' | 'service-del'> = {
 /** Backend rows: the containers over which a service's connections are load-balanced. */
 const backendRows: RowKind<'backend-put' | 'backend-del'> = {
   encode: {
-    'backend-put': ({ service, backend, network, ip, port, isDraining }, code) => {
-      const flags = isDraining ? code('BACKEND_DRAINING') : 0;
+    'backend-put': ({ service, backend, network, ip, port, isDraining, isSpare }, code) => {
+      const flags = (isDraining ? code('BACKEND_DRAINING') : 0) | (isSpare ? code('BACKEND_SPARE') : 0);
       return { op: code('OP_BACKEND_PUT'), flags, a: service, b: backend, c: network, d: port, ip };
     },
     'backend-del': ({ service, backend }, code) => ({ op: code('OP_BACKEND_DEL'), a: service, b: backend }),
