@@ -329,6 +329,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Repeat the command that created the token, and join with the new one; see [the errors of `join`](../reference/hosts.md#when-a-host-cannot-join).',
       ],
       [
+        'The host was reinstalled with `init`, and has created a second cluster (findings `keyring` and `membership`).',
+        '[Bring that host back](cluster.md#if-the-host-has-created-a-second-cluster). Do not move the others to its cluster.',
+      ],
+      [
         'The host was removed, or is in another cluster.',
         'Run `overlayd leave --forget` on it, and join with a new token.',
       ],

@@ -35,6 +35,7 @@ import {
 } from './refusals.ts';
 import { roleOf, shortId } from './schemas.ts';
 import type { ClusterChange, ClusterInfo } from './schemas.ts';
+import { otherClusterFix } from './second-cluster.ts';
 import { waitUntil } from './wait.ts';
 
 /** Longer than one attempt at an issuer takes. */
@@ -214,12 +215,19 @@ export class ClusterControl implements ClusterCommands {
   }
 
   async join(token: string, advertiseAddr?: string): Promise<ClusterChange> {
-    const { node, gossip } = this.#parts;
+    const { node, gossip, self } = this.#parts;
     const { cluster, addresses } = readToken(token);
     this.#checkIdle();
     if (node.cluster === undefined) this.checkAlone('join');
-    else if (shortId(node.cluster.id) !== cluster)
-      throw otherCluster(shortId(node.cluster.id), cluster, lacksServer(gossip.swim));
+    else if (shortId(node.cluster.id) !== cluster) {
+      const fix = otherClusterFix(
+        node,
+        self,
+        token,
+        'stop its containers, run "overlayd leave --forget" here, and join again.',
+      );
+      throw otherCluster(shortId(node.cluster.id), cluster, fix, lacksServer(gossip.swim));
+    }
 
     const wasMember = this.isMember;
     const joinedBefore = this.#joinedThrough;

@@ -51,6 +51,7 @@ import { Roles } from './roles.ts';
 import type { GrantableNetwork } from './roles.ts';
 import type { ClusterInfo, NewInvitation } from './schemas.ts';
 import type { ClusterStart } from './start.ts';
+import { checkLoneFounder } from './second-cluster.ts';
 import { TokenFindings } from './token-findings.ts';
 
 const REPORT_SECONDS = 2;
@@ -181,7 +182,8 @@ export class ClusterFeature implements Feature {
       this.close();
       throw error;
     }
-    for (const { what, cure } of checkConfiguredToken(node, config.token)) log.warn({}, `${what}. ${cure}`);
+    for (const { what, cure } of checkConfiguredToken(node, config.nodeName, config.token))
+      log.warn({}, `${what}. ${cure}`);
     this.#wake();
   }
 
@@ -238,8 +240,10 @@ export class ClusterFeature implements Feature {
   }
 
   async findings(): Promise<Finding[]> {
+    const { nodeName, isInit } = this.#options.config;
     return [
-      ...checkMembership(this.node, this.#options.config.nodeName, this.#token),
+      ...checkMembership(this.node, nodeName, this.#token),
+      ...checkLoneFounder(this.node, nodeName, isInit),
       ...checkCopiedMembership(this.control.copiedFrom),
       ...checkWorkerName(this.control.workerName),
       ...checkHistory(this.node),

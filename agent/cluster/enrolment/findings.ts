@@ -10,11 +10,12 @@ import { identityFingerprint } from '../identity/identity-names.ts';
 import { ANY_INVITE, NEW_TOKEN, anyReplacement, inviteWith } from '../../platform/base/invite-advice.ts';
 import { copiedStateFix, describeJoin, newTokenFix, refusalText } from './refusals.ts';
 import { shortId } from './schemas.ts';
+import { otherClusterFix } from './second-cluster.ts';
 import { renamedWorker } from './summary.ts';
 
 type Node = Pick<
   EnrolmentNode,
-  'joining' | 'cluster' | 'droppedHosts' | 'disputes' | 'members' | 'phase' | 'isEphemeral'
+  'joining' | 'cluster' | 'droppedHosts' | 'disputes' | 'members' | 'phase' | 'isEphemeral' | 'addressOf'
 >;
 
 /** For a finding which shows that this host is no member. A revocation of this host explains more. */
@@ -43,7 +44,7 @@ export function checkMembership(node: Node, self: string, token: string | undefi
   });
   return [
     ...checkJoining(node, self),
-    ...checkConfiguredToken(node, token),
+    ...checkConfiguredToken(node, self, token),
     ...limited(dropped),
     ...limited(node.disputes().map((dispute) => disputeFinding(dispute, self, node.isEphemeral))),
   ];
@@ -71,9 +72,11 @@ function checkJoining({ joining }: Node, self: string): Finding[] {
 }
 
 export function checkConfiguredToken(
-  { cluster }: Pick<Node, 'cluster'>,
+  node: Pick<Node, 'cluster' | 'members' | 'addressOf'>,
+  self: string,
   token: string | undefined,
 ): Finding[] {
+  const { cluster } = node;
   if (cluster === undefined || token === undefined) return [];
   const [own, other] = [shortId(cluster.id), readToken(token).cluster];
   if (own === other) return [];
@@ -82,7 +85,7 @@ export function checkConfiguredToken(
       check: 'membership',
       severity: 'warn',
       what: `the token in the option "join" is for cluster ${other}, but this host is a member of cluster ${own}`,
-      cure: 'Remove the token. To move this host to that cluster, run "overlayd leave --forget" and restart overlayd.',
+      cure: `Remove the token. ${otherClusterFix(node, self, token, 'keep the token, run "overlayd leave --forget" here, and restart overlayd.')}`,
     },
   ];
 }

@@ -47,9 +47,9 @@ export function checkNoPeers(peers: readonly string[], command: 'init' | 'join')
 }
 
 /** `lacksServer`: the token is probably from a new server on which the operator has run `init`. */
-export function otherCluster(own: string, ofToken: string, lacksServer = false): OverlaydError {
+export function otherCluster(own: string, ofToken: string, fix: string, lacksServer: boolean): OverlaydError {
   const message = `this host is a member of cluster ${own}, but the token is for cluster ${ofToken}`;
-  const hint = lacksServer ? `No member with a public address is up. ${NO_SERVER_FIX}` : FORGET;
+  const hint = lacksServer ? `No member with a public address is up. ${NO_SERVER_FIX}` : fix;
   return new OverlaydError('OVL_OTHER_CLUSTER', message, { hint });
 }
 

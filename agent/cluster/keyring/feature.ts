@@ -25,7 +25,7 @@ import { keyringRoutes } from './api.ts';
 import { checkIgnoredKeyring, checkKeyringFile, checkKeys } from './checks.ts';
 import { ClusterKeysControl } from './cluster-keys-control.ts';
 import type { GossipKeys } from './gossip-keys.ts';
-import { checkUndecryptable } from './key-mismatch.ts';
+import { checkEarlierCluster, checkUndecryptable } from './key-mismatch.ts';
 import { KeyringControl } from './keyring-control.ts';
 import { checkOpenCluster } from './open-cluster.ts';
 import type { GossipEncryption } from './schemas.ts';
@@ -115,17 +115,23 @@ export class KeyringFeature implements Feature {
   }
 
   findings(): Finding[] {
-    const { keys, swim, state } = this.#options;
+    const { keys } = this.#options;
     const { keyringFile } = this.#config;
     return [
       ...(keys.isClosed
         ? checkIgnoredKeyring(keyringFile)
         : [...checkOpenCluster(this.#config), ...checkKeyringFile(keyringFile)]),
-      ...checkUndecryptable(monotonicMs(), swim.undecryptableSenders(), state.bans(), keys.isClosed, (ip) =>
-        shownIp(swim, ip),
-      ),
+      ...this.#foreignGossip(),
       ...checkKeys(this.#control()?.list() ?? [], keys.isClosed),
     ];
+  }
+
+  #foreignGossip(): Finding[] {
+    const { config, keys, swim, state } = this.#options;
+    const [now, senders, revoked] = [monotonicMs(), swim.undecryptableSenders(), state.bans()];
+    const wasAlwaysAlone = this.#enrolment?.members().size === 1 && revoked.length === 0;
+    if (wasAlwaysAlone && !config.isKubernetes) return checkEarlierCluster(now, senders, config);
+    return checkUndecryptable(now, senders, revoked, keys.isClosed, (ip) => shownIp(swim, ip));
   }
 
   /** Reads the file again, even if its path is unchanged, and distributes new keys to the whole cluster. */

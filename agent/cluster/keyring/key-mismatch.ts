@@ -8,8 +8,9 @@ import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { someNames } from '../../platform/base/findings/limits.ts';
 import { aged } from '../../platform/base/findings/notices.ts';
-import { ANY_INVITE } from '../../platform/base/invite-advice.ts';
+import { ANY_INVITE, returnToEarlierCluster } from '../../platform/base/invite-advice.ts';
 import { setting } from '../../platform/base/setting.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
 
 export interface KeySource {
   readonly isEncrypted: boolean;
@@ -33,6 +34,28 @@ export function checkUndecryptable(
     return aged({ check: 'keyring', severity: 'warn', what, cure: fix, possibleCauses: CUT_OFF }, now - atMs);
   });
   return limited(findings);
+}
+
+/**
+ * Replaces `checkUndecryptable` on the only host that a closed cluster has ever had. The members of an
+ * earlier cluster keep calling the address of a host that was reinstalled.
+ */
+export function checkEarlierCluster(
+  now: number,
+  senders: ReadonlyMap<string, number>,
+  { nodeName, isInit }: Pick<RunConfig, 'nodeName' | 'isInit'>,
+): Finding[] {
+  if (senders.size === 0) return [];
+
+  const latestMs = Math.max(...senders.values());
+  const finding: Finding = {
+    check: 'keyring',
+    severity: 'warn',
+    what: `gossip from ${someNames([...senders.keys()])} cannot be decrypted, and this host is the only member of its cluster: this machine may belong to an earlier cluster`,
+    cure: `${returnToEarlierCluster(nodeName, isInit)} Only if the sender is a new host, give it a token from ${ANY_INVITE}.`,
+    possibleCauses: CUT_OFF,
+  };
+  return aged(finding, now - latestMs);
 }
 
 /** The name of the revoked host because of which this IP address is blocked. */

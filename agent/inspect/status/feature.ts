@@ -141,6 +141,7 @@ export class StatusFeature implements Feature {
         gossipPortOf: (name) => swim.member(name)?.addr.port,
         dataPort,
         fastPathPort,
+        isClosed: this.#options.cluster().access === 'closed',
         expectsPeers: join.length > 0,
         ownIps: new Set(rtnetlink.localIps()),
         outOfReach: await this.#outOfReach(peers),

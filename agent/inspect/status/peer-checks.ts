@@ -35,6 +35,8 @@ export interface PeerFacts {
   readonly gossipPortOf?: (name: string) => number | undefined;
   readonly dataPort: number;
   readonly fastPathPort: number;
+  /** The cluster admits hosts with tokens. */
+  readonly isClosed?: boolean;
   /** Seeds are configured, so other hosts are expected. */
   readonly expectsPeers: boolean;
   /** IP addresses of all interfaces of this machine. */
@@ -57,7 +59,8 @@ export function checkPeers(facts: PeerFacts): Finding[] {
     if (peer.state === 'dead') {
       if (facts.ownIps.has(peer.addr) && peer.behindRouter !== true) return [atOurAddress(peer)];
       const isAcross = (peer.behindRouter === true) !== isBehindRouter;
-      return [{ ...dead(peer), ...(isAcross && separation !== undefined && { cure: separation }) }];
+      if (isAcross && separation !== undefined) return [{ ...dead(peer), cure: separation }];
+      return [facts.isClosed === true ? deadMember(peer) : dead(peer)];
     }
     if (peer.state !== 'alive') return [];
     return [
@@ -145,6 +148,16 @@ const dead = ({ name, addr, downSince, behindRouter, routerPath }: Peer): Findin
   what: `${name} (${addr}) is down${downSince === undefined ? '' : ` since ${downSince}`}: it is stopped or cannot be reached`,
   cure: downSince === undefined ? 'Check that the host is up.' : downHostFix(name),
 });
+
+/** A reinstalled host runs, and still counts as down. */
+function deadMember(peer: Peer): Finding {
+  const finding = dead(peer);
+  if (peer.downSince === undefined) return finding;
+
+  const invite = `"overlayd invite --replace ${peer.name}${peer.role === 'worker' ? ' --worker' : ''}"`;
+  const reinstalled = `If it was reinstalled, keep this host in its cluster, and join ${peer.name} with a token from ${invite} on an administrator.`;
+  return { ...finding, cure: `${finding.cure} ${reinstalled}` };
+}
 
 /** An instance that has ended is no fault, and this host may have taken over its address. */
 const deadEphemeral = (peer: Peer): Finding => ({

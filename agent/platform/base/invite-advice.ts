@@ -3,6 +3,7 @@
  * permanent administrator, so each command keeps the limits of the host or the token that it is about.
  */
 import type { GrantedNetworks } from '../../../proto/state/grant.ts';
+import { setting } from './setting.ts';
 
 /** The placeholder for a worker's networks that this host does not know. */
 export const SOME_NETWORKS: GrantedNetworks = ['NAMES'];
@@ -20,6 +21,12 @@ export const ANY_INVITE = `"overlayd invite", or for a worker ${inviteWith(SOME_
 /** For a member whose role is unknown. The replacement of a worker keeps its networks. */
 export const anyReplacement = (host: string): string =>
   `"overlayd invite --replace ${host}", or for a worker "overlayd invite --replace ${host} --worker"`;
+
+/** For the only member of a cluster, which may be a reinstalled host of another one. */
+export function returnToEarlierCluster(self: string, isInit: boolean): string {
+  const steps = `${isInit ? `remove ${setting('init')}, ` : ''}stop its containers, and run "overlayd leave --forget" here`;
+  return `If this machine was reinstalled and its earlier cluster still runs, do not move the other hosts here. Bring this host back: ${steps}. On an administrator of that cluster, run ${anyReplacement(self)}. Then run the printed command here.`;
+}
 
 export const NEW_TOKEN = `On an administrator, run ${ANY_INVITE}. Then run the printed command on this host.`;
 

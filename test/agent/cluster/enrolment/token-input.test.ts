@@ -185,6 +185,7 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
   const revocations = [{ name: 'a', byName: 'c', accepted: 'there' as const }];
   const node = {
     joining: undefined,
+    addressOf: () => undefined,
     phase: 'excluded' as const,
     isEphemeral: false,
     members: () => new Map(),

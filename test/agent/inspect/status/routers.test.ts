@@ -141,7 +141,7 @@ function hostOf(self: Name, scene: Scene = {}) {
     isEncrypting: () => false,
     notReady: () => undefined,
     fastPath: () => undefined,
-    cluster: () => undefined,
+    cluster: () => ({ access: 'closed' }),
     gossipEncryption: () => undefined,
     identity: () => ({}),
   };
