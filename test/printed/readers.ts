@@ -28,6 +28,8 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/config\/(files\/default-file|options|reference)\./, 'run'],
   [/config\/advertise\./, 'init'],
   [/api\/client\.|doctor\/absent-daemon\./, 'status'],
+  [/^agent\/compose\//, 'compose'],
+  [/status\/cli\/service-condition\./, 'wait'],
   [/^agent\/demo\//, 'demo'],
   [/^agent\/cluster-file\//, 'apply'],
   [/plugins\/installation\./, 'plugins install'],

@@ -13,13 +13,17 @@ import { EXIT } from '../../../platform/cli/context.ts';
 import { parseDuration } from '../../../platform/cli/duration.ts';
 import { networksApi } from '../../../overlay/networks/commands/api.ts';
 import { statusApi } from '../api.ts';
+import type { Condition } from './condition.ts';
+import { serviceCondition } from './service-condition.ts';
 
 const POLL_INTERVAL_MS = 100;
 const DEFAULT_TIMEOUT = '30s';
+const SERVICE_NAME = /^[\w.-]{1,255}$/;
 
-interface Condition {
-  readonly text: string;
-  holds(client: ApiClient): Promise<boolean>;
+interface WaitOptions extends ClientOptions {
+  readonly for: Condition;
+  readonly network?: string;
+  readonly timeout?: number;
 }
 
 export function waitCommand(): Command {
@@ -27,18 +31,25 @@ export function waitCommand(): Command {
     'overlayd wait --for ready',
     'overlayd wait --for peers=2 --timeout 1m',
     'overlayd wait --for mac=02:42:0a:2a:00:02',
+    'overlayd wait --for service=db --network shop',
   ])
-    .requiredOption('--for <CONDITION>', 'ready, peers=N (at least N alive) or mac=MAC', parseCondition)
+    .requiredOption(
+      '--for <CONDITION>',
+      'ready, peers=N (at least N alive), mac=MAC, or service=NAME (a container of that name on any host is healthy, or runs without a health check)',
+      parseCondition,
+    )
+    .option('--network <NAME>', 'with service=NAME: only this network')
     .option('--timeout <DURATION>', `such as 500ms, 30s or 2m (default: ${DEFAULT_TIMEOUT})`, parseDuration)
-    .action(async (options: ClientOptions & { for: Condition; timeout?: number }) => {
+    .action(async (options: WaitOptions) => {
+      const condition = options.network === undefined ? options.for : onNetwork(options.for, options.network);
       await withClient(options.socket, (client) =>
-        waitFor(client, options.for, options.timeout ?? parseDuration(DEFAULT_TIMEOUT)),
+        waitFor(client, condition, options.timeout ?? parseDuration(DEFAULT_TIMEOUT)),
       );
     });
 }
 
 function parseCondition(text: string): Condition {
-  const [, name, value] = /^(ready|peers|mac)(?:=(.+))?$/.exec(text) ?? [];
+  const [, name, value] = /^(ready|peers|mac|service)(?:=(.+))?$/.exec(text) ?? [];
   const mac = canonicalMac(value ?? '');
   if (name === 'ready' && value === undefined) {
     return { text, holds: async (client) => (await client.ask(statusApi.status)).ready };
@@ -55,7 +66,16 @@ function parseCondition(text: string): Condition {
       holds: async (client) => (await client.ask(networksApi.fdb)).some((entry) => entry.mac === mac),
     };
   }
-  throw new InvalidArgumentError('Expected ready, peers=N or mac=MAC.');
+  if (name === 'service' && value !== undefined && SERVICE_NAME.test(value)) return serviceCondition(value);
+  throw new InvalidArgumentError('Expected ready, peers=N, mac=MAC or service=NAME.');
+}
+
+function onNetwork(condition: Condition, network: string): Condition {
+  if (condition.onNetwork !== undefined) return condition.onNetwork(network);
+  throw new OverlaydError('OVL_USAGE', `--network does not apply to "${condition.text}"`, {
+    hint: 'Omit the flag, or wait for service=NAME.',
+    exitCode: EXIT.usage,
+  });
 }
 
 async function waitFor(client: ApiClient, condition: Condition, timeoutMs: number): Promise<void> {
@@ -77,12 +97,14 @@ async function waitFor(client: ApiClient, condition: Condition, timeoutMs: numbe
     if (performance.now() >= deadline) {
       throw unreachable ?? timedOut(condition, timeoutMs);
     }
-    await sleep(Math.min(POLL_INTERVAL_MS, Math.max(1, deadline - performance.now())));
+    await sleep(
+      Math.min(condition.intervalMs ?? POLL_INTERVAL_MS, Math.max(1, deadline - performance.now())),
+    );
   }
 }
 
-function timedOut({ text }: Condition, timeoutMs: number): OverlaydError {
+function timedOut({ text, advice }: Condition, timeoutMs: number): OverlaydError {
   return new OverlaydError('OVL_WAIT_TIMEOUT', `"${text}" was not reached within ${timeoutMs / 1000} s`, {
-    hint: 'See "overlayd status" and "overlayd peers", or use a longer --timeout.',
+    hint: advice?.() ?? 'See "overlayd status" and "overlayd peers", or use a longer --timeout.',
   });
 }

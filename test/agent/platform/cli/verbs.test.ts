@@ -268,7 +268,7 @@ void tap.test('exit codes', async (t) => {
     ['join', 2, /missing required argument 'ADDR'/],
     ['join host:99999', 2, /'host:99999' is not HOST or HOST:PORT/],
     ['wait', 2, /required option '--for <CONDITION>'/],
-    ['wait --for mac=01:00:5e:00:00:01', 2, /Expected ready, peers=N or mac=MAC/],
+    ['wait --for mac=01:00:5e:00:00:01', 2, /Expected ready, peers=N, mac=MAC or service=NAME/],
     ['wait --for ready --timeout soon', 2, /Expected 500ms, 30s, 2m or 1h/],
   ];
   for (const [line, status, message] of cases) {
