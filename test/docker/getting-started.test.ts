@@ -2,13 +2,12 @@
  * Runs the commands and the Compose file of the page "Getting started", in their order, and compares their
  * output with the page.
  */
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
+import { COMPOSE_2, composeProblem } from '../netns/compose-shell.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { tokenIn } from '../netns/tokens.ts';
-import { bareHostsProblem, promptedCommands, shell, startBareHosts } from './bare-hosts.ts';
+import { bareHostsProblem, promptedCommands, save, shell, startBareHosts } from './bare-hosts.ts';
 import { DocumentedCommands } from './documented.ts';
 
 tap.setTimeout(1_200_000);
@@ -28,8 +27,6 @@ const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])
   [/\d+(\.\d+){3}/g, 'ADDRESS'],
   [/\d+(\.\d+){2}/g, 'VERSION'],
   [/[\d.]+ ms/g, 'TIME'],
-  // Compose 1 names containers with underscores.
-  [/shop_(\w+)_1/g, 'shop-$1-1'],
   // The doctor's notes describe the machine.
   [/^\[info\].*\n( .*\n)*/gm, ''],
   [/ +/g, ' '],
@@ -41,20 +38,22 @@ function withoutVariableParts(output: string): string {
 
 rootTest(
   'a Compose application on two hosts, with a service, a mesh port and an upgrade',
-  bareHostsProblem() ?? missing(['curl', 'docker-compose']),
+  bareHostsProblem() ?? missing(['curl']) ?? composeProblem([COMPOSE_2]),
   async (t) => {
     const hosts = await startBareHosts(t);
     const file = new DocumentedCommands(PAGE, 'Start the application').code('yaml');
-    for (const { directory } of Object.values(hosts)) {
-      writeFileSync(join(directory, 'compose.yaml'), file);
-      writeFileSync(join(directory, '.env'), 'COMPOSE_PROJECT_NAME=shop\n');
+    for (const host of Object.values(hosts)) {
+      save(host, 'compose.yaml', file);
+      await shell(host, `install -D '${COMPOSE_2}' /usr/local/lib/docker/cli-plugins/docker-compose`);
     }
 
     let upgrades = 0;
     let token = '';
     let output = '';
     for (const [name, line, shown] of promptedCommands(PAGE)) {
-      const onHost = (command: string): Promise<string> => shell(hosts[name], `{ ${command}; } 2>&1`);
+      // The hosts have the real plugin, so the shell's substitute for "docker compose" is removed.
+      const onHost = (command: string): Promise<string> =>
+        shell(hosts[name], `unset -f docker; { ${command}; } 2>&1`);
       const expected = withoutVariableParts(shown);
       if (SETTLING.test(line)) {
         await until(line, SETTLE_MS, async () => {

@@ -13,6 +13,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^agent\/inspect\/doctor\/unit-failure/, 'packaging/unit-failure'],
   [/^agent\/runtimes\/(netavark|podman)\//, 'docker/podman'],
   [/^agent\/runtimes\/docker\//, 'docker/driver'],
+  [/^agent\/compose\//, 'netns/compose'],
   [/^agent\/inspect\/discovery\//, 'docker/discovery'],
   [/^agent\/run\/handover\//, 'netns/handover-state'],
   [/^agent\/inspect\/page\//, 'netns/page'],

@@ -219,6 +219,20 @@ const RUNTIMES = [
     args: ['caddy', 'caddy'],
   },
   {
+    name: 'compose2',
+    what: 'Compose 2',
+    files: /^test\/(netns\/compose|docker\/(compose-hosts|getting-started))\./,
+    script: 'conda-program.sh',
+    args: ['docker-compose=2.26', 'docker-compose'],
+  },
+  {
+    name: 'compose-newest',
+    what: 'the newest Compose',
+    files: /^test\/(netns\/compose|docker\/compose-hosts)\./,
+    script: 'conda-program.sh',
+    args: ['docker-compose', 'docker-compose'],
+  },
+  {
     name: 'guests',
     what: "Debian's kernels and QEMU",
     files: /^test\/soak\/(guest\/|fast-path-old-kernel\.|release\.)/,
