@@ -37,11 +37,10 @@ interface Bed {
 /** Each image of the guides serves its own name. */
 async function addImages(engine: Engine): Promise<void> {
   const script = `printf '#!/bin/sh\\ntest -d ${READY}\\n' >/bin/pg_isready; busybox chmod +x /bin/pg_isready`;
-  await engine.docker('run', '--name', 'base', '--network', 'none', IMAGE, 'sh', '-c', script);
-  for (const image of ['postgres', 'nginx', 'redis', 'prom/node-exporter']) {
-    const changes = [`CMD ${JSON.stringify(serving(image))}`, 'STOPSIGNAL SIGKILL'];
-    await engine.docker('commit', ...changes.flatMap((change) => ['-c', change]), 'base', image);
-  }
+  const flags = ['--name', 'base', '--network', 'none', '--stop-signal', 'SIGKILL'];
+  await engine.docker('run', ...flags, IMAGE, 'sh', '-c', script);
+  for (const image of ['postgres', 'nginx', 'redis', 'prom/node-exporter'])
+    await engine.docker('commit', '-c', `CMD ${JSON.stringify(serving(image))}`, 'base', image);
   await engine.docker('rm', 'base');
 }
 
