@@ -84,10 +84,10 @@ export function versionProblem(name: string, versionOutput: string): OverlaydErr
     /^(?:docker-compose version 1\.|podman-compose version:? )[\d.]+/m.exec(versionOutput) ?? [];
   if (found === undefined) return undefined;
   const message = `this command needs Docker's Compose 2 or newer, but "${name}" is ${found}`;
-  const start = [name, 'up', '-d', '--no-deps', 'SERVICE'].join(' ');
-  return new OverlaydError('OVL_COMPOSE_VERSION', message, {
-    hint: `${INSTALL} Until then, declare overlayd's network as external in the Compose file, and name this host's services yourself: "${start}".`,
-  });
+  const interim = found.startsWith('docker-compose')
+    ? ` Until then, declare overlayd's network as external in the Compose file, and name this host's services yourself: "docker-compose up -d --no-deps SERVICE".`
+    : '';
+  return new OverlaydError('OVL_COMPOSE_VERSION', message, { hint: INSTALL + interim });
 }
 
 function execute([file, ...args]: readonly string[], env: Environment, input = ''): Promise<Outcome> {

@@ -6,7 +6,7 @@
  */
 
 const PROGRAMS =
-  'overlayd|docker|podman|kubectl|helm|systemctl|journalctl|networkctl|nmcli|ufw|firewall-cmd|nft|' +
+  'overlayd|docker(?:-compose)?|podman|kubectl|helm|systemctl|journalctl|networkctl|nmcli|ufw|firewall-cmd|nft|' +
   'ip6?tables(?:-[a-z]+)*|ip|tc|ss|ethtool|sysctl|modprobe|ulimit|chmod|chown|mkdir|mv|rm|echo|printf|apt(?:-get)?|' +
   'groupadd|npm|semodule|update-alternatives';
 const COMMAND = new RegExp(
