@@ -56,7 +56,19 @@ export const COMPARISONS: readonly Comparison[] = [
       subject: SETUPS.virtualIp,
       reference: SETUPS.dnat,
     },
-    { 'vip-tcp1': 0.9, 'vip-connects': 'none', 'vip-after-direct': 'none' },
+    { 'vip-tcp1': 0.9, 'vip-connects': 0.9 },
+  ),
+  // overlayd treats a client differently once its direct connections have collided with those to a service.
+  // This row therefore has its own copies of the setups, and leaves the client of the rows above as it is.
+  ...group(
+    {
+      id: 'service',
+      title: 'Between hosts',
+      path: 'hosts',
+      subject: { ...SETUPS.virtualIp },
+      reference: { ...SETUPS.dnat },
+    },
+    { 'vip-after-direct': 0.9 },
   ),
   ...group(
     {
@@ -147,7 +159,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ),
   ...group(
     { id: 'egress', title: 'Via an egress host', subject: SETUPS.egress, ...EGRESS },
-    { tcp1: 0.8, download: 0.8, connects: 'none' },
+    { tcp1: 0.8, download: 0.8, connects: 0.85 },
   ),
   ...group(
     {
