@@ -3,10 +3,15 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { RELEASES } from '../test/released/samples.ts';
 import type { EndpointKind } from './harness/host-pair.ts';
+import { NOISE_BOUND } from './targets/noise.ts';
 
 export interface BenchOptions {
   readonly filter: RegExp;
   readonly runs: number;
+  /** With `targets`: a noisy comparison gets up to this many rounds. Absent: no more than `runs`. */
+  readonly maxRuns?: number | undefined;
+  /** With `targets`: the time limit of the rounds. */
+  readonly minutes: number;
   readonly seconds: number;
   readonly out: string;
   readonly endpoint: EndpointKind;
@@ -23,6 +28,8 @@ type Parsed = Omit<BenchOptions, 'compare'> & { readonly compare?: true | string
 
 const DEFAULT_RUNS = 3;
 const DEFAULT_SECONDS = 3;
+const DEFAULT_MINUTES = 7;
+const DEFAULT_MAX_RUNS = 60;
 const EXIT_USAGE = 2;
 /** What answers most questions in less than three minutes. */
 const QUICK = {
@@ -31,7 +38,7 @@ const QUICK = {
   seconds: 1,
 };
 /** The run stops earlier if these rounds do not fit into its time limit. */
-const TARGETS = { runs: 7, seconds: 2 };
+export const TARGETS = { runs: 10, seconds: 2 };
 
 /** Ends the process for --help (0) and wrong flags (2). */
 export function parseOptions(
@@ -58,7 +65,7 @@ export function parseOptions(
     .addOption(
       new Option(
         '--targets',
-        `overlayd against its performance targets, for at most 7 minutes (default: --runs ${TARGETS.runs} --seconds ${TARGETS.seconds})`,
+        `overlayd against its performance targets (default: --runs ${TARGETS.runs} --seconds ${TARGETS.seconds})`,
       )
         .default(false)
         .conflicts(['quick', 'endpoint', 'node']),
@@ -73,6 +80,12 @@ export function parseOptions(
     )
     .option('--against <commit>', 'the reference of --compare, by default the last release', RELEASES.at(-1))
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
+    .option(
+      '--max-runs <n>',
+      `with --targets, add rounds up to this number while a ratio's noise is ${NOISE_BOUND} or more (default: ${DEFAULT_MAX_RUNS}, or no added rounds with --runs)`,
+      atLeastOne,
+    )
+    .option('--minutes <n>', 'with --targets, the time limit of the rounds', atLeastOne, DEFAULT_MINUTES)
     .option('--seconds <n>', 'length of a throughput run', atLeastOne, DEFAULT_SECONDS)
     .option(
       '--out <dir>',
@@ -100,7 +113,8 @@ export function parseOptions(
   if (!options.quick && !options.targets) return options;
   const isGiven = (name: string): boolean => program.getOptionValueSource(name) === 'cli';
   const preset = Object.entries(options.quick ? QUICK : TARGETS).filter(([name]) => !isGiven(name));
-  return { ...options, ...Object.fromEntries(preset) };
+  const maxRuns = options.maxRuns ?? (isGiven('runs') ? undefined : DEFAULT_MAX_RUNS);
+  return { ...options, maxRuns, ...Object.fromEntries(preset) };
 }
 
 function regex(text: string): RegExp {

@@ -11,6 +11,14 @@ export interface Summary {
   readonly max: number;
 }
 
+export interface Interval {
+  readonly lower: number;
+  readonly upper: number;
+}
+
+/** A 95 % confidence interval may miss on each side with this probability. */
+const TAIL_PROBABILITY = 0.025;
+
 /** Median of at least one value; of an even count the mean of the two in the middle. */
 export function median(values: readonly number[]): number {
   if (values.length === 0) throw new RangeError('median of nothing');
@@ -48,10 +56,7 @@ export function ratioToReference(
   const own = values.filter(isNumber);
   const base = reference.filter(isNumber);
   if (own.length === 0 || base.length === 0 || median(base) === 0) return undefined;
-  const paired = values.flatMap((value, run) => {
-    const beside = reference[run];
-    return value === undefined || !beside ? [] : [value / beside];
-  });
+  const paired = ratiosOfRounds(values, reference);
   const ratio = median(own) / median(base);
   if (paired.length === 0) return { median: ratio, min: ratio, max: ratio };
   return { median: ratio, min: Math.min(...paired), max: Math.max(...paired) };
@@ -71,6 +76,39 @@ export function pairedRatio(
     median: median(ratios),
     upper: quantileOfSorted(ratios, 0.75),
   };
+}
+
+/** The ratio of each round. A round is left out if one side has failed, or if its reference is zero. */
+export function ratiosOfRounds(
+  values: readonly (number | undefined)[],
+  reference: readonly (number | undefined)[],
+): number[] {
+  return values.flatMap((value, round) => {
+    const beside = reference[round];
+    return value === undefined || !beside ? [] : [value / beside];
+  });
+}
+
+/**
+ * The distribution-free 95 % confidence interval of a median, as in the sign test. The number of values below
+ * the true median is binomial with p = 1/2, which gives the ranks of the two ends. Fewer than six values have
+ * no such interval.
+ */
+export function medianInterval(values: readonly number[]): Interval | undefined {
+  const count = values.length;
+  let rank = 0;
+  // The probability that exactly `rank` values are below the median. Its logarithm cannot underflow.
+  let logProbability = -count * Math.LN2;
+  let tail = Math.exp(logProbability);
+  while (tail <= TAIL_PROBABILITY) {
+    rank++;
+    logProbability += Math.log((count - rank + 1) / rank);
+    tail += Math.exp(logProbability);
+  }
+  if (rank === 0) return undefined;
+
+  const sorted = values.toSorted((a, b) => a - b);
+  return { lower: sorted[rank - 1]!, upper: sorted[count - rank]! };
 }
 
 function isNumber(value: number | undefined): value is number {

@@ -4,15 +4,24 @@
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { BenchError } from '../harness/errors.ts';
+import { TARGETS } from '../options.ts';
 import { COMPARISONS } from './comparisons.ts';
 import type { Comparison } from './comparisons.ts';
-import { ratioText, valueText } from './report.ts';
+import { NOISE_METHOD } from './noise.ts';
+import { noiseText, ratioText, valueText } from './report.ts';
 import type { TargetFigure, TargetsResult } from './report.ts';
 
 /** The contents of targets.json. Each run has only the figures that no later run has replaced. */
 export interface TargetsFile {
   readonly schema: 2;
   readonly runs: readonly TargetsResult[];
+}
+
+interface Row {
+  readonly comparison: Comparison;
+  readonly figure: TargetFigure;
+  /** The run that has measured the figure. */
+  readonly run: TargetsResult;
 }
 
 /** The README's rows, in which a higher ratio is always better. */
@@ -31,23 +40,30 @@ export const PUBLISHED: readonly string[] = [
   'hosts/rtt',
   'hosts/connects',
   'service/vip-tcp1',
+  'service/vip-after-direct',
   'gro/tcp1',
   'encrypted-gro/rtt',
   'encrypted-wireguard/rtt',
   'apps-encrypted/bulk-p50',
   'off-kernel/tcp1',
   'off-kernel/rtt',
-  'same-host/tcp1',
-  'outbound/tcp1',
+  'same-host-1450/tcp1',
+  'outbound-1450/tcp1',
   'egress/tcp1',
+  'egress/connects',
   'egress-encrypted/tcp1',
   'policy/connects',
   'pods/service-connects',
   'pods/after-direct',
 ];
+/** While a row at an equal MTU has no figure, the page shows the row against Docker's default bridge. */
+const SUBSTITUTES: Readonly<Record<string, string>> = {
+  'same-host-1450/tcp1': 'same-host/tcp1',
+  'outbound-1450/tcp1': 'outbound/tcp1',
+};
 const UNENCRYPTED_REFERENCE = /^(encrypted-gro|apps-encrypted|egress-encrypted)\//;
 const TABLE = /^\| Path .*\n(\|.*\n)+/m;
-const CONDITIONS = /^The figures are medians of .*?\.(?= [A-Z]|$)/m;
+const CONDITIONS = /^The figures are medians of (.+\n)+/m;
 
 /** A file of another schema has no runs. */
 export function readRuns(file: string | URL): readonly TargetsResult[] {
@@ -62,27 +78,45 @@ export function merged(earlier: readonly TargetsResult[], latest: TargetsResult)
   return { schema: 2, runs: [...kept, { ...latest, figures }].filter((run) => run.figures.length > 0) };
 }
 
-/** Replaces the table of the page, and the sentence about the rounds and the machine. */
+/** Replaces the table of the page, and the paragraph about the machine and the method. */
 export function withFigures(page: string, runs: readonly TargetsResult[]): string {
   if (!TABLE.test(page) || !CONDITIONS.test(page))
     throw new BenchError('the page lacks the table "Path" or the sentence "The figures are medians of"');
-  const head = ['Path', 'Load', 'overlayd', 'Compared with', 'Its figure', 'Ratio (least–most)'];
-  const rows = measured(runs, PUBLISHED).map(([comparison, figure]) => [
+  const shown = measured(runs, PUBLISHED);
+  const shownRuns = runs.filter((run) => shown.some((row) => row.run === run));
+  const machines = [...new Set(shownRuns.map(machineOf))];
+  const hasSeveral = machines.length > 1;
+
+  const head = [
+    'Path',
+    'Load',
+    'overlayd',
+    'Compared with',
+    'Its figure',
+    'Ratio (least–most)',
+    'Rounds',
+    'Noise',
+  ];
+  if (hasSeveral) head.push('Machine');
+  const rows = shown.map(({ comparison, figure, run }) => [
     comparison.title,
     comparison.load.title,
     valueText(figure, 'subject'),
     referenceTitle(comparison),
     valueText(figure, 'reference'),
     ratioText(figure),
+    String(figure.precision?.rounds ?? run.settings.rounds),
+    noiseText(figure),
+    ...(hasSeveral ? [String(machines.indexOf(machineOf(run)) + 1)] : []),
   ]);
-  const shown = runs.filter(({ figures }) => figures.some(({ id }) => PUBLISHED.includes(id)));
-  return page.replace(TABLE, tableOf([head, ...rows])).replace(CONDITIONS, conditionsOf(shown));
+  const conditions = [...machineSentences(machines), ...methodSentences(shown)];
+  return page.replace(TABLE, tableOf([head, ...rows])).replace(CONDITIONS, `${conditions.join('\n')}\n`);
 }
 
 /** Replaces the README's table of speed. */
 export function withHeadlines(readme: string, runs: readonly TargetsResult[]): string {
   if (!TABLE.test(readme)) throw new BenchError('the README lacks the table "Path"');
-  const rows = measured(runs, HEADLINES).map(([comparison, figure]) => [
+  const rows = measured(runs, HEADLINES).map(({ comparison, figure }) => [
     comparison.title,
     comparison.load.title,
     `${figure.ratio!.median.toFixed(2)} ×`,
@@ -91,12 +125,13 @@ export function withHeadlines(readme: string, runs: readonly TargetsResult[]): s
   return readme.replace(TABLE, tableOf([['Path', 'Load', 'Speed', 'Compared with'], ...rows]));
 }
 
-function measured(runs: readonly TargetsResult[], ids: readonly string[]): [Comparison, TargetFigure][] {
-  const figures = new Map(runs.flatMap((run) => run.figures).map((figure) => [figure.id, figure]));
-  return COMPARISONS.filter(({ id }) => ids.includes(id) && figures.has(id)).map((each) => [
-    each,
-    figures.get(each.id)!,
-  ]);
+function measured(runs: readonly TargetsResult[], ids: readonly string[]): Row[] {
+  const recorded = new Map(runs.flatMap((run) => run.figures.map((figure) => [figure.id, { figure, run }])));
+  const shown = new Set(ids.map((id) => (recorded.has(id) ? id : SUBSTITUTES[id])));
+  return COMPARISONS.flatMap((comparison) => {
+    const record = recorded.get(comparison.id);
+    return record !== undefined && shown.has(comparison.id) ? [{ comparison, ...record }] : [];
+  });
 }
 
 function referenceTitle({ id, reference }: Comparison): string {
@@ -111,13 +146,26 @@ function tableOf([head, ...rows]: readonly [string[], ...string[][]]): string {
     .join('');
 }
 
-function conditionsOf(runs: readonly TargetsResult[]): string {
-  const counts = runs.map(({ settings }) => settings.rounds);
-  const rounds = [...new Set([Math.min(...counts), Math.max(...counts)])].join(' to ');
-  const machines = runs.map(({ machine: { cores, cpu, virtualization, kernel, node }, settings }) => {
-    const linux = `Linux ${kernel}${settings.bridgeNetfilter ? ', br_netfilter' : ''}`;
-    return `on ${cores} cores (${cpu}, virtualization: ${virtualization}) with ${linux} and Node.js ${node.slice(1)}`;
-  });
-  const where = [...new Set(machines)].join(', or ');
-  return `The figures are medians of ${rounds} rounds of \`sudo npm run bench -- --targets\`, ${where}.`;
+function machineOf({ machine, settings }: TargetsResult): string {
+  const { cores, cpu, virtualization, kernel, node } = machine;
+  const linux = `Linux ${kernel}${settings.bridgeNetfilter ? ', br_netfilter' : ''}`;
+  const duration =
+    settings.seconds === TARGETS.seconds ? '' : `, measured with \`--seconds ${settings.seconds}\``;
+  return `${cores} cores (${cpu}, virtualization: ${virtualization}) with ${linux} and Node.js ${node.slice(1)}${duration}`;
+}
+
+function machineSentences(machines: readonly string[]): string[] {
+  const start = 'The figures are medians of alternating rounds of `sudo npm run bench -- --targets`';
+  if (machines.length === 1) return [`${start}, on ${machines[0]}.`];
+  return [`${start}.`, ...machines.map((machine, index) => `Machine ${index + 1} has ${machine}.`)];
+}
+
+/** Describes only the methods that the rows have. */
+function methodSentences(rows: readonly Row[]): string[] {
+  const sentences = rows.some(({ figure }) => figure.precision !== undefined) ? [...NOISE_METHOD] : [];
+  if (rows.some(({ figure }) => figure.precision === undefined))
+    sentences.push(
+      'A row with an empty noise column has the ratio of its two figures, and a fixed number of rounds.',
+    );
+  return sentences;
 }

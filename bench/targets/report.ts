@@ -1,15 +1,23 @@
 /** Judges the ratios against their targets, and renders them as Markdown. */
 import type { CpuAccounting } from '../harness/cpu-group.ts';
-import { median as medianOf, ratioToReference, summarize } from '../harness/statistics.ts';
-import type { Summary } from '../harness/statistics.ts';
+import { median as medianOf, medianInterval, summarize } from '../harness/statistics.ts';
+import type { Interval, Summary } from '../harness/statistics.ts';
 import type { Machine } from '../report/machine.ts';
 import type { Comparison } from './comparisons.ts';
+import { NOISE_METHOD, isNoisy, noiseOf } from './noise.ts';
+import { ratiosOf } from './rounds.ts';
 import type { Values } from './rounds.ts';
 
-/**
- * `within noise`: the ratio of the medians misses the target, but the ratio of at least one round meets it.
- */
+/** `within noise`: the ratio misses the target, but one end of its confidence interval meets it. */
 type Verdict = 'met' | 'within noise' | 'missed';
+
+interface Precision {
+  /** The rounds in which both sides have succeeded. */
+  readonly rounds: number;
+  /** The 95 % confidence interval of the ratio. Like the noise, it is undefined after too few rounds. */
+  readonly interval: Interval | undefined;
+  readonly noise: number | undefined;
+}
 
 interface Side {
   readonly title: string;
@@ -28,8 +36,10 @@ export interface TargetFigure {
   readonly isHigherBetter: boolean;
   readonly subject: Side;
   readonly reference: Side;
-  /** Undefined if all measurements of one side failed. */
+  /** Summarizes the ratios of single rounds. Undefined if no round has a figure for both sides. */
   readonly ratio: Summary | undefined;
+  /** Absent in a recorded figure whose ratio is that of the two sides' medians. */
+  readonly precision?: Precision;
   readonly target: number | undefined;
   readonly verdict: Verdict | undefined;
   /** For each host of the subject, the median percentage of its frames that have passed the daemon. */
@@ -39,6 +49,7 @@ export interface TargetFigure {
 export interface TargetsResult {
   readonly date: string;
   readonly settings: {
+    /** The greatest number of rounds of any figure. */
     readonly rounds: number;
     readonly seconds: number;
     readonly cpuWeighted: boolean;
@@ -65,8 +76,10 @@ export function figureOf(comparison: Comparison, values: Values): TargetFigure {
     summary: summarize(valuesOf(role).filter((value) => value !== undefined)),
     cpuPerGigabyte: summarize(values[role].flatMap((sample) => sample?.cpuPerGigabyte ?? [])),
   });
-  const ratio = ratioToReference(valuesOf('subject'), valuesOf('reference'));
-  const verdict = ratio && target !== undefined ? judge(ratio, target, isHigherBetter) : undefined;
+  const ratios = ratiosOf(values);
+  const ratio = summarize(ratios);
+  const interval = medianInterval(ratios);
+  const verdict = ratio && target !== undefined ? judge(ratio, interval, target, isHigherBetter) : undefined;
   const [subject, reference] = [sideOf('subject'), sideOf('reference')];
   const rounds = values.subject.map((sample) => sample?.daemonShares).filter((each) => each !== undefined);
   const daemonShares = rounds[0]?.map((_, host) => medianOf(rounds.map((shares) => shares[host]!)));
@@ -79,6 +92,7 @@ export function figureOf(comparison: Comparison, values: Values): TargetFigure {
     subject,
     reference,
     ratio,
+    precision: { rounds: ratios.length, interval, noise: noiseOf(ratios) },
     target,
     verdict,
     daemonShares,
@@ -93,6 +107,8 @@ export function renderMarkdown({ settings, machine, figures, failures }: Targets
     'overlayd',
     'Reference',
     'Ratio (least–most)',
+    'Rounds',
+    'Noise',
     'Target',
     'Result',
     'CPU s/GB (reference)',
@@ -102,7 +118,8 @@ export function renderMarkdown({ settings, machine, figures, failures }: Targets
   const lines = [
     ...rows.map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    `Medians of ${settings.rounds} rounds on ${machine.cores} cores (${machine.cpu}, virtualization: ${machine.virtualization}), Linux ${machine.kernel} ${settings.bridgeNetfilter ? 'with' : 'without'} br_netfilter, Node.js ${machine.node}. The load average at the start was ${machine.loadAtStart}.`,
+    `The figures are medians of alternating rounds on ${machine.cores} cores (${machine.cpu}, virtualization: ${machine.virtualization}), Linux ${machine.kernel} ${settings.bridgeNetfilter ? 'with' : 'without'} br_netfilter, Node.js ${machine.node}. The load average at the start was ${machine.loadAtStart}.`,
+    ...NOISE_METHOD,
     ...failures.map((failure) => `\nFailed: ${failure}`),
   ];
   return `${lines.join('\n')}\n`;
@@ -119,10 +136,23 @@ export function ratioText({ ratio }: TargetFigure): string {
   return median.toFixed(2) + (min === max ? '' : ` (${min.toFixed(2)}–${max.toFixed(2)})`);
 }
 
-function judge({ median, min, max }: Summary, target: number, isHigherBetter: boolean): Verdict {
-  const meets = (ratio: number): boolean => (isHigherBetter ? ratio >= target : ratio <= target);
-  if (meets(median)) return 'met';
-  return meets(min) || meets(max) ? 'within noise' : 'missed';
+export function noiseText({ precision }: TargetFigure): string {
+  if (precision === undefined) return '';
+  const { noise } = precision;
+  return (noise?.toFixed(3) ?? 'unknown') + (isNoisy(noise) ? ' \\*' : '');
+}
+
+/** Without a confidence interval, the least and the greatest ratio of a round take its place. */
+function judge(
+  ratio: Summary,
+  interval: Interval | undefined,
+  target: number,
+  isHigherBetter: boolean,
+): Verdict {
+  const meets = (value: number): boolean => (isHigherBetter ? value >= target : value <= target);
+  if (meets(ratio.median)) return 'met';
+  const { lower, upper } = interval ?? { lower: ratio.min, upper: ratio.max };
+  return meets(lower) || meets(upper) ? 'within noise' : 'missed';
 }
 
 function cellsOf(figure: TargetFigure): string[] {
@@ -137,6 +167,8 @@ function cellsOf(figure: TargetFigure): string[] {
     valueText(figure, 'subject'),
     valueText(figure, 'reference'),
     ratioText(figure),
+    String(figure.precision?.rounds ?? ''),
+    noiseText(figure),
     target === undefined ? '' : `${isHigherBetter ? '≥' : '≤'} ${target.toFixed(2)}`,
     verdict ?? '',
     cpu === undefined ? '' : `${cpu} (${referenceCpu ?? 'failed'})`,

@@ -1,6 +1,7 @@
 /**
  * Measures comparisons in rounds. In each round, the two sides of a comparison run right after each other, so
- * a drift of the machine hits both alike. The side that goes first alternates.
+ * a drift of the machine hits both alike. The side that goes first alternates. A comparison leaves the
+ * rounds when its noise is small enough, so the remaining time goes to the noisy ones.
  *
  * A setup that cannot be brought up, or a measurement that fails, is recorded, and the rest goes on.
  */
@@ -9,14 +10,16 @@ import type { CpuGroup } from '../harness/cpu-group.ts';
 import { BenchError, messageOf } from '../harness/errors.ts';
 import { waitReachable } from '../harness/host-pair.ts';
 import { pinEnds } from '../harness/pinning.ts';
+import { ratiosOfRounds } from '../harness/statistics.ts';
 import type { MetricSettings, Route } from '../metrics/metric.ts';
 import { runIperf } from '../metrics/tcp.ts';
 import type { Comparison } from './comparisons.ts';
+import { needsRound } from './noise.ts';
+import type { RoundLimits } from './noise.ts';
 import { bringUp } from './setups.ts';
 import type { Paths, Setup } from './setups.ts';
 
-export interface RoundsOptions extends MetricSettings {
-  readonly runs: number;
+export interface RoundsOptions extends MetricSettings, RoundLimits {
   /** No further round starts if it would end later than this after the start of the first. */
   readonly limitMs: number;
   readonly testbed: Testbed;
@@ -36,6 +39,7 @@ export interface Sample {
 export type Values = Record<(typeof ROLES)[number], (Sample | undefined)[]>;
 
 export interface Rounds {
+  /** The greatest number of rounds of any comparison. */
   readonly count: number;
   readonly values: ReadonlyMap<Comparison, Values>;
   readonly failures: readonly string[];
@@ -49,7 +53,7 @@ const ROLES = ['subject', 'reference'] as const;
 const WARM_UP = { seconds: 2 };
 
 export async function runRounds(comparisons: readonly Comparison[], options: RoundsOptions): Promise<Rounds> {
-  const { runs, limitMs, cpu, progress } = options;
+  const { cpu, progress } = options;
   const failures: string[] = [];
   const fail = (label: string, error: unknown): undefined => {
     failures.push(`${label}: ${messageOf(error)}`);
@@ -88,20 +92,46 @@ export async function runRounds(comparisons: readonly Comparison[], options: Rou
       ...(shares && { daemonShares: shares }),
     };
   };
-  const values = new Map(
-    comparisons.map((each): [Comparison, Values] => [each, { subject: [], reference: [] }]),
-  );
-  const deadlineMs = performance.now() + limitMs;
+  return { ...(await alternate(comparisons, measure, options)), failures };
+}
+
+/** Calls `measure` for both sides of each comparison, for as many rounds as that comparison needs. */
+export async function alternate(
+  comparisons: readonly Comparison[],
+  measure: (comparison: Comparison, setup: Setup, round: number) => Promise<Sample | undefined>,
+  limits: RoundLimits & Pick<RoundsOptions, 'limitMs'>,
+  nowMs: () => number = () => performance.now(),
+): Promise<Omit<Rounds, 'failures'>> {
+  const rows = comparisons.map((comparison) => {
+    const sides: Values = { subject: [], reference: [] };
+    return { comparison, sides, longestMs: 0 };
+  });
+  const deadlineMs = nowMs() + limits.limitMs;
   let count = 0;
-  let roundMs = 0;
-  do {
-    const startMs = performance.now();
-    for (const [comparison, sides] of values)
+  let pending = rows;
+  while (pending.length > 0) {
+    for (const row of pending) {
+      const { comparison, sides } = row;
+      const startMs = nowMs();
       for (const role of count % 2 === 0 ? ROLES : ROLES.toReversed())
         sides[role].push(await measure(comparison, comparison[role], count));
-    roundMs = Math.max(roundMs, performance.now() - startMs);
-  } while (++count < runs && performance.now() + roundMs < deadlineMs);
-  return { count, values, failures };
+      row.longestMs = Math.max(row.longestMs, nowMs() - startMs);
+    }
+    count++;
+
+    pending = pending.filter(({ sides }) => needsRound(sides.subject.length, ratiosOf(sides), limits));
+    const nextRoundMs = pending.reduce((sum, { longestMs }) => sum + longestMs, 0);
+    if (nowMs() + nextRoundMs > deadlineMs) break;
+  }
+  return { count, values: new Map(rows.map(({ comparison, sides }) => [comparison, sides])) };
+}
+
+/** The ratios of the rounds in which both sides have succeeded. */
+export function ratiosOf({ subject, reference }: Values): number[] {
+  return ratiosOfRounds(
+    subject.map((sample) => sample?.value),
+    reference.map((sample) => sample?.value),
+  );
 }
 
 /** Brings up a setup, and warms up the paths that its comparisons use. */

@@ -17,11 +17,11 @@ import { figureOf, renderMarkdown } from './report.ts';
 import type { TargetsResult } from './report.ts';
 import { runRounds } from './rounds.ts';
 
-const LIMIT_MS = 420_000;
+const MS_PER_MINUTE = 60_000;
 
 /** Resolves to whether all measurements succeeded. A missed target is no failure. */
 export async function runTargets(options: BenchOptions, progress: (line: string) => void): Promise<boolean> {
-  const { filter, runs, seconds, out, compare, against } = options;
+  const { filter, runs, maxRuns, minutes, seconds, out, compare, against } = options;
   const all = compare === undefined ? COMPARISONS : commitComparisons(compare, against);
   const comparisons = all.filter(({ id }) => filter.test(id));
   if (comparisons.length === 0) throw new BenchError(`--filter ${filter.source} matches no comparison`);
@@ -37,8 +37,9 @@ export async function runTargets(options: BenchOptions, progress: (line: string)
   const testbed = new Testbed();
   const { count, values, failures } = await runRounds(comparisons, {
     runs,
+    maxRuns,
     seconds,
-    limitMs: LIMIT_MS,
+    limitMs: minutes * MS_PER_MINUTE,
     testbed,
     cpu,
     progress,
