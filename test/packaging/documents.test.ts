@@ -98,6 +98,7 @@ const PRINTED_LINKS = [
   'docs/guides/kubernetes.md',
   'docs/guides/outbound.md',
   'docs/guides/proxy.md',
+  'docs/guides/rebuild.md',
   'docs/reference/configuration.md',
   'docs/reference/network-options.md',
   'docs/reference/drop-reasons.md',
