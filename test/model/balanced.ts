@@ -40,11 +40,13 @@ export interface MemberSpec {
   readonly network?: number;
   readonly port?: number;
   readonly isDraining?: boolean;
+  readonly isSpare?: boolean;
 }
 
 export function putMember(h: Harness, member: number, address: string, spec: MemberSpec = {}): boolean {
-  const { service = 0, network = NET, port = 0, isDraining = false } = spec;
-  const flags = isDraining ? h.constant('BACKEND_DRAINING') : 0;
+  const { service = 0, network = NET, port = 0, isDraining = false, isSpare = false } = spec;
+  const flags =
+    (isDraining ? h.constant('BACKEND_DRAINING') : 0) | (isSpare ? h.constant('BACKEND_SPARE') : 0);
   return h.command('BACKEND_PUT', { a: service, b: member, c: network, d: port, ip: ip(address), flags });
 }
 
