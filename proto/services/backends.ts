@@ -14,12 +14,21 @@ export interface Backend {
   readonly addresses: readonly string[];
   /** Set in the state `gone` if the backend was serving when its host went down. */
   readonly wasServing?: true;
+  /** The backend declares the preference of preference.ts. */
+  readonly prefersSameHost?: true;
 }
 
 export function backendOf(endpoint: Winner): Backend {
   const { name: container, owner: host, held, role } = endpoint;
   const state = role?.health ?? 'running';
-  const backend = { container, host, state, addresses: endpointAddresses([endpoint]) ?? [] };
+  const addresses = endpointAddresses([endpoint]) ?? [];
+  const backend: Backend = {
+    container,
+    host,
+    state,
+    addresses,
+    ...(role?.prefersSameHost && { prefersSameHost: true }),
+  };
   return held ? { ...backend, state: 'gone', ...(isServing(backend) && { wasServing: true }) } : backend;
 }
 

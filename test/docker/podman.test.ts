@@ -244,6 +244,44 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.sh('podman rm -f -t 0 shown && overlayd networks update blue --opt discovery=false');
   });
 
+  await t.test('both runtimes declare that a service prefers the same host', async (sub) => {
+    const label = '--label overlayd.prefer=same-host';
+    const clients = [
+      [docker, 'docker exec visitor'],
+      [podman, 'podman exec db'],
+    ] as const;
+    const untilBackends = async (declaring: string, ...expected: string[]): Promise<void> => {
+      for (const [index, [host, exec]] of clients.entries()) {
+        const shown = new RegExp(`declared by ${declaring}[^]*near-1 +h1 +running[^]*near-2 +h2 +running`);
+        await host.untilPrints('overlayd services inspect near', shown);
+        await host.untilPrints(backendsOf(exec, 'near'), expected[index]!);
+      }
+    };
+    const runDocker = (flags: string): Promise<string> =>
+      start(
+        docker,
+        `docker run -d --network blue --name near-1 --label overlayd.service=near ${flags} my-server`,
+      );
+    const runPodman = (network: string): Promise<string> =>
+      start(
+        podman,
+        `podman run -d --network ${network} --network-alias near --name near-2 ${label} my-server`,
+      );
+    const ignored = async (): Promise<Finding | undefined> =>
+      (JSON.parse(await podman.sh('overlayd doctor -o json || true')) as Finding[]).find(({ what }) =>
+        what.includes('overlayd.prefer'),
+      );
+
+    await untilBackends('near-1', await runDocker(label), await runPodman('blue'));
+
+    const { cure = '' } = await until("Podman's label is reported", WAIT_MS, ignored);
+    const [, network = ''] = /podman run --network (\S+)"/.exec(cure) ?? [];
+    await Promise.all([docker.sh('docker rm -f near-1'), podman.sh('podman rm -f -t 0 near-2')]);
+    await untilBackends('near-2', await runDocker(''), await runPodman(network));
+    sub.equal(await ignored(), undefined);
+    await Promise.all([docker.sh('docker rm -f near-1'), podman.sh('podman rm -f -t 0 near-2')]);
+  });
+
   await t.test('pods and renamed containers have their names', async () => {
     const pod = `--name pair --network blue --infra-image my-server --cgroup-parent /${podman.cgroup}`;
     await podman.sh(`podman pod create ${pod} && podman pod start pair`);

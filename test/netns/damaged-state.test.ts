@@ -29,7 +29,13 @@ netnsTest(
     const group = await EphemeralGroup.open(t);
     const { permanent: first } = group;
     const client = new AttachClient(first.socket);
-    const web = await group.attach(first, { name: 'web', service: 'shop', aliases: ['www'], ports: [PORT] });
+    const web = await group.attach(first, {
+      name: 'web',
+      service: 'shop',
+      prefer: 'same-host',
+      aliases: ['www'],
+      ports: [PORT],
+    });
     const [before] = await client.ask(attachmentsApi.list);
     const other = await group.attach(first);
     await group.attach(first, { name: 'unlucky' });

@@ -290,6 +290,20 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
     },
   );
 
+  await t.test('CNI_ARGS carry the preference, and another value or spelling is reported', async (sub) => {
+    const netns = newNamespace();
+    const outcomeOf = async (CNI_ARGS: string): Promise<unknown[]> => {
+      sub.match(await call(withEnv(cniCall('ADD', 'near', netns), { CNI_ARGS })), { status: 0 });
+      const [attachment] = await api.ask(attachmentsApi.list);
+      const found = (await api.ask(doctorApi.findings)).filter(({ check }) => check === 'labels');
+      await call(cniCall('DEL', 'near', netns));
+      return [attachment?.prefer, ...found.map(({ what, cure }) => `${what}. ${cure}`)];
+    };
+    sub.match(await outcomeOf('PREFER=local'), [undefined, /ignored: "PREFER=local"\. .* PREFER=same-host/]);
+    sub.match(await outcomeOf('prefer=same-host'), [undefined, /ignored: "prefer"/]);
+    sub.strictSame(await outcomeOf('PREFER=same-host'), ['same-host']);
+  });
+
   await t.test("invalid input gets CNI's error codes", async (sub) => {
     const netns = newNamespace();
     const add = (config: object = {}): PluginCall => cniCall('ADD', 'bad', netns, config);
@@ -349,6 +363,7 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
       [{ args, input: { ...input, port_mappings: ports(60_000) } }, /ends above 65535/],
       [{ args, input: { ...input, port_mappings: ports(50_000) } }, /not 50000/],
       [withOptions({ servce: 'a' }), /servce/],
+      [withOptions({ prefer: 'local' }), /prefer: the only value is same-host/],
       [withOptions({ allow: 'web:80', 'api:80': '' }), /"api:80".* "\+" separates/],
       [withOptions({ groups: 'a+b:80' }), /invalid groups: group 2, "b:80"/],
       [create({ options: { encrypt: '' } }), /did you mean "encrypted"/],

@@ -4,6 +4,7 @@
  * a cause.
  */
 import { DNS_PORT } from '../../../proto/names/message.ts';
+import { prefersSameHost } from '../../../proto/services/preference.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { Dataplane, DryRun, DryRunOutcome, SentFrame } from '../../datapath/dataplane/dataplane.ts';
@@ -36,6 +37,7 @@ import type { ExplainNetwork } from './networks.ts';
 import type { Paths } from './paths.ts';
 import { lookUp, withPolicy } from './policy.ts';
 import type { PolicyOptions } from './policy.ts';
+import { withPreference } from './preference.ts';
 import { probeFrame, readProbe } from './probe-packet.ts';
 import { TEXT_MAX } from './schemas.ts';
 import type { HopResult, Arrival, Cause, Connection, Leg } from './schemas.ts';
@@ -66,7 +68,12 @@ export interface HopTracerOptions
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly ports: Pick<
     PortsFeature,
-    'pathOf' | 'meshNetworkOf' | 'meshMappingsOf' | 'shownBackendOf' | 'whyMeshPortIsClosed'
+    | 'pathOf'
+    | 'meshNetworkOf'
+    | 'meshMappingsOf'
+    | 'prefersSameHost'
+    | 'shownBackendOf'
+    | 'whyMeshPortIsClosed'
   >;
   readonly links: Pick<PeerLinks, 'sessions' | 'relays'>;
 }
@@ -204,7 +211,8 @@ export class HopTracer {
       outcome.reason === undefined
         ? await this.#forwarded(location, directory, [network], connection.to, outcome)
         : dropped(location, causes.ofDropReason(outcome.reason, network), outcome.reason);
-    return withPolicy(this.#options, result, outcome.verdicts);
+    const judged = withPolicy(this.#options, result, outcome.verdicts);
+    return ports.prefersSameHost(connection) ? withPreference(judged, 'The mesh port') : judged;
   }
 
   #isGateway(ip: string): boolean {
@@ -418,7 +426,10 @@ export class HopTracer {
         : this.#sent(location, directory, outbound, route.host);
 
     const networks = [sender.network, target.network ?? sender.network];
-    return this.#forwarded(location, directory, networks, ip, outcome);
+    const result = await this.#forwarded(location, directory, networks, ip, outcome);
+    const service = isVirtualIp(ip) ? directory.serviceAt(ip, sender.network) : undefined;
+    const isPreferring = service !== undefined && prefersSameHost(service.backends);
+    return isPreferring ? withPreference(result, `Service "${service.name}"`) : result;
   }
 
   /**

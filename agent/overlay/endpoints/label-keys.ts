@@ -4,7 +4,7 @@ import { POLICY_LABELS, quote } from '../../../proto/policy/rules.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
 import { nearest } from '../../platform/config/nearest.ts';
-import { ENDPOINT_LABEL, SERVICE_LABEL } from './service-role.ts';
+import { ENDPOINT_LABEL, PREFER_LABEL, SERVICE_LABEL } from './service-role.ts';
 
 /** The label with which a container trusts the labels of its image. */
 export const OPT_IN = 'overlayd.image-labels';
@@ -13,6 +13,7 @@ export const CONTAINER_LABELS: readonly string[] = [
   ...Object.values(POLICY_LABELS),
   SERVICE_LABEL,
   ENDPOINT_LABEL,
+  PREFER_LABEL,
   OPT_IN,
 ];
 

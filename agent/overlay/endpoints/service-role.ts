@@ -3,11 +3,13 @@
  * receives.
  */
 import { constants } from 'node:os';
-import type { Health } from '../../../proto/state/values/endpoint.ts';
+import { SAME_HOST } from '../../../proto/services/preference.ts';
+import type { Health, ServiceRole } from '../../../proto/state/values/endpoint.ts';
 import type { Workload } from './endpoint.ts';
 
 export const SERVICE_LABEL = 'overlayd.service';
 export const ENDPOINT_LABEL = 'overlayd.endpoint';
+export const PREFER_LABEL = 'overlayd.prefer';
 export const ONE_OFF_LABEL = 'com.docker.compose.oneoff';
 /** A label of a host name: RFC 1123, section 2.1, and the underscore, which containers' names have. */
 const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;
@@ -61,12 +63,19 @@ export function roleOf(
     health: healthOf(state),
     isRoundRobin: labels[ENDPOINT_LABEL] === 'dnsrr',
     isLabelled: joinedService(labels, aliases) !== undefined,
+    ...preferenceOf(labels[PREFER_LABEL]),
   };
+}
+
+/** The part of a role that follows from the value of the label `overlayd.prefer`, or of such an option. */
+export function preferenceOf(prefer: string | undefined): Pick<ServiceRole, 'prefersSameHost'> {
+  return prefer === SAME_HOST ? { prefersSameHost: true } : {};
 }
 
 /** Describes the labels that have invalid values. */
 export function labelProblems(labels: Labels): string[] {
   const { [SERVICE_LABEL]: service, [ENDPOINT_LABEL]: endpoint = 'vip' } = labels;
+  const { [PREFER_LABEL]: prefer = SAME_HOST } = labels;
   return [
     ...(service === undefined || NAME.test(service)
       ? []
@@ -76,6 +85,7 @@ export function labelProblems(labels: Labels): string[] {
     ...(['vip', 'dnsrr'].includes(endpoint)
       ? []
       : [`${ENDPOINT_LABEL}="${endpoint}" is neither vip nor dnsrr`]),
+    ...(prefer === SAME_HOST ? [] : [`${PREFER_LABEL}="${prefer}" has an unknown value: use ${SAME_HOST}`]),
   ];
 }
 

@@ -20,6 +20,7 @@ export const roleSchema = z.object({
   health: z.enum(HEALTH),
   isRoundRobin: z.boolean(),
   isLabelled: z.boolean(),
+  prefersSameHost: z.literal(true).exactOptional(),
 });
 
 export const textsSchema = z.array(z.string()).readonly();

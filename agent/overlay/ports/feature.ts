@@ -3,6 +3,7 @@
  * host opens. This file has the API routes, metrics and findings; publisher.ts opens and closes the ports.
  */
 import { getOrInsert } from '../../../proto/maps.ts';
+import { prefersSameHost } from '../../../proto/services/preference.ts';
 import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
@@ -238,6 +239,12 @@ export class PortsFeature implements Feature {
   /** The name of the network that has this mesh port. */
   meshNetworkOf({ protocol, port }: Pick<PortConnection, 'protocol' | 'port'>): string | undefined {
     return this.#options.mesh.ports.get(portKey(protocol, port))?.network.name;
+  }
+
+  /** Whether this mesh port prefers the backends on the ingress host. */
+  prefersSameHost({ protocol, port }: Pick<PortConnection, 'protocol' | 'port'>): boolean {
+    const backends = this.#options.mesh.ports.get(portKey(protocol, port))?.backends.values() ?? [];
+    return prefersSameHost([...backends]);
   }
 
   /** The mesh ports that lead to a container of a network, each with the container's port. */

@@ -92,6 +92,7 @@ function endpointsOf(
       ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
       isServing: isReported && isServing(backend),
       ...(endpoint.owner === self && { isLocal: true }),
+      ...(backend.prefersSameHost && { prefersSameHost: true }),
       ...(backend.state === 'paused' && { isPaused: true }),
       ...(backend.state === 'starting' && { isStarting: true }),
       ...(isAwaited(backend, (ip) => view.endpointWith(vni, ip)) && { isAwaited: true }),

@@ -23,6 +23,8 @@ export interface MeshEndpoint {
   readonly isAwaited?: true;
   /** The container runs on this host. */
   readonly isLocal?: true;
+  /** The container declares that its mesh ports prefer the backends on the ingress host. */
+  readonly prefersSameHost?: true;
 }
 
 /**
@@ -59,7 +61,7 @@ export interface MeshNetwork extends PortNetwork {
 
 export interface MeshBackend extends Pick<
   MeshEndpoint,
-  'isServing' | 'isPaused' | 'isStarting' | 'isAwaited' | 'isLocal'
+  'isServing' | 'isPaused' | 'isStarting' | 'isAwaited' | 'isLocal' | 'prefersSameHost'
 > {
   readonly ip: string;
   readonly port: number;
@@ -202,7 +204,7 @@ class MeshTable {
     protocol: MeshProtocol,
     hostPort: number,
     port: number,
-    { ips, isServing, isPaused, isStarting, isAwaited, isLocal }: MeshEndpoint,
+    { ips, isServing, isPaused, isStarting, isAwaited, isLocal, prefersSameHost }: MeshEndpoint,
   ): void {
     const backends = this.open(network, protocol, hostPort, port)?.backends;
     this.#backends++;
@@ -219,6 +221,7 @@ class MeshTable {
           ...(isStarting && { isStarting }),
           ...(isAwaited && { isAwaited }),
           ...(isLocal && { isLocal }),
+          ...(prefersSameHost && { prefersSameHost }),
         });
     }
   }

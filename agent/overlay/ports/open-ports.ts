@@ -1,5 +1,6 @@
 /** Connects published ports to the cluster's records, the endpoint store, the packet core and the gateway. */
 import { existsSync } from 'node:fs';
+import { prefersSameHost } from '../../../proto/services/preference.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
@@ -177,13 +178,21 @@ function hostSourcesOf({ networks: { definitions }, gateway, gossip, running }: 
 
 /** A mesh port is one service per address family, at the mesh virtual IP on the host link's network. */
 function coreServices({ protocol, hostPort, network, backends }: MeshPort, host: number): CoreService[] {
+  const all = [...backends.values()];
+  const isLocalPreferred = prefersSameHost(all);
   return familiesOf(network).map((family) => ({
     network: host,
     ip: MESH_IPS[family],
     protocol: PROTOCOL_NUMBERS[protocol],
     port: hostPort,
-    backends: [...backends.values()]
+    backends: all
       .filter(({ ip }) => ipFamily(ip) === family)
-      .map(({ ip, port, isServing }) => ({ network: network.index, ip, port, isDraining: !isServing })),
+      .map(({ ip, port, isServing, isLocal }) => ({
+        network: network.index,
+        ip,
+        port,
+        isDraining: !isServing,
+        isSpare: isLocalPreferred && isLocal !== true,
+      })),
   }));
 }

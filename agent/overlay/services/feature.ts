@@ -30,6 +30,7 @@ import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
 export interface ServicesOptions {
+  readonly self: string;
   readonly cache: Pick<NamesCache, 'changed' | 'restoredVipHolders' | 'saveVipHolders'> & {
     readonly view: Pick<RestoredView, 'winners' | 'named' | 'endpointWith'>;
   };
@@ -79,6 +80,7 @@ export class ServicesFeature implements Feature {
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
     this.#known = new KnownServices({
+      self: options.self,
       view: cache.view,
       networks,
       rows: this.#rows,

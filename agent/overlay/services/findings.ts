@@ -1,6 +1,7 @@
 /** Findings of `overlayd doctor` about services. */
 import { isServing } from '../../../proto/services/backends.ts';
 import type { BackendState } from '../../../proto/services/backends.ts';
+import { prefersSameHost } from '../../../proto/services/preference.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
@@ -19,6 +20,10 @@ export interface NetworkService {
 const check = 'services';
 
 export function servicesFindings(services: readonly NetworkService[]): Finding[] {
+  return [...withoutHealthyBackend(services), ...withUnusedPreference(services)];
+}
+
+function withoutHealthyBackend(services: readonly NetworkService[]): Finding[] {
   const down = services.filter(({ service: { backends } }) => !backends.some(isServing));
   return limited(
     down.map(({ network, service: { name, backends } }): Finding => {
@@ -29,6 +34,21 @@ export function servicesFindings(services: readonly NetworkService[]): Finding[]
       const what = `${service} has no healthy backend: ${statesOf(backends)}`;
       return { check, severity: 'warn', what, ...adviceFor(name, backends) };
     }),
+  );
+}
+
+/** The finding is only a note, because the labels go together for a service with a mesh port. */
+function withUnusedPreference(services: readonly NetworkService[]): Finding[] {
+  const unbalanced = services.filter(
+    ({ service }) => service.mode === 'dnsrr' && prefersSameHost(service.backends),
+  );
+  return limited(
+    unbalanced.map(({ network, service: { name } }): Finding => ({
+      check,
+      severity: 'info',
+      what: `service "${name}" on network "${network}" has no virtual IP, so it prefers the same host only on mesh ports`,
+      cure: 'If clients on the network should prefer their host too, recreate its containers without the label overlayd.endpoint=dnsrr.',
+    })),
   );
 }
 

@@ -7,6 +7,7 @@ import { endpointAddresses, endpointName } from '../../../proto/names/endpoint-a
 import { isAwaited, isServing, backendsOf, takesConnections } from '../../../proto/services/backends.ts';
 import type { Backend } from '../../../proto/services/backends.ts';
 import { addressesForBackend, uniqueAliasOf } from '../../../proto/services/identity.ts';
+import { prefersSameHost } from '../../../proto/services/preference.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
@@ -24,6 +25,7 @@ export interface AttachedNetwork {
 }
 
 export interface KnownServicesOptions {
+  readonly self: string;
   readonly view: Pick<ForwardingView, 'winners' | 'named' | 'endpointWith'>;
   readonly networks: () => readonly AttachedNetwork[];
   readonly rows: ServiceRows;
@@ -139,8 +141,9 @@ export class KnownServices {
     { index: network, vni }: AttachedNetwork,
     { addresses, backends }: Pick<Service, 'addresses' | 'backends'>,
   ): CoreService[] {
-    const { view } = this.#options;
+    const { self, view } = this.#options;
     const isAnyServing = backends.some(isServing);
+    const isLocalPreferred = prefersSameHost(backends);
     const isWaiting = mayWait(backends);
     const usable = backends.filter(
       (backend) =>
@@ -153,7 +156,8 @@ export class KnownServices {
       backends: usable.flatMap((backend) => {
         const own = backend.addresses.find((each) => each.includes(':') === ip.includes(':'));
         const isDraining = backend.state !== 'gone' && !takesConnections(backend, isAnyServing);
-        return own === undefined ? [] : [{ network, ip: own, port: 0, isDraining }];
+        const isSpare = isLocalPreferred && backend.host !== self;
+        return own === undefined ? [] : [{ network, ip: own, port: 0, isDraining, isSpare }];
       }),
     }));
   }

@@ -4,6 +4,7 @@
  */
 import type { PublishedPorts } from '../../../proto/state/values/endpoint.ts';
 import { backendOf } from '../../../proto/services/backends.ts';
+import { SAME_HOST } from '../../../proto/services/preference.ts';
 import { SHORT_ID } from '../../../proto/services/services.ts';
 import type { Service as KnownService } from '../../../proto/services/services.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
@@ -46,6 +47,7 @@ export function listServices(
         network,
         name,
         ...(mode && { mode }),
+        ...(of.some(({ prefer }) => prefer === SAME_HOST) && { prefer: SAME_HOST }),
         ...(addresses && { addresses: [...addresses] }),
         ...(ports.length > 0 && { ports: [...ports] }),
         members: sortBy(of, ({ container }) => container),
@@ -68,11 +70,19 @@ export function hasBackends({ members }: Service): boolean {
 }
 
 function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {
-  const { container, host, state, addresses } = backendOf(endpoint);
+  const { container, host, state, addresses, prefersSameHost } = backendOf(endpoint);
   const ports = (endpoint.ports ?? [])
     .map(portsOf)
     .map((port) => ({ ...port, ...shared?.sharing(port, host) }));
-  return { container, host, alive: state !== 'gone', state, addresses: [...addresses], ports };
+  return {
+    container,
+    host,
+    alive: state !== 'gone',
+    state,
+    addresses: [...addresses],
+    ...(prefersSameHost && { prefer: SAME_HOST }),
+    ports,
+  };
 }
 
 function portsOf({ protocol, hostPort, port, count, hostIp }: PublishedPorts): ServicePorts {

@@ -34,6 +34,7 @@ const serviceBackendSchema = z.object({
     .describe(
       'Connections from clients on this host through the virtual IP; present only if a single name is requested',
     ),
+  prefer: z.string().optional().describe('same-host if this backend declares that preference'),
   ports: z.array(servicePortsSchema).describe('The ports that the backend publishes on its host'),
 });
 
@@ -45,6 +46,12 @@ export const serviceSchema = z.object({
     .optional()
     .describe(
       'Whether the name resolves to a virtual IP or to the addresses of the backends; absent if the name is not a service',
+    ),
+  prefer: z
+    .string()
+    .optional()
+    .describe(
+      'same-host if the virtual IP and the mesh ports prefer the backends on the host of the client, or on the ingress host',
     ),
   addresses: z
     .array(z.string())

@@ -25,6 +25,8 @@ export interface CoreBackend {
   readonly port: number;
   /** A draining backend keeps its connections and gets no new ones. */
   readonly isDraining: boolean;
+  /** A spare backend gets new connections only if no other one takes them. */
+  readonly isSpare?: boolean;
 }
 
 export interface ServiceRowsOptions {
@@ -163,7 +165,7 @@ export class ServiceRows {
     for (const value of wanted.backends) {
       const key = keyOf(value);
       const before = backends.get(key);
-      if (before?.value.isDraining === value.isDraining) continue;
+      if (before?.value.isDraining === value.isDraining && before.value.isSpare === value.isSpare) continue;
       if (
         before === undefined &&
         (backends.size >= BACKENDS_MAX || this.#backends >= this.#options.backendsMax)

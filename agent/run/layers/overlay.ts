@@ -318,6 +318,7 @@ async function openTraffic(
 
   const services = features.add(
     new ServicesFeature({
+      self: config.nodeName,
       cache: namesCache,
       addressesChanged: reconciler.changed.endpoints,
       networksChanged: joined.changed,

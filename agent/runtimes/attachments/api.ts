@@ -26,7 +26,8 @@ export const attachmentsApi = {
   describe: defineRoute({
     method: 'POST',
     path: '/v1/attachments/:id',
-    summary: 'Change the names, service or health of an attachment. Fields that are missing keep their value',
+    summary:
+      'Change the names, service, preference or health of an attachment. Fields that are missing keep their value',
     response: attachmentSchema,
     parameters,
     body: named('AttachmentDescription', descriptionSchema),

@@ -134,6 +134,7 @@ export class Attacher {
       name,
       aliases,
       service,
+      ...(request.prefer && { prefer: request.prefer }),
       health,
       mac: endpoint.mac,
       mtu: config.mtu ?? network.mtu,

@@ -7,6 +7,8 @@ import type { ClientOptions } from '../../platform/cli/client-command.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson, printable } from '../../platform/cli/output.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
+import { preferOption } from '../../overlay/endpoints/prefer-option.ts';
+import type { Prefer } from '../../overlay/endpoints/prefer-option.ts';
 import { networksApi } from '../../overlay/networks/commands/api.ts';
 import { attachmentsApi } from './api.ts';
 import { namespacePath } from './request.ts';
@@ -21,6 +23,7 @@ interface AttachFlags extends Required<DetachFlags> {
   readonly name?: string;
   readonly alias?: string[];
   readonly service?: string;
+  readonly prefer?: Prefer;
   readonly ip?: string[];
   readonly mac?: string;
   readonly publish?: string[];
@@ -45,6 +48,7 @@ export function attachCommand(context: CliContext): Command {
     .option('--name <NAME>', 'name in DNS and in listings (default: the name of the namespace, or pid-PID)')
     .option('--alias <NAME>', 'a further name; may be repeated', collect)
     .option('--service <NAME>', 'make the namespace a backend of this service')
+    .addOption(preferOption())
     .option('--ip <ADDRESS>', 'a fixed address; once for IPv4 and once for IPv6', collect)
     .option('--mac <MAC>', 'a fixed MAC')
     .option('-p, --publish <PORT>', 'publish a port: [[IP:]HOST_PORT:]PORT[/udp]; may be repeated', collect)
@@ -54,7 +58,7 @@ export function attachCommand(context: CliContext): Command {
     .action(async (network: string, _: unknown, command: Command) => {
       const flags = command.optsWithGlobals<AttachFlags>();
       const netns = namespacePath(flags.netns);
-      const { name = nameOf(netns), alias: aliases, service, ip: ips, mac } = flags;
+      const { name = nameOf(netns), alias: aliases, service, prefer, ip: ips, mac } = flags;
       const key = { runtime: RUNTIME, network, container: netns, interface: flags.interface };
       const policy = {
         allow: flags.allow?.join(),
@@ -62,7 +66,7 @@ export function attachCommand(context: CliContext): Command {
         groups: flags.group?.join(),
       };
       const ports = flags.publish?.map(readPort);
-      const body = { ...key, ...policy, netns, name, aliases, service, ips, mac, ports };
+      const body = { ...key, ...policy, netns, name, aliases, service, prefer, ips, mac, ports };
       const attachment = await withClient(flags.socket, (client) => client.ask(attachmentsApi.add, { body }));
       if (flags.output === 'json') printJson(context, attachment);
       else printLines(context, linesOf(attachment, ports ?? []));

@@ -96,8 +96,8 @@ export class AttachmentsFeature implements Attachments, Feature {
       const before = this.#known(id, `there is no attachment ${JSON.stringify(id)}`);
       const given = validDescription(description);
       const { name = before.name, aliases = before.aliases } = given;
-      const { service = before.service, health = before.health } = given;
-      const record = { ...before, name, aliases, service, health };
+      const { service = before.service, prefer = before.prefer, health = before.health } = given;
+      const record = { ...before, name, aliases, service, prefer, health };
       store(record);
       const { network, ips, policy } = endpoints.known(id);
       const isRenamed = name !== before.name || service !== before.service;
@@ -234,6 +234,6 @@ export class AttachmentsFeature implements Attachments, Feature {
 
 function ignoredArguments({ name, ignored = [] }: AttachmentRecord): Finding[] {
   const fix =
-    'Recreate the container with the keys ALLOW, ALLOW_OUT, GROUPS, SERVICE or ALIASES in CNI_ARGS.';
+    'Recreate the container with the keys ALLOW, ALLOW_OUT, GROUPS, SERVICE or ALIASES in CNI_ARGS, or with PREFER=same-host.';
   return ignoredKeysFinding(ignored, `these CNI arguments of container "${name}" are ignored`, fix);
 }

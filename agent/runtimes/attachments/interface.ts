@@ -41,7 +41,7 @@ export interface Attachments {
   /** Undefined if there is no such attachment. */
   find(key: AttachmentKey): Attachment | undefined;
   list(): Attachment[];
-  /** Changes names, service or health. Rejects for an unknown ID. */
+  /** Changes names, service, preference or health. Rejects for an unknown ID. */
   describe(id: string, description: Description): Promise<Attachment>;
   /**
    * Like `describe`, for a watcher that reports the same again after a restart. It stores the change in the

@@ -1,4 +1,5 @@
 /** Rebuilds the record of an attachment from its endpoint and its interface, after damage to the journal. */
+import { SAME_HOST } from '../../../proto/services/preference.ts';
 import { findInterface } from '../../overlay/endpoints/container-end.ts';
 import { nameOf } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
@@ -44,6 +45,7 @@ export async function rebuildRecord(
     name,
     aliases: workload?.aliases?.filter((alias) => alias !== service && alias !== name) ?? [],
     service,
+    ...(workload?.role?.prefersSameHost && { prefer: SAME_HOST }),
     health: workload?.role?.health ?? 'running',
     mac,
     mtu: config.mtu ?? network.mtu,

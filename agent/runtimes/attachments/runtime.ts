@@ -8,6 +8,7 @@ import type { Log } from '../../platform/base/log.ts';
 import type { Workload } from '../../overlay/endpoints/endpoint.ts';
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
+import { preferenceOf } from '../../overlay/endpoints/service-role.ts';
 import { hasAddedAddress } from './container-interface.ts';
 import { Namespaces, isUnusable, namespaceIdentity } from './namespaces.ts';
 import { AttachmentRecords } from './records.ts';
@@ -81,14 +82,15 @@ export function withNames(
   return { ...policy, names: { ...policy?.names, container: name, service } };
 }
 
-export function workloadOf({ name, aliases, service, health, container, netns }: AttachmentRecord): Workload {
+export function workloadOf(record: AttachmentRecord): Workload {
+  const { name, aliases, service, prefer, health, container, netns } = record;
   const pid = /^\/proc\/(\d+)\/ns\/net$/.exec(netns)?.[1];
   // The endpoint record cuts a long name, but not an alias.
   const longName = Buffer.byteLength(name) > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
   return {
     name,
     aliases: [...(service === undefined ? [] : [service]), ...aliases, ...longName],
-    role: { health, isLabelled: service !== undefined, isRoundRobin: false },
+    role: { health, isLabelled: service !== undefined, isRoundRobin: false, ...preferenceOf(prefer) },
     container: {
       id: container,
       ...(pid !== undefined && { pid: Number(pid) }),

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { POLICY_MODES } from '../../../proto/networks/options.ts';
 import { ALIASES_MAX } from '../../../proto/state/values/aliases.ts';
 import { HEALTH } from '../../../proto/state/values/endpoint.ts';
+import { preferSchema } from '../../overlay/endpoints/prefer-option.ts';
 
 const NAME_MAX_CHARS = 253;
 const PATH_MAX_CHARS = 1_024;
@@ -30,6 +31,7 @@ export const descriptionSchema = z.strictObject({
     .optional()
     .describe('Further names. Containers with a common alias form a service'),
   service: nameSchema.optional().describe('The service of which the container is a backend'),
+  prefer: preferSchema,
   health: z
     .enum(HEALTH)
     .optional()
@@ -77,6 +79,7 @@ export const attachmentSchema = z.object({
   name: z.string(),
   aliases: z.array(z.string()),
   service: z.string().optional(),
+  prefer: z.string().optional(),
   health: z.enum(HEALTH),
   mac: z.string(),
   mtu: z.int(),

@@ -4,6 +4,7 @@
  */
 import { policyName } from '../../../proto/policy/rules.ts';
 import { addressOf } from '../../../proto/prefix.ts';
+import { SAME_HOST } from '../../../proto/services/preference.ts';
 import type { AttachmentKey } from '../attachments/interface.ts';
 import type { AttachRequest } from '../attachments/schemas.ts';
 import { PODMAN } from '../podman/health-watcher.ts';
@@ -22,8 +23,8 @@ const POD_KEY = /^[\w-]{1,64}$/;
 const POLICY_KEY = /^\s*(allow|allow[_-]out|groups)\s*$/i;
 /** Other plugins get the same arguments, so only these keys count as meant for overlayd. */
 const MEANT_KEY =
-  /^\s*(overlayd(?!_RETRY).*|al+ow[._ -]?(in|out\w*|[ie]n?gress)?|groups?|services?|alias(es)?)\s*$/i;
-const READ_KEYS = ['ALLOW', 'ALLOW_OUT', 'GROUPS', 'SERVICE', 'ALIASES'];
+  /^\s*(overlayd(?!_RETRY).*|al+ow[._ -]?(in|out\w*|[ie]n?gress)?|groups?|services?|prefer(s|r?ed|ence)?|alias(es)?)\s*$/i;
+const READ_KEYS = ['ALLOW', 'ALLOW_OUT', 'GROUPS', 'SERVICE', 'PREFER', 'ALIASES'];
 /**
  * packaging/plugin.sh adds this to CNI_ARGS with rules. A daemon that would ignore the rules refuses it, and
  * quotes it.
@@ -66,6 +67,7 @@ export function attachRequestOf(
     name: args.get('NAME') ?? caller.name,
     aliases: [...new Set([...caller.aliases, ...(runtimeAliases ?? []), ...listOf(args.get('ALIASES'))])],
     service: args.get('SERVICE'),
+    prefer: args.get('PREFER') === SAME_HOST ? SAME_HOST : undefined,
     allow: args.get('ALLOW'),
     allowOut: args.get('ALLOW_OUT'),
     groups: [args.get('GROUPS'), caller.group].filter(Boolean).join() || undefined,
@@ -129,6 +131,9 @@ function ignoredKeys(args: Args, { args: more }: CniConfig): string[] | undefine
   const keys = [...unread, ...Object.keys({ ...more, ...more?.cni }), ...labels].filter((key) =>
     MEANT_KEY.test(key),
   );
+  // Another value is no reason to refuse the container, because the argument may be meant for another plugin.
+  const prefer = args.get('PREFER') ?? SAME_HOST;
+  if (prefer !== SAME_HOST) keys.push(`PREFER=${prefer}`);
   return keys.length > 0 ? keys : undefined;
 }
 

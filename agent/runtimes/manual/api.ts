@@ -2,11 +2,13 @@
 import { z } from 'zod';
 import { defineRoute, named, route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
+import { preferSchema } from '../../overlay/endpoints/prefer-option.ts';
 import type { Machines } from './machines.ts';
 
 const machineSchema = z.object({
   address: z.string(),
   as: z.string().optional().describe("The machine's own name"),
+  prefer: preferSchema,
 });
 named('ServiceGuest', machineSchema);
 const parameters = { name: 'Name of the service' };
@@ -33,7 +35,7 @@ export const machinesApi = {
 export function machineRoutes(machines: Pick<Machines, 'join' | 'leave'>): Route[] {
   return [
     route(machinesApi.join, async ({ parameters: { name = '' }, body }) => {
-      await machines.join(name, body.address, body.as);
+      await machines.join(name, body.address, body.as, body.prefer);
       return body;
     }),
     route(machinesApi.leave, async ({ parameters: { name = '' }, body }) => {

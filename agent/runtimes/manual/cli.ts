@@ -2,7 +2,14 @@
 import type { Command } from 'commander';
 import { clientVerb, withClient } from '../../platform/cli/client-command.ts';
 import type { ClientOptions } from '../../platform/cli/client-command.ts';
+import { preferOption } from '../../overlay/endpoints/prefer-option.ts';
+import type { Prefer } from '../../overlay/endpoints/prefer-option.ts';
 import { machinesApi } from './api.ts';
+
+interface JoinFlags extends ClientOptions {
+  readonly as?: string;
+  readonly prefer?: Prefer;
+}
 
 export function joinServiceCommand(): Command {
   return clientVerb('join', 'add a virtual machine or namespace on this host as a backend of a service', [
@@ -11,9 +18,10 @@ export function joinServiceCommand(): Command {
     .argument('<NAME>', 'name of the service')
     .argument('<ADDRESS>', 'address of the machine')
     .option('--as <NAME>', "the machine's own name")
+    .addOption(preferOption())
     .action(async (name: string, address: string, _: unknown, command: Command) => {
-      const { socket, as } = command.optsWithGlobals<ClientOptions & { readonly as?: string }>();
-      const body = { address, ...(as !== undefined && { as }) };
+      const { socket, as, prefer } = command.optsWithGlobals<JoinFlags>();
+      const body = { address, as, prefer };
       await withClient(socket, (client) => client.ask(machinesApi.join, { parameters: { name }, body }));
     });
 }

@@ -3,6 +3,7 @@
  * network's TAP of this host backends of services. Each machine is a shared endpoint.
  */
 import { z } from 'zod';
+import { SAME_HOST } from '../../../proto/services/preference.ts';
 import { ALIASES_MAX } from '../../../proto/state/values/aliases.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
@@ -12,6 +13,7 @@ import { canonicalIp } from '../../platform/config/address.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Endpoints, NewEndpoint } from '../../overlay/endpoints/endpoints.ts';
+import { preferenceOf } from '../../overlay/endpoints/service-role.ts';
 import { StateFile, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 
@@ -27,7 +29,7 @@ const rowSchema = z.object({
   name: z.string(),
   services: z.array(z.string()),
 });
-type Row = z.infer<typeof rowSchema>;
+type Row = z.infer<typeof rowSchema> & { readonly prefer?: string | undefined };
 
 const RELEASED_FILE: StateFormat<readonly Row[]> = {
   name: 'guests.json',
@@ -63,8 +65,11 @@ export class Machines {
     this.#options = options;
   }
 
-  /** `as` is the machine's own name; the default is its address with dashes. Throws OverlaydError. */
-  join(service: string, address: string, as?: string): Promise<unknown> {
+  /**
+   * `as` is the machine's own name; the default is its address with dashes. A machine that joins again keeps
+   * its name and its preference, unless they are given. Throws OverlaydError.
+   */
+  join(service: string, address: string, as?: string, prefer?: string): Promise<unknown> {
     const [name, own] = [service.toLowerCase(), as?.toLowerCase()];
     for (const each of [name, own ?? name])
       if (!NAME.test(each))
@@ -81,7 +86,7 @@ export class Machines {
       );
     if (services.length > ALIASES_MAX)
       throw new OverlaydError('OVL_SERVICE_MEMBERS', `a machine can join at most ${ALIASES_MAX} services`);
-    return this.#options.endpoints.create(endpointOf(row));
+    return this.#options.endpoints.create(endpointOf({ ...row, prefer: prefer ?? before?.prefer }));
   }
 
   /** Throws OverlaydError. */
@@ -123,18 +128,19 @@ export class Machines {
   }
 }
 
-function endpointOf({ network, mac, ip, name, services: aliases }: Row): NewEndpoint {
+function endpointOf({ network, mac, ip, name, services: aliases, prefer }: Row): NewEndpoint {
   const workload = {
     name,
     aliases,
-    role: { health: 'running', isLabelled: true, isRoundRobin: false },
+    role: { health: 'running', isLabelled: true, isRoundRobin: false, ...preferenceOf(prefer) },
   } as const;
   const id = `${RUNTIME} ${network} ${mac}`;
   return { id, runtime: RUNTIME, network, runtimeNetwork: network, link: 'shared', mac, ips: [ip], workload };
 }
 
 function rowOf({ runtimeNetwork: network = '', mac, ips: [ip = ''], workload }: Endpoint): Row {
-  return { network, mac, ip, name: workload?.name ?? '', services: [...(workload?.aliases ?? [])] };
+  const prefer = workload?.role?.prefersSameHost && SAME_HOST;
+  return { network, mac, ip, name: workload?.name ?? '', services: [...(workload?.aliases ?? [])], prefer };
 }
 
 function usage(message: string): OverlaydError {

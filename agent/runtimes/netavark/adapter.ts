@@ -58,6 +58,7 @@ export class NetavarkAdapter implements PluginAdapter {
       name: setup.container_name,
       aliases: aliases ?? [],
       service: options?.service,
+      prefer: options?.prefer,
       allow: options?.allow,
       allowOut: options?.['allow-out'],
       groups: options?.groups,

@@ -3,6 +3,7 @@
  * omits the field.
  */
 import { z } from 'zod';
+import { preferSchema } from '../../overlay/endpoints/prefer-option.ts';
 
 const PORT_MAX = 65_535;
 
@@ -50,12 +51,18 @@ export type PortMapping = z.infer<typeof portMappingSchema>;
 
 const optionalText = z.string().optional();
 const containerOptionsSchema = z.strictObject(
-  { service: optionalText, allow: optionalText, 'allow-out': optionalText, groups: optionalText },
+  {
+    service: optionalText,
+    prefer: preferSchema,
+    allow: optionalText,
+    'allow-out': optionalText,
+    groups: optionalText,
+  },
   {
     // Podman splits "allow=a,b" at the comma, and passes "b" as another option.
     error: (issue) =>
       issue.code === 'unrecognized_keys'
-        ? `unknown option ${JSON.stringify(issue.keys[0])}: the options are service, allow, allow-out and groups, and "+" separates the items of a list`
+        ? `unknown option ${JSON.stringify(issue.keys[0])}: the options are service, prefer, allow, allow-out and groups, and "+" separates the items of a list`
         : undefined,
   },
 );

@@ -1,16 +1,23 @@
 /** Reports the labels of Podman's containers. They never apply, because Podman's API is optional. */
 import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
+import { SAME_HOST } from '../../../proto/services/preference.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
-import { SERVICE_LABEL, isOneOff } from '../../overlay/endpoints/service-role.ts';
+import { PREFER_LABEL, SERVICE_LABEL, isOneOff } from '../../overlay/endpoints/service-role.ts';
 import type { Attachment } from '../attachments/schemas.ts';
 import { isRunning, nameOf } from '../engine-api/label-report.ts';
 import type { LabelledContainer } from '../engine-api/schemas.ts';
 
 /** The field of an attachment that has the option for each label. */
-const FIELDS = new Map<string, 'allow' | 'allowOut' | 'groups' | 'service'>([
+const FIELDS = new Map<string, 'allow' | 'allowOut' | 'groups' | 'service' | 'prefer'>([
   ...POLICY_LISTS.map((list) => [POLICY_LABELS[list], list] as const),
   [SERVICE_LABEL, 'service'],
+  [PREFER_LABEL, 'prefer'],
+]);
+/** How a fix shows the value of each option that is not a list. */
+const VALUES = new Map([
+  [SERVICE_LABEL, 'NAME'],
+  [PREFER_LABEL, SAME_HOST],
 ]);
 
 /** Skips a label that an option replaces, and a container that has ended, because its options are unknown. */
@@ -20,12 +27,12 @@ export function podmanLabelFindings(
 ): Finding[] {
   return containers.filter(isRunning).flatMap((container) =>
     ourKeys(container.Labels).flatMap((label): Finding | [] => {
-      if (label === SERVICE_LABEL && isOneOff(container.Labels)) return [];
+      if ([SERVICE_LABEL, PREFER_LABEL].includes(label) && isOneOff(container.Labels)) return [];
       const own = attachments.filter((attachment) => attachment.container === container.Id);
       const field = FIELDS.get(label);
       const lacking = own.find((attachment) => field === undefined || attachment[field] === undefined);
       if (own.length > 0 && lacking === undefined) return [];
-      const option = `${label.replace('overlayd.', '')}=${field === 'service' ? 'NAME' : 'A+B'}`;
+      const option = `${label.replace('overlayd.', '')}=${VALUES.get(label) ?? 'A+B'}`;
       const fix = lacking
         ? `Recreate the container with the label as an option, as in "podman run --network ${lacking.network}:${option}".`
         : `Remove the label. Give the option ${option} to an overlayd network of the container, or of the pod or container whose network it shares.`;

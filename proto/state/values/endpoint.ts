@@ -5,7 +5,7 @@
  *   nIP × varint (2 × time of the claim + 1 if it was assigned)
  *   u8 nAlias · nAlias × text
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
- *   u8 health, 8: round robin, 16: labelled · varint since
+ *   u8 health, 8: round robin, 16: labelled, 32: prefers the same host · varint since
  *   varint number of records with further aliases (aliases.ts)
  *   16 bytes: the digest of the container's description
  *
@@ -54,6 +54,8 @@ export interface ServiceRole {
   readonly isRoundRobin: boolean;
   /** A label names its service, which is the first alias. */
   readonly isLabelled: boolean;
+  /** Its services prefer the backends on the client's host. Releases up to 0.7.0 ignore the flag. */
+  readonly prefersSameHost?: true;
   /** When the first backend of its services started; 0 if there was no earlier backend. */
   readonly sinceMs: number;
 }
@@ -109,6 +111,7 @@ const PORT_MAX = 0xffff;
 const HEALTH_BITS = 7;
 const ROUND_ROBIN = 8;
 const LABELLED = 16;
+const PREFERS_SAME_HOST = 32;
 export const MOBILITY_MAX = 0xffff_ffff;
 /** The year 10889. Limited, so that a claim can always be superseded by a later one. */
 export const SINCE_MAX_MS = 2 ** 48;
@@ -172,8 +175,12 @@ export function decodeEndpoint(bytes: Uint8Array): EndpointValue {
   return { ...value, claims, aliases, ports, role, ...aliasRecords, ...digest };
 }
 
-function writeRole(out: ByteWriter, { health, isRoundRobin, isLabelled, sinceMs }: ServiceRole): void {
-  const flags = (isRoundRobin ? ROUND_ROBIN : 0) | (isLabelled ? LABELLED : 0);
+function writeRole(out: ByteWriter, role: ServiceRole): void {
+  const { health, isRoundRobin, isLabelled, prefersSameHost, sinceMs } = role;
+  const flags =
+    (isRoundRobin ? ROUND_ROBIN : 0) |
+    (isLabelled ? LABELLED : 0) |
+    (prefersSameHost ? PREFERS_SAME_HOST : 0);
   out.u8(HEALTH.indexOf(health) | flags).varint(sinceMs);
 }
 
@@ -184,6 +191,7 @@ function readRole(r: ByteReader): ServiceRole {
     health: HEALTH[flags & HEALTH_BITS] ?? 'running',
     isRoundRobin: (flags & ROUND_ROBIN) !== 0,
     isLabelled: (flags & LABELLED) !== 0,
+    ...((flags & PREFERS_SAME_HOST) !== 0 && { prefersSameHost: true }),
     sinceMs: r.varint(SINCE_MAX_MS),
   };
 }
@@ -193,6 +201,7 @@ export function isSameRole(a: ServiceRole, b: ServiceRole): boolean {
     a.health === b.health &&
     a.isRoundRobin === b.isRoundRobin &&
     a.isLabelled === b.isLabelled &&
+    a.prefersSameHost === b.prefersSameHost &&
     a.sinceMs === b.sinceMs
   );
 }

@@ -156,10 +156,18 @@ function print(context: CliContext, options: ServicesOptions, service: Service, 
     ['mode', mode ?? ''],
     ['addresses', addressesOf(service).join(', ')],
   ];
+  if (service.prefer !== undefined) rows.push(['prefer', preferenceText(service)]);
   if (ports !== undefined) rows.push(['ports', list(joinedPorts(ports).map((each) => portText('', each)))]);
   const head = rows.map(([title, value]) => `${title.padEnd(12)} ${printable(value) || '-'}\n`).join('');
   printFields(context, `${gap}${head}\n`);
   if (members.length > 0) printRows(context, options, members, BACKEND_COLUMNS);
+}
+
+/** Names the backends that declare the preference, unless all do. */
+function preferenceText({ prefer = '', members }: Service): string {
+  const declaring = members.filter((backend) => backend.prefer === prefer);
+  if (declaring.length === members.length) return prefer;
+  return `${prefer} (declared by ${listed(declaring.map(({ container, host }) => `${container} on ${host}`))})`;
 }
 
 /** The addresses that the name resolves to. */

@@ -34,6 +34,7 @@ function start(test: Test, stateDir: string) {
   const seen = { signals: 0, rows: 0 };
   cache.changed.watch(() => seen.signals++);
   const services = new ServicesFeature({
+    self: 'a',
     cache,
     addressesChanged: addresses,
     networksChanged: new Signal(),

@@ -43,6 +43,7 @@ class Scene {
   /** The addresses of the core's backend rows that get new connections, by index. */
   readonly #active = new Map<number, string>();
   readonly #known = new KnownServices({
+    self: 'a',
     view: this.view,
     networks: () => [BLUE],
     rows: new ServiceRows({

@@ -36,7 +36,7 @@ function scene(servicesMax = 10): Scene {
   };
   const rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
   const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
-  const known = new KnownServices({ view, networks: () => networks, rows });
+  const known = new KnownServices({ self: 'a', view, networks: () => networks, rows });
   return {
     known,
     say(last, role = {}, isGone = false) {
@@ -152,7 +152,7 @@ void t.test('a thousand services and ten thousand backends, in a real core', asy
   const dataplane = { apply };
   const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 8_192, backendsMax: 32_768 });
   const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
-  const known = new KnownServices({ view, networks: () => networks, rows });
+  const known = new KnownServices({ self: 'a', view, networks: () => networks, rows });
   const say = (i: number, health: 'running' | 'draining' = 'running'): void => {
     const value = {
       mobility: 0,

@@ -22,6 +22,8 @@ const WEB = serviceAddress(VNI, 4, 'web');
 /** Host `a`, with what its last run has stored. */
 class Run {
   readonly ops: string[] = [];
+  /** The addresses of the backends that were last installed as spares. */
+  readonly spares = new Set<string>();
   /** Hosts that membership reports as alive, and hosts whose records have arrived. */
   readonly alive = new Set<string>();
   readonly arrived = new Set<string>();
@@ -39,9 +41,16 @@ class Run {
       hasRecordsOf: (_vni, owner) => this.arrived.has(owner),
       isAlive: (host) => this.alive.has(host),
     });
-    const apply = (changes: readonly TableChange[]): void =>
-      void this.ops.push(...changes.map(({ op }) => op));
+    const apply = (changes: readonly TableChange[]): void => {
+      for (const change of changes) {
+        this.ops.push(change.op);
+        if (change.op !== 'backend-put') continue;
+        if (change.isSpare === true) this.spares.add(change.ip);
+        else this.spares.delete(change.ip);
+      }
+    };
     this.#known = new KnownServices({
+      self: 'a',
       view: this.#restored,
       networks: () => [{ index: 3, name: 'blue', vni: VNI, encrypted: false }],
       rows: new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax: 10, backendsMax: 100 }),
@@ -58,7 +67,7 @@ class Run {
   receive(
     owner: string,
     number: number,
-    { isLabelled = false, held = false, name = `c${number}` } = {},
+    { isLabelled = false, prefersSameHost = false, held = false, name = `c${number}` } = {},
   ): void {
     const value = encodeEndpoint({
       mobility: 0,
@@ -67,7 +76,7 @@ class Run {
       flags: 0,
       name,
       aliases: ['web'],
-      role: { ...NO_ROLE, isLabelled },
+      role: { ...NO_ROLE, isLabelled, ...(prefersSameHost && { prefersSameHost }) },
     });
     this.#view.handleChange(0, this.#source.set(owner, VNI, TABLE.endpoint, macKey(number), value, held));
     this.#known.update();
@@ -183,4 +192,23 @@ void t.test('the file is valid until the host reboots', async (test) => {
   new NamesFile(directory, log, 'first boot').write(stored);
   test.same(new NamesFile(directory, log, 'first boot').restored, stored);
   test.strictSame(new NamesFile(directory, log, 'second boot').restored, []);
+});
+
+void t.test("another host's backend sets the preference, also while its record is awaited", async (test) => {
+  const before = new Run();
+  before.receive('a', 1);
+  before.receive('b', 2);
+  test.strictSame([...before.spares], []);
+  before.receive('c', 3, { prefersSameHost: true });
+  test.strictSame([...before.spares], ['10.0.0.2', '10.0.0.3']);
+
+  const directory = test.testdir();
+  const { log } = recordingLog();
+  new NamesFile(directory, log).write(before.stored());
+  const run = new Run(new NamesFile(directory, log).restored);
+  run.receive('a', 1);
+  test.strictSame([...run.spares], ['10.0.0.2', '10.0.0.3']);
+
+  run.receive('c', 3);
+  test.strictSame([...run.spares], [], 'the record replaces the restored preference');
 });

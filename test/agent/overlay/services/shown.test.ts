@@ -41,6 +41,20 @@ void t.test('a service is only a note while all its backends are starting', asyn
   ]);
 });
 
+void t.test('a preference without a virtual IP is noted', async (test) => {
+  const backends = [
+    { container: 'web-0', host: 'a', state: 'running', addresses: [], prefersSameHost: true },
+  ] as const;
+  const findingsIn = (mode: 'vip' | 'dnsrr'): unknown[] =>
+    servicesFindings([
+      { network: 'blue', service: { name: 'web', mode, addresses: [], backends }, indexes: [] },
+    ]);
+  test.match(findingsIn('dnsrr'), [
+    { severity: 'info', what: /"web" .* only on mesh ports$/, cure: /without the label/ },
+  ]);
+  test.strictSame(findingsIn('vip'), []);
+});
+
 void t.test('an outage outlasts the records of a dead host, but not a removal', async (test) => {
   const outages = new Outages();
   let isDown = false;

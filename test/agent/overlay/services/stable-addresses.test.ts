@@ -42,6 +42,7 @@ class Run {
     this.rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
     const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
     this.known = new KnownServices({
+      self: 'a',
       view: this.view,
       networks: () => networks,
       rows: this.rows,

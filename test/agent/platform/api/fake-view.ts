@@ -117,6 +117,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       view.dockerRange(name, size, family),
   };
   const services = new ServicesFeature({
+    self: 'a',
     cache: {
       changed: new Signal(),
       restoredVipHolders: () => [],

@@ -228,14 +228,15 @@ void tap.test('labels and options without effect are reported, and logged once',
   put('app', 'container:vpn', { 'overlayd.allow': '' });
   put('bridged', 'plain', rules);
   put('hosted', 'host', { 'overlayd.service': 'a' });
-  put('typo', 'blue', { 'overlayd.servce': 'a', overlayd_allow: '' });
+  put('typo', 'blue', { 'overlayd.servce': 'a', 'overlayd.prefers': 'same-host', overlayd_allow: '' });
+  put('near', 'blue', { 'overlayd.prefer': 'same-host' });
   const texts = async (): Promise<string[]> =>
     (await side.findings()).map(({ severity, what }) => `${severity}: ${what}`);
   const expected = [
     /^error: .*"app" are ignored, because it shares the network of container "vpn": "overlayd.allow"$/,
     /^error: .*"bridged" are ignored, because it is on no overlayd network, only on "plain"/,
     /^warn: .*"hosted" are ignored/,
-    /^error: container "typo" has unknown labels: "overlayd.servce", "overlayd_allow"$/,
+    /^error: container "typo" has unknown labels: "overlayd.servce", "overlayd.prefers", "overlayd_allow"$/,
     /^error: network "plain" has the driver bridge, .*: "policy"$/,
     /^error: network "mail" has the driver bridge, .*: "egress-via"$/,
   ];

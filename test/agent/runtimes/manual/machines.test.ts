@@ -9,7 +9,7 @@ import { recordingLog } from '../../recording-log.ts';
 
 const MAC = 0x02_00_00_00_00_09;
 
-function startRun(t: Test, stateDir: string, said: unknown[]): Machines {
+function startRun(t: Test, stateDir: string, said: unknown[], preferences: unknown[] = []): Machines {
   const { log, lines } = recordingLog();
   const journal = new EndpointJournal(stateDir);
   t.teardown(() => journal.close());
@@ -17,6 +17,7 @@ function startRun(t: Test, stateDir: string, said: unknown[]): Machines {
   t.strictSame(lines, []);
   const links = new FakeLinks();
   links.announced.watch(({ network, mac, info }) => said.push([network, mac, info?.name, info?.aliases]));
+  links.announced.watch(({ info }) => preferences.push(info?.role?.prefersSameHost));
   return new Machines({
     self: 'a',
     endpoints: memoryStore(links, { journal }),
@@ -48,6 +49,20 @@ void tap.test('a machine joins, is known after a restart, and leaves', async (t)
   await restarted.leave('api', '10.1.0.9');
   t.same(said.at(-1), ['n1', '02:00:00:00:00:09', undefined, undefined]);
   t.throws(() => restarted.leave('web', '10.1.0.9'), { code: 'OVL_SERVICE_MEMBERS' });
+});
+
+void tap.test('a machine keeps its preference until it has left its last service', async (t) => {
+  const preferences: unknown[] = [];
+  const stateDir = t.testdir();
+  await startRun(t, stateDir, [], preferences).join('web', '10.1.0.9', 'vm', 'same-host');
+  const restarted = startRun(t, stateDir, [], preferences);
+  await restarted.join('api', '10.1.0.9');
+  await restarted.leave('web', '10.1.0.9');
+  t.strictSame(preferences, [true, true, true, true]);
+
+  await restarted.leave('api', '10.1.0.9');
+  await restarted.join('web', '10.1.0.9');
+  t.equal(preferences.at(-1), undefined);
 });
 
 void tap.test('the machines in the file of a release move into the journal', async (t) => {

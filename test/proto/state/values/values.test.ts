@@ -54,6 +54,9 @@ void t.test(
     const serving = encodeEndpoint({ ...endpoint, ports, role });
     test.equal(toHex(serving), `${toHex(published)}1cac02`);
     test.same(decodeEndpoint(serving), { ...endpoint, ports, role });
+    const preferring = { ...endpoint, ports, role: { ...NO_ROLE, prefersSameHost: true } } as const;
+    test.equal(toHex(encodeEndpoint(preferring)), `${toHex(published)}2000`);
+    test.strictSame(decodeEndpoint(encodeEndpoint(preferring)), preferring);
     const continued = { ...endpoint, ports, role, aliasRecords: 3 };
     test.equal(toHex(encodeEndpoint(continued)), `${toHex(serving)}03`);
     test.same(decodeEndpoint(new Uint8Array([...serving, 3, 7])), continued);

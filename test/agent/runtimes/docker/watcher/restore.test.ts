@@ -249,3 +249,27 @@ void tap.test('a one-off container of Compose joins a service only by an alias',
   await docker.stop();
   t.strictSame(services(startRun(t, docker, directory)), expected, 'after a restart');
 });
+
+void tap.test('overlayd.prefer applies unless it is invalid or only the image sets it', async (t) => {
+  const directory = t.testdir();
+  const docker = fakeDocker(t);
+  const prefer = { 'overlayd.prefer': 'same-host' };
+  const cases: [own: Labels, image: Labels, prefersSameHost: true | undefined][] = [
+    [prefer, {}, true],
+    [{}, prefer, undefined],
+    [{ 'overlayd.image-labels': 'trust' }, prefer, true],
+    [{ 'overlayd.prefer': 'local' }, {}, undefined],
+  ];
+  cases.forEach(([own, ofImage], index) => addContainer(docker, directory, index + 1, own, ofImage));
+  await docker.start();
+  const run = startRun(t, docker, directory);
+  await until('all are inspected', WAIT_MS, () => cases.every((_, index) => isInspected(run, index + 1)));
+  t.strictSame(
+    cases.map((_, index) => run.last(index + 1)?.role?.prefersSameHost),
+    cases.map(([, , prefersSameHost]) => prefersSameHost),
+  );
+  t.match(run.watcher.findings(), [
+    { what: /"app2" is ignored: its image sets overlayd\.prefer="same-host"$/ },
+    { what: /"app4" is ignored: overlayd\.prefer="local" has an unknown value/ },
+  ]);
+});

@@ -3,6 +3,7 @@ import {
   isEnd,
   labelProblems,
   labelledService,
+  roleOf,
 } from '../../../../../agent/overlay/endpoints/service-role.ts';
 
 void t.test('signals that end a container', async (test) => {
@@ -28,5 +29,15 @@ void t.test('labels that make a service', async (test) => {
   for (const name of ['', 'a b', '-a', 'a.', 'x'.repeat(64)]) {
     test.equal(labelledService({ 'overlayd.service': name }), undefined);
     test.match(labelProblems({ 'overlayd.service': name }), [/is not a valid name/]);
+  }
+});
+
+void t.test('the label that prefers the same host', async (test) => {
+  const state = { health: '', isEnding: false, isPaused: false };
+  test.equal(roleOf({ 'overlayd.prefer': 'same-host' }, state).prefersSameHost, true);
+  test.strictSame(labelProblems({ 'overlayd.prefer': 'same-host' }), []);
+  for (const value of ['', 'local', 'Same-Host']) {
+    test.strictSame(roleOf({ 'overlayd.prefer': value }, state), roleOf({}, state));
+    test.match(labelProblems({ 'overlayd.prefer': value }), [/unknown value: use same-host$/]);
   }
 });
