@@ -1,6 +1,6 @@
 /**
- * Counts the open connections of each service on demand, so that the packet path needs no such counter. The
- * main thread calls this through its own instance of the core. It writes nothing but the counts.
+ * Counts the table's open connections of each service on demand, so that the packet path needs no such
+ * counter. The main thread calls this through its own instance of the core. It writes only the counts.
  */
 import { word } from '../formats/checksum';
 import {

@@ -3,8 +3,8 @@
  * row, and some in the header, with which lookups are skipped.
  */
 import { PROTOCOL_UDP } from '../formats/udp';
-import { nowSeconds } from '../memory/config';
-import { CONNECTION_BASE, STATE_BOOT_SECONDS } from '../memory/layout';
+import { nowMs, nowSeconds } from '../memory/config';
+import { CONNECTION_BASE, STATE_BOOT_MS, STATE_BOOT_SECONDS } from '../memory/layout';
 import {
   CONNECTION_BALANCED,
   CONNECTION_PORTS_AT,
@@ -20,8 +20,9 @@ export const SEEN: usize = 56;
  * balanced connection, and of any balanced UDP connection.
  */
 export const CONNECTION_LAST_SEEN: u32 = 64;
+export const CONNECTION_LAST_BALANCED: u32 = CONNECTION_LAST_SEEN + 4;
 export const LAST_SEEN: usize = CONNECTION_BASE + CONNECTION_LAST_SEEN;
-export const LAST_BALANCED: usize = LAST_SEEN + 4;
+export const LAST_BALANCED: usize = CONNECTION_BASE + CONNECTION_LAST_BALANCED;
 export const LAST_BALANCED_UDP: usize = LAST_SEEN + 8;
 /**
  * u32[256]: the time of the last packet of a balanced UDP connection, indexed by a hash of the client's port.
@@ -30,6 +31,13 @@ const LAST_UDP_OF_PORT: usize = CONNECTION_BASE + 1024;
 
 export function now(): u32 {
   return nowSeconds() + load<u32>(STATE_BOOT_SECONDS);
+}
+
+/** The time of the last tick on the kernel's CLOCK_MONOTONIC. */
+export function kernelMs(): u64 {
+  const seconds = nowSeconds() + load<u32>(STATE_BOOT_SECONDS);
+  const rest = ((nowMs() - nowSeconds() * 1000) as i32) + load<i32>(STATE_BOOT_MS);
+  return ((seconds as i64) * 1000 + rest) as u64;
 }
 
 export function lastUdpOf(port: u32): usize {

@@ -95,12 +95,12 @@ const CLOSED: u32 = CONNECTION_CLIENT_DONE | CONNECTION_CONTAINER_DONE;
 
 /** Idle timeouts in seconds. TCP_LIFE exceeds the default TCP keepalive interval of two hours. */
 const CLAIM_LIFE: i32 = 1;
-const UNANSWERED_LIFE: i32 = 30;
+export const UNANSWERED_LIFE: i32 = 30;
 /** The minimum UDP timeout of RFC 4787, REQ-5. */
 const UNANSWERED_UDP_LIFE: i32 = 120;
 const CLOSED_LIFE: i32 = 60;
 const DATAGRAM_LIFE: i32 = 180;
-const TCP_LIFE: i32 = 7800;
+export const TCP_LIFE: i32 = 7800;
 /** After this many idle seconds, a new connection may take over the ports of an old one. */
 const BUSY_SECONDS: i32 = 60;
 

@@ -145,6 +145,24 @@ void t.test('port entries change nothing for ordinary connections', { skip }, as
   }
 });
 
+// The core without a cache has no kernel rows, and sees every segment.
+void t.test('kernel rows change nothing for whole connections to a virtual IP', { skip }, async (test) => {
+  test.setTimeout(0);
+  for (const [index, run] of RUNS.slice(2).entries()) {
+    const options = { seed: SEED + index, hasWholeConnections: true, hasPolicies: index === 1 };
+    const comparison = new Comparison({ ...run, ...options });
+    test.teardown(() => comparison.kernel.close());
+    test.equal(comparison.run(FRAMES_PER_RUN / 2), undefined, JSON.stringify(options));
+
+    const [counted, expected] = comparison.serviceTotals();
+    test.same(counted, expected, 'the services have counted the same connections');
+    for (const version of VERSIONS) {
+      for (const kind of [`SYN, service IPv${version}`, `SYN, FIN or RST, service IPv${version} reply`])
+        test.ok((comparison.hits.get(kind) ?? 0) >= MIN_HITS, `${comparison.hits.get(kind)} hits: ${kind}`);
+    }
+  }
+});
+
 /** Each kind names a route, the owner of its outside address, and the frames that a program must forward. */
 const EGRESS_KINDS = (
   [
@@ -388,7 +406,7 @@ void t.test('entries are not used without a tunnel or after the lease', { skip }
   const h = cachingCore.harness;
   h.core.view.setBigUint64(
     h.constant('CACHE_HEADER') + h.constant('HEADER_LEASE'),
-    process.hrtime.bigint(),
+    cachingCore.kernelNs,
     true,
   );
   test.same(outputs(), []);

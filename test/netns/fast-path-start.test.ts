@@ -15,8 +15,8 @@ const WITHOUT_CAP_BPF = ['setpriv', '--bounding-set=-bpf,-sys_admin'];
 const CLEAR_KERNEL = `import { clearKernel } from '${new URL('../../agent/uninstall/kernel.js', import.meta.url).href}';
   console.log(await clearKernel());`;
 
-async function findingOf(daemon: Daemon): Promise<unknown> {
-  return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === 'fast-path');
+async function findingOf(daemon: Daemon, name = 'fast-path'): Promise<unknown> {
+  return (await apiOf(daemon).ask(doctorApi.findings)).find(({ check }) => check === name);
 }
 
 netnsTest(
@@ -35,6 +35,7 @@ netnsTest(
       severity: 'info',
       what: `the fast path is ${local}`,
     });
+    t.match(await findingOf(first, 'services'), { severity: 'info', cure: /CAP_SYS_ADMIN/ });
     t.ok(await cacheProgramOn(host, 'tap0', 'egress'));
     t.notMatch(interfacesOf(host).join(), /ovtrial|overlayd-/, 'there is no trial pair and no second port');
 
@@ -46,6 +47,7 @@ netnsTest(
     await first.stop('SIGKILL');
     const second = await startAlone(daemons, host, [], { wrapper: WITHOUT_VARIABLE });
     t.match(second.log(), '  fast path   on (the default in a closed cluster)\n');
+    t.equal(await findingOf(second, 'services'), undefined, 'with that right, the kernel opens connections');
 
     await second.stop();
     t.ok(await cacheProgramOn(host, 'tap0', 'egress'), 'the filters outlive the daemon');

@@ -6,7 +6,6 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { CACHE_ENTRIES, CACHE_ENTRY_SIZE, CACHE_HEADER_SIZE } from '../../agent/datapath/fast-path/layout.ts';
 import { needsBarriers } from '../../agent/datapath/fast-path/programs/barrier.ts';
 import { cacheProgram } from '../../agent/datapath/fast-path/programs/cache-program.ts';
 import { MAP_SPECS, tunnelValueOf } from '../../agent/datapath/fast-path/programs/maps.ts';
@@ -21,9 +20,11 @@ import { clsactRequest, filterRequest } from '../../agent/platform/io/bpf/tc.ts'
 import { vethFilters } from '../../agent/platform/io/bpf/veth-filters.ts';
 import { concat, must } from '../model/bytes.ts';
 import { Comparison } from '../model/fast-path/comparison.ts';
+import type { CorePath } from '../model/fast-path/core-path.ts';
 import { HOOKS } from '../model/fast-path/kernel-path.ts';
-import type { RunInput } from '../model/fast-path/kernel-path.ts';
+import type { KernelPath, RunInput, RunOutput } from '../model/fast-path/kernel-path.ts';
 import { OBSERVED, OBSERVED_MAP } from '../model/fast-path/observed-program.ts';
+import { ServiceHost, requestFrom } from '../model/fast-path/service-host.ts';
 import { CONTAINERS, VERSIONS } from '../model/fast-path/topology.ts';
 import type { Station } from '../model/fast-path/topology.ts';
 import { pattern, tcp, udp, vnet } from '../model/frame.ts';
@@ -80,7 +81,7 @@ class Script {
   }
 }
 
-function createMaps(script: Script, { kernel }: Comparison): void {
+function createMaps(script: Script, kernel: KernelPath): void {
   for (const [name, spec] of Object.entries(MAP_SPECS))
     script.createMap(kernel.maps[name as keyof FastPathMaps], spec);
   script.createMap(kernel.observedMap, OBSERVED_MAP);
@@ -106,15 +107,45 @@ function tryTunnelKey(script: Script): void {
   script.add(`run ${PROGRAM_FD} ${frame} ${hex(new Uint8Array(SKB_SIZE))}`, `result ${result} ${frame}`);
 }
 
-function copyCache(script: Script, { kernel, cachingCore: { harness } }: Comparison): void {
-  const bytesAt = (at: number, size: number): Uint8Array => harness.core.bytes.subarray(at, at + size);
-  script.add(
-    `put ${kernel.maps.header} 0 ${hex(bytesAt(harness.constant('CACHE_HEADER'), CACHE_HEADER_SIZE))}`,
-  );
-  for (let slot = 0; slot < CACHE_ENTRIES; slot++) {
-    const entry = bytesAt(harness.constant('CACHE_ENTRY_BASE') + slot * CACHE_ENTRY_SIZE, CACHE_ENTRY_SIZE);
-    if (entry.some((byte) => byte !== 0)) script.add(`put ${kernel.maps.entries} ${slot} ${hex(entry)}`);
+/** The address of each map that the core shares. */
+const SHARED_MAPS = {
+  header: 'CACHE_HEADER',
+  entries: 'CACHE_ENTRY_BASE',
+  turns: 'TURN_BASE',
+  rows: 'KERNEL_ROW_BASE',
+} as const;
+
+function copyCache(script: Script, kernel: KernelPath, { harness }: CorePath): void {
+  for (const name of Object.keys(SHARED_MAPS) as (keyof typeof SHARED_MAPS)[]) {
+    const { elements, valueBytes } = MAP_SPECS[name];
+    for (
+      let index = 0, at = harness.constant(SHARED_MAPS[name]);
+      index < elements;
+      index++, at += valueBytes
+    ) {
+      const value = harness.core.bytes.subarray(at, at + valueBytes);
+      if (value.some((byte) => byte !== 0)) script.add(`put ${kernel.maps[name]} ${index} ${hex(value)}`);
+    }
   }
+}
+
+function loadObservedPrograms(script: Script, kernel: KernelPath): void {
+  for (const [i, hook] of HOOKS.entries())
+    script.load(PROGRAM_FD + i, `observed_${hook}`, kernel.codeOf(hook, script.hasBarriers));
+}
+
+/** Makes the guest repeat a run of this machine's kernel. */
+function replay(script: Script, kernel: KernelPath, input: RunInput, output: RunOutput): void {
+  const { result, frame, observed } = output;
+  // The instructions that observe the tunnel key need the large one.
+  const usesTunnelKey =
+    input.hook === 'vxlan' || observed.subarray(OBSERVED.sentKey, OBSERVED.clock).some(Boolean);
+  if (usesTunnelKey && !script.hasLargeTunnelKey) return;
+
+  const fd = PROGRAM_FD + HOOKS.indexOf(input.hook);
+  script.add(`put ${kernel.observedMap} 0 ${hex(input.observed)}`);
+  script.add(`run ${fd} ${hex(input.frame)} ${hex(input.context)}`, `result ${result} ${hex(frame)}`);
+  script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(observed)}`);
 }
 
 /** Returns the number of frames that this machine's kernel forwarded. */
@@ -122,20 +153,32 @@ function replayTraffic(script: Script, comparison: Comparison): number {
   const { kernel, traffic, cachingCore } = comparison;
   const arrivals = Array.from({ length: FRAMES }, () => traffic.next().arrival);
   for (const arrival of arrivals) cachingCore.handle(arrival);
-  copyCache(script, comparison);
-  for (const [i, hook] of HOOKS.entries())
-    script.load(PROGRAM_FD + i, `observed_${hook}`, kernel.codeOf(hook, script.hasBarriers));
-  for (const input of arrivals.flatMap((arrival) => kernel.inputOf(arrival) ?? [])) {
-    const { result, frame, observed } = kernel.run(input);
-    // The instructions that observe the tunnel key need the large one.
-    const usesTunnelKey = input.hook === 'vxlan' || observed.subarray(OBSERVED.sentKey).some(Boolean);
-    if (usesTunnelKey && !script.hasLargeTunnelKey) continue;
-    const fd = PROGRAM_FD + HOOKS.indexOf(input.hook);
-    script.add(`put ${kernel.observedMap} 0 ${hex(input.observed)}`);
-    script.add(`run ${fd} ${hex(input.frame)} ${hex(input.context)}`, `result ${result} ${hex(frame)}`);
-    script.add(`get ${kernel.observedMap} ${OBSERVED.size}`, `value ${hex(observed)}`);
-  }
+  copyCache(script, kernel, cachingCore);
+  loadObservedPrograms(script, kernel);
+
+  for (const input of arrivals.flatMap((arrival) => kernel.inputOf(arrival) ?? []))
+    replay(script, kernel, input, kernel.run(input));
   return arrivals.filter((arrival) => kernel.handle(arrival).kind === 'forwarded').length;
+}
+
+/** The backends are local, so that the guest repeats every frame without the large tunnel key too. */
+function replayServiceConnections(script: Script, host: ServiceHost): void {
+  const { kernel, core } = host;
+  for (const version of VERSIONS) {
+    for (const index of [2, 3]) core.harness.command('BACKEND_DEL', { a: version, b: index });
+    host.warmUp(version);
+  }
+  createMaps(script, kernel);
+  copyCache(script, kernel, core);
+  loadObservedPrograms(script, kernel);
+
+  kernel.onRun = (input, output) => replay(script, kernel, input, output);
+  for (const version of VERSIONS) {
+    for (const port of [40_000, 40_002, 40_000]) {
+      const request = requestFrom(version, port);
+      host.close(request, host.open(request));
+    }
+  }
 }
 
 /**
@@ -154,8 +197,8 @@ function misplaceChecksums(script: Script, comparison: Comparison): void {
     ];
   });
   for (const { frame } of frames) cachingCore.handle({ place: from.place, vnet: vnet(), frame });
-  createMaps(script, comparison);
-  copyCache(script, comparison);
+  createMaps(script, kernel);
+  copyCache(script, kernel, cachingCore);
   script.load(PROGRAM_FD, 'attached', kernel.codeOf('veth', script.hasBarriers));
   script.add(`tap ${TAP.fd}`, `interface ${TAP.ifindex}`);
   const filter = filterRequest(
@@ -186,7 +229,7 @@ async function compareWith(test: Test, guest: Guest): Promise<void> {
     const comparison = new Comparison({ underlay, tunnelKeySize: 44, cores: 1, seed: testSeed() + underlay });
     test.teardown(() => comparison.kernel.close());
     test.equal(comparison.run(FRAMES), undefined, 'the flows have their replies');
-    createMaps(script, comparison);
+    createMaps(script, comparison.kernel);
     if (underlay === 4) loadAllPrograms(script, comparison.kernel.maps);
     const forwarded = replayTraffic(script, comparison);
     test.ok(
@@ -194,6 +237,11 @@ async function compareWith(test: Test, guest: Guest): Promise<void> {
       `the cache forwards ${forwarded} frames with an IPv${underlay} underlay`,
     );
   }
+  const host = new ServiceHost();
+  test.teardown(() => host.kernel.close());
+  replayServiceConnections(script, host);
+  test.equal(host.misses, 0, 'the programs open connections to a virtual IP');
+
   tryTunnelKey(script);
   const unchanged = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: 0 });
   test.teardown(() => unchanged.kernel.close());

@@ -12,7 +12,7 @@ import type { SourcePort } from '../../../proto/tunnel/source-port.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
 import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import type { Captures } from './captures.ts';
-import type { FlowCache } from './flow-cache.ts';
+import type { FlowCache, SavedRows } from './flow-cache.ts';
 import type { Policy, VerdictRecord } from './policy.ts';
 import type { NewSession, SessionLimit } from './sessions.ts';
 
@@ -391,7 +391,8 @@ export interface PeerCounters {
  */
 export interface ServiceConnections {
   /**
-   * The connections that are open. A UDP connection counts as open for a few minutes after its last packet.
+   * The open connections, except those that only the kernel tracks, which `total` has counted. A UDP
+   * connection counts as open for a few minutes after its last packet.
    */
   readonly open: number;
   /** All connections since the service was added on this host, or since the packet thread's restart. */
@@ -542,6 +543,7 @@ export interface Dataplane {
   settledFdb(): FdbRow[] | undefined;
   /** The flow cache of the kernel fast path. */
   readonly flowCache: FlowCache;
+  readonly savedRows: SavedRows;
   /** Network policy: rules, address sets and verdicts. */
   readonly policy: Policy;
   /** Packet capture, for `overlayd capture`. */

@@ -13,6 +13,7 @@ import type { Dataplane } from '../dataplane/dataplane.ts';
 import type { InterfaceWatch } from '../repair/interface-watch.ts';
 import { InterfaceFilters } from './cache-filters.ts';
 import type { FastPath, KernelTunnel } from './interface.ts';
+import type { KernelRows } from './kernel-rows.ts';
 import { fastPathMetrics } from './metrics.ts';
 import { chooseMode, refusalOf } from './mode.ts';
 import type { Choice, Refusal } from './mode.ts';
@@ -21,10 +22,18 @@ import type { FastPathStatus, Suspension } from './schemas.ts';
 import { fastPathText } from './summary.ts';
 import type { KernelCache, Trial } from './trial.ts';
 
+const WITHOUT_KERNEL_ROWS: Finding = {
+  check: 'services',
+  severity: 'info',
+  what: "new connections to services pass the daemon, because it would not get the kernel's connections back after a crash",
+  cure: "For the kernel's speed, run overlayd as its systemd service with overlayd-names.socket, or grant it CAP_SYS_ADMIN.",
+};
+
 export interface FastPathOptions {
   readonly config: RunConfig;
   readonly isClosedCluster: boolean;
   readonly trial: Trial;
+  readonly kernelRows: Pick<KernelRows, 'areKept'>;
   readonly dataplane: Dataplane;
   readonly interfaces: InterfaceWatch;
   readonly tunnel?: KernelTunnel;
@@ -124,8 +133,10 @@ export class FastPathFeature implements Feature, FastPath {
   findings(): Finding[] {
     const status = this.status();
     const what = `the fast path is ${fastPathText(status)}`;
+    const lacksRows = this.#cache !== undefined && !this.#options.kernelRows.areKept;
     return [
       { check: 'fast-path', severity: 'info', what, ...(status.fix !== undefined && { cure: status.fix }) },
+      ...(lacksRows ? [WITHOUT_KERNEL_ROWS] : []),
     ];
   }
 
@@ -144,8 +155,11 @@ export class FastPathFeature implements Feature, FastPath {
   }
 
   #mapIntoCore(cache: KernelCache | undefined): KernelCache | undefined {
+    const { dataplane, kernelRows } = this.#options;
+    if (cache === undefined) return undefined;
+
     try {
-      if (cache !== undefined) this.#options.dataplane.flowCache.attach(cache.maps);
+      dataplane.flowCache.attach({ ...cache.maps, rows: kernelRows.areKept ? cache.maps.rows : undefined });
       return cache;
     } catch (error) {
       this.#refusal = refusalOf(error);

@@ -11,6 +11,7 @@
  *   PATH netfilter              a netlink socket for nftables
  *   PATH listeners              a netlink socket that lists the listening sockets
  *   PATH tap NAME MAC 1         a descriptor of the existing TAP that overlayd created as NAME
+ *   rows ID                     the eBPF map with this ID, if it has kernel rows (fast-path/kernel-rows.ts)
  *
  * The first two are served for Docker's namespaces only, and `netfilter` for Podman's only. No request is
  * served for the host's own namespace.
@@ -21,6 +22,7 @@
  * Each response is "ok" with the descriptors, or the text of an error.
  */
 import { parseMac } from '../../../proto/state/values/mac.ts';
+import { openRowMap } from '../../datapath/fast-path/row-map.ts';
 import { POLLIN, close, poll } from '../../platform/io/libc.ts';
 import {
   closeAll,
@@ -39,10 +41,20 @@ import {
 /** The path may contain spaces. */
 const REQUEST = /^(.+?) (tcp|routes|netfilter|listeners|tap .*)$/;
 const TAP_REQUEST = /^tap (ovl[0-9a-f]{12}) ((?:[0-9a-f]{2}:){5}[0-9a-f]{2}) 1$/;
+const ROWS_REQUEST = /^rows ([1-9]\d{0,9})$/;
 const STDIN = 0;
 const REQUEST_MAX_BYTES = 4_096;
 
 function openRequested(request: string): readonly number[] {
+  const [, id] = ROWS_REQUEST.exec(request) ?? [];
+  if (id === undefined) return openInNamespace(request);
+
+  const map = openRowMap(Number(id));
+  if (map === undefined) throw new Error(`no map of kernel rows has the ID ${id}`);
+  return [map];
+}
+
+function openInNamespace(request: string): readonly number[] {
   const [, requested = request, purpose = 'names'] = REQUEST.exec(request) ?? [];
   const namespace = openContainerNamespace(acceptedPath(requested, purpose));
   try {

@@ -3,17 +3,19 @@
  * derived from the Packet and Action records, so the other stages pay nothing for it. An entry has at most
  * CACHE_LINKS dependencies.
  *
- * Backends are listed only for UDP requests to a silent backend. Any other connection keeps its backend until
- * its row in the connection tracking table changes. Rules and sets are not listed, because a change that may
- * forbid a packet renews the policies of the ports concerned. A network's tag covers its egress hosts.
+ * Backends are listed only for UDP requests to a silent backend, and by service-entries.ts. Any other
+ * connection keeps its backend until its row in the connection tracking table changes. Rules and sets are not
+ * listed, because a change that may forbid a packet renews the policies of the ports concerned. A network's
+ * tag covers its egress hosts.
  */
 import { PROTOCOL_UDP } from '../../formats/udp';
 import { loadMac } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
-import { fdbKey } from '../../tables/fdb';
 import { connectionRowTag } from '../../tables/connection';
-import { indexAdd } from '../../tables/flow-cache/tag-index';
+import { CONNECTION_BALANCED, connectionHas, connectionIsPort } from '../../tables/connection-state';
+import { fdbKey } from '../../tables/fdb';
 import { SCOPE_EXACT } from '../../tables/flow-cache/layout';
+import { indexAdd } from '../../tables/flow-cache/tag-index';
 import {
   addressTag,
   backendsTag,
@@ -27,7 +29,6 @@ import {
   subnetsTag,
   toPeerTag,
 } from '../../tables/flow-cache/tags';
-import { CONNECTION_BALANCED, connectionHas, connectionIsPort } from '../../tables/connection-state';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../../tables/gateway';
 import { networkIsEncrypted } from '../../tables/network';
 import { Action, OUTPUT_PEER, REWRITE_DESTINATION_MAC, hasNat, outgoingTuple } from '../action';

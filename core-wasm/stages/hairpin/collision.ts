@@ -5,7 +5,7 @@
 import { PROTOCOL_TCP } from '../../formats/tcp';
 import { PROTOCOL_UDP } from '../../formats/udp';
 import { STATE_CONNECTION_KEY } from '../../memory/layout';
-import { balancedByBackend, balancedVni } from '../../tables/balanced';
+import { balancedVni } from '../../tables/balanced';
 import { balancedConnectionsExist, connectionIsClosed, connectionMayBegin } from '../../tables/connection';
 import { connectionHas } from '../../tables/connection-state';
 import {
@@ -21,6 +21,7 @@ import {
   originalPort,
   wayOf,
 } from '../../tables/hairpin';
+import { findByBackend } from '../../tables/kernel-rows/lookup';
 import {
   Action,
   EXTRA_PROVISIONAL,
@@ -56,9 +57,7 @@ export function addAlias(way: u32, client: u32, isReplacement: bool = false): us
 
 /** True if a connection to a virtual IP has the lookup key's ports. */
 function isTakenBalanced(): bool {
-  return (
-    balancedConnectionsExist() && holdsPorts(balancedByBackend(false, balancedVni(STATE_CONNECTION_KEY)))
-  );
+  return balancedConnectionsExist() && holdsPorts(findByBackend(false, balancedVni(STATE_CONNECTION_KEY)));
 }
 
 /**

@@ -88,5 +88,5 @@ export function portMayHave(port: u32, high: u64, low: u64): bool {
 export function forwardToNextHop(packet: Packet, action: Action): u32 {
   if (action.network != packet.network) setRouterAsSource(action);
   const mayBeReply = action.output == OUTPUT_PORT && portIsBalanced(action.target);
-  return mayBeReply ? reverseNat(packet, action, action.network, false) : REASON_NONE;
+  return mayBeReply ? reverseNat(packet, action, action.network, action.target) : REASON_NONE;
 }

@@ -244,7 +244,7 @@ function toHostLinkAsReply(action: Action): u32 {
 
 function reverseNatToHost(packet: Packet, action: Action): u32 {
   packet.reads |= READ_TRACKING;
-  return portIsBalanced(HOST_PORT) ? reverseNat(packet, action, packet.network, true) : REASON_NONE;
+  return portIsBalanced(HOST_PORT) ? reverseNat(packet, action, packet.network, HOST_PORT) : REASON_NONE;
 }
 
 function isForGateway(packet: Packet, gateway: usize): bool {

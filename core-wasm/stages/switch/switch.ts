@@ -7,12 +7,12 @@
  */
 import { REASON_NONE, REASON_SAME_PORT, REASON_SPLIT_HORIZON } from '../../memory/reason';
 import { portIsBalanced } from '../../tables/clients';
-import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../../tables/fdb';
 import { balancedConnectionsExist } from '../../tables/connection';
+import { FDB_LOCAL, entryDestination, entryHas, fdbFindCached, fdbKey } from '../../tables/fdb';
 import { PORT_HAIRPIN, PORT_REFLECT, portHas, portSet } from '../../tables/port';
 import { Action, OUTPUT_PEER, OUTPUT_PORT, setOutput } from '../action';
 import { reverseNat } from '../nat/reverse-nat';
-import { Packet, isFromPeer } from '../parse/packet';
+import { NO_PORT, Packet, isFromPeer } from '../parse/packet';
 import { decideFlood } from './flood';
 
 /** Decides the output of a frame for the destination `mac`. Returns the reason to drop it, or REASON_NONE. */
@@ -22,7 +22,7 @@ export function switchFrame(packet: Packet, action: Action, mac: u64): u32 {
   if (isGroupMac(mac)) return decideFlood(packet, action, true);
   const entry = fdbFindCached(fdbKey(network, mac));
   if (!entry) {
-    const reason = balancedConnectionsExist() ? reverseNat(packet, action, network, false) : REASON_NONE;
+    const reason = balancedConnectionsExist() ? reverseNat(packet, action, network, NO_PORT) : REASON_NONE;
     return reason ? reason : decideFlood(packet, action, false);
   }
   const destination = entryDestination(entry);
@@ -30,7 +30,7 @@ export function switchFrame(packet: Packet, action: Action, mac: u64): u32 {
     return isFromPeer(packet) ? REASON_SPLIT_HORIZON : setOutput(action, OUTPUT_PEER, destination);
   }
   if (portIsBalanced(destination)) {
-    const reason = reverseNat(packet, action, network, false);
+    const reason = reverseNat(packet, action, network, destination);
     if (reason) return reason;
   }
   if (destination == packet.port) {

@@ -11,15 +11,18 @@ import { CACHE_MARKS, CACHE_MARK_BASE, CACHE_MARK_SIZE } from '../../memory/layo
 import { isCacheOn } from './flow-cache';
 import { invalidate, markTag } from './tags';
 
-/** From a server to a client: a connection between them has a return path, or is load-balanced. */
+/**
+ * From a server to a client: a connection between them has a return path, or is load-balanced and holds no
+ * kernel row.
+ */
 export const MARK_TRACKED: u32 = 0;
 /** The server of such a connection. One server with a million clients therefore affects no other. */
 export const MARK_SERVER: u32 = 1;
 /** From a local container to a backend's port, and also to ANY_PORT: the two ends have a hairpin flow. */
 export const MARK_HAIRPIN: u32 = 2;
 /**
- * From a local container to a server's port: the two ends have a direct connection. The port is ANY_PORT if
- * the other end has opened it.
+ * From a local container to a server's port: the two ends have a direct connection, or one that involves a
+ * kernel row. The port is ANY_PORT if the other end has opened it.
  */
 export const MARK_DIRECT: u32 = 3;
 export const ANY_PORT: u32 = 0;
@@ -40,8 +43,10 @@ export function isMarked(mark: u32): bool {
 
 /** Sets a mark, and removes the entries that would let the connection's packets bypass its row. */
 export function setMark(kind: u32, protocol: u32, from: usize, to: usize, port: u32): void {
-  if (!isCacheOn()) return;
-  const mark = markOf(kind, protocol, from, to, port);
+  if (isCacheOn()) addMark(markOf(kind, protocol, from, to, port));
+}
+
+export function addMark(mark: u32): void {
   setBit(NEXT_BASE, mark);
   if (isMarked(mark)) return;
   setBit(CACHE_MARK_BASE, mark);

@@ -1,6 +1,7 @@
 /** Which decisions get a cache entry, and what the entry contains. */
 import t from 'tap';
 import * as layout from '../../../agent/datapath/fast-path/layout.ts';
+import * as rowLayout from '../../../agent/datapath/fast-path/row-layout.ts';
 import {
   CLIENT,
   NEIGHBOUR,
@@ -42,7 +43,8 @@ function summary(entry: DataView | undefined): Record<string, number | undefined
 
 void t.test('the agent and the core agree on the layout', async (sub) => {
   const { constants } = new Harness().core;
-  for (const [name, value] of Object.entries(layout)) sub.equal(constants[name], value, name);
+  for (const [name, value] of [...Object.entries(layout), ...Object.entries(rowLayout)])
+    sub.equal(constants[name], value, name);
 });
 
 for (const { version, outside, otherRemote, otherLocal } of FAMILIES) {

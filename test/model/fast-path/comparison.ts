@@ -10,7 +10,7 @@
  *                frames. This also finds a frame that the first core needed to see, because the two cores
  *                then treat a later frame differently. No time passes here: the first core learns of the
  *                kernel's frames a little later, so the two would disagree about a timeout that is just
- *                ending.
+ *                ending. Kernel rows forget a closed connection sooner, so they are off for random segments.
  */
 import { RST, SYN } from '../balanced.ts';
 import { Dice } from '../dice.ts';
@@ -21,7 +21,8 @@ import { EgressSets } from './egress-sets.ts';
 import { KernelPath } from './kernel-path.ts';
 import type { Variant, Verdict } from './kernel-path.ts';
 import { Policies } from './policies.ts';
-import { Topology } from './topology.ts';
+import { ServiceTraffic } from './service-traffic.ts';
+import { BACKENDS, Topology, VERSIONS, putServices } from './topology.ts';
 import type { Change } from './topology.ts';
 import { OrderlyTraffic, Traffic, replyTo } from './traffic.ts';
 import type { Arrival, Connection, RouteName } from './traffic.ts';
@@ -36,6 +37,8 @@ export interface ComparisonOptions extends Variant {
   /** If true, the networks get random egress hosts, which change between frames. */
   readonly hasEgressHosts?: boolean;
   readonly isOrderly?: boolean;
+  /** If true, the traffic is that of service-traffic.ts, and the backends change. */
+  readonly hasWholeConnections?: boolean;
 }
 
 type Sent = Pick<Departure, 'destination' | 'frame'>;
@@ -48,6 +51,7 @@ export class Comparison {
   readonly kernel: KernelPath;
   cachingCore: CorePath;
   readonly traffic: Traffic | OrderlyTraffic;
+  readonly #services: ServiceTraffic | undefined;
   /** How often a program forwarded a frame, by kind of connection and by kind of frame. */
   readonly hits = new Map<string, number>();
   #referenceCore: CorePath;
@@ -58,15 +62,18 @@ export class Comparison {
   readonly egressSets: EgressSets | undefined;
 
   constructor(options: ComparisonOptions) {
-    this.kernel = new KernelPath(options);
+    this.kernel = new KernelPath(options, () => this.cachingCore.kernelNs);
     this.#underlay = options.underlay;
-    this.cachingCore = new CorePath(options.underlay, this.kernel.maps);
+    const hasRows = options.cores === 1 || options.isOrderly === true || options.hasWholeConnections === true;
+    const maps = hasRows ? this.kernel.maps : { ...this.kernel.maps, rows: undefined };
+    this.cachingCore = new CorePath(options.underlay, maps);
     this.#referenceCore = options.cores === 1 ? this.cachingCore : new CorePath(options.underlay);
     this.#topology = new Topology(options.underlay);
     this.#dice = new Dice(options.seed);
     if (options.hasPolicies === true) this.policies = new Policies(this.cachingCore.harness);
     if (options.hasEgressHosts === true) this.egressSets = new EgressSets(this.cachingCore.harness);
-    if (options.isOrderly === true) this.#apply(this.policies?.openAll());
+    if (options.hasWholeConnections === true) this.#services = new ServiceTraffic(this.#dice);
+    if (options.isOrderly === true || this.#services !== undefined) this.#apply(this.policies?.openAll());
     this.traffic = new (options.isOrderly === true ? OrderlyTraffic : Traffic)(this.#dice, options.routes);
   }
 
@@ -76,11 +83,22 @@ export class Comparison {
     this.#referenceCore = this.cachingCore;
   }
 
+  /** The connections that each core has counted for the services of the network. */
+  serviceTotals(): number[][] {
+    return [this.cachingCore, this.#referenceCore].map(({ harness: h }) => {
+      h.pass(3_000);
+      const first = h.constant('SERVICE_BASE') + h.constant('SERVICE_CONNECTIONS');
+      return VERSIONS.map((index) => h.core.view.getUint32(first + index * h.constant('SERVICE_SIZE'), true));
+    });
+  }
+
   /** Returns a description of the first difference, or undefined. */
   run(frames: number): string | undefined {
     for (let i = 0; i < frames; i++) {
-      this.#apply(this.#nextChange());
-      const { connection, arrival } = this.traffic.next();
+      this.#apply(
+        this.#services === undefined ? this.#nextChange() : this.#nextServiceChange(this.#services),
+      );
+      const { connection, arrival } = (this.#services ?? this.traffic).next();
       const difference = this.#compare(connection, arrival);
       if (difference !== undefined)
         return `frame ${i} (${connection.kind}) from ${JSON.stringify(arrival.place)}: ${hex(arrival.frame)}\n${difference}`;
@@ -109,6 +127,21 @@ export class Comparison {
       h.pass(milliseconds);
       h.events();
     };
+  }
+
+  #nextServiceChange({ isInHandshake }: ServiceTraffic): Change | undefined {
+    const dice = this.#dice;
+    if (isInHandshake) return undefined;
+    if (dice.oneIn(40)) return (h) => h.pass(1_100);
+    if (dice.oneIn(600)) return this.policies?.openAll();
+    if (!dice.oneIn(200)) return undefined;
+
+    const [version, index] = [dice.pick(VERSIONS), dice.roll(BACKENDS.length)];
+    return dice.pick<Change>([
+      (h) => putServices(h, version),
+      (h) => putServices(h, version, index),
+      (h) => h.command('BACKEND_DEL', { a: version, b: Math.max(index, 1) }) && putServices(h, version),
+    ]);
   }
 
   #compare(connection: Connection, arrival: Arrival): string | undefined {
@@ -147,6 +180,7 @@ export class Comparison {
     const flags = isTcp && kind !== 'damaged' ? (arrival.frame[transportOffsetOf(connection) + 13] ?? 0) : 0;
     const names = [kind, isTcp ? 'TCP' : 'UDP', `${hook} to ${destination.split(' ')[0]}`];
     if (flags & (SYN | FIN | RST)) names.push('SYN, FIN or RST', `SYN, FIN or RST, ${kind}`);
+    if (flags === SYN) names.push(`SYN, ${kind}`);
     if (readVnet(arrival.vnet).gsoSize !== 0) names.push('super-frame');
     const isPoliced = this.policies?.judges(this.cachingCore.harness, arrival.place, destination);
     if (isPoliced) {

@@ -33,20 +33,26 @@ export class CorePath {
   constructor(underlay: Version, maps?: FlowCacheMaps, earlier?: CorePath) {
     const h = this.harness;
     this.#underlay = underlay;
-    // The core's clock is simulated. It starts ahead of the kernel's, so that the lease does not end while a
-    // test runs. It starts at a full hour, so that a seed repeats the core's periods too.
-    const hours = Math.floor(process.hrtime()[0] / 3_600) + 24;
-    h.core.view.setUint32(h.constant('STATE_BOOT_SECONDS'), hours * 3_600, true);
+    const startMs = earlier === undefined ? 86_400_000 : Number(earlier.kernelNs / 1_000_000n);
+    const bootSeconds = Math.ceil((startMs - h.nowMs) / 1000);
+    h.core.view.setUint32(h.constant('STATE_BOOT_SECONDS'), bootSeconds, true);
     if (earlier !== undefined) h.inheritConnections(earlier.harness);
     if (maps !== undefined) {
       mapFlowCache(h.core, addressOf(h.core.bytes), maps);
-      h.command('CACHE_START');
+      h.command('CACHE_START', { a: Number(maps.rows !== undefined) });
     }
     // Rate limits would make the outcome depend on how many frames a core has seen.
     for (const limit of ['UNKNOWN', 'LEARN', 'TOO_BIG', 'BROADCAST'])
       h.command('CONFIG', { a: h.constant(`CONFIG_${limit}_PPS`), b: 1_000_000 });
     new Topology(underlay).restore(h);
     h.pass(1000);
+  }
+
+  /** The core's simulated time on the kernel's clock. */
+  get kernelNs(): bigint {
+    const h = this.harness;
+    const ms = h.core.view.getUint32(h.constant('STATE_BOOT_SECONDS'), true) * 1000 + h.nowMs;
+    return BigInt(ms) * 1_000_000n;
   }
 
   /**

@@ -3,7 +3,7 @@ import { viewOf } from '../../../proto/bytes.ts';
 import { needsBarriers } from '../../../agent/datapath/fast-path/programs/barrier.ts';
 import type { Hook } from '../../../agent/datapath/fast-path/programs/cache-program.ts';
 import { closeMaps, createMaps, setTunnel } from '../../../agent/datapath/fast-path/programs/maps.ts';
-import type { TunnelSettings } from '../../../agent/datapath/fast-path/programs/maps.ts';
+import type { FastPathMaps, TunnelSettings } from '../../../agent/datapath/fast-path/programs/maps.ts';
 import type { TunnelKeySize } from '../../../agent/datapath/fast-path/programs/program.ts';
 import { SKB, SKB_SIZE, createArrayMap, loadProgram, testRun } from '../../../agent/platform/io/bpf/bpf.ts';
 import { addressOf, close, mmapShared } from '../../../agent/platform/io/libc.ts';
@@ -62,14 +62,19 @@ export type Verdict =
   | { readonly kind: 'forwarded'; readonly frame: Uint8Array; readonly destination: string };
 
 export class KernelPath {
-  readonly maps = createMaps();
+  readonly maps: FastPathMaps;
   readonly observedMap = createArrayMap(OBSERVED_MAP);
   readonly tunnel: TunnelSettings;
+  onRun: ((input: RunInput, output: RunOutput) => void) | undefined;
   readonly #variant: Variant;
   readonly #programs: ReadonlyMap<Hook, number>;
   readonly #observed: Uint8Array;
+  readonly #clock: () => bigint;
 
-  constructor(variant: Variant) {
+  /** `clock` returns the time that the programs see, in nanoseconds. */
+  constructor(variant: Variant, clock: () => bigint, maps = createMaps()) {
+    this.maps = maps;
+    this.#clock = clock;
     this.#variant = variant;
     this.tunnel = {
       deviceIfindex: DEVICE_IFINDEX,
@@ -104,6 +109,7 @@ export class KernelPath {
     viewOf(context).setUint32(SKB.gsoSize, readVnet(vnet).gsoSize, true);
     const observed = new Uint8Array(OBSERVED.size);
     const view = viewOf(observed);
+    view.setBigUint64(OBSERVED.clock, this.#clock(), true);
     if ('peer' in place) {
       const { underlay } = this.#variant;
       const sender = ip(peerAddressOf(place.peer, underlay));
@@ -118,10 +124,12 @@ export class KernelPath {
     return { hook: place.port === 'host link' ? 'host' : link.kind, observed, context, frame };
   }
 
-  run({ hook, observed, context, frame }: RunInput): RunOutput {
-    this.#observed.set(observed);
-    const output = testRun(this.#programs.get(hook) ?? -1, frame, context);
-    return { result: output.result, frame: output.frame, observed: this.#observed.slice() };
+  run(input: RunInput): RunOutput {
+    this.#observed.set(input.observed);
+    const { result, frame } = testRun(this.#programs.get(input.hook) ?? -1, input.frame, input.context);
+    const output = { result, frame, observed: this.#observed.slice() };
+    this.onRun?.(input, output);
+    return output;
   }
 
   /** Throws if the program uses a helper wrongly. */

@@ -1,7 +1,7 @@
 /**
- * Cache programs for BPF_PROG_TEST_RUN. A test run has no interfaces and no vxlan device, and does not report
- * where the frame would go. An assembler therefore adds instructions around the program's own, which exchange
- * these facts with the test through one more map.
+ * Cache programs for BPF_PROG_TEST_RUN. A test run has no interfaces, vxlan device or simulated clock, and
+ * does not report where the frame would go. An assembler therefore adds instructions around the program's
+ * own, which exchange these facts with the test through one more map.
  */
 import { Assembler } from '../../../agent/platform/io/bpf/bpf-assembler.ts';
 import type { Address, Register, Width } from '../../../agent/platform/io/bpf/bpf-assembler.ts';
@@ -12,8 +12,10 @@ import type { Hook } from '../../../agent/datapath/fast-path/programs/cache-prog
 import type { ProgramOptions } from '../../../agent/datapath/fast-path/programs/program.ts';
 import { FRAME } from '../../../agent/datapath/fast-path/programs/variables.ts';
 
-/** The offsets in the map's value. The test writes the first three fields, and the program the others. */
+/** The offsets in the map's value. The test writes the first four fields, and the program the others. */
 export const OBSERVED = {
+  /** The result of `ktime_get_ns`. */
+  clock: 120,
   ifindex: 0,
   /** The tunnel key and its flags with which the frame arrives. */
   receivedKeyFlags: 4,
@@ -25,7 +27,7 @@ export const OBSERVED = {
   /** The tunnel key as the kernel has stored it. */
   sentKeyFlags: 68,
   sentKey: 72,
-  size: 120,
+  size: 128,
 } as const;
 export const REDIRECTS = ['none', 'redirect', 'redirect_peer'] as const;
 export const OBSERVED_MAP: ArrayMapSpec = {
@@ -68,6 +70,11 @@ class ObservingAssembler extends Assembler {
   }
 
   override call(...[helper, ...values]: Parameters<Assembler['call']>): void {
+    if (helper === 'ktime_get_ns') {
+      super.call(helper);
+      this.setMapValue('r0', this.#map);
+      return super.load(8, 'r0', ['r0', OBSERVED.clock]);
+    }
     if (helper === 'redirect' || helper === 'redirect_peer') {
       this.setMapValue('r0', this.#map);
       this.store(4, ['r0', OBSERVED.redirect], REDIRECTS.indexOf(helper));

@@ -36,7 +36,7 @@ export class SizeSweep {
   readonly #isStrict: boolean;
 
   constructor(variant: Variant) {
-    this.kernel = new KernelPath(variant);
+    this.kernel = new KernelPath(variant, () => this.#cachingCore.kernelNs);
     this.#cachingCore = new CorePath(variant.underlay, this.kernel.maps);
     this.#referenceCore = new CorePath(variant.underlay);
     this.#isStrict = variant.hasStrictMtus === true;

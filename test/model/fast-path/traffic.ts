@@ -276,7 +276,7 @@ function frameOf(dice: Dice, { isTcp, ends }: Connection): Uint8Array {
 }
 
 /** The sizes are on both sides of the limits for a path MTU of 1,500 bytes. */
-function synOptions(dice: Dice): Uint8Array {
+export function synOptions(dice: Dice): Uint8Array {
   const mss = concat(Uint8Array.of(2, 4), u16(dice.pick([536, 1390, 1391, 1410, 1411, 8960])));
   return dice.pick([mss, mss, concat(Uint8Array.of(1, 1, 1, 1), mss), new Uint8Array()]);
 }

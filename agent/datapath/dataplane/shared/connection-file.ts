@@ -112,6 +112,20 @@ export class ConnectionFile {
     this.#isReserved = fallocate(this.fd, this.#size) === 0;
   }
 
+  /** Reads a u32 of the header. */
+  readWord(offset: number): number {
+    const word = Buffer.alloc(4);
+    if (this.fd >= 0) readSync(this.fd, word, 0, word.length, offset);
+    return word.readUInt32LE();
+  }
+
+  /** Writes a u32 to the header's first page, which the file has always allocated. */
+  writeWord(offset: number, value: number): void {
+    const word = Buffer.alloc(4);
+    word.writeUInt32LE(value);
+    if (this.fd >= 0) writeSync(this.fd, word, 0, word.length, offset);
+  }
+
   close(): void {
     if (this.fd >= 0) closeSync(this.fd);
   }

@@ -54,7 +54,7 @@ export class FlowCacheControl implements FlowCache {
       throw new OverlaydError('OVL_INTERNAL', 'the flow cache is already attached');
     if (keeper.core !== undefined) this.#map(keeper.core, maps);
     this.#maps = maps;
-    keeper.send([{ op: this.#code('OP_CACHE_START') }]);
+    keeper.send([this.#startCommand(maps)]);
   }
 
   setInterface(port: number, link: PortInterface | undefined): void {
@@ -117,7 +117,7 @@ export class FlowCacheControl implements FlowCache {
     if (this.#maps === undefined) return commands;
     try {
       this.#map(core, this.#maps);
-      return [...commands, { op: this.#code('OP_CACHE_START') }];
+      return [...commands, this.#startCommand(this.#maps)];
     } catch (err) {
       // No packet thread can invalidate the dead thread's entries, so the kernel must stop using them.
       if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, true);
@@ -138,6 +138,10 @@ export class FlowCacheControl implements FlowCache {
   #setLeaseEnded(isEnded: boolean): void {
     this.#isLeaseEnded = isEnded;
     if (this.#mapped !== undefined) setLeaseEnded(this.#mapped, isEnded);
+  }
+
+  #startCommand({ rows }: FlowCacheMaps): Command {
+    return { op: this.#code('OP_CACHE_START'), a: Number(rows !== undefined) };
   }
 
   #portCommand(port: number, link: PortInterface | undefined): Command {

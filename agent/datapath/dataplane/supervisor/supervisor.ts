@@ -54,6 +54,7 @@ import type { Log } from '../shared/log.ts';
 import { PolicyControl } from './policy-control.ts';
 import { Ports } from './ports.ts';
 import { eventOfPunt } from './punts.ts';
+import { RowsInFile } from './saved-rows.ts';
 import { ServiceConnectionsReader, TrafficNotifier, describeIo } from './readings.ts';
 import { TableMirror } from './rows.ts';
 import { SessionKeys, bestCipher } from '../shared/session-keys.ts';
@@ -125,6 +126,7 @@ class Supervisor implements Dataplane, ThreadListener {
   readonly cipherDescription: string;
   readonly captures = new Captures(() => this.#keeper.core);
   readonly flowCache: FlowCacheControl;
+  readonly savedRows: RowsInFile;
   readonly policy: PolicyControl;
   readonly #options: DataplaneOptions;
   readonly #uring: UringChoice;
@@ -176,6 +178,7 @@ class Supervisor implements Dataplane, ThreadListener {
     );
     this.#sessions = new Sessions(constants, this.#keys, () => this.#keeper.hasPendingCommands);
     this.#connections = ConnectionFile.open(options.connectionFile, constants, log);
+    this.savedRows = new RowsInFile(this.#connections, constants);
     this.#policyConnections = ConnectionFile.open(
       options.connectionFile && `${options.connectionFile}.policy`,
       constants,

@@ -1,5 +1,5 @@
 /**
- * The memory barrier of the programs. look-up.ts explains where they need it.
+ * The memory barrier of the programs. look-up.ts explains where they need it, and kernel-row.ts does alike.
  *
  * x86-64 keeps loads in order, so its programs have no barriers. arm64 may reorder any two loads from
  * different addresses. eBPF has no barrier instruction, but an atomic operation that returns the old value is

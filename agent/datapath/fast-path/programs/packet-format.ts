@@ -74,6 +74,8 @@ export type IpFormat = typeof IPV4 | typeof IPV6;
 
 export const TCP = { protocol: 6, size: 20, dataOffset: 12, flags: 13, checksum: 16 } as const;
 export const [TCP_FIN, TCP_SYN, TCP_RST, TCP_ACK] = [1, 2, 4, 16];
+/** The flags that connection tracking looks at. */
+export const TCP_CONTROL = TCP_FIN | TCP_SYN | TCP_RST | TCP_ACK;
 /** The option "maximum segment size". It starts with its kind, 2, and its length, 4. */
 export const MSS_OPTION = { start: 0x0204, value: 2, size: 4 } as const;
 

@@ -1,5 +1,8 @@
 /** A program while it is being assembled, and the instruction sequences that several steps use. */
 import { Label } from '../../../platform/io/bpf/bpf-assembler.ts';
+import { TC_ACT } from '../../../platform/io/bpf/tc.ts';
+import { ACTION_EDITS } from '../layout.ts';
+import { FRAME, SCRATCH, action } from './variables.ts';
 import type {
   Address,
   Assembler,
@@ -8,9 +11,7 @@ import type {
   Register,
   Width,
 } from '../../../platform/io/bpf/bpf-assembler.ts';
-import { TC_ACT } from '../../../platform/io/bpf/tc.ts';
 import type { FastPathMaps } from './maps.ts';
-import { FRAME, SCRATCH } from './variables.ts';
 
 /**
  * The size of the kernel's struct bpf_tunnel_key. Only the larger one, from Linux 6.0, can choose the outer
@@ -67,6 +68,12 @@ function findScratch({ asm, maps, failure }: Program): void {
 
 export function missIf({ asm, miss }: Program, condition: Condition): void {
   asm.jumpIf(condition, miss);
+}
+
+/** Runs `step` if the action has one of these EDIT_ flags. */
+export function whenEdited({ asm }: Program, edit: number, step: () => void): void {
+  asm.load(1, 'r1', action(ACTION_EDITS));
+  asm.when(['r1', '&', edit], step);
 }
 
 /** Calls a helper that returns 0 for success, and drops the frame if it fails. */

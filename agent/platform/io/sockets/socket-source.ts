@@ -85,6 +85,11 @@ export class SocketSource {
     return this.#requestInTurn(`${namespace} tap ${name} ${mac} 1`, 1);
   }
 
+  /** Asks the helper for the map of kernel rows with this ID. The caller closes it. Throws OverlaydError. */
+  async openRowMap(id: number): Promise<number | undefined> {
+    return (await this.#requestInTurn(`rows ${id}`, 1))[0];
+  }
+
   #requestInTurn(request: string, count: number): Promise<readonly number[]> {
     return this.#queue.run(() => this.#request(request, count));
   }

@@ -1,5 +1,5 @@
 /**
- * The flow cache of a real packet thread. Two memfds stand in for the BPF arrays, and the test reads them as
+ * The flow cache of a real packet thread. Memfds stand in for the BPF arrays, and the test reads them as
  * the kernel would.
  */
 import { closeSync, ftruncateSync, readSync, writeSync } from 'node:fs';
@@ -16,6 +16,8 @@ import {
   ENTRY_STAMP,
   HEADER_LAST_STAMP,
   HEADER_LEASE,
+  TURNS,
+  TURN_SIZE,
 } from '../../../../../agent/datapath/fast-path/layout.ts';
 import { memfdCreate } from '../../../../../agent/platform/io/libc.ts';
 import { until } from '../../../../../agent/demo/process.ts';
@@ -32,9 +34,14 @@ function readU64(fd: number, at: number): bigint {
 async function open(
   sub: Test,
 ): Promise<{ dataplane: Dataplane; maps: FlowCacheMaps; threads: PacketThread[] }> {
-  const maps = { header: memfdCreate('header'), entries: memfdCreate('entries') };
+  const maps = {
+    header: memfdCreate('header'),
+    entries: memfdCreate('entries'),
+    turns: memfdCreate('turns'),
+  };
   ftruncateSync(maps.header, CACHE_HEADER_SIZE);
   ftruncateSync(maps.entries, CACHE_ENTRIES * CACHE_ENTRY_SIZE);
+  ftruncateSync(maps.turns, TURNS * TURN_SIZE);
   const threads: PacketThread[] = [];
   const dataplane = await openDataplane(
     { io: 'batch', threads: 1, dataPathAddr: '127.0.0.1', dataPort: 0, taps: [] },
@@ -68,7 +75,10 @@ void t.test(
         return lease() > previousNs + 29_800_000_000n;
       });
     };
-    sub.throws(() => dataplane.flowCache.attach({ header: -1, entries: -1 }), /cannot map the flow cache/);
+    sub.throws(
+      () => dataplane.flowCache.attach({ header: -1, entries: -1, turns: -1 }),
+      /cannot map the flow cache/,
+    );
     dataplane.flowCache.attach(maps);
     await isRenewed();
     sub.ok(lease() <= process.hrtime.bigint() + 30_000_000_000n);
