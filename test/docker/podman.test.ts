@@ -2,9 +2,10 @@
 import { fileURLToPath } from 'node:url';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
+import type { Service } from '../../agent/overlay/services/schemas.ts';
 import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
-import { testbedFor } from '../netns/cluster.ts';
+import { testbedFor, whileFrozen } from '../netns/cluster.ts';
 import { ZONE, dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { listen } from '../netns/policy-bed.ts';
@@ -199,6 +200,17 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
       findings.filter(({ check }) => check === 'podman'),
       [{ cure: /enable --now podman\.socket/ }],
     );
+  });
+
+  await t.test('new connections to a virtual IP need no daemon', async (sub) => {
+    const page = await start(podman, 'podman run -d --network blue:service=solo --name solo-1 my-server');
+    await podman.untilPrints(backendsOf('podman exec db', 'solo'), page);
+    const services = await podman.daemon.json<Service[]>('services');
+    const [virtualIp = ''] = services.find(({ name }) => name === 'solo')?.addresses ?? [];
+    const fetchPages = (): Promise<string> => podman.sh(backendsOf('podman exec db', virtualIp));
+    sub.equal(await fetchPages(), page);
+    sub.equal(await whileFrozen(podman.daemon, fetchPages), page);
+    await podman.sh('podman rm -f -t 0 solo-1');
   });
 
   const logs = (what: RegExp): Promise<unknown> =>

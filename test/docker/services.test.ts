@@ -2,6 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import type { Service } from '../../agent/overlay/services/schemas.ts';
 import { until } from '../../agent/demo/process.ts';
+import { whileFrozen } from '../netns/cluster.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 
 const WHO_ASKS = fileURLToPath(new URL('ports-child.js', import.meta.url));
@@ -48,4 +49,18 @@ dockerTest('a network, a name and a port', async (t) => {
       ports: [{ protocol: 'tcp', hostPort: 8080, port: 81, count: 1 }],
     },
   ]);
+
+  for (const name of ['web-1', 'web-2']) await a.run(name, 'blue', { args: ['--network-alias', 'web'] });
+  const virtualIp = await until('the service has both backends', 10_000, async () => {
+    const services = await hosts.daemon(0).json<Service[]>('services', '--network', 'blue');
+    return services.find(({ name, members }) => name === 'web' && members.length === 2)?.addresses?.[0];
+  });
+  const fetchEight = async (): Promise<string[]> => {
+    const script = `for i in 1 2 3 4 5 6 7 8; do timeout 10 wget -qO- ${virtualIp} || echo failed; echo; done`;
+    return [...new Set((await db.docker('sh', '-c', script)).match(/\S+/g))].toSorted();
+  };
+  await until('both backends respond', 20_000, async () => (await fetchEight()).join() === 'web-1,web-2');
+  if ((await hosts.daemon(0).status()).fastPath?.mode === 'off') return;
+  const pages = await whileFrozen(hosts.daemon(0), fetchEight);
+  t.strictSame(pages, ['web-1', 'web-2'], 'new connections to a virtual IP need no daemon');
 });

@@ -6,7 +6,7 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { withSoak } from '../soak.ts';
 import { ANSWER_SECONDS } from './answers.ts';
 import { addNamespace, ipOf } from './attached.ts';
-import { signalDaemon } from './cluster.ts';
+import { signalDaemon, whileFrozen } from './cluster.ts';
 import {
   EGRESS_PROGRAMS,
   EgressBed,
@@ -24,7 +24,9 @@ import {
 } from './egress-bed.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS } from './outside.ts';
+import { ServiceClient, checkShares, serveName } from './service-client.ts';
 import { SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';
+import { apiOf } from './tokens.ts';
 
 tap.setTimeout(1_200_000);
 
@@ -151,4 +153,20 @@ netnsTest('an egress host opens only what it shares, and ports keep working', EG
     t.same(await sourcesAt(app, PUBLIC), addressesOf(home), 'the container connects to its client');
     t.same(await clientAt(host), PUBLIC, `the mesh port of ${host.name} sees the client's address`);
   }
+});
+
+netnsTest('new connections via an egress host need no daemon', EGRESS_PROGRAMS, async (t) => {
+  const bed = await EgressBed.create(t, 2);
+  const [home, server] = bed.hosts as [Host, Host];
+  const [here, there] = [bed.daemonOf(home), await bed.join(server)];
+  await bed.createNetwork('--opt', 'encrypted=false', '--opt', 'egress-via=internet@h2');
+  const app = addNamespace(home, 'app');
+  await Promise.all([bed.attach(app), serveName(bed.internet, 'internet')]);
+  await untilSources(app, PUBLIC, addressesOf(server));
+
+  const client = await ServiceClient.start(app, PUBLIC);
+  await client.untilFastPath([here, there].map(apiOf));
+  await client.ask(1);
+  const names = await whileFrozen(here, () => whileFrozen(there, () => client.ask(8)));
+  checkShares(t, names, ['internet'], 16, 'they open while both daemons are suspended');
 });
