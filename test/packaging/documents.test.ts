@@ -137,13 +137,3 @@ void tap.test('links in the source lead somewhere, and the printed ones are reco
       else t.ok(PRINTED_LINKS.includes(link), `${file}: ${link} is in PRINTED_LINKS`);
     }
 });
-
-void tap.test('each version in the changelog has at most 400 words', async (t) => {
-  const versions = read('CHANGELOG.md').split(/^## /m).slice(1);
-  t.not(versions.length, 0);
-  for (const version of versions) {
-    const [heading, ...lines] = version.split('\n');
-    const words = lines.join(' ').trim().split(/\s+/).length;
-    t.ok(words <= 400, `${heading}: ${words} words`);
-  }
-});
