@@ -4,7 +4,7 @@
  * Each run has its own map of kernel rows, and seals it when it stops, which saves the connections in the
  * connection file. After a crash, the filters keep that map alive, and the next run seals it instead. Opening
  * a map by its ID needs CAP_SYS_ADMIN or the privileged helper. A daemon that has neither lets the programs
- * open no connections. systemd's store of descriptors would not do, because a stop after the crash empties it.
+ * open no connections. systemd's store of descriptors would not do, because a stop empties it.
  */
 import { existsSync } from 'node:fs';
 import type { Log } from '../../platform/base/log.ts';
