@@ -117,7 +117,13 @@ for (const [layout, first, second] of CASES) {
       pool.every(({ port, seenPort }) => port === seenPort),
       'the older connections keep their ports',
     );
-    sub.equal(bed.connect('tcp', second, 40_006).seenPort, 40_006, 'and so does one that does not collide');
+    sub.equal(bed.connect('tcp', second, 20_006).seenPort, 20_006, 'and so does one that does not collide');
+    const isFlipped = second.endsWith('service') && layout.client !== 'outside' && !layout.serverPort;
+    sub.equal(
+      bed.connect('tcp', second, 40_006).seenPort,
+      isFlipped ? 40_007 : 40_006,
+      "a container's later connections to services avoid the ports that Linux chooses",
+    );
     use(bed, bed.open);
 
     if (layout.usesCache) {
