@@ -86,8 +86,8 @@ export class SocketSource {
   }
 
   /** Asks the helper for the map of kernel rows with this ID. The caller closes it. Throws OverlaydError. */
-  async openRowMap(id: number): Promise<number | undefined> {
-    return (await this.#requestInTurn(`rows ${id}`, 1))[0];
+  async openRowMap(id: number): Promise<number> {
+    return (await this.#requestInTurn(`rows ${id}`, 1))[0]!;
   }
 
   #requestInTurn(request: string, count: number): Promise<readonly number[]> {
