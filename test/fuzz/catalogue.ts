@@ -1,11 +1,27 @@
 /** Lists the fuzz targets in `targets/`, and the source files that each is meant to cover. */
 import type { Plugin } from 'esbuild';
 
+export interface Share {
+  readonly covered: number;
+  readonly total: number;
+}
+
+/** The coverage of code that Jazzer.js cannot instrument. */
+export interface OwnCoverage {
+  /** How often the last input has taken each direction of each branch. */
+  readonly counters: Uint8Array;
+  /** The directions that any input has taken, and a list of the others. */
+  share(): Share;
+  details(): string;
+}
+
 export interface Target {
   /** Inputs that the builders and captures of the other tests give. */
   seeds(): Uint8Array[];
   /** Throws for a fault. It starts from the same state for every input. */
   run(input: Uint8Array): void | Promise<void>;
+  /** All of these guide the fuzzer, and the first is reported. */
+  readonly ownCoverage?: readonly OwnCoverage[];
 }
 
 /** A file in `targets/`. `open` prepares what all inputs share. */
@@ -14,7 +30,10 @@ export interface TargetModule {
 }
 
 export interface TargetSpec {
-  /** The beginnings of paths. Only these files guide the fuzzer, and count in the coverage. */
+  /**
+   * The beginnings of paths. Only these files guide the fuzzer, and count in the coverage. A target with
+   * `ownCoverage` has none.
+   */
   readonly covers: readonly string[];
   /** Whether `run` returns a promise. The fuzzer is faster with the other targets. */
   readonly isAsync?: true;
@@ -25,6 +44,7 @@ export interface TargetSpec {
 }
 
 export const TARGETS = {
+  core: { covers: [], cpuMaxMs: 2_000 },
   gossip: { covers: ['proto/memberlist/', 'proto/swim/'], cpuMaxMs: 2_000 },
   handshake: { covers: ['proto/tunnel/', 'proto/pmtu/messages.', 'proto/relay/messages.'], cpuMaxMs: 2_000 },
   enrolment: {

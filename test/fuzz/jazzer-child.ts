@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { transformSync } from 'esbuild';
 import type { Plugin } from 'esbuild';
 import { TARGETS, bundlerPlugins, importTarget } from './catalogue.ts';
-import type { Target, TargetModule, TargetName, TargetSpec } from './catalogue.ts';
+import type { OwnCoverage, Target, TargetModule, TargetName, TargetSpec } from './catalogue.ts';
 import { withLimits } from './limits.ts';
 
 /** The part of @jazzer.js/instrumentor that this file uses. */
@@ -22,11 +22,17 @@ interface InstrumentorModule {
   ) => { instrument(code: string, path: string): { readonly code: string } };
 }
 
+/** The part of the global `Fuzzer` of Jazzer.js that this file uses. */
+interface Fuzzer {
+  readonly coverageTracker: { createModuleCounters(size: number): Uint8Array };
+}
+
 /** Istanbul's counters of statements, branches and functions, by file. */
 type Coverage = Record<string, Record<'s' | 'b' | 'f', object>>;
 
 const name = process.env['OVERLAYD_FUZZ_TARGET'] as TargetName;
 const corpus = process.env['OVERLAYD_FUZZ_CORPUS']!;
+const coverageDirectory = process.env['OVERLAYD_FUZZ_COVERAGE']!;
 const spec: TargetSpec = TARGETS[name];
 
 function instrumenting(): Plugin {
@@ -49,7 +55,7 @@ function instrumenting(): Plugin {
 
 /** Code that only the preparation and the builders of seeds run must not count as covered. */
 async function openUncounted(module: TargetModule): Promise<Target> {
-  const { __coverage__: coverage } = globalThis as unknown as { __coverage__: Coverage };
+  const { __coverage__: coverage = {} } = globalThis as { __coverage__?: Coverage };
   const before = structuredClone(coverage);
 
   const target = await module.open();
@@ -60,8 +66,27 @@ async function openUncounted(module: TargetModule): Promise<Target> {
   return target;
 }
 
+/** Gives the fuzzer the target's own counters after each input, and writes their report at the end. */
+function withOwnCoverage(runInput: Target['run'], coverage: readonly OwnCoverage[]): Target['run'] {
+  const { coverageTracker } = (globalThis as unknown as { Fuzzer: Fuzzer }).Fuzzer;
+  const registered = coverage.map(({ counters }) => coverageTracker.createModuleCounters(counters.length));
+
+  process.on('exit', () => {
+    const summary = { total: { branches: coverage[0]!.share() } };
+    writeFileSync(join(coverageDirectory, 'coverage-summary.json'), JSON.stringify(summary));
+    writeFileSync(join(coverageDirectory, 'not-taken.txt'), coverage[0]!.details());
+  });
+
+  return (input) => {
+    void runInput(input);
+    for (const [index, { counters }] of coverage.entries()) registered[index]!.set(counters);
+  };
+}
+
 bundlerPlugins.push(instrumenting());
-const run = withLimits(await openUncounted(await importTarget(name)), spec);
+const opened = await openUncounted(await importTarget(name));
+const limited = withLimits(opened, spec);
+const run = opened.ownCoverage === undefined ? limited : withOwnCoverage(limited, opened.ownCoverage);
 
 /** Node.js would end the process for these errors, and the fuzzer would not save the input. */
 const uncaught: unknown[] = [];

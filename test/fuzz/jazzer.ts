@@ -5,18 +5,13 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync } from
 import { resolve } from 'node:path';
 import { fetched } from '../runner/tools.ts';
 import { TARGETS } from './catalogue.ts';
-import type { TargetName, TargetSpec } from './catalogue.ts';
-
-export interface Share {
-  readonly covered: number;
-  readonly total: number;
-}
+import type { Share, TargetName, TargetSpec } from './catalogue.ts';
 
 export interface Outcome {
   readonly hasPassed: boolean;
   readonly executions: number;
   /** Undefined if the process has ended before its report, as after a hang. */
-  readonly coverage: Readonly<Record<'lines' | 'branches', Share>> | undefined;
+  readonly coverage: { readonly lines?: Share; readonly branches: Share } | undefined;
   readonly logFile: string;
   /** The input that has caused the fault. */
   readonly crashFile: string | undefined;
@@ -41,7 +36,7 @@ export async function runJazzer(name: TargetName, seconds: number): Promise<Outc
   const coverageDirectory = `.cache/fuzz/${name}/coverage`;
   const logFile = `${LOGS}/${name}.log`;
   rmSync(coverageDirectory, { recursive: true, force: true });
-  for (const directory of [corpus, LOGS]) mkdirSync(directory, { recursive: true });
+  for (const directory of [corpus, coverageDirectory, LOGS]) mkdirSync(directory, { recursive: true });
 
   const command = [
     process.execPath,
@@ -54,7 +49,12 @@ export async function runJazzer(name: TargetName, seconds: number): Promise<Outc
   ];
   const log = openSync(logFile, 'w');
   const child = spawn(`${JAZZER}/with-libc`, command, {
-    env: { ...process.env, OVERLAYD_FUZZ_TARGET: name, OVERLAYD_FUZZ_CORPUS: corpus },
+    env: {
+      ...process.env,
+      OVERLAYD_FUZZ_TARGET: name,
+      OVERLAYD_FUZZ_CORPUS: corpus,
+      OVERLAYD_FUZZ_COVERAGE: coverageDirectory,
+    },
     stdio: ['ignore', log, log],
   });
   const [status] = (await once(child, 'exit')) as [number | null];
@@ -72,13 +72,14 @@ export async function runJazzer(name: TargetName, seconds: number): Promise<Outc
 }
 
 function jazzerOptions({ covers, isAsync, isBundled }: TargetSpec, coverageDirectory: string): string[] {
+  const hasOwnCoverage = covers.length === 0;
   return [
-    ...(isBundled ? ['--excludes=*'] : covers.map((start) => `--includes=build/${start}`)),
+    ...(isBundled || hasOwnCoverage ? ['--excludes=*'] : covers.map((start) => `--includes=build/${start}`)),
     ...(isAsync ? [] : ['--sync']),
     // The detectors look for injected commands, paths and prototypes, and the parsers reach none of them.
     '--disableBugDetectors=.*',
     `--timeout=${HANG_MS}`,
-    '--coverage',
+    ...(hasOwnCoverage ? [] : ['--coverage']),
     `--coverageDirectory=${coverageDirectory}`,
     ...['json-summary', 'lcovonly', 'text'].map((reporter) => `--coverageReporters=${reporter}`),
   ];

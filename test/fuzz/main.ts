@@ -5,9 +5,9 @@ import { Argument, Command, InvalidArgumentError } from 'commander';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { say } from '../runner/report.ts';
 import { TARGETS, TARGET_NAMES, importTarget } from './catalogue.ts';
-import type { TargetName } from './catalogue.ts';
+import type { Share, TargetName } from './catalogue.ts';
 import { provideJazzer, runJazzer } from './jazzer.ts';
-import type { Outcome, Share } from './jazzer.ts';
+import type { Outcome } from './jazzer.ts';
 import { withLimits } from './limits.ts';
 
 interface Options {
@@ -27,7 +27,8 @@ function formatShare({ covered, total }: Share): string {
 function report(name: TargetName, { hasPassed, executions, coverage, logFile, crashFile }: Outcome): void {
   if (coverage !== undefined) {
     const { lines, branches } = coverage;
-    say(`${name}: ${executions} executions, lines ${formatShare(lines)}, branches ${formatShare(branches)}`);
+    const ofLines = lines === undefined ? '' : `lines ${formatShare(lines)}, `;
+    say(`${name}: ${executions} executions, ${ofLines}branches ${formatShare(branches)}`);
   }
   if (hasPassed) return;
 

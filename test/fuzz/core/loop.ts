@@ -1,0 +1,243 @@
+/**
+ * Calls the core as the packet thread does (agent/datapath/dataplane/packet-thread/loop-batch.ts), in place
+ * of the kernel and the cipher, and checks each output.
+ */
+import { readCounter } from '../../../agent/datapath/dataplane/shared/core.ts';
+import { concat, must } from '../../model/bytes.ts';
+import type { Message } from '../../model/harness.ts';
+import type { Range } from './regions.ts';
+import { CIPHERTEXT, TAG_BYTES, checkCache, checkDatagram, checkWrite } from './secrecy.ts';
+import type { Origin } from './secrecy.ts';
+import type { WatchedCore } from './watched-core.ts';
+
+export interface Reception {
+  readonly from: string;
+  /** True if the sender has the session's key, so that the cipher accepts the datagrams. */
+  readonly isAuthentic: boolean;
+  readonly isAlternatePort: boolean;
+  readonly tos: number;
+}
+
+/** A frame for a port, a datagram for an address, or the plaintext of a session's datagram. */
+export type Output = { readonly bytes: Uint8Array } & (
+  { readonly port: number } | { readonly name: Uint8Array } | { readonly session: number }
+);
+
+export const FAILURES = ['nothing', 'sends', 'writes', 'parts of runs'] as const;
+
+/** The fields of a cipher job (core-wasm/rings/encrypted.ts). */
+const JOB = { session: 0, counter: 8, stride: 12, datagrams: 16, bytes: 20, lastBytes: 24 } as const;
+const COUNTER_BYTES = 8;
+const GRO_DATAGRAMS_MAX = 64;
+const GRO_BYTES_MAX = 65_507;
+const MUST_FLUSH = 1;
+
+/** A flood of small segments to many ports is honest work, but would break the limits of one input. */
+const BRANCHES_MAX = 1_500_000;
+
+/** Ends an input that has caused enough work. It is no fault. */
+export class EnoughWork extends Error {}
+
+export class Loop {
+  /** The part of the output that the kernel refuses. */
+  failing: (typeof FAILURES)[number] = 'nothing';
+  lastOutput: Output | undefined;
+  readonly #h: WatchedCore;
+  #origin: Origin = 'plain port';
+
+  constructor(h: WatchedCore) {
+    this.#h = h;
+  }
+
+  /** Each read has a virtio header. */
+  readTap(port: number, reads: readonly Uint8Array[]): void {
+    const h = this.#h;
+    const { exports } = h.core;
+    const plain = port === h.constant('PUNT_PORT') ? 'plain peer' : 'plain port';
+
+    this.#receiving(h.isEncryptedPort(port) ? 'encrypted' : plain, reads.length, () => {
+      // Slot 0 stays unused, because a write before it would hit a writable table and pass the check.
+      for (const batch of batchesOf(reads, h.constant('TAP_SLOTS') - 1)) {
+        for (const [index, read] of batch.entries()) this.#readFrame(port, 1 + index, read);
+        this.#push();
+        if (h.guarded([], () => exports.takeFrameTurn(false)) !== 0) this.#push();
+      }
+      while (h.guarded([], () => exports.takeFrameTurn(true)) !== 0) this.#push();
+      this.#push();
+    });
+  }
+
+  receive(reception: Reception, datagrams: readonly Uint8Array[]): void {
+    const h = this.#h;
+    const { exports } = h.core;
+    const batches = batchesOf(mergedByGro(datagrams), h.constant('RX_VLEN'));
+    const takeTurn = (isDrained: boolean): boolean => {
+      const count = h.guarded([], () => exports.takeDatagramTurn(isDrained));
+      exports.setAlternatePort(0);
+      if (count > 0) this.#decide([], count, reception);
+      return count > 0;
+    };
+
+    this.#receiving(reception.isAuthentic ? 'encrypted' : 'plain peer', datagrams.length, () => {
+      for (const batch of batches) {
+        const buffers = [this.#present(batch, reception)];
+        exports.setAlternatePort(reception.isAlternatePort ? 1 : 0);
+        h.guarded(buffers, () => exports.deferDatagrams(batch.length, batch === batches.at(-1)));
+        this.#decide(buffers, batch.length, reception);
+        takeTurn(false);
+      }
+      while (takeTurn(true));
+    });
+  }
+
+  /** Runs anything that may queue output, and then sends and checks that. */
+  run(origin: Origin, act: () => void): void {
+    this.#endIfEnough();
+    this.#origin = origin;
+    act();
+    this.#push();
+
+    const imbalance = this.#h.imbalance();
+    must(imbalance === 0, `the verdicts do not add up: ${imbalance} packets have none`);
+    checkCache(this.#h);
+  }
+
+  #endIfEnough(): void {
+    if (this.#h.branches.run > BRANCHES_MAX) throw new EnoughWork();
+  }
+
+  #receiving(origin: Origin, packets: number, act: () => void): void {
+    const { core } = this.#h;
+    const received = (): number =>
+      readCounter(core, 'COUNTER_FROM_TAP') + readCounter(core, 'COUNTER_FROM_TUNNEL');
+
+    const before = received();
+    this.run(origin, act);
+    const counted = received() - before;
+    // The core counts its probes for a gateway's address as frames of a container.
+    must(counted >= packets, `the verdicts do not add up: ${packets} packets were counted as ${counted}`);
+  }
+
+  #readFrame(port: number, slot: number, read: Uint8Array): void {
+    const h = this.#h;
+    const start = h.constant('TAP_SLOT_BASE') + slot * h.constant('TAP_SLOT_SIZE');
+    const buffer = { start, end: start + h.constant('TAP_SLOT_SIZE') };
+    h.journal.save(start, read.length);
+    h.core.bytes.set(read, start);
+
+    const isFull = h.guarded([buffer], () => h.core.exports.fromTapOrDefer(port, start, read.length));
+    if (isFull !== 0) this.#flush();
+  }
+
+  /** Fills the messages as recvmmsg does. Their buffers count as one, because coalescing crosses them. */
+  #present(runs: readonly Uint8Array[][], { from, tos }: Reception): Range {
+    const h = this.#h;
+    const bufferOf = (index: number): number =>
+      h.constant('RX_DATA_BASE') + index * h.constant('RX_DATA_SIZE');
+    h.journal.save(h.constant('RX_TABLE'), bufferOf(0) - h.constant('RX_TABLE'));
+
+    for (const [index, run] of runs.entries()) {
+      const data = concat(...run);
+      h.journal.save(bufferOf(index), data.length);
+      h.receive(index, from, data, run.length > 1 ? run[0]!.length : undefined, tos);
+    }
+    return { start: bufferOf(0), end: bufferOf(runs.length) };
+  }
+
+  #decide(buffers: readonly Range[], messages: number, { isAuthentic }: Reception): void {
+    const h = this.#h;
+    const { exports, view } = h.core;
+    const jobs = h.guarded(buffers, () => exports.queueEncrypted(messages));
+    for (let job = 0; job < jobs; job++) {
+      const status =
+        h.constant('DECRYPT_TABLE') + job * h.constant('JOB_SIZE') + h.constant('DECRYPT_STATUS');
+      const isPending = view.getUint32(status, true) === 0;
+      if (isAuthentic && isPending) view.setUint32(status, h.constant('DECRYPT_OK'), true);
+    }
+
+    while (h.guarded(buffers, () => exports.fromTunnel(messages)) === MUST_FLUSH) this.#flush();
+    this.#push();
+  }
+
+  #push(): void {
+    this.#flush();
+    this.#h.core.exports.endBatch();
+  }
+
+  #flush(): void {
+    const h = this.#h;
+    const { exports } = h.core;
+    if (exports.outputKinds() === 0) return;
+
+    exports.beginOutput();
+    const plaintext = this.#encrypt();
+    for (const message of h.messages()) this.#send(message);
+    this.lastOutput = plaintext ?? this.lastOutput;
+
+    for (const [index, { port, frame }] of h.outs().entries()) {
+      checkWrite(h, this.#origin, port);
+      if (this.failing === 'writes') exports.outFailed(index, h.constant('REASON_WRITE_FAILED'));
+      this.lastOutput = { port, bytes: frame };
+    }
+    h.guarded([], () => exports.endOutput());
+    this.#endIfEnough();
+  }
+
+  /** Returns the last plaintext. */
+  #encrypt(): Output | undefined {
+    const h = this.#h;
+    const { exports, view, bytes } = h.core;
+    let last: Output | undefined;
+
+    for (let index = 0; index < exports.encryptJobs(); index++) {
+      const job = h.constant('ENCRYPT_TABLE') + index * h.constant('JOB_SIZE');
+      const field = (offset: number): number => view.getUint32(job + offset, true);
+      for (let place = 0; place < field(JOB.datagrams); place++) {
+        const counter = field(JOB.counter) + place * field(JOB.stride);
+        const isLast = place + 1 === field(JOB.datagrams);
+        const text = bytes.subarray(
+          counter + COUNTER_BYTES,
+          counter + field(isLast ? JOB.lastBytes : JOB.bytes),
+        );
+        if (isLast) last = { session: field(JOB.session), bytes: text.slice(0, -TAG_BYTES) };
+        h.journal.save(text.byteOffset, text.length);
+        text.fill(CIPHERTEXT);
+      }
+    }
+    return last;
+  }
+
+  #send({ table, index, name, segment, bytes }: Message): void {
+    const h = this.#h;
+    const { exports } = h.core;
+    const size = segment ?? bytes.length;
+    must(size > 0, 'a message has empty datagrams');
+    for (let at = 0; at < bytes.length; at += size)
+      checkDatagram(h, this.#origin, bytes.subarray(at, at + size));
+    this.lastOutput = { name, bytes: bytes.subarray(0, size) };
+
+    const reason = h.constant('REASON_SEND_FAILED');
+    if (this.failing === 'sends') exports.txFailed(table, index, reason);
+    if (this.failing === 'parts of runs' && h.guarded([], () => exports.splitRun(table, index)) > 0)
+      exports.singleFailed(table, index, 1, reason);
+  }
+}
+
+function batchesOf<Item>(items: readonly Item[], size: number): Item[][] {
+  const count = Math.ceil(items.length / size);
+  return Array.from({ length: count }, (_, batch) => items.slice(batch * size, (batch + 1) * size));
+}
+
+/** UDP_GRO merges datagrams of one size, and a shorter one ends the run. */
+function mergedByGro(datagrams: readonly Uint8Array[]): Uint8Array[][] {
+  const runs: Uint8Array[][] = [];
+  for (const datagram of datagrams) {
+    const run = runs.at(-1) ?? [];
+    const size = run[0]?.length ?? 0;
+    const hasRoom = run.length < GRO_DATAGRAMS_MAX && (run.length + 1) * size <= GRO_BYTES_MAX;
+    const fits = datagram.length > 0 && datagram.length <= size && run.at(-1)?.length === size;
+    if (hasRoom && fits) run.push(datagram);
+    else runs.push([datagram]);
+  }
+  return runs;
+}
