@@ -9,6 +9,8 @@ on:
       command: { type: string, default: .ci/run }
       minutes: { type: number, default: 90 }
       logs: { type: string, default: logs }
+      # The name of a cache that keeps the directory /kept from run to run, also after a failure.
+      keep: { type: string, default: '' }
 permissions: { contents: read }
 jobs:
   test:
@@ -28,10 +30,26 @@ jobs:
       # The runner's profiles apply by path, so they would also confine Debian's programs, such as tcpdump.
       - name: Unload the AppArmor profiles
         run: sudo aa-teardown || true
+      - if: inputs.keep
+        uses: actions/cache/restore@v5
+        with:
+          path: kept
+          key: ${{ inputs.keep }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: ${{ inputs.keep }}-
+      - if: inputs.keep
+        id: kept
+        run: mkdir -p kept && sudo mv kept /mnt/debian/kept
       - name: Run the tests
         env:
           COMMAND: ${{ inputs.command || '.ci/run' }}
         run: sudo .ci/in-root /mnt/debian sh -c "$COMMAND"
+      - if: always() && steps.kept.outcome == 'success'
+        run: sudo mv /mnt/debian/kept kept && sudo chown -R "$USER" kept
+      - if: always() && steps.kept.outcome == 'success'
+        uses: actions/cache/save@v5
+        with:
+          path: kept
+          key: ${{ inputs.keep }}-${{ github.run_id }}-${{ github.run_attempt }}
       - if: failure()
         uses: actions/upload-artifact@v6
         with:

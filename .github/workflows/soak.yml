@@ -11,12 +11,14 @@ jobs:
     with:
       command: OVERLAYD_TEST=required npm run test:soak -- --install
       minutes: 360
-  # Each target runs for five minutes. After a fault, the uploaded logs contain its input.
+  # Each target runs for five minutes, and continues with the corpus of the night before.
+  # After a fault, the uploaded logs contain its input.
   fuzz:
     uses: ./.github/workflows/ci.yml
     with:
-      command: npm run fuzz
+      command: mkdir -p .cache && ln -s /kept .cache/fuzz && npm run fuzz
       logs: fuzz-logs
+      keep: fuzz-corpus
   # Debian's archive, from which the suites take their engines, is behind Docker's own releases.
   newest-docker:
     uses: ./.github/workflows/ci.yml
