@@ -4,6 +4,8 @@ import type { EgressHostsFeature } from '../overlay/egress-hosts/feature.ts';
 import type { EgressReport } from '../overlay/egress-hosts/findings.ts';
 import { knownNetwork } from '../overlay/networks/commands/api.ts';
 import type { NetworkCommands } from '../overlay/networks/commands/api.ts';
+import { withCounts } from '../overlay/networks/definitions/uses.ts';
+import type { EndpointCounts } from '../overlay/networks/definitions/uses.ts';
 import type { NetworksFeature } from '../overlay/networks/feature.ts';
 import type { DockerState, NetworkDefinition, NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
@@ -13,6 +15,7 @@ import type { KeptRules } from '../overlay/policy/rule-store.ts';
 import { withOutboundList } from '../inspect/flows/outbound-list.ts';
 import type { StoredEntry } from '../inspect/flows/schemas.ts';
 import type { StrandedSearch } from '../inspect/listings/stranded.ts';
+import type { EndpointCounter } from './endpoint-counts.ts';
 import { runCreate, runCreateWithRules } from './network-creation.ts';
 import type { CreationOutcome, CreationParts } from './network-creation.ts';
 import { runUpdate } from './network-update.ts';
@@ -35,6 +38,7 @@ interface Parts extends CreationParts, UpdateParts {
   readonly egressReport: Pick<EgressReport, 'findings'>;
   readonly docker: DockerNetworks | undefined;
   readonly stranded: Pick<StrandedSearch, 'find'>;
+  readonly counter: Pick<EndpointCounter, 'count'>;
 }
 
 export class ClusterNetworkCommands implements NetworkCommands {
@@ -75,10 +79,17 @@ export class ClusterNetworkCommands implements NetworkCommands {
   }
 
   async examine(network: NetworkDetail): Promise<NetworkDetail> {
-    const findings = await this.#parts.egressReport.findings(network.id ?? '');
+    const { definitions, egressReport, counter } = this.#parts;
+    const { id = '', uses } = network;
+    const resolved = definitions.resolve(id);
+    const [findings, counts] = await Promise.all([
+      egressReport.findings(id),
+      resolved && counter.count(resolved),
+    ]);
     const problems = findings.filter(({ severity }) => severity !== 'info');
 
-    return withWarnings(network, problems.map(warningOf));
+    const exact = { ...network, ...(uses && { uses: withCounts(uses, counts) }) };
+    return withWarnings(exact, problems.map(warningOf));
   }
 
   async create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail> {
@@ -105,7 +116,9 @@ export class ClusterNetworkCommands implements NetworkCommands {
 
   async remove(nameOrId: string, force: boolean): Promise<NetworkRemoval> {
     const { local, docker } = this.#parts;
-    const { result, ...losses } = await this.#withLosses(nameOrId, (id) => local.removeNetwork(id, force));
+    const { result, ...losses } = await this.#withLosses(nameOrId, (id, counts) =>
+      local.removeNetwork(id, force, counts),
+    );
 
     await docker?.sync();
     return { ...result, ...losses };
@@ -113,26 +126,30 @@ export class ClusterNetworkCommands implements NetworkCommands {
 
   /** Resolves to the warnings of `remove`, or rejects as it does without `force`. Removes nothing. */
   async previewRemoval(nameOrId: string): Promise<string[]> {
-    const { warnings } = await this.#withLosses(nameOrId, (id) => this.#parts.local.checkRemoval(id));
+    const { local } = this.#parts;
+    const { warnings } = await this.#withLosses(nameOrId, (id, counts) => local.checkRemoval(id, counts));
     return warnings;
   }
 
   /** Finds what the removal of a network strands, and adds that to the result or the refusal of `removal`. */
   async #withLosses<T>(
     nameOrId: string,
-    removal: (id: string) => T | Promise<T>,
+    removal: (id: string, counts: EndpointCounts) => T | Promise<T>,
   ): Promise<{ result: T; stranded: Stranded; warnings: string[] }> {
-    const { definitions } = this.#parts;
+    const { definitions, counter } = this.#parts;
     definitions.refresh();
     const network = definitions.mustResolve(nameOrId);
     definitions.role.checkAdministrator(`remove network "${network.value.name}"`);
 
-    const stranded = await this.#parts.stranded.find(network);
+    const [stranded, counts] = await Promise.all([
+      this.#parts.stranded.find(network),
+      counter.count(network),
+    ]);
     const warnings = strandedWarnings(network.value.name, stranded);
 
     try {
       // The name may belong to another network after the wait, so the ID is used.
-      return { result: await removal(network.id), stranded, warnings };
+      return { result: await removal(network.id, counts), stranded, warnings };
     } catch (error) {
       throw withStranded(error, warnings);
     }

@@ -16,6 +16,7 @@ import {
 import type { Clash, Survey, SurveyedPool } from '../../../proto/networks/admission.ts';
 import { lostProtectionText } from '../../../proto/networks/protections.ts';
 import { configuredId, subnetsOf } from '../../../proto/networks/resolve.ts';
+import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import type { NetworkValue } from '../../../proto/state/values/network.ts';
 import type { GrantableNetwork } from '../../cluster/enrolment/roles.ts';
@@ -26,7 +27,9 @@ import type { NetworkDefinitions } from './definitions/definitions.ts';
 import type { JoinedNetworks } from './local/joined.ts';
 import { egressHostsOf } from './egress-via.ts';
 import { optionOf } from './options.ts';
-import { describeUse } from './definitions/uses.ts';
+import { describeUse, withCounts } from './definitions/uses.ts';
+import type { ReceivedCounts } from './local/received-counts.ts';
+import type { NetworkUse } from './schemas.ts';
 
 /** An address pool of this host. */
 interface Pool {
@@ -40,6 +43,7 @@ export interface AdmissionParts {
   readonly state: Pick<State, 'dropUnsent'>;
   readonly definitions: NetworkDefinitions;
   readonly joined: Pick<JoinedNetworks, 'announce' | 'endpointCount'>;
+  readonly receivedCounts: Pick<ReceivedCounts, 'of'>;
   readonly addresses: {
     pools(): readonly Pool[];
     reset(pool: Pool): void;
@@ -76,8 +80,8 @@ export class NetworkAdmission implements NetworkPort {
       isExposed: !encrypted && (createdBy !== '' || used.includes(id)),
       isMesh: optionOf({ labels }, 'mesh'),
       egressHosts: egressHostsOf(labels),
-      useBy(host) {
-        const use = definitions.usersOf(definitions.mustResolve(id)).find((each) => each.host === host);
+      useBy: (host) => {
+        const use = this.#useBy(host, definitions.mustResolve(id));
         return use && describeUse(use);
       },
       portLosses: portLossesOn(name),
@@ -193,6 +197,13 @@ export class NetworkAdmission implements NetworkPort {
     return findClashes([...definitions.created(), ...configured], survey);
   }
 
+  /** Undefined if the host has neither a container nor a TAP on the network. */
+  #useBy(host: string, network: ResolvedNetwork): NetworkUse | undefined {
+    const { definitions, receivedCounts } = this.#parts;
+    const uses = withCounts(definitions.usersOf(network), receivedCounts.of(network));
+    return uses.find((use) => use.host === host);
+  }
+
   /** Undefined if the network can be set aside. */
   #objectionTo(clash: Clash): Objection | undefined {
     const { self, definitions } = this.#parts;
@@ -204,7 +215,7 @@ export class NetworkAdmission implements NetworkPort {
       };
     }
     const network = definitions.resolve(made.id);
-    const use = network && definitions.usersOf(network).find(({ host }) => host === self);
+    const use = network && this.#useBy(self, network);
     if (use === undefined) return undefined;
     return {
       what: `network "${name}" is in use on ${describeUse(use)}, but ${causeOf(clash)}`,

@@ -1,4 +1,5 @@
 /** Adds networks to the daemon: their metrics, findings and reload step. agent/commands has the commands. */
+import type { HostUse } from '../../../proto/networks/resolve.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
@@ -96,8 +97,8 @@ export class NetworksFeature implements Feature {
     const { view } = this.#options.reconciler;
     return firstRecords({
       passive: () => joined.passive(),
-      announced: (vni) => definitions.endpointsOn(vni),
-      known: (vni) => [...view.endpoints(vni)].length,
+      announced: (vni) => definitions.uses.filter((use) => use.vni === vni),
+      known: (vni) => Array.from(view.winners(vni), ({ owner }) => owner),
     });
   }
 
@@ -196,12 +197,14 @@ function checkTaps({ removeTapsOnExit }: RunConfig): Finding[] {
 // have arrived. A container may connect as soon as it runs, and a connection to an address that is still
 // unknown would be refused.
 
+type AnnouncedCount = Pick<HostUse, 'owner' | 'endpoints' | 'isRounded'>;
+
 interface RecordCounts {
   readonly passive: () => readonly PassiveNetwork[];
-  /** The number of endpoints that the hosts of a network announce. */
-  readonly announced: (vni: number) => number;
-  /** The number of endpoints of a network whose records this host has received. */
-  readonly known: (vni: number) => number;
+  /** The number of endpoints that each host of a network announces. */
+  readonly announced: (vni: number) => readonly AnnouncedCount[];
+  /** The host of each endpoint of a network whose record this host has received. */
+  readonly known: (vni: number) => readonly string[];
 }
 
 /** The pauses between this many checks add up to a little over a second. */
@@ -213,12 +216,19 @@ const PAUSE_MS = { min: 5, max: 480 };
  */
 const NEW_MS = 3_000;
 
+/** The sum of rounded numbers is reached too early, so the records of each such host are awaited too. */
+function lacksRecords(announced: readonly AnnouncedCount[], known: readonly string[]): boolean {
+  const total = announced.reduce((sum, { endpoints }) => sum + endpoints, 0);
+  const hosts = new Set(known);
+  return known.length < total || announced.some(({ owner, isRounded }) => isRounded && !hosts.has(owner));
+}
+
 /** Never rejects. */
 export async function firstRecords({ passive, announced, known }: RecordCounts): Promise<void> {
   for (let check = 0; check < CHECKS; check++) {
     const now = monotonicMs();
     const isMissing = ({ sinceMs, definition: { vni } }: PassiveNetwork): boolean =>
-      now - sinceMs < NEW_MS && known(vni) < announced(vni);
+      now - sinceMs < NEW_MS && lacksRecords(announced(vni), known(vni));
     if (!passive().some(isMissing)) return;
 
     await pause(backoffMs(PAUSE_MS.min, check, PAUSE_MS.max));

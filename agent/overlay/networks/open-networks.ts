@@ -35,6 +35,8 @@ import { NetworkHosts } from './definitions/network-hosts.ts';
 import { Networkd } from './local/networkd.ts';
 import type { Labels } from './options.ts';
 import { OwnSubnets } from './subnets/own-subnets.ts';
+import { UncountedEndpoints } from './subnets/uncounted-endpoints.ts';
+import { ReceivedCounts } from './local/received-counts.ts';
 import { ProtectionFile } from './protections/protection-file.ts';
 import { StoredUses } from './definitions/stored-uses.ts';
 import type { OtherHosts } from './definitions/stored-uses.ts';
@@ -69,6 +71,7 @@ export interface OpenNetworks {
   readonly ownSubnets: OwnSubnets;
   readonly hosts: ClusterHosts;
   readonly networkHosts: NetworkHosts;
+  readonly receivedCounts: ReceivedCounts;
   /** The labels of each network at the end of the previous run, by its ID. */
   readonly previousLabels: ReadonlyMap<string, Labels>;
   readonly egress: EgressTable;
@@ -114,6 +117,9 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
     isIngress: config.isIngress,
     storedUses,
+    uncounted: new UncountedEndpoints((vni) =>
+      state.interests().has(vni) ? [...reconciler.view.winners(vni)].length : undefined,
+    ),
     hosts,
     protections: new ProtectionFile(config.stateDir, log),
     log,
@@ -190,6 +196,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     ownSubnets,
     hosts,
     networkHosts: new NetworkHosts({ self: config.nodeName, definitions, state, hosts }),
+    receivedCounts: new ReceivedCounts({ self: config.nodeName, definitions, joined, view: reconciler.view }),
     previousLabels: new Map(stored.map(({ made }) => [made.id, made.labels])),
     egress: new EgressTable(),
     networkd,

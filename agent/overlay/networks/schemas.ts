@@ -56,6 +56,12 @@ export const networkUseSchema = z.object({
    * too.
    */
   endpoints: count.optional(),
+  atLeast: z
+    .boolean()
+    .optional()
+    .describe(
+      'Only in a large cluster, for a host that has not answered: `endpoints` is a lower bound, and `names` is empty',
+    ),
   /** The names and addresses of the host's first few endpoints. */
   names: z.array(z.string()),
   /** A TAP was created with `networks attach`. */

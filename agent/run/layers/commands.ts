@@ -6,6 +6,7 @@ import { servicePortRoutes } from '../../overlay/ports/api.ts';
 import { hasBackends } from '../../overlay/services/listing.ts';
 import { StrandedSearch } from '../../inspect/listings/stranded.ts';
 import { definitionRoutes } from '../../commands/definition-routes.ts';
+import { EndpointCounter } from '../../commands/endpoint-counts.ts';
 import { HostReports } from '../../commands/host-reports.ts';
 import { ClusterNetworkCommands } from '../../commands/network-commands.ts';
 import { Obstacles } from '../../commands/obstacles.ts';
@@ -40,6 +41,15 @@ export function openCommands(below: InspectLayer): { readonly ruleCommands: Rule
       log,
     }),
   );
+  const counter = features.add(
+    new EndpointCounter({
+      definitions,
+      receivedCounts: networks.open.receivedCounts,
+      gossip: below.gossip,
+      isUp: (host) => isUp(below.swim.member(host)),
+      log,
+    }),
+  );
   const networkCommands = new ClusterNetworkCommands({
     ...shared,
     networks,
@@ -49,6 +59,7 @@ export function openCommands(below: InspectLayer): { readonly ruleCommands: Rule
     egressReport: below.egressReport,
     docker: below.docker.mirror,
     stranded,
+    counter,
   });
   features.add({ routes: networkRoutes(networkCommands) });
   features.add({ routes: definitionRoutes({ ...shared, hosts, ruleCommands, networkCommands }) });

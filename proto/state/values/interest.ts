@@ -1,8 +1,11 @@
 /**
  * Interest record (table 2, scope 0, key = VNI as u32 big-endian): its owner is attached to a network.
  *
- *   nothing, or: u8 flags (1 used, 2 attached manually, 4 reads) · network id 16 bytes · endpoints varint ·
- *   u8 n · n × text
+ *   nothing, or: u8 flags (1 used, 2 attached manually, 4 reads, 8 rounded) · network id 16 bytes ·
+ *   endpoints varint · u8 n · n × text · [if rounded: MAC of the TAP 6 bytes, or zeros]
+ *
+ * Every host receives this record, so in a large cluster it must not change with each container. A rounded
+ * record has no texts, and its number of endpoints is up to ROUNDING_MAX too low, but never 0.
  *
  * A host that only reads has no endpoint on the network, but routes to it from its own networks. It gets the
  * records, but no broadcasts. It inverts all bits of the id, so earlier releases, which don't know the flag,
@@ -13,8 +16,11 @@
  * after them belong to later versions.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
+import { macKey, macOfKeyHex } from './mac.ts';
 
 export const VNI_MAX = 0xff_ffff;
+/** A rounded record omits at most this many endpoints. */
+export const ROUNDING_MAX = 19;
 
 export interface InterestValue {
   /** 32 hex digits; undefined if absent. */
@@ -26,12 +32,18 @@ export interface InterestValue {
   readonly endpoints: number;
   /** Names of the first few endpoints. */
   readonly names: readonly string[];
+  /** `endpoints` is a lower bound, and `names` is empty. */
+  readonly isRounded?: boolean | undefined;
+  /** Only in a rounded record: the MAC of the host's own TAP, whose endpoint record does not count. */
+  readonly tapMac?: number | undefined;
 }
 
 const FLAG_USED = 1;
 const FLAG_ATTACHED = 2;
 const FLAG_READING = 4;
+const FLAG_ROUNDED = 8;
 const ID_BYTES = 16;
+const MAC_BYTES = 6;
 export const INTEREST_NAMES_MAX = 4;
 const NAME_MAX_BYTES = 160;
 const NOT_ANNOUNCED: InterestValue = { id: undefined, isAttached: false, endpoints: 0, names: [] };
@@ -45,10 +57,15 @@ export function encodeInterest({
   isReading = false,
   endpoints,
   names,
+  isRounded = false,
+  tapMac = 0,
 }: InterestValue = NOT_ANNOUNCED): Uint8Array {
   if (id === undefined) return new Uint8Array(0);
   const flags =
-    (endpoints > 0 ? FLAG_USED : 0) | (isAttached ? FLAG_ATTACHED : 0) | (isReading ? FLAG_READING : 0);
+    (endpoints > 0 ? FLAG_USED : 0) |
+    (isAttached ? FLAG_ATTACHED : 0) |
+    (isReading ? FLAG_READING : 0) |
+    (isRounded ? FLAG_ROUNDED : 0);
   const shown = names.slice(0, INTEREST_NAMES_MAX);
   const out = new ByteWriter(64)
     .u8(flags)
@@ -56,6 +73,7 @@ export function encodeInterest({
     .varint(endpoints)
     .u8(shown.length);
   for (const name of shown) out.text(name);
+  if (isRounded) out.raw(macKey(tapMac));
   return out.finish();
 }
 
@@ -71,7 +89,11 @@ export function decodeInterest(bytes: Uint8Array): InterestValue {
   if (count > INTEREST_NAMES_MAX) throw new WireError('too many names of endpoints');
   const names = Array.from({ length: count }, () => r.text(NAME_MAX_BYTES));
   const isAttached = (flags & FLAG_ATTACHED) !== 0;
-  return { id, isAttached, ...(isReading && { isReading }), endpoints, names };
+  const value = { id, isAttached, ...(isReading && { isReading }), endpoints, names };
+  if ((flags & FLAG_ROUNDED) === 0) return value;
+
+  const tapMac = macOfKeyHex(toHex(r.take(MAC_BYTES)));
+  return { ...value, isRounded: true, ...(tapMac !== 0 && { tapMac }) };
 }
 
 /** Whether its owner only reads the network. */

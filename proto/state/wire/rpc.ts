@@ -80,6 +80,16 @@ export const DESCRIPTIONS: Procedure = {
   response: { kind: 35, maxBytes: 512 << 10 },
 };
 
+/**
+ * Asks for the number and the first names of a host's endpoints on a network
+ * (agent/commands/endpoint-counts.ts). Each message fits in one UDP packet, and goes only to a host whose
+ * interest record is rounded.
+ */
+export const ENDPOINT_COUNT: Procedure = {
+  request: { kind: 36, maxBytes: 256 },
+  response: { kind: 37, maxBytes: 1_200 },
+};
+
 export function isRpcMessage({ request, response }: Procedure, bytes: Uint8Array): boolean {
   const isKind = bytes[2] === request.kind || bytes[2] === response.kind;
   return bytes[0] === STATE_MAGIC && bytes[1] === STATE_VERSION && isKind;

@@ -95,7 +95,7 @@ export const networksApi = {
 export interface NetworkCommands {
   list(): readonly NetworkSummary[];
   find(nameOrId: string): NetworkDetail | undefined;
-  /** Adds the warnings that take time to find. */
+  /** Adds the warnings and the exact numbers of endpoints, which take time to find. */
   examine(network: NetworkDetail): Promise<NetworkDetail>;
   /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
   create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail>;

@@ -65,10 +65,12 @@ import type { OwnSubnets } from '../subnets/own-subnets.ts';
 import { RecordTimer } from '../record-timer.ts';
 import { describeRefused, olderFirst, selectTracked, routingOf } from '../subnets/routing.ts';
 import type { Routing } from '../subnets/routing.ts';
+import type { UncountedEndpoints } from '../subnets/uncounted-endpoints.ts';
 import type { StoredUses } from './stored-uses.ts';
 import { routedPrefixes } from '../subnets/choice.ts';
 import { isChange, updatedRecord } from './update.ts';
-import { inUseError, useOf } from './uses.ts';
+import { inUseError, useOf, withCounts } from './uses.ts';
+import type { EndpointCounts } from './uses.ts';
 
 export interface DefinitionsOptions {
   readonly self: string;
@@ -81,6 +83,7 @@ export interface DefinitionsOptions {
   /** Whether this host opens mesh ports. */
   readonly isIngress?: boolean;
   readonly storedUses?: Pick<StoredUses, 'absent' | 'note' | 'unknownHosts' | 'beginAt'>;
+  readonly uncounted?: Pick<UncountedEndpoints, 'addTo'>;
   readonly protections?: ProtectionFile;
   readonly hosts?: ClusterHosts;
   readonly log: Log;
@@ -220,7 +223,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     const wanted = [...served, ...mesh, ...viewed];
 
     const routing = { ...this.routing, networks: this.#granted(this.routing.networks) };
-    const { uses } = this.#keeper;
+    const uses = this.#options.uncounted?.addTo(this.uses) ?? this.uses;
     const { tracked, untracked } = selectTracked(routing, attachedIds, trackedIds, uses, most, wanted);
     return { tracked: tracked.map(definitionOf), untracked: untracked.map(definitionOf) };
   }
@@ -553,10 +556,11 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return next;
   }
 
-  remove(nameOrId: string, force: boolean): NetworkRemoval {
-    const network = this.checkRemoval(nameOrId, force);
+  /** `counts` only makes the result and the refusal exact. The records decide. */
+  remove(nameOrId: string, force: boolean, counts?: EndpointCounts): NetworkRemoval {
+    const network = this.checkRemoval(nameOrId, force, counts);
     const { name } = network.value;
-    const cut = this.usersOf(network);
+    const cut = withCounts(this.usersOf(network), counts);
 
     this.#keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
     this.#options.log.info({ network: name, vni: network.value.vni }, 'network removed');
@@ -565,7 +569,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
   }
 
   /** Returns the network if it can be removed. Throws OverlaydError. */
-  checkRemoval(nameOrId: string, force: boolean): ResolvedNetwork {
+  checkRemoval(nameOrId: string, force: boolean, counts?: EndpointCounts): ResolvedNetwork {
     this.#timer.step();
     const network = this.mustResolve(nameOrId);
     const { name } = network.value;
@@ -586,7 +590,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       );
     }
 
-    const used = this.usersOf(network);
+    const used = withCounts(this.usersOf(network), counts);
     const unseen = this.#options.storedUses?.unknownHosts(hlcMs(originOf(network)!.hlc)) ?? [];
     const unknown = unseen.filter((host) => this.role.mayUse(name, host));
     if (used.length + unknown.length > 0 && !force) throw inUseError(name, used, unknown);
@@ -594,9 +598,9 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     return network;
   }
 
-  /** The number of endpoints that all hosts announce for this VNI. */
-  endpointsOn(vni: number): number {
-    return this.#keeper.uses.reduce((sum, use) => sum + (use.vni === vni ? use.endpoints : 0), 0);
+  /** The interest records of all hosts that are present. */
+  get uses(): readonly HostUse[] {
+    return this.#keeper.uses;
   }
 
   /** Whether a host has containers or a TAP on the network, or has it in its configuration. */

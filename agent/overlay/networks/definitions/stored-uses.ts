@@ -31,6 +31,7 @@ const useSchema = z.object({
   isAttached: z.boolean(),
   endpoints: z.int(),
   names: z.array(z.string()).readonly(),
+  isRounded: z.boolean().optional(),
 });
 const hostSchema = z.object({
   name: z.string(),
@@ -125,9 +126,17 @@ export class StoredUses {
 
   #presentHosts(uses: readonly HostUse[]): StoredHost[] {
     const byHost = new Map<string, StoredHost['uses']>();
-    for (const { id, isReading, owner, vni, isAttached, endpoints, names } of uses)
+    for (const { id, isReading, owner, vni, isAttached, endpoints, names, isRounded } of uses)
       if (id !== undefined && isReading !== true)
-        getOrInsert(byHost, owner, () => []).push({ id, owner, vni, isAttached, endpoints, names });
+        getOrInsert(byHost, owner, () => []).push({
+          id,
+          owner,
+          vni,
+          isAttached,
+          endpoints,
+          names,
+          ...(isRounded === true && { isRounded }),
+        });
     return this.#others.present().flatMap((name) => {
       const key = this.#others.keyOf(name);
       const capabilities = this.#others.capabilitiesOf(name) ?? this.capabilitiesOf(name);

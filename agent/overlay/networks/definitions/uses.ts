@@ -1,11 +1,41 @@
 /** Describes how hosts use a network, and why that prevents its removal. */
 import type { HostUse } from '../../../../proto/networks/resolve.ts';
+import { macText } from '../../../../proto/state/values/mac.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { NetworkUse } from '../schemas.ts';
 
-export function useOf({ owner, id, endpoints, names, isAttached }: HostUse, away: boolean): NetworkUse {
-  const count = id === undefined ? {} : { endpoints };
+/** The exact number of a host's endpoints on a network, and the names of the first few. */
+export interface EndpointCount {
+  readonly endpoints: number;
+  readonly names: readonly string[];
+}
+
+/** The counts by host. */
+export type EndpointCounts = ReadonlyMap<string, EndpointCount>;
+
+interface NamedEndpoint {
+  readonly mac: number;
+  readonly ips: readonly string[];
+  readonly name?: string | undefined;
+}
+
+export function endpointText({ mac, ips, name }: NamedEndpoint): string {
+  return [name || macText(mac), ips[0] ?? ''].join(' ').trim();
+}
+
+export function useOf(use: HostUse, away: boolean): NetworkUse {
+  const { owner, id, endpoints, names, isAttached, isRounded } = use;
+  const count = id === undefined ? {} : { endpoints, ...(isRounded === true && { atLeast: true }) };
   return { host: owner, ...count, names: [...names], attached: isAttached, away };
+}
+
+/** Replaces the rounded numbers for which `counts` has the exact one. */
+export function withCounts(uses: readonly NetworkUse[], counts: EndpointCounts | undefined): NetworkUse[] {
+  return uses.map((use) => {
+    const { atLeast, ...rest } = use;
+    const count = atLeast === true ? counts?.get(use.host) : undefined;
+    return count === undefined ? use : { ...rest, endpoints: count.endpoints, names: [...count.names] };
+  });
 }
 
 /** `unknown` has the members whose uses this host has never seen. */
@@ -33,11 +63,13 @@ export function inUseError(
 }
 
 /** Describes a host's use, for example "host-b: 3 endpoints (web 10.43.0.2, 02:42:0a:2b:00:03, …)". */
-export function describeUse({ host, endpoints = 0, names, attached, away }: NetworkUse): string {
+export function describeUse({ host, endpoints = 0, atLeast, names, attached, away }: NetworkUse): string {
   const more = endpoints > names.length ? ', …' : '';
   const shown = names.length === 0 ? '' : ` (${names.join(', ')}${more})`;
+  const number = `${endpoints} ${endpoints === 1 ? 'endpoint' : 'endpoints'}`;
+  const count = atLeast === true ? `at least ${number} (exact number and names unknown)` : number + shown;
   const parts = [
-    ...(endpoints > 0 ? [`${endpoints} ${endpoints === 1 ? 'endpoint' : 'endpoints'}${shown}`] : []),
+    ...(endpoints > 0 ? [count] : []),
     ...(attached ? ['attached'] : []),
     ...(away ? ['currently unreachable'] : []),
   ];

@@ -12,7 +12,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import type { StateNode } from '../../../../proto/state/interface.ts';
 import { INTEREST_NAMES_MAX, encodeInterest, interestKey } from '../../../../proto/state/values/interest.ts';
-import { macText } from '../../../../proto/state/values/mac.ts';
+import type { InterestValue } from '../../../../proto/state/values/interest.ts';
 import type { OwnNetwork } from '../../../../proto/view/rows.ts';
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import type { NetworkConfig, RunConfig } from '../../../platform/config/run-config.ts';
@@ -22,12 +22,15 @@ import type { JoinedFacts, TapMtus } from '../../../cluster/peers/tap-mtus.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import { configuredId } from '../../../../proto/networks/resolve.ts';
+import { endpointText } from '../definitions/uses.ts';
+import type { EndpointCount } from '../definitions/uses.ts';
 import { IndexPool } from './index-pool.ts';
 import type { NetworkDefinition } from '../interface.ts';
 import { guardOf, optionOf } from '../options.ts';
 import type { GuardMode } from '../options.ts';
 import { PassiveNetworks } from './passive.ts';
 import type { PassiveNetwork } from './passive.ts';
+import { needsRounding, roundedCount } from './rounding.ts';
 
 export interface JoinedNetwork {
   /** Index in the data path. */
@@ -63,7 +66,7 @@ type StoredNetwork = { -readonly [K in keyof Omit<JoinedNetwork, 'mtu'>]: Joined
 
 export interface JoinedOptions {
   readonly config: RunConfig;
-  readonly state: Pick<StateNode, 'put' | 'delete'>;
+  readonly state: Pick<StateNode, 'put' | 'delete' | 'interested'>;
   readonly reconciler: Pick<Reconciler, 'setNetworks' | 'locals'>;
   /** Initially contains the configured networks. */
   readonly tapMtus: Pick<TapMtus, 'add' | 'encrypt' | 'rename' | 'remove' | 'mtu'>;
@@ -91,7 +94,8 @@ export class JoinedNetworks {
   readonly #indexes: IndexPool;
   readonly #joined = new Map<number, StoredNetwork>();
   /** This host's last record of its use of each network. */
-  readonly #announced = new WeakMap<StoredNetwork, Uint8Array>();
+  readonly #announced = new WeakMap<StoredNetwork, InterestValue>();
+  #isRounding = false;
   readonly #passive: PassiveNetworks;
   #untracked: readonly NetworkDefinition[] = [];
   /** This host has joined or left a network, or a network that it uses has changed. */
@@ -149,6 +153,12 @@ export class JoinedNetworks {
     const tap = this.list().find((joined) => joined.vni === vni)?.tap;
     const tapMac = tap === undefined ? undefined : this.#options.macOf(tap);
     return this.#options.reconciler.locals(vni, 0, tapMac).count;
+  }
+
+  /** This host's endpoints on a joined network, as a record that is not rounded has them. */
+  exactCount({ vni, tapMac }: Pick<JoinedNetwork, 'vni' | 'tapMac'>): EndpointCount {
+    const { count, first } = this.#options.reconciler.locals(vni, INTEREST_NAMES_MAX, tapMac);
+    return { endpoints: count, names: first.map(endpointText) };
   }
 
   /** Finds a joined network by its ID. */
@@ -296,19 +306,35 @@ export class JoinedNetworks {
    */
   announce(only?: number): boolean {
     const now = monotonicMs();
+    if (only === undefined && this.hasCrossedRounding()) this.#isRounding = !this.#isRounding;
+
     let isChanged = false;
     for (const joined of this.#joined.values()) {
-      const { index, id, vni, tapMac, isConfigured, isAttachedByHand: isAttached } = joined;
+      const { index, vni, isConfigured } = joined;
       // Configured networks are never removed, so their use need not be announced.
       if (isConfigured || (only !== undefined && only !== index)) continue;
-      const { count, first } = this.#options.reconciler.locals(vni, INTEREST_NAMES_MAX, tapMac);
-      const names = first.map(({ mac, ips, name }) => [name || macText(mac), ips[0] ?? ''].join(' ').trim());
-      const interest = encodeInterest({ id, isAttached, endpoints: count, names });
-      this.#options.state.put(now, 0, TABLE.interest, interestKey(vni), interest);
+      const interest = this.#interestIn(joined);
+      this.#options.state.put(now, 0, TABLE.interest, interestKey(vni), encodeInterest(interest));
       isChanged ||= !isDeepStrictEqual(this.#announced.get(joined), interest);
       this.#announced.set(joined, interest);
     }
     return isChanged;
+  }
+
+  /** Whether the cluster has grown or shrunk so far that `announce` must start or stop rounding. */
+  hasCrossedRounding(): boolean {
+    const hosts = this.#options.state.interested(0).length;
+    return needsRounding(hosts, this.#isRounding) !== this.#isRounding;
+  }
+
+  #interestIn(joined: StoredNetwork): InterestValue {
+    const { id, tapMac, isAttachedByHand: isAttached } = joined;
+    const exact = this.exactCount(joined);
+    if (!this.#isRounding || exact.endpoints === 0) return { id, isAttached, ...exact };
+
+    const last = this.#announced.get(joined);
+    const endpoints = roundedCount(exact.endpoints, last?.isRounded === true ? last.endpoints : undefined);
+    return { id, isAttached, endpoints, names: [], isRounded: true, tapMac };
   }
 
   #withCurrentMtu(joined: StoredNetwork): JoinedNetwork {

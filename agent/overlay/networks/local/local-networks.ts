@@ -18,6 +18,7 @@ import type { NetworkRemoval } from '../schemas.ts';
 import { NetworkTaps, tapFor } from './network-taps.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { definitionOf } from '../definitions/definitions.ts';
+import type { EndpointCounts } from '../definitions/uses.ts';
 import type { StoredTap, AttachedFile } from './attached-file.ts';
 import type { TapPorts } from './tap-ports.ts';
 import type { NetworkDefinition, Networks, NetworkSpec } from '../interface.ts';
@@ -93,12 +94,14 @@ export class LocalNetworks implements Networks {
     options.dataplane.events.watch((event) => {
       if (event.type === 'tap-gone') this.#tapGone(event.port);
     });
+    const { locals, peers, endpoints } = reconciler.changed;
     this.#unwatch = unwatchAll(
       definitions.changed.watch(() => void this.#followAll()),
-      watchBatched([reconciler.changed.locals], () => joined.announce(), {
+      watchBatched([locals], () => joined.announce(), {
         audit: { subject: 'the announced use of networks', log },
+        isPending: () => joined.hasCrossedRounding(),
       }),
-      watchBatched([definitions.resolved, reconciler.changed.peers], () => joined.updateTracked(), {
+      watchBatched([definitions.resolved, peers, endpoints], () => joined.updateTracked(), {
         audit: { subject: 'the passively tracked networks', log },
       }),
     );
@@ -156,18 +159,18 @@ export class LocalNetworks implements Networks {
     await this.removeNetwork(nameOrId, force);
   }
 
-  async removeNetwork(nameOrId: string, force: boolean): Promise<NetworkRemoval> {
+  async removeNetwork(nameOrId: string, force: boolean, counts?: EndpointCounts): Promise<NetworkRemoval> {
     // The check for endpoints reads this host's announcement, which can be a second old.
     this.#options.joined.announce();
-    const removal = this.#options.definitions.remove(nameOrId, force);
+    const removal = this.#options.definitions.remove(nameOrId, force, counts);
     await this.#followAll();
     return removal;
   }
 
   /** Throws what `removeNetwork` would throw without `force`. */
-  checkRemoval(nameOrId: string): void {
+  checkRemoval(nameOrId: string, counts?: EndpointCounts): void {
     this.#options.joined.announce();
-    this.#options.definitions.checkRemoval(nameOrId, false);
+    this.#options.definitions.checkRemoval(nameOrId, false, counts);
   }
 
   // A TAP for a whole network

@@ -38,7 +38,7 @@ export const TRACKED_ENDPOINTS_MAX = 32_768;
  * A network is added only below this share of the limit, so that the network is not added and dropped with
  * every container.
  */
-const ENTRY_SHARE = 0.9;
+export const ENTRY_SHARE = 0.9;
 
 export function routingOf({ networks }: Pick<NetworkResolution, 'networks'>): Routing {
   const subnets = new SubnetTree<ResolvedNetwork>();
@@ -66,7 +66,7 @@ export function selectTracked(
   { networks }: Routing,
   attachedIds: ReadonlySet<string>,
   trackedIds: ReadonlySet<string>,
-  uses: readonly HostUse[],
+  uses: readonly Pick<HostUse, 'id' | 'endpoints'>[],
   networksMax: number,
   first: readonly ResolvedNetwork[] = [],
 ): TrackedSelection {
