@@ -62,12 +62,13 @@ export class Crowd {
   }
 
   status(): CrowdStatus {
-    const { up, falseAccusations } = this.#gossip;
+    const { up, falseAccusations, outsiderDatagrams } = this.#gossip;
     return {
       token: this.#hub.invitation.token,
       up: up.map(({ name }) => name),
       containerIps: up.flatMap(({ containerIps }) => containerIps),
       falseAccusations,
+      outsiderDatagrams,
     };
   }
 

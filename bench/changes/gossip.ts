@@ -13,6 +13,7 @@ import type { Accusation, Message, PushPullNode } from '../../proto/memberlist/m
 import type { PushPull, StreamMessage } from '../../proto/memberlist/stream-parser.ts';
 import { decodeRoots } from '../../proto/state/wire/digest.ts';
 import { KIND, decodeMessage, encodeHeads, endOf } from '../../proto/state/wire/messages.ts';
+import type { Update } from '../../proto/state/wire/messages.ts';
 import { NODE_STATE } from '../../proto/swim/membership.ts';
 import { CAPABILITY, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../proto/swim/meta.ts';
@@ -41,6 +42,7 @@ export class Gossip implements WireListener {
   /** The fingerprints of the gossip keys that the daemon announces. */
   daemonKeys: readonly string[] = [];
   falseAccusations = 0;
+  outsiderDatagrams = 0;
   /** Until the daemon has all records, the members return no broadcasts, and send snapshots in bulk. */
   isSettingUp = true;
   onAsk: (donor: Member, ask: Ask) => void = () => {};
@@ -142,6 +144,9 @@ export class Gossip implements WireListener {
   }
 
   handlePacket(member: Member, messages: readonly Message[]): void {
+    const isOutsider = member.containerIps.length === 0;
+    if (isOutsider && messages.some(({ type }) => type === 'user')) this.outsiderDatagrams++;
+
     const returned: Message[] = [];
     for (const message of messages) {
       if (message.type === 'ping') {
@@ -206,12 +211,17 @@ export class Gossip implements WireListener {
     if (message.kind !== 'update' || message.update.owner === this.#daemon.name)
       this.#hub.handleMessage(member, Uint8Array.from(bytes));
     if (message.kind === 'heads') return message.heads.every(({ scope }) => this.#epidemicScopes.has(scope));
+    if (message.kind === 'delta') this.#acknowledge(member, message.update);
     if (message.kind !== 'update') return false;
     const { update } = message;
     if (update.owner !== this.#daemon.name) this.#epidemicScopes.add(update.scope);
     if (this.#epidemicScopes.has(update.scope)) return true;
-    this.#hub.send(member, encodeHeads([{ ...update, head: endOf(update) }]), false);
+    this.#acknowledge(member, update);
     return false;
+  }
+
+  #acknowledge(member: Member, update: Update): void {
+    this.#hub.send(member, encodeHeads([{ ...update, head: endOf(update) }]), false);
   }
 
   #refute({ node, incarnation }: Accusation): void {

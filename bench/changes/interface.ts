@@ -37,4 +37,6 @@ export interface CrowdStatus {
   readonly containerIps: readonly string[];
   /** How often the daemon has accused a member that was up. */
   readonly falseAccusations: number;
+  /** The datagrams with state messages that the daemon has sent to members without containers. */
+  readonly outsiderDatagrams: number;
 }

@@ -54,6 +54,9 @@ export class Subject {
   readonly #profileFile: string;
   readonly #idle: Reading[] = [];
   readonly #windows = new Map<EventKind, Reading[]>();
+  /** The IDs of the daemon's containers, oldest first. */
+  readonly #attachments: string[] = [];
+  #started = 0;
   falseAccusations = 0;
 
   constructor(testbed: Testbed, options: SubjectOptions) {
@@ -123,12 +126,31 @@ export class Subject {
     const [{ token }] = await Promise.all([this.#ask({ type: 'found' }), this.daemon.ready()]);
     await api.ask(clusterApi.join, { body: { token } });
     await this.#ask({ type: 'converge' });
-    const netns = `/run/netns/${host.testbed.addNamespace(`${host.name}c`)}`;
-    await api.ask(attachmentsApi.add, {
-      body: { runtime: 'bench', network: NETWORK, container: 'app', interface: 'eth0', netns },
-    });
+    await this.startContainer();
     await this.#verify();
     await this.#ask({ type: 'begin' });
+  }
+
+  /** Starts a container on the daemon's host. */
+  async startContainer(): Promise<void> {
+    const { host, socket } = this.daemon;
+    const container = `app${this.#started++}`;
+    const netns = `/run/netns/${host.testbed.addNamespace(`${host.name}${container}`)}`;
+    const { id } = await new ApiClient(socket).ask(attachmentsApi.add, {
+      body: { runtime: 'bench', network: NETWORK, container, interface: 'eth0', netns },
+    });
+    this.#attachments.push(id);
+  }
+
+  async stopOldestContainer(): Promise<void> {
+    const parameters = { id: this.#attachments.shift()! };
+    await new ApiClient(this.daemon.socket).ask(attachmentsApi.remove, { parameters });
+  }
+
+  /** Lets members without containers join until there are `count`. Returns the datagrams sent to each. */
+  async datagramsPerOutsider(count: number): Promise<number> {
+    const { outsiderDatagrams } = await this.#ask({ type: 'prepare', kind: 'first-container', count });
+    return outsiderDatagrams / count;
   }
 
   async measureIdle(durationMs: number): Promise<void> {
