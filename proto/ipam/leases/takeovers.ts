@@ -6,8 +6,8 @@
  *   lease again. The successor uses the newer of their two replicas. removed-root.ts has the exception.
  */
 import { isSameBackupHost } from '../allocation.ts';
-import type { BackupHost } from '../allocation.ts';
-import { intersect } from '../block.ts';
+import type { Allocation, BackupHost } from '../allocation.ts';
+import { intersect, merge } from '../block.ts';
 import { takeOverAllocation } from '../replication/replicas.ts';
 import type { PoolState } from '../state/pool-state.ts';
 import type { Replica } from '../state/saved.ts';
@@ -32,8 +32,8 @@ export function takeOver(now: number, state: PoolState, alive: ReadonlySet<strin
       state.allocation.backupHosts.length > 0
     )
       continue;
-    const { backupHosts, isRoot } = replica.allocation;
-    if (isRoot && backupHosts.length === 2) {
+    learnFromObserver(now, state, name, replica);
+    if (needsObserver(replica)) {
       takeOverRoot(now, state, name, replica);
       const partner = state.replicas.has(name) ? absentPartner(now, state, name, replica, alive) : undefined;
       if (partner === undefined || findNewerClaim(state, name, replica) !== undefined) continue;
@@ -41,9 +41,35 @@ export function takeOver(now: number, state: PoolState, alive: ReadonlySet<strin
       if (!state.replicas.has(name)) state.lease.absentPartner = partner;
     } else if (
       isDue(now, state, name, replica) &&
-      (state.isValid(now) || isReclaimable(state, name, replica))
+      (state.isValid(now) || (replica.isReclaimRequested && isReclaimable(state, name, replica)))
     )
       takeOverAllocation(now, state, { name, ...replica }, replica.allocation);
+  }
+}
+
+/** Whether the replica is that of a root with a successor and an observer. */
+export const needsObserver = ({ allocation }: Replica): boolean =>
+  allocation.isRoot && allocation.backupHosts.length === 2;
+
+/**
+ * A successor may have missed the revision in which the root chose its observer. After its promise, that
+ * observer waits for the successor. So the successor stores the observer's copy like a late record of the
+ * root.
+ */
+function learnFromObserver(now: number, state: PoolState, name: string, replica: Replica): void {
+  if (!replica.allocation.isRoot || replica.isPromised || replica.ownerKey !== undefined) return;
+  for (const observer of state.peers.keys()) {
+    const answer = state.answerOf(observer, name);
+    if (answer?.status !== 'promised' || answer.incarnation !== replica.incarnation) continue;
+    const { allocation: copy, backupHost } = answer;
+    const namesUs = ({ backupHosts }: Allocation): boolean =>
+      isPair(backupHosts, state.asBackupHost, backupHost);
+    if (copy === undefined || copy.rev <= replica.allocation.rev) continue;
+    if (!namesUs(copy) || namesUs(replica.allocation)) continue;
+
+    replica.allocation = copy;
+    state.lease.lastSeenMs.set(name, now);
+    state.touch();
   }
 }
 
@@ -59,14 +85,14 @@ function isDue(now: number, state: PoolState, name: string, replica: Replica): b
  * lease. The same holds until a second backup host is settled. The takeover is refused if a third host claims
  * any of the blocks.
  */
-function isReclaimable(state: PoolState, name: string, replica: Replica): boolean {
+export function isReclaimable(state: PoolState, name: string, replica: Replica): boolean {
   const { backupHosts, isRoot } = state.allocation;
   const isMissing = ({ incarnation }: BackupHost): boolean => incarnation === replica.incarnation;
   const isNeeded = state.isSettled
     ? backupHosts.every(isMissing)
     : state.lease.wasUnbound && backupHosts.some(isMissing);
-  const isMeant = replica.isReclaimRequested && (replica.allocation.isRoot || isRoot);
-  return isMeant && isNeeded && findNewerClaim(state, name, replica) === undefined;
+  const hasRoot = replica.allocation.isRoot || isRoot;
+  return hasRoot && isNeeded && findNewerClaim(state, name, replica) === undefined;
 }
 
 /**
@@ -77,8 +103,12 @@ export function findNewerClaim(state: PoolState, name: string, { allocation }: R
   const ours = [...allocation.own, ...state.allocation.own];
   for (const [other, { allocation: record }] of state.peers) {
     if (other === name || record === undefined || !state.sharesLineage(record)) continue;
+    // A first block returns to this host if its receiver stays silent.
+    const offered = state.allocation.transfers
+      .filter(({ isFirst, incarnation }) => isFirst && incarnation !== record.incarnation)
+      .map(({ block }) => block);
     const theirs = [...record.allocation.own, ...record.allocation.transfers.map(({ block }) => block)];
-    if (intersect(theirs, ours).length > 0) return other;
+    if (intersect(theirs, merge([...ours, ...offered])).length > 0) return other;
   }
   return undefined;
 }

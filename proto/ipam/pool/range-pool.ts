@@ -78,7 +78,7 @@ import { yieldToPartner } from '../leases/removed-root.ts';
 import { followRenames } from '../leases/renames.ts';
 import { Resumption } from '../leases/resumption.ts';
 import type { Obstacle } from '../leases/resumption.ts';
-import { SILENT_MS, findNewerClaim, takeOver } from '../leases/takeovers.ts';
+import { SILENT_MS, findNewerClaim, isReclaimable, needsObserver, takeOver } from '../leases/takeovers.ts';
 import type { Members } from '../members.ts';
 import { decodeAllocationRecord, decodeReplicaRecord } from '../records.ts';
 import {
@@ -443,11 +443,16 @@ export class RangePool {
     replica.isReclaimRequested = true;
     this.#run(now);
     if (!this.#state.replicas.has(host)) return { done: true };
-    const isQuorum = replica.allocation.isRoot && replica.allocation.backupHosts.length === 2;
-    if (isQuorum || this.#state.isValid(now)) return { done: false, reason: 'waiting' };
+    if (needsObserver(replica) || this.#state.isValid(now)) return { done: false, reason: 'waiting' };
     const newer = findNewerClaim(this.#state, host, replica);
     if (newer !== undefined) return { done: false, reason: 'not-our-replica', backupHost: newer };
     return { done: false, reason: 'not-ready' };
+  }
+
+  /** Whether `reclaim` can take over a host with a lease although no backup host answers this one. */
+  mayReclaimAlone(host: string): boolean {
+    const replica = this.#state.replicas.get(host);
+    return replica !== undefined && !needsObserver(replica) && isReclaimable(this.#state, host, replica);
   }
 
   /**

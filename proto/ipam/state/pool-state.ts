@@ -25,6 +25,7 @@ import { Changes } from './changes.ts';
 import { ClosedState } from './closed-state.ts';
 import { LeaseState } from './lease-state.ts';
 import type { Replica, SavedPool } from './saved.ts';
+import { TakeoverReports } from './takeover-reports.ts';
 
 export interface PoolStateOptions {
   readonly self: string;
@@ -52,8 +53,6 @@ export interface Peer {
 
 /** Limits the cache of replica record keys, which saves hashing the names. */
 const KEYS_MAX = 4_096;
-/** A report matters only while records of its incarnation are still on their way. */
-const TAKEOVER_REPORTS_MAX = 4_096;
 /** Far more hosts than lose their disks without being restored or taken over. */
 const FORMER_MAX = 256;
 /** Far more transfers than are offered at one time. */
@@ -93,8 +92,7 @@ export class PoolState {
   readonly peers = new Map<string, Peer>();
   /** Counts received allocation records. */
   peersVersion = 0;
-  /** Incarnations that were reported as taken over, each with whether a report was committed. */
-  readonly #takeoverReports = new Map<number, boolean>();
+  readonly #takeoverReports = new TakeoverReports();
   readonly #newOwners = new Map<number, string>();
   #newOwnersOf: { peers: number; lineage: Lineage | undefined } = { peers: -1, lineage: undefined };
   #others:
@@ -211,13 +209,7 @@ export class PoolState {
     if (former?.incarnation !== record.incarnation) this.#keepFormer(name, former);
     this.formerRecords.delete(record.incarnation);
     peer.allocation = record;
-    for (const incarnation of record.allocation.takenOver)
-      this.#takeoverReports.set(
-        incarnation,
-        isCommitted(record) || this.#takeoverReports.get(incarnation) === true,
-      );
-    while (this.#takeoverReports.size > TAKEOVER_REPORTS_MAX)
-      this.#takeoverReports.delete(this.#takeoverReports.keys().next().value!);
+    this.#takeoverReports.learn(record);
     this.peersVersion++;
     this.changes.note();
   }
@@ -303,18 +295,39 @@ export class PoolState {
   }
 
   /**
-   * Whether any host has reported a takeover of this incarnation, committed or not. No transfer to or from
-   * such an incarnation may proceed, because its new owner may already have settled that transfer.
+   * Whether any host has reported a takeover of this incarnation that is or may become committed. No transfer
+   * to or from such an incarnation may proceed, because its new owner may already have settled that transfer.
    * `newOwners` is not enough for this check: a takeover disappears from it while the new owner's latest
    * record is uncommitted.
    */
   mayHaveEnded(incarnation: number): boolean {
-    return this.#takeoverReports.has(incarnation) || this.allocation.takenOver.includes(incarnation);
+    const isReported = this.#takeoverReports.has(incarnation, (author) => this.#isVoid(author, incarnation));
+    return isReported || this.allocation.takenOver.includes(incarnation);
+  }
+
+  /**
+   * Whether an uncommitted takeover can never be committed. A host that has taken its author over would list
+   * it too. And a root cannot drop its successor without the observer, which stores nothing after its
+   * promise.
+   */
+  #isVoid(author: number, incarnation: number): boolean {
+    if (this.closed.isLeaseless) return false;
+    if (this.#takeoverReports.isCommitted(author)) return true;
+    if (this.isCommitted && this.allocation.takenOver.includes(author)) return true;
+
+    const answers = [...this.peers.values()].flatMap(({ replicas }) => [...replicas.values()]);
+    const promises = [
+      ...[...this.replicas.values()].filter(({ isPromised }) => isPromised),
+      ...answers.filter(({ status }) => status === 'promised'),
+    ];
+    return promises.some(
+      (root) => root.incarnation === author && root.allocation?.backupHosts[0]?.incarnation === incarnation,
+    );
   }
 
   /** Whether this host has taken this incarnation over, or has ever seen a committed takeover of it. */
   hasEnded(incarnation: number): boolean {
-    return this.#takeoverReports.get(incarnation) === true || this.allocation.takenOver.includes(incarnation);
+    return this.#takeoverReports.isCommitted(incarnation) || this.allocation.takenOver.includes(incarnation);
   }
 
   /**
