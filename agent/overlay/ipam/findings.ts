@@ -8,6 +8,7 @@ import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import type { NetworkPool } from './network-pool.ts';
 import { hostWord, startOrRemove } from './capacity.ts';
+import { lostBackupFindings, stallFix } from './stalls.ts';
 
 /**
  * The error for a host whose backup hosts have not confirmed its ranges. `what` names the request, such as
@@ -23,11 +24,12 @@ export function unconfirmed(pool: NetworkPool, now: number, what: string): Overl
       ? `this host cannot get further addresses while its backup host ${backupHosts} does not answer`
       : `this host's range may have been taken over by ${backupHosts}, which has not answered yet`;
   const [cause, fix] = obstacle === undefined ? ['', ''] : explain(obstacle);
+  const bringBack = `Bring ${backupHosts} back. If that host is permanently gone, take over its addresses with "overlayd networks reclaim ${hostWord(names)}".`;
   return new OverlaydError(
     'OVL_ADDRESSES_UNCONFIRMED',
     `no ${what} in network "${pool.network.name}": ${why}${cause}`,
     {
-      hint: `${fix}Bring ${backupHosts} back. If that host is permanently gone, take over its addresses with "overlayd networks reclaim ${hostWord(names)}".`,
+      hint: `${fix}${stallFix(pool) ?? bringBack}`,
     },
   );
 }
@@ -81,8 +83,8 @@ export function addressFindings(pool: NetworkPool, now: number, alive: ReadonlyS
   }
   if (!view.hasAllocation || isEmpty(view.record())) return donorFindings(pool, what, alive);
   if (view.closed.isLeaseless) return [];
-  if (view.isValid(now) || now < view.lease.resumedUntilMs || pool.pool.obstacle(now)?.reason === 'starting')
-    return [];
+  if (view.isValid(now) || now < view.lease.resumedUntilMs) return lostBackupFindings(pool);
+  if (pool.pool.obstacle(now)?.reason === 'starting') return [];
   const { message, hint = '' } = unconfirmed(pool, now, what);
   const backupHosts = view.allocation.backupHosts.map(({ name }) => name);
   const possibleCauses = pool.pool.obstacle(now)?.reason === 'clock' ? [] : causesOf(backupHosts);
