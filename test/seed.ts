@@ -4,6 +4,7 @@
  */
 import { randomInt } from 'node:crypto';
 import tap from 'tap';
+import { SeededRng } from '../proto/rng.ts';
 import { IS_SOAK } from './soak.ts';
 
 const CHOSEN = chooseSeed();
@@ -23,4 +24,15 @@ function chooseSeed(): number | undefined {
 /** Returns `fixed`, unless OVERLAYD_SEED or the soak suite chooses another seed. */
 export function testSeed(fixed = 1): number {
   return CHOSEN ?? fixed;
+}
+
+/** The seeds of a series of runs: `fixed`, as many new ones in the soak suite, or OVERLAYD_SEED alone. */
+export function testSeeds(fixed: readonly number[]): readonly number[] {
+  if (CHOSEN === undefined) return fixed;
+  return IS_SOAK ? fixed.map((_, index) => CHOSEN + index) : [CHOSEN];
+}
+
+/** A generator that follows the test's seed. Different streams give different numbers. */
+export function testRng(stream = 1): SeededRng {
+  return new SeededRng(testSeed(0) + stream);
 }

@@ -71,8 +71,8 @@ rootTest(
 if (buildProblem(RELEASE) === undefined) {
   const released = await releasedPoolClass(buildRelease(RELEASE));
   const title = 'pools of 0.3.0 are upgraded one by one, and no address has two owners';
-  seeded(title, IS_SOAK ? 5_000 : 60, ['took-over'], (fleet, seed) => {
+  seeded(title, IS_SOAK ? 5_000 : 60, ['took-over'], (fleet) => {
     fleet.olderPoolClass = released;
-    upgradeAll(fleet, seed);
+    upgradeAll(fleet);
   });
 }

@@ -242,6 +242,15 @@ export class RangeCluster {
       this.#post(from.name, to.name, [...from.store.values()], undefined);
   }
 
+  /** The state layer withdraws the answers of a host's earlier runs once it has the log of the latest. */
+  dropEarlierAnswers(host: RangeHost): void {
+    for (const [id, { owner, table, epoch }] of host.store) {
+      if (table !== 'replica' || epoch === this.host(owner).epoch) continue;
+      host.store.delete(id);
+      host.pool?.learnReplica(owner, id.split(' ')[1]!, undefined);
+    }
+  }
+
   take(host: RangeHost, address?: bigint): boolean {
     const taking = host.pool?.take(this.clock(host), address);
     this.pump(host);

@@ -6,18 +6,19 @@
 import t from 'tap';
 import { ROLES } from '../../proto/ipam/allocation.ts';
 import { parseBlock } from '../../proto/ipam/block.ts';
+import { below } from '../../proto/rng.ts';
+import { testSeeds } from '../seed.ts';
 import type { RangeHost } from './range-cluster.ts';
 import { RangeFleet } from './range-fleet.ts';
 
-const ONLY = process.env['OVERLAYD_SEED'];
 const LEASE_MS = 60_000;
 const STEPS = 60;
 const HOSTS_MAX = 6;
 const SUBNET = parseBlock('10.9.0.0/24')!.block;
 
-function fleetOf(seed: number): RangeFleet {
+function fleetOf(seed: number, isTraced: boolean): RangeFleet {
   const fleet = new RangeFleet(seed, { subnet: SUBNET, leaseMs: LEASE_MS });
-  if (ONLY !== undefined) {
+  if (isTraced) {
     fleet.log = [];
     process.on('exit', () => process.stderr.write(`${fleet.log?.join('\n')}\n`));
   }
@@ -87,36 +88,47 @@ function expectRecovery(fleet: RangeFleet): void {
       throw new Error(`${host.name} has a lease, or gets no address\n${fleet.describe()}`);
 }
 
+/** Throws if an address has two owners, or the fleet does not recover. Returns the counts of its events. */
+export function playHistory(
+  seed: number,
+  play: (fleet: RangeFleet) => void,
+  isTraced = false,
+): ReadonlyMap<string, number> {
+  const fleet = fleetOf(seed, isTraced);
+  try {
+    play(fleet);
+    expectRecovery(fleet);
+    if (fleet.events.has('yielded')) throw new Error('a member gave up a block that another one owned');
+  } catch (cause) {
+    throw new Error(`seed ${seed}: ${(cause as Error).message}`, { cause });
+  }
+  return fleet.events;
+}
+
 export function seeded(
   title: string,
   usualRuns: number,
   events: readonly string[],
-  play: (fleet: RangeFleet, seed: number) => void,
-  furtherSeeds: readonly number[] = [],
+  play: (fleet: RangeFleet) => void,
 ): void {
   const runs = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? usualRuns);
+  const seeds = testSeeds([...Array(runs).keys()]);
+  const isTraced = seeds.length === 1;
   void t.test(title, async (test) => {
     const seen = new Map<string, number>();
-    for (const seed of ONLY === undefined ? [...furtherSeeds, ...Array(runs).keys()] : [Number(ONLY)]) {
-      const fleet = fleetOf(seed);
-      try {
-        play(fleet, seed);
-        expectRecovery(fleet);
-        if (fleet.events.has('yielded')) throw new Error('a member gave up a block that another one owned');
-      } catch (error) {
-        test.fail(`seed ${seed}: ${(error as Error).stack}`);
-        return;
-      }
-      for (const [event, count] of fleet.events) seen.set(event, (seen.get(event) ?? 0) + count);
-    }
-    test.comment(JSON.stringify([...seen]));
-    for (const event of ONLY === undefined ? events : []) test.ok(seen.get(event)! > runs / 20, event);
+    for (const seed of seeds)
+      for (const [event, count] of playHistory(seed, play, isTraced))
+        seen.set(event, (seen.get(event) ?? 0) + count);
+    test.pass(`${seeds.length} histories: ${JSON.stringify([...seen])}`);
+    for (const event of isTraced ? [] : events) test.ok(seen.get(event)! > runs / 20, event);
   });
 }
 
 /** Hosts join and are removed, and some lose their range files. */
-export function comeAndGo(fleet: RangeFleet, seed: number): void {
-  const roles = [ROLES, ['node'] as const, ['permanent', 'ephemeral', 'ephemeral'] as const][seed % 3]!;
+export function comeAndGo(fleet: RangeFleet): void {
+  const rng = fleet.rng.fork('history');
+  const roles = [ROLES, ['node'] as const, ['permanent', 'ephemeral', 'ephemeral'] as const][below(rng, 3)]!;
+  const losesFiles = below(rng, 4) === 0;
   const founder = fleet.admit('h0', roles[0]);
   for (const name of ['h1', 'h2']) fleet.admit(name, pick(fleet, roles), founder);
   fleet.settle();
@@ -124,15 +136,25 @@ export function comeAndGo(fleet: RangeFleet, seed: number): void {
   for (let step = 0; step < STEPS; step++) {
     faultOrWork(fleet);
     if (fleet.dice(4) === 0) changeMembers(fleet, roles, `n${step}`);
-    if (seed % 4 === 0 && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
+    if (losesFiles && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
     fleet.checkDisks();
   }
 }
 
-/** Hosts with leases are upgraded one by one. In some runs, they have joined an upgraded founder. */
-export function upgradeAll(fleet: RangeFleet, seed: number): void {
-  const founder = fleet.admit('h0', seed % 3 === 0 ? 'permanent' : undefined);
-  for (let i = 1; i < 2 + (seed % 4); i++) fleet.admit(`h${i}`, undefined, founder);
+interface OlderCluster {
+  readonly hosts: number;
+  readonly isFounderUpgraded: boolean;
+}
+
+function drawOlderCluster(fleet: RangeFleet): OlderCluster {
+  const rng = fleet.rng.fork('history');
+  return { hosts: 2 + below(rng, 4), isFounderUpgraded: below(rng, 3) === 0 };
+}
+
+/** Hosts with leases are upgraded one by one. */
+export function upgradeAll(fleet: RangeFleet, { hosts, isFounderUpgraded } = drawOlderCluster(fleet)): void {
+  const founder = fleet.admit('h0', isFounderUpgraded ? 'permanent' : undefined);
+  for (let i = 1; i < hosts; i++) fleet.admit(`h${i}`, undefined, founder);
   fleet.settle();
   fleet.isStale = true;
   const upgrade = (host: RangeHost): void => {

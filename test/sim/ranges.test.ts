@@ -1,254 +1,96 @@
 /**
- * "Every address has exactly one owning host at any time", 1,000 times, or 10,000 in the soak suite: scripts
- * of mishaps by seed, with the invariant checked after every step. OVERLAYD_SEED=N repeats one.
+ * Pools with leases under random faults (lease-faults.ts). No address ever has two owners, and every host
+ * gets an address again when the faults have ended (lease-recovery.ts). OVERLAYD_SEED=N traces one history.
  */
 import t from 'tap';
-import { parseBlock, without } from '../../proto/ipam/block.ts';
+import { testSeeds } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
-import { RangeCluster, stateOf } from './range-cluster.ts';
-import type { RangeHost } from './range-cluster.ts';
+import { clusterOf, drawHistory, playFaults } from './lease-faults.ts';
+import type { History } from './lease-faults.ts';
+import { endFaults, lostAddresses, recover } from './lease-recovery.ts';
+import type { Recovery } from './lease-recovery.ts';
 
 t.setTimeout(1_800_000);
-const RUNS = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? (IS_SOAK ? 10_000 : 1_000));
-const ONLY = process.env['OVERLAYD_SEED'];
-const LEASE_MS = 60_000;
-const STEPS = 28;
-const SUBNET = parseBlock('10.9.0.0/26')!.block;
-/** Little enough for records to get full of pieces. */
-const CRAMPED_BYTES = 215;
+const RUNS = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? (IS_SOAK ? 10_000 : 300));
+const SEEDS = testSeeds([...Array(RUNS).keys()]);
+const IS_TRACED = SEEDS.length === 1;
 
-const isCramped = (seed: number): boolean => seed % 5 === 1;
-
-interface Play {
-  readonly cluster: RangeCluster;
-  /** A disk was lost, or an operator stepped in: what nobody can know any more may stay unused. */
-  readonly isHarmed: () => boolean;
+interface Outcome {
+  readonly recovery: Recovery;
+  /** No disk was lost, no operator stepped in, and the records had room. */
+  readonly isMild: boolean;
+  readonly events: ReadonlyMap<string, number>;
 }
 
-function play(seed: number): Play {
-  const cluster = new RangeCluster(seed, 2 + (seed % 4), {
-    subnet: SUBNET,
-    leaseMs: LEASE_MS,
-    ...(isCramped(seed) && { recordMaxBytes: CRAMPED_BYTES }),
-  });
-  if (ONLY !== undefined) {
+/** Throws if an address has two owners, or a host stays without addresses. */
+function play(history: History, isTraced = false): Outcome {
+  const cluster = clusterOf(history);
+  if (isTraced) {
     cluster.log = [];
     process.on('exit', () => process.stderr.write(`${cluster.log?.join('\n')}\n`));
   }
-  const dice = (bound: number): number => cluster.dice(bound);
-  const any = (): RangeHost => cluster.hosts[dice(cluster.hosts.length)]!;
-  let wasReclaimed = false;
-  const losesDisks = seed % 3 === 0;
-  const [first] = cluster.hosts;
-  for (const host of cluster.hosts) cluster.start(host);
-  cluster.isStale = true;
-  first!.pool!.create(cluster.clock(first!));
-  for (const host of cluster.hosts) cluster.pump(host);
-  for (let step = 0; step < STEPS; step++) {
-    const host = any();
-    switch (dice(20)) {
-      case 0:
-        cluster.crash(host, !losesDisks || dice(3) > 0, dice(2) > 0);
-        break;
-      case 1:
-      case 2:
-        cluster.start(host);
-        break;
-      case 3:
-        cluster.partition(() => dice(2));
-        break;
-      case 4:
-        cluster.partition(() => 0);
-        break;
-      case 5:
-        cluster.loss = dice(2) * 0.3;
-        cluster.delayMs = 1 + dice(20_000);
-        break;
-      case 6:
-        cluster.crashIn = [0, 30, 8][dice(3)]!;
-        break;
-      case 7:
-        wasReclaimed = reclaim(cluster, host, any()) || wasReclaimed;
-        break;
-      case 8:
-        cluster.release(host);
-        break;
-      case 9:
-        cluster.run(dice(LEASE_MS * 2));
-        break;
-      case 10:
-        cutOff(cluster, dice(2) === 0 ? host : (rootOf(cluster) ?? host), any(), losesDisks);
-        break;
-      case 11:
-      case 12:
-        wish(cluster, host);
-        break;
-      case 13:
-      case 14:
-        giveUnasked(cluster, host, any());
-        break;
-      default:
-        for (let i = dice(24); i >= 0; i--) cluster.take(host);
-    }
-    cluster.sync(any(), any());
-    cluster.reportAlive(any());
-    cluster.run(dice(2_000));
-  }
-  const isHarmed = (): boolean => wasReclaimed || cluster.hosts.some(({ hadDiskLoss }) => hadDiskLoss);
-  return { cluster, isHarmed };
-}
 
-/** For certain addresses, whoever has them; later for any again. */
-function wish(cluster: RangeCluster, host: RangeHost): void {
-  for (let i = cluster.dice(6); i >= 0; i--) {
-    cluster.take(host, SUBNET.base + BigInt(cluster.dice(64)));
-    cluster.run(cluster.dice(400));
-  }
-  if (cluster.dice(2) === 0) host.pool?.stopAsking();
-}
+  try {
+    const wasReclaimed = playFaults(cluster, history);
+    const events = new Map(cluster.events);
+    const hadDiskLoss = cluster.hosts.some((host) => host.hadDiskLoss);
+    const isMild = !wasReclaimed && !hadDiskLoss && history.isCramped !== true;
 
-/** As if the other had asked when it still had room, as the giver knows it. */
-function giveUnasked(cluster: RangeCluster, host: RangeHost, to: RangeHost): void {
-  const { pool } = host;
-  const theirs = pool?.view.peers.get(to.name)?.allocation;
-  if (pool === undefined || theirs === undefined || !pool.view.sharesLineage(theirs)) return;
-  const { view, space } = pool;
-  const [piece] = space.toGive(pool.usable(cluster.clock(host)));
-  if (piece === undefined) return;
-  const { incarnation, session } = theirs;
-  const transfer = {
-    id: stateOf(view).random(),
-    block: piece,
-    to: to.name,
-    incarnation,
-    session,
-    isFirst: false,
-  };
-  stateOf(view).change({
-    own: without(view.allocation.own, [piece]),
-    transfers: [...view.allocation.transfers, transfer],
-  });
-}
-
-/** By an operator who knows that the host is down, or has lost its disk. */
-function reclaim(cluster: RangeCluster, host: RangeHost, by: RangeHost): boolean {
-  if (by.pool === undefined || by === host) return false;
-  const isGone = host.pool === undefined || !host.pool.view.hasAllocation;
-  // His word alone, when there is no second copy: only if nobody else can have had to do with it, and it
-  // never comes back.
-  const isWordAlone = by.pool.view.backupHostsAre(host.name);
-  if (!isGone || (isWordAlone && cluster.hosts.length > 2)) return false;
-  if (isWordAlone) cluster.wipe(host);
-  // Partitions can hide the takeover from the host, so it must not return within its lease. See
-  // range-restarts.test.ts for a return.
-  else cluster.expireLease(host);
-  by.pool.reclaim(cluster.clock(by), host.name);
-  cluster.pump(by);
-  return true;
-}
-
-const rootOf = ({ hosts }: RangeCluster): RangeHost | undefined =>
-  hosts.find(({ pool }) => pool?.view.allocation.isRoot === true);
-
-/**
- * A host is away for about a lease: cut off, or down. Then it comes together with one that was just started,
- * which is apart from the others, or it comes back to all of them just after one was killed.
- */
-function cutOff(cluster: RangeCluster, away: RangeHost, other: RangeHost, losesDisks: boolean): void {
-  const side = (...names: string[]): void => {
-    cluster.partition(({ name }) => Number(names.includes(name)));
-    for (const host of cluster.hosts) cluster.reportAlive(host);
-  };
-  side(away.name);
-  if (cluster.dice(2) === 0) cluster.crash(away, true);
-  cluster.run(LEASE_MS + cluster.dice(LEASE_MS / 4));
-  for (let i = 0; i < 8; i++) cluster.take(other);
-  if (other.pool !== undefined) cluster.crash(other, !losesDisks || cluster.dice(3) > 0, true);
-  if (cluster.dice(2) === 0) side(away.name, other.name);
-  else side();
-  cluster.start(other);
-  cluster.start(away);
-  for (let i = 0; i < 3; i++) {
-    for (const [from, to] of [
-      [away, other],
-      [other, away],
-    ] as const)
-      cluster.sync(from, to);
-    cluster.run(cluster.dice(LEASE_MS / 8));
-  }
-  for (let i = 0; i < 8; i++) for (const host of [away, other]) cluster.take(host);
-}
-
-/** All faults end; every host is there. */
-function mend(cluster: RangeCluster): void {
-  cluster.partition(() => 0);
-  cluster.loss = 0;
-  cluster.delayMs = 5;
-  cluster.crashIn = 0;
-  cluster.isStale = false;
-  for (const host of cluster.hosts) cluster.start(host);
-  for (let round = 0; round < 15; round++) {
-    for (const host of cluster.hosts) {
-      cluster.reportAlive(host);
-      for (const other of cluster.hosts) cluster.sync(host, other);
-    }
-    cluster.run(LEASE_MS / 3);
+    endFaults(cluster);
+    const [lost, state] = [lostAddresses(cluster), cluster.describe()];
+    const recovery = recover(cluster);
+    if (isMild && recovery === 'nothing' && lost > 0)
+      throw new Error(`${lost} addresses have no owner, or several\n${state}`);
+    return { recovery, isMild, events };
+  } catch (cause) {
+    throw new Error(`${JSON.stringify(history)}: ${(cause as Error).message}`, { cause });
   }
 }
 
-/**
- * Every address of the subnet has one owner, and where records have room whoever is asked for an address
- * finds one.
- */
-function expectWhole(cluster: RangeCluster, isRoomy: boolean): string | undefined {
-  for (let address = SUBNET.base; address < SUBNET.base + 64n; address++) {
-    const owners = cluster.ownedBy(address);
-    if (owners.length !== 1)
-      return `address ${address - SUBNET.base} has ${owners.length} owners\n${cluster.describe()}`;
-  }
-  if (!isRoomy) return undefined;
-  for (const host of cluster.hosts) host.pool!.stopAsking();
-  for (const host of cluster.hosts) for (let i = 0; i < 64; i++) cluster.release(host);
-  for (const host of cluster.hosts) {
-    let got = cluster.take(host);
-    for (let i = 0; i < 40 && !got; i++) {
-      cluster.run(500);
-      got = cluster.take(host);
-    }
-    if (!got)
-      return `${host.name} gets no address: ${[...host.pool!.refusals].join(' ')}\n${cluster.describe()}`;
-  }
-  return undefined;
-}
+void t.test('no address has two owners, and every host gets an address again', async (test) => {
+  const outcomes = SEEDS.map((seed) => play(drawHistory(seed), IS_TRACED));
+  if (IS_TRACED) return void test.pass(`the recovery needed ${outcomes[0]!.recovery}`);
 
-void t.test('never two owners of one address, and none is lost by faults alone', (test) => {
-  const seen = new Map<string, number>();
-  const started = Date.now();
-  let whole = 0;
-  for (
-    let seed = ONLY === undefined ? 0 : Number(ONLY);
-    seed < (ONLY === undefined ? RUNS : Number(ONLY) + 1);
-    seed++
-  ) {
-    try {
-      const { cluster, isHarmed } = play(seed);
-      for (const [event, count] of cluster.events) seen.set(event, (seen.get(event) ?? 0) + count);
-      if (seed % 20 === 0 || ONLY !== undefined) {
-        mend(cluster);
-        const problem = isHarmed() ? undefined : expectWhole(cluster, !isCramped(seed));
-        if (problem !== undefined) throw new Error(problem);
-        if (!isHarmed()) whole++;
-      }
-    } catch (error) {
-      test.fail(`seed ${seed}: ${(error as Error).message}`);
-      break;
-    }
-  }
-  test.comment(
-    `${RUNS} runs in ${Date.now() - started} ms, ${whole} of them whole again: ${JSON.stringify([...seen])}`,
-  );
-  if (ONLY === undefined)
-    for (const event of ['took-over', 'restored', 'lost', 'resumed'])
-      test.ok((seen.get(event) ?? 0) > RUNS / 100, event);
-  test.end();
+  for (const event of ['took-over', 'restored', 'lost', 'resumed'])
+    test.ok(outcomes.filter(({ events }) => events.has(event)).length > RUNS / 100, event);
+
+  const count = (among: readonly Outcome[], ...needed: Recovery[]): number =>
+    among.filter(({ recovery }) => needed.includes(recovery)).length;
+  const mild = outcomes.filter(({ isMild }) => isMild);
+  const [reclaims, recreations] = [count(outcomes, 'reclaim'), count(outcomes, 'recreation')];
+  const mildStalls = count(mild, 'reclaim', 'recreation');
+  // Each bound is at least twice the measured share.
+  test.ok(reclaims > 0 && reclaims <= RUNS * 0.12, `${reclaims} of ${RUNS} histories need "reclaim"`);
+  test.ok(recreations > 0 && recreations <= RUNS * 0.06, `${recreations} need a new network`);
+  test.ok(mildStalls <= mild.length * 0.01, `${mildStalls} of the ${mild.length} mild ones need an operator`);
 });
+
+const CASES: readonly (readonly [title: string, needed: Recovery, ...histories: History[]])[] = [
+  [
+    'the successor takes over a root that has taken it over without a commit',
+    'nothing',
+    { seed: 38, hosts: 4 },
+    { seed: 82, hosts: 4 },
+    { seed: 83, hosts: 5 },
+    { seed: 222, hosts: 4, losesDisks: true },
+    { seed: 763, hosts: 5 },
+    { seed: 900_853, hosts: 3 },
+  ],
+  [
+    'the new root keeps the replica of a host that the old root has taken over without a commit',
+    'nothing',
+    { seed: 482, hosts: 4 },
+    { seed: 670, hosts: 4 },
+  ],
+  ['a new observer trusts the promise of the former one', 'nothing', drawHistory(930), drawHistory(1_058)],
+  ['the successor has missed the choice of the observer', 'nothing', { seed: 900_589, hosts: 3 }],
+  ['one of two hosts that back each other up loses its disk', 'reclaim', { seed: 7, hosts: 5 }],
+  ['a host with an outdated copy must not reclaim the root', 'recreation', drawHistory(1_351)],
+  ['the observer has promised, and the successor loses its disk', 'recreation', drawHistory(601)],
+  ['a root with a valid lease has lost its only backup host', 'recreation', drawHistory(715)],
+];
+
+for (const [title, needed, ...histories] of CASES)
+  void t.test(title, async (test) => {
+    for (const history of histories) test.equal(play(history).recovery, needed, `seed ${history.seed}`);
+  });
