@@ -234,3 +234,13 @@ export class ProbeOrder {
     this.#next = 0;
   }
 }
+
+/** Like `pick`, but finds fewer than `count` nodes only if there are no more. It may read the whole table. */
+export function pickFully(table: Members, count: number, accepts: (peer: Peer) => boolean): Peer[] {
+  const picked = table.pick(count, accepts);
+  for (const peer of table.all()) {
+    if (picked.length >= count) break;
+    if (accepts(peer) && !picked.some(({ name }) => name === peer.name)) picked.push(peer);
+  }
+  return picked;
+}

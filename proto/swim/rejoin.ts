@@ -6,6 +6,7 @@ import { isStandIn } from '../stand-in.ts';
 import type { SwimContext } from './context.ts';
 import type { Exchange } from './exchange.ts';
 import type { Member } from './interface.ts';
+import { pickFully } from './member-table.ts';
 import type { Members } from './member-table.ts';
 import type { Membership } from './membership.ts';
 import type { PacketSender } from './packet-sender.ts';
@@ -200,7 +201,7 @@ export class Rejoin {
     const isRestart = this.#isFirstJoin && membership.hasRefuted && !membership.hasLeft;
     this.#isFirstJoin = false;
     if (!isRestart) return;
-    for (const peer of table.pick(MAX_NOTIFIED, (each) => each !== membership.self && isUp(each)))
+    for (const peer of pickFully(table, MAX_NOTIFIED, (each) => each !== membership.self && isUp(each)))
       sender.sendPlain(peer.addr, [membership.announcement], peer);
   }
 

@@ -1,4 +1,5 @@
 import type { SwimContext } from './context.ts';
+import { pickFully } from './member-table.ts';
 import type { Members } from './member-table.ts';
 import type { Membership } from './membership.ts';
 import { CAPABILITY, decodeMeta } from './meta.ts';
@@ -40,7 +41,7 @@ export class RelocationNotices {
   send(now: number, incarnation: number): void {
     const { table, membership, sender } = this.#parts;
     const { self } = membership;
-    const older = table.pick(MAX_NOTIFIED, (peer) => peer !== self && isUp(peer) && !canCheck(peer));
+    const older = pickFully(table, MAX_NOTIFIED, (peer) => peer !== self && isUp(peer) && !canCheck(peer));
     if (older.length === 0) return;
     const turn = ++this.#turn;
     const later = (ms: number, run: () => void): void => {

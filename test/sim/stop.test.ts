@@ -32,7 +32,8 @@ scenario(
   },
 );
 
-scenario('all members see a restarted host without waiting for gossip rounds', [1, 2, 3], (test, sim) => {
+// With the first seed, random picks alone would miss a member.
+scenario('all members see a restarted host without waiting for gossip rounds', [4, 1, 2], (test, sim) => {
   const others = sim.addNodes(12, { seeds: [SEED] });
   const restarting = others.pop()!;
   const allSee = (state: string): boolean => others.every((node) => node.stateOf('n12') === state);
