@@ -29,7 +29,7 @@ export async function allAgree(hosts: DriverHosts, only?: number): Promise<strin
     const all = await disagreements(hosts);
     found = all.flatMap(({ index, problem }) => (only === undefined || index === only ? problem : []));
     return found.length === 0;
-  }).catch(() => undefined);
+  }).catch((error: unknown) => found.push(String(error)));
   return found;
 }
 

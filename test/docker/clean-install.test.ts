@@ -51,7 +51,7 @@ rootTest(
     const settlesTo = async (fixes: readonly string[], what: string): Promise<void> => {
       let findings: Finding[] = [];
       await until(what, 15_000, async () => (findings = await doctor()).length === fixes.length).catch(
-        () => undefined,
+        (error: unknown) => t.error(error),
       );
       t.strictSame(
         findings.map(({ cure }) => cure),

@@ -106,9 +106,13 @@ export async function runDrill(t: Test, drill: Drill): Promise<void> {
   for (const host of hosts) await isClean(host, unrelated, drill.flags);
   t.pass('the task works again, and the doctor is clean');
   if (isStillClosed) t.ok(await isStillClosed(), 'the forbidden task still fails');
-  const after = await restrictions();
+  const after = await Promise.all(
+    hosts.map((each) =>
+      until(`${each.host.name} lists its restrictions`, WAIT_MS, () => restrictionsAt(each)),
+    ),
+  );
   const gone = earlier.flatMap((views) =>
-    views.flatMap((before, index) => (before && after[index] ? lifted(before, after[index]) : [])),
+    views.flatMap((before, index) => (before ? lifted(before, after[index]!) : [])),
   );
   t.strictSame([...new Set(gone)].sort(), drill.lifts?.toSorted() ?? [], 'no other restriction is gone');
 }

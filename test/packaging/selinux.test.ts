@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
 import { outputOf, save, shell } from '../docker/bare-hosts.ts';
 import { runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
@@ -81,7 +82,8 @@ rootTest("installing loads the SELinux module into Debian's policy", PROBLEM, as
   await t.test('the doctor has a command for a module that is missing or disabled', async (sub) => {
     const at = new Terminal(host, {
       inside: (argv) => systemd.inside(argv),
-      environment: { OVERLAYD_SOCKET: '/run/overlayd/overlayd.sock' },
+      environment: { OVERLAYD_SOCKET: DEFAULT_SOCKET },
+      socket: systemd.path(DEFAULT_SOCKET),
       programs: { semodule: ['/usr/local/sbin/semodule'], getenforce: ['/usr/local/sbin/getenforce'] },
     });
     const severity = async () => (await at.doctor()).find(({ check }) => check === 'selinux')?.severity;

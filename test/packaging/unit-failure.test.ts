@@ -4,6 +4,7 @@ import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
 import { runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
 import { testbedFor } from '../netns/cluster.ts';
@@ -27,7 +28,8 @@ rootTest(
     t.teardown(() => systemd.close());
     const at = new Terminal(host, {
       inside: (argv) => systemd.inside(argv),
-      environment: { OVERLAYD_SOCKET: '/run/overlayd/overlayd.sock' },
+      environment: { OVERLAYD_SOCKET: DEFAULT_SOCKET },
+      socket: systemd.path(DEFAULT_SOCKET),
     });
     const restartWith = (setting: string): Promise<string> =>
       at.type(`systemctl stop overlayd; printf '[Service]\\n${setting}\\n' | install -D -m 644 /dev/stdin ${DROP_IN}

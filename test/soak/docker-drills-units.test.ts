@@ -18,6 +18,7 @@ rootTest('mishaps with the units of overlayd and Docker', bareHostsProblem(), as
   const at = new Terminal(systemd.host, {
     inside: (argv) => systemd.inside(argv),
     environment: { OVERLAYD_SOCKET: SOCKET, DOCKER_HOST: 'unix:///run/docker.sock' },
+    socket: systemd.path(SOCKET),
     programs: { docker: [DOCKER] },
   });
   const succeeds = (line: string) => () => at.succeeds(line);

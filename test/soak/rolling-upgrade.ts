@@ -131,7 +131,7 @@ async function checkDoctor(t: Test, hosts: Hosts): Promise<void> {
     const all = await Promise.all(HOSTS.map((name) => json<Finding[]>(hosts[name], 'doctor')));
     findings = all.flat().filter(({ severity }) => severity !== 'info');
     return findings.length === 0;
-  }).catch(() => undefined);
+  }).catch((error: unknown) => t.error(error));
 
   t.same(findings, [], 'the doctor has no warning and no error on any host');
   t.comment(await shell(hosts.home, 'overlayd peers; overlayd doctor --all'));
