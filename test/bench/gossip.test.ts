@@ -3,6 +3,7 @@ import { Cluster, macOf } from '../../bench/gossip/cluster.ts';
 import { percentile } from '../../bench/gossip/figure.ts';
 import { renderGossipPicture, renderGossipTable } from '../../bench/gossip/report.ts';
 import type { GossipResult } from '../../bench/gossip/report.ts';
+import { testSeed } from '../seed.ts';
 
 const RESULT: GossipResult = {
   schema: 1,
@@ -36,7 +37,7 @@ void t.test('the report says what was met, missed and never came', async (test) 
 
 void t.test('a cluster of the bench has converged, stays so, and passes news on', async (test) => {
   for (const hosts of [10, 40]) {
-    const cluster = new Cluster({ seed: 3, hosts, endpoints: 2 });
+    const cluster = new Cluster({ seed: testSeed(3), hosts, endpoints: 2 });
     test.ok(cluster.agree());
     cluster.sim.run(20_000);
     test.ok(cluster.agree());

@@ -2,6 +2,7 @@
  * The order in which the core serves the senders behind a shared socket or TAP. No test here uses a clock.
  */
 import tap from 'tap';
+import { testSeeds } from '../seed.ts';
 import { concat, mac, must, mustEqual, read32, u32 } from '../model/bytes.ts';
 import { Dice } from '../model/dice.ts';
 import { ENCRYPTED_NET as NET, ENCRYPTED_VNI as VNI, encryptedPair } from '../model/encrypted-host.ts';
@@ -208,7 +209,7 @@ void tap.test('a waiting datagram keeps the congestion mark of its outer header'
   t.equal(receiver.drain().h.drops('congestion'), 8 * RUN);
 });
 
-for (const seed of [1, 2, 3]) {
+for (const seed of testSeeds([1, 2, 3])) {
   void tap.test(`mixed messages keep every frame and the order of each sender (seed ${seed})`, async (t) => {
     const dice = new Dice(seed);
     const receiver = plainReceiver();

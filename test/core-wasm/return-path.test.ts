@@ -4,6 +4,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { ConnectionFile, mapConnections } from '../../agent/datapath/dataplane/shared/connection-file.ts';
 import { addressOf } from '../../agent/platform/io/libc.ts';
+import { testSeed } from '../seed.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { putMember, putService } from '../model/balanced.ts';
 import { concat, ip, mac, u16, write32 } from '../model/bytes.ts';
@@ -254,7 +255,7 @@ void t.test('who may not', async (sub) => {
 
 void t.test('a million new connections to one container take no place from others', async (sub) => {
   const { home } = pair();
-  const dice = new Dice(20_261_222);
+  const dice = new Dice(testSeed(20_261_222));
   const others = Array.from({ length: 512 }, (_, i) => `10.42.${9 + (i >> 8)}.${i & 255}`);
   home.port(PORT + 1, NET);
   for (const address of others) {
@@ -266,7 +267,8 @@ void t.test('a million new connections to one container take no place from other
   const frame = vxlan(VNI, tcp(question()).frame);
   const begin = (count: number): void => {
     for (let i = 0; i < count; i++) {
-      write32(frame, 8 + 26, dice.roll(0xdfffffff));
+      // The sources are in 11.0.0.0 to 126.255.255.255, because those of the own subnet are not tracked.
+      write32(frame, 8 + 26, 0x0b000000 + dice.roll(0x74000000));
       frame.set(u16(dice.roll(0xffff)), 8 + 34);
       home.tunnel(INGRESS, frame);
       home.reset();

@@ -101,9 +101,9 @@ rootTest('tshark shows every type, and VXLAN as ever', missing(['tshark']), asyn
 
 /** One message of each type, of a real handshake under load, with data behind it. */
 function talk(): { messages: Map<number, Uint8Array>; a: TunnelHost; b: TunnelHost } {
-  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: PORT }, seed: 1 });
+  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: PORT }, staticByte: 1 });
   const timing = { dhPerSecond: 3, cookiesPerSecond: 1 };
-  const b = new TunnelHost({ name: 'b', addr: { ip: '10.0.0.2', port: PORT }, seed: 2, timing });
+  const b = new TunnelHost({ name: 'b', addr: { ip: '10.0.0.2', port: PORT }, staticByte: 2, timing });
   const messages = new Map<number, Uint8Array>();
   for (const host of [a, b]) host.tunnels.setPsks(0, [pskOf(1)]);
   a.setPeer(0, b);

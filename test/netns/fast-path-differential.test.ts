@@ -206,7 +206,11 @@ void t.test('the programs follow egress hosts while those change', { skip }, asy
 
 // Without a row, the connection's responses would follow a change of the egress host.
 void t.test('the core sees a connection that a server opens via the egress host', { skip }, async (test) => {
-  const { kernel, cachingCore, egressSets } = new Comparison({ ...RUNS[0]!, seed: 1, hasEgressHosts: true });
+  const { kernel, cachingCore, egressSets } = new Comparison({
+    ...RUNS[0]!,
+    seed: SEED,
+    hasEgressHosts: true,
+  });
   test.teardown(() => kernel.close());
   egressSets!.put(MAIN, ['peer 0'])(cachingCore.harness);
   const { mac, addresses } = CONTAINERS[0]!;
@@ -238,7 +242,7 @@ void t.test(
   async (test) => {
     const { kernel, cachingCore, egressSets } = new Comparison({
       ...RUNS[0]!,
-      seed: 1,
+      seed: SEED,
       hasEgressHosts: true,
     });
     test.teardown(() => kernel.close());
@@ -278,7 +282,7 @@ void t.test(
     for (const hasStrictMtus of [false, true]) {
       const sweep = new SizeSweep({ underlay: 4, tunnelKeySize: 44, hasStrictMtus });
       test.teardown(() => sweep.kernel.close());
-      const dice = new Dice(1);
+      const dice = new Dice(SEED);
       for (let i = 0; i < SWEPT_PER_ROUTE; i++)
         for (const [index, route] of ROUTE_NAMES.entries()) {
           const connection = newConnection(dice, [route]);
@@ -310,7 +314,7 @@ function bigFormsOf(frame: Uint8Array): Record<string, Uint8Array> {
 void t.test('a port entry for DNS does not let DHCP replies past the guard', { skip }, async (test) => {
   const { kernel, traffic, cachingCore, policies } = new Comparison({
     ...RUNS[0]!,
-    seed: 1,
+    seed: SEED,
     hasPolicies: true,
   });
   policies!.openAll()(cachingCore.harness);
@@ -374,7 +378,7 @@ void t.test('a BIG TCP frame is forwarded like a smaller super-frame', { skip },
 
 // The seed is fixed, because a random change of the tables could remove the wrong entries before their use.
 void t.test('the comparison notices a wrong entry', { skip }, async (test) => {
-  const comparison = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: 1 });
+  const comparison = new Comparison({ underlay: 4, tunnelKeySize: 44, cores: 1, seed: SEED });
   test.teardown(() => comparison.kernel.close());
   test.equal(comparison.run(500), undefined);
   const h = comparison.cachingCore.harness;

@@ -9,6 +9,7 @@
  *       longer than CI has patience for
  */
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import { concat, ip, must } from '../model/bytes.ts';
 import { Dice } from '../model/dice.ts';
 import { BROADCAST, arp, ethernet, ndp, pattern, udp, vnet } from '../model/frame.ts';
@@ -16,7 +17,7 @@ import { Harness, vxlan } from '../model/harness.ts';
 import { ROUTER, putGateway } from '../model/router.ts';
 
 const STEPS = Number(process.env['CHURN_STEPS'] ?? 12_000);
-const SEED = Number(process.env['CHURN_SEED'] ?? 20261129);
+const SEED = testSeed(20261129);
 const PORTS = 7;
 const NETWORKS = 4;
 const PEERS = 4;

@@ -11,6 +11,7 @@
  */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import { ip, mac, must } from '../model/bytes.ts';
 import { MAC_A, MAC_B } from '../model/frame.ts';
 import { Dice } from '../model/dice.ts';
@@ -19,7 +20,7 @@ import { putGateway } from '../model/router.ts';
 
 const CORPUS = new URL('../../../test/golden/core-corpus/', import.meta.url);
 const INPUTS = Number(process.env['FUZZ_INPUTS'] ?? 15_000);
-const SEED = Number(process.env['FUZZ_SEED'] ?? 20261122);
+const SEED = testSeed(20261122);
 /** Inputs between two looks at the whole memory. */
 const CHECK_EVERY = 1000;
 const VNI = 4096;

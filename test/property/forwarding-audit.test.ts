@@ -18,7 +18,6 @@ import { Reconciler } from '../../agent/datapath/forwarding/reconciler.ts';
 import { monotonicMs } from '../../agent/platform/base/clock.ts';
 import { Signal } from '../../agent/platform/base/signal.ts';
 import { Lag } from '../../proto/lag.ts';
-import { SeededRng } from '../../proto/rng.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
@@ -30,7 +29,7 @@ import { must } from '../model/bytes.ts';
 import { BROADCAST, ethernet, pattern, vnet } from '../model/frame.ts';
 import { Harness } from '../model/harness.ts';
 import { fakeSigner, fakeVerifier } from '../proto/state/fake-identity.ts';
-import { testSeed } from '../seed.ts';
+import { testRng, testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
 
 const VNI = 42;
@@ -40,7 +39,7 @@ const ipsOf = (pod: number): string[] => [`10.42.0.${2 + pod}`];
 
 function stateOf(node: string, other: string): State {
   const env = {
-    rng: new SeededRng(1),
+    rng: testRng(),
     lag: new Lag(),
     wall: () => 1_000,
     signer: fakeSigner(node),

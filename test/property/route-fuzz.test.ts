@@ -6,6 +6,7 @@
  *       longer than CI has patience for
  */
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import { ip, must, onesSum, write16 } from '../model/bytes.ts';
 import { VIP, putMember, putService } from '../model/balanced.ts';
 import { Dice } from '../model/dice.ts';
@@ -15,7 +16,7 @@ import { FAMILIES, NET, ROUTER, router } from '../model/router.ts';
 import type { Family } from '../model/router.ts';
 
 const INPUTS = Number(process.env['FUZZ_INPUTS'] ?? 8_000);
-const SEED = Number(process.env['FUZZ_SEED'] ?? 20261222);
+const SEED = testSeed(20261222);
 const CHECK_EVERY = 500;
 const FLAGS = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
 /** A port that may send from any address. */

@@ -6,6 +6,7 @@
  *   FUZZ_INPUTS=1000000 node build/test/property/services.test.js     longer than CI has patience for
  */
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import {
   CLIENT,
   NEIGHBOUR,
@@ -29,7 +30,7 @@ import type { Harness } from '../model/harness.ts';
 import { isSound, segment } from '../model/segment.ts';
 
 const INPUTS = Number(process.env['FUZZ_INPUTS'] ?? 6_000);
-const SEED = Number(process.env['FUZZ_SEED'] ?? 20261222);
+const SEED = testSeed(20261222);
 
 interface Shape {
   readonly isTcp: boolean;

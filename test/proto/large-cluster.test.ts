@@ -5,10 +5,10 @@ import { ChangeLog } from '../../proto/change-log.ts';
 import { Lag } from '../../proto/lag.ts';
 import { Paths } from '../../proto/pmtu/paths.ts';
 import { Routes } from '../../proto/relay/routes.ts';
-import { SeededRng } from '../../proto/rng.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { CAPABILITY, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import { ForwardingView } from '../../proto/view/forwarding.ts';
+import { testRng, testSeed } from '../seed.ts';
 import { cheapIdentity } from '../sim/cheap-identity.ts';
 import { ClosedCluster } from '../sim/closed-cluster.ts';
 import { makeLate } from './late-host.ts';
@@ -85,7 +85,7 @@ void t.test(
 );
 
 void t.test('a join is read as one host, and its first sync needs few connections', async (test) => {
-  const cluster = new Cluster(1, { settleMs: 0, syncIntervalMs: 1e9 });
+  const cluster = new Cluster(testSeed(), { settleMs: 0, syncIntervalMs: 1e9 });
   cluster.pushPullMs = Infinity;
   for (const name of namesOf(45))
     cluster
@@ -117,7 +117,7 @@ void t.test('a join is read as one host, and its first sync needs few connection
 void t.test(
   "a member stores a join with one write, and the newcomer's address a little later",
   async (test) => {
-    const cluster = new ClosedCluster(1);
+    const cluster = new ClosedCluster();
     const [last, ...hosts] = namesOf(19).map((name) => cluster.add(name, { identity: cheapIdentity(name) }));
     const [first, member] = [hosts[0]!, hosts[1]!];
     first.found();
@@ -134,7 +134,7 @@ void t.test(
 );
 
 void t.test('a flood has a few paths probed, and other traffic all of its paths', async (test) => {
-  const routes = new Routes({ rng: new SeededRng(1) });
+  const routes = new Routes({ rng: testRng() });
   for (const name of namesOf(100)) routes.setPeer(0, name, true);
   routes.noteFrames(0, new Map(namesOf(100).map((name) => [name, name === 'h7' ? 3 : 2])));
   routes.handleDeadline(0);
@@ -143,7 +143,7 @@ void t.test('a flood has a few paths probed, and other traffic all of its paths'
 });
 
 void t.test('the first round on each of many paths has two probes', async (test) => {
-  const paths = new Paths({ rng: new SeededRng(1), encrypt: () => undefined });
+  const paths = new Paths({ rng: testRng(), encrypt: () => undefined });
   for (const [i, name] of namesOf(20).entries())
     paths.setPeer(0, name, { addr: { ip: `10.0.0.${i}`, port: 4789 }, linkBytes: 1_500, isEncrypted: false });
   for (let now = 0; now < 400; now += 10) paths.handleDeadline(now);
@@ -153,7 +153,7 @@ void t.test('the first round on each of many paths has two probes', async (test)
 void t.test('a late host starts few handshakes at once, and repeats none that is under way', async (test) => {
   const lag = new Lag();
   const hosts = namesOf(31).map(
-    (name, i) => new TunnelHost({ name, addr: { ip: `10.0.0.${i}`, port: 4789 }, seed: i + 1, lag }),
+    (name, i) => new TunnelHost({ name, addr: { ip: `10.0.0.${i}`, port: 4789 }, staticByte: i + 1, lag }),
   );
   const late = hosts.shift()!;
   for (const host of [late, ...hosts]) host.tunnels.setPsks(0, [pskOf(1)]);

@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { parse } from 'yaml';
 import { suspicionMinMs } from '../../proto/swim/timing.ts';
+import { testSeed, testSeeds } from '../seed.ts';
 import { runCampaign, scenarioSchema } from './campaign.ts';
 import type { CampaignResult, Scenario } from './campaign.ts';
 import { renderPicture, renderTable } from './report.ts';
@@ -13,7 +14,6 @@ import { withSoak } from '../soak.ts';
  * asserted.
  */
 const DIRECTORY = fileURLToPath(new URL('../../../test/sim/scenarios/', import.meta.url));
-const { OVERLAYD_SEED: only } = process.env;
 t.setTimeout(600_000);
 
 const scenarioOf = (name: string): Scenario =>
@@ -28,12 +28,11 @@ void t.test('the shipped scenarios can be read', (test) => {
 });
 
 void t.test('after four minutes of mishaps all agree again', (test) => {
-  const seeds =
-    only === undefined ? withSoak([1000, 1001], [1002, 1003, 1004, 1005, 1006, 1007]) : [Number(only)];
+  const seeds = testSeeds(withSoak([1000, 1001], [1002, 1003, 1004, 1005, 1006, 1007]));
   for (const seed of seeds) {
     const result = runCampaign({ nodes: 20, seed, scenario: scenarioOf('storm') });
     test.ok(result.isWholeAtEnd, `seed ${seed}`);
-    if (seed % 8 !== 0) continue;
+    if (seed !== seeds[0]) continue;
     const again = runCampaign({ nodes: 20, seed, scenario: scenarioOf('storm') });
     test.equal(again.traceHash, result.traceHash, `seed ${seed} gives one trace`);
   }
@@ -43,7 +42,7 @@ void t.test('after four minutes of mishaps all agree again', (test) => {
 void t.test('a host that is starved to 10 % is not declared dead; one that died is, in time', (test) => {
   const scenario = { ...scenarioOf('starved'), starvedPeriodSeconds: 1, crashes: 1 };
   const nodes = 50;
-  const result = runCampaign({ nodes, seed: 3, scenario });
+  const result = runCampaign({ nodes, seed: testSeed(3), scenario });
   test.equal(result.falsePositives, 0);
   const [crash] = result.crashes;
   const shortestMs = suspicionMinMs(4, nodes, 1000);
@@ -59,7 +58,12 @@ void t.test('a host that is starved to 10 % is not declared dead; one that died 
 void t.test('with state on every host, endpoints are seen by all, and all agree in the end', (test) => {
   for (const name of ['crash', 'storm']) {
     const scenario = { ...scenarioOf(name), minutes: 3 };
-    const { visible, isWholeAtEnd, ...result } = runCampaign({ nodes: 12, seed: 2, state: true, scenario });
+    const { visible, isWholeAtEnd, ...result } = runCampaign({
+      nodes: 12,
+      seed: testSeed(2),
+      state: true,
+      scenario,
+    });
     test.ok(isWholeAtEnd, name);
     test.ok((visible?.p50Ms ?? Infinity) <= 50, `median ${visible?.p50Ms} ms`);
     test.ok((visible?.maxMs ?? Infinity) < 60_000, `last ${visible?.maxMs} ms`);
@@ -70,7 +74,7 @@ void t.test('with state on every host, endpoints are seen by all, and all agree 
 
 void t.test('a thousand hosts see a crash', (test) => {
   const scenario = { ...scenarioOf('crash'), minutes: 0.5, crashes: 1 };
-  const result = runCampaign({ nodes: 1000, seed: 1, scenario });
+  const result = runCampaign({ nodes: 1000, seed: testSeed(), scenario });
   test.ok((result.crashes[0]?.allMs ?? Infinity) < 20_000, `all know after ${result.crashes[0]?.allMs} ms`);
   test.ok(result.isWholeAtEnd);
   test.equal(result.falsePositives, 0);
@@ -81,7 +85,11 @@ void t.test('a thousand hosts see a crash', (test) => {
 });
 
 void t.test('ten thousand hosts, converged', (test) => {
-  const result = runCampaign({ nodes: 10_000, seed: 1, scenario: { ...scenarioOf('calm'), minutes: 0.1 } });
+  const result = runCampaign({
+    nodes: 10_000,
+    seed: testSeed(),
+    scenario: { ...scenarioOf('calm'), minutes: 0.1 },
+  });
   test.ok(result.isWholeAtEnd);
   // One ping and one ack a second for each.
   test.ok(result.packets > 10_000 * 2 * 5, `${result.packets} packets`);

@@ -91,7 +91,7 @@ void t.test('two halves that each revoked a host end with a key that neither rev
 });
 
 void t.test('a revocation changes the metadata of a member twice', (test) => {
-  const cluster = new ClosedCluster(1);
+  const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
   const before = b.node.swim.self.incarnation;
   a.revoke(c);

@@ -25,7 +25,8 @@ scenario('a copy under the name of a host makes way for it', seeds, (test, sim) 
     others.every((other) => layerOf(other).route(mac) === node.addr.ip);
   test.ok(sim.runUntil(() => isServed(original, MAC), 5_000));
 
-  if (sim.seed % 2 === 0) leaveByHand(original);
+  const choices = sim.rng.fork('choices');
+  if (below(choices, 2) === 0) leaveByHand(original);
   sim.run(1_000);
   original.crash();
   sim.run(below(sim.rng, 60_000));
@@ -36,7 +37,7 @@ scenario('a copy under the name of a host makes way for it', seeds, (test, sim) 
     'the copy is taken for the host',
   );
 
-  const isSplit = sim.seed % 3 > 0;
+  const isSplit = below(choices, 3) > 0;
   const ips = others.map(({ addr }) => addr.ip);
   if (isSplit)
     sim.network.partition([

@@ -2,9 +2,9 @@ import t from 'tap';
 import { encodeStream } from '../../proto/memberlist/stream-message.ts';
 import { StreamParser } from '../../proto/memberlist/stream-parser.ts';
 import type { PushPull, StreamMessage } from '../../proto/memberlist/stream-parser.ts';
-import { SeededRng } from '../../proto/rng.ts';
 import { nodeOf } from '../../proto/swim/peer.ts';
 import type { OwnPeer, Peer } from '../../proto/swim/peer.ts';
+import { testRng } from '../seed.ts';
 import { ImagedMemberTable } from './imaged-member-table.ts';
 import { MemberImage } from './member-image.ts';
 
@@ -33,10 +33,7 @@ const known = (table: ImagedMemberTable, name: string): Peer => {
 
 void t.test('a change in one table is not seen in another of the same image', (test) => {
   const shared = image(5);
-  const [a, b] = [
-    new ImagedMemberTable(new SeededRng(1), shared),
-    new ImagedMemberTable(new SeededRng(2), shared),
-  ];
+  const [a, b] = [new ImagedMemberTable(testRng(), shared), new ImagedMemberTable(testRng(2), shared)];
   a.setState(7, a.edit(known(a, 'n2')), 'dead');
   test.match(known(a, 'n2'), { state: 'dead', stateChangeMs: 7 });
   test.match(known(b, 'n2'), { state: 'alive', stateChangeMs: 0 });
@@ -48,7 +45,7 @@ void t.test('a change in one table is not seen in another of the same image', (t
 });
 
 void t.test('members are found by name and address through add, move and reap', (test) => {
-  const table = new ImagedMemberTable(new SeededRng(1), image(3));
+  const table = new ImagedMemberTable(testRng(), image(3));
   table.add(peer('n9', 9));
   test.equal(table.size, 4);
   table.move(table.edit(known(table, 'n2')), addrOf(22), Uint8Array.of(10, 0, 0, 22));
@@ -78,10 +75,7 @@ void t.test('an image refuses what no cluster has', (test) => {
 
 void t.test('a push/pull among members of one image reads only what differs, and loses nothing', (test) => {
   const shared = image(100);
-  const [a, b] = [
-    new ImagedMemberTable(new SeededRng(1), shared),
-    new ImagedMemberTable(new SeededRng(2), shared),
-  ];
+  const [a, b] = [new ImagedMemberTable(testRng(), shared), new ImagedMemberTable(testRng(2), shared)];
   a.setState(5, a.edit(known(a, 'n7')), 'dead');
   b.edit(known(b, 'n9')).incarnation = 4;
   const nodes = [known(a, 'n1'), ...a.own()].map(nodeOf);

@@ -5,7 +5,7 @@ import { ClosedCluster } from './closed-cluster.ts';
 import { starve } from './late-hosts.ts';
 
 void t.test('late hosts create one key after a revocation, and can always read each other', async (test) => {
-  const cluster = new ClosedCluster(1);
+  const cluster = new ClosedCluster();
   const hosts = Array.from({ length: 34 }, (_, i) =>
     cluster.add(`h${i}`, { identity: cheapIdentity(`h${i}`) }),
   );

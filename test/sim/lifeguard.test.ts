@@ -1,12 +1,10 @@
 import t from 'tap';
 import { suspicionMinMs } from '../../proto/swim/timing.ts';
+import { testSeeds } from '../seed.ts';
 import { runCampaign, scenarioSchema } from './campaign.ts';
 import { runLateHosts } from './late-hosts.ts';
 
 /** What Lifeguard is worth, and that it costs nothing. OVERLAYD_SEED=N runs one seed alone. */
-const { OVERLAYD_SEED: only } = process.env;
-const seedsOr = (seeds: readonly number[]): readonly number[] =>
-  only === undefined ? seeds : [Number(only)];
 const NODES = 50;
 t.setTimeout(1_800_000);
 
@@ -14,7 +12,7 @@ void t.test('a host starved to 10 % for a minute is not declared dead; a dead on
   const shortestMs = suspicionMinMs(4, NODES, 1000);
   // From the period of a CPU quota to whole seconds of standing still.
   for (const starvedPeriodSeconds of [0.1, 1, 5]) {
-    for (const seed of seedsOr([1, 2, 3])) {
+    for (const seed of testSeeds([1, 2, 3])) {
       const scenario = scenarioSchema.parse({
         title: 'starved',
         minutes: 2,
@@ -52,7 +50,7 @@ void t.test('sick hosts do not have well ones declared dead, and the dead are fo
     crashes: 1,
   });
   const sum = { with: 0, without: 0, withMs: 0, withoutMs: 0 };
-  const seeds = seedsOr([1, 2, 3]);
+  const seeds = testSeeds([1, 2, 3]);
   for (const seed of seeds) {
     const guarded = runCampaign({ nodes: NODES, seed, scenario });
     const plain = runCampaign({ nodes: NODES, seed, scenario, lifeguard: false });
@@ -76,7 +74,7 @@ void t.test('hosts that are all late declare no live host dead, and still detect
     { lateMs: 5000, reads: 32 },
     { lateMs: 600, reads: 1 },
   ]) {
-    for (const seed of seedsOr([1])) {
+    for (const seed of testSeeds([1])) {
       const { falseSuspicions, falseDeaths, detectionMs } = runLateHosts(20, seed, shortage);
       const name = `${JSON.stringify(shortage)}, seed ${seed}`;
       test.equal(falseDeaths, 0, name);

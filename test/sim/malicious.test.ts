@@ -23,6 +23,7 @@ import { snapshotStatement, SnapshotList } from '../../proto/signing.ts';
 import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
 import { macKey, macKeyHex } from '../../proto/state/values/mac.ts';
 import { encodeMeta } from '../../proto/swim/meta.ts';
+import { testSeed, testSeeds } from '../seed.ts';
 import { Cluster } from '../proto/state/cluster.ts';
 import { fakeSigner, fakeVerifier } from '../proto/state/fake-identity.ts';
 import type { SimNode } from './sim-node.ts';
@@ -181,7 +182,7 @@ const leavesReceived = (honest: readonly SimNode[], victim: SimNode): number =>
 const left = (honest: readonly SimNode[], victim: SimNode): number =>
   honest.filter((node) => node !== victim && node.stateOf(victim.name) === 'left').length;
 
-for (const seed of [1, 2]) {
+for (const seed of testSeeds([1, 2])) {
   void t.test(`seed ${seed}: forged logs, leaves and epochs change nothing`, (test) => {
     const quiet = playCluster(test, seed, false);
     test.same(playCluster(test, seed, true), quiet);
@@ -251,8 +252,8 @@ function replay(cluster: Cluster, tape: readonly Uint8Array[]): void {
 }
 
 void t.test('what was recorded means nothing a day later, nor to who has restarted', (test) => {
-  const quiet = playDay(1, false);
-  const evil = playDay(1, true);
+  const quiet = playDay(testSeed(), false);
+  const evil = playDay(testSeed(), true);
   test.same(evil.views, quiet.views);
   test.match(quiet.views[0], /0:a 1:b 2:c 3:m 4: /, 'all but d are there');
   test.match(quiet.views[0], / 50: /, 'and what was deleted is not');

@@ -5,13 +5,14 @@
 import t from 'tap';
 import { RESUME_AFTER_MS } from '../../proto/ipam/leases/resumption.ts';
 import { parseBlock } from '../../proto/ipam/block.ts';
+import { testSeed } from '../seed.ts';
 import { DAY_MS, cluster, settle, takeInTime } from '../proto/ipam/pool-cluster.ts';
 import type { RangeCluster, RangeHost } from './range-cluster.ts';
 
 const SUBNET = parseBlock('10.9.0.0/22')!.block;
 
 /** A cluster in which the first `owners` hosts have a range. */
-function running(hosts: number, owners = hosts, seed = 1): RangeCluster {
+function running(hosts: number, owners = hosts, seed = testSeed()): RangeCluster {
   const made = cluster(hosts, { subnet: SUBNET, seed });
   for (const host of made.hosts.slice(0, owners)) {
     takeInTime(made, host);
@@ -52,7 +53,7 @@ void t.test('every host allocates after a restart, whichever other host is down'
     [5, 5],
   ] as const)
     for (let down = 0; down < hosts; down++) {
-      const made = running(hosts, owners, down + 1);
+      const made = running(hosts, owners, testSeed() + down);
       const dead = made.hosts[down]!;
       const others = made.hosts.slice(0, owners).filter((host) => host !== dead);
       made.crash(dead, true);

@@ -1,11 +1,12 @@
 /** Stalls that are over do not slow down the failure detector of a large cluster. */
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import { MemberImage } from './member-image.ts';
 import type { SimNode } from './sim-node.ts';
 import { Simulation } from './simulation.ts';
 
 const HOSTS = 40;
-const SEEDS = [1, 2, 3, 4, 5];
+const SEEDS = [0, 1, 2, 3, 4].map((offset) => testSeed() + offset);
 
 /** All hosts stall, and one crashes ten seconds later. Returns the time until all others have noticed. */
 function detectionMs(seed: number, stallMs: number, periodMs?: number): number {

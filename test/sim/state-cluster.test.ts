@@ -3,6 +3,7 @@ import { TABLE } from '../../proto/state/interface.ts';
 import type { State } from '../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey } from '../../proto/state/values/interest.ts';
 import { macKey, macKeyHex } from '../../proto/state/values/mac.ts';
+import { testSeed } from '../seed.ts';
 import { GOOD_LINK } from './network.ts';
 import { scenario } from './scenario.ts';
 import type { SimNode } from './sim-node.ts';
@@ -174,7 +175,7 @@ scenario('hosts of the longest names that share many networks', [1, 2], (test, s
 
 void t.test('the same seed gives the same run', (test) => {
   const play = (): string => {
-    const sim = new Simulation(11);
+    const sim = new Simulation(testSeed(11));
     sim.network.faults = LOSSY;
     const nodes = addHosts(sim, 5);
     nodes.forEach((node, i) => learn(node, MAC + i));

@@ -1,5 +1,6 @@
 import * as fc from 'fast-check';
 import t from 'tap';
+import { testSeed } from '../seed.ts';
 import { FAULT_NAMES } from './faults.ts';
 import type { Step } from './faults.ts';
 import { runStorm } from './storm.ts';
@@ -19,24 +20,24 @@ const step: fc.Arbitrary<Step> = fc.record({
 });
 const scripts = fc.array(step, { maxLength: 12 });
 
-function stormOf(script: readonly Step[], seed: number, hosts: number): StormResult {
+function stormOf(script: readonly Step[], seed: number, hosts: number, isEncrypted: boolean): StormResult {
   const minutes = (10_000 + STORM_MS + CALM_MS) / 60_000;
   return runStorm({
     seed,
     hosts,
     minutes,
     calmMs: CALM_MS,
-    encrypt: seed % 2 === 0 ? 'none' : 'cheap',
+    encrypt: isEncrypted ? 'cheap' : 'none',
     script,
   });
 }
 
 void t.test('after any script all agree again, and nothing was ever wrong', (test) => {
-  const property = fc.property(scripts, fc.nat(1000), (script, seed) => {
-    const result = stormOf(script, seed, 6);
+  const property = fc.property(scripts, fc.nat(1000), fc.boolean(), (script, seed, isEncrypted) => {
+    const result = stormOf(script, seed, 6, isEncrypted);
     if (result.problem !== undefined) throw new Error(sayStorm(seed, result));
   });
-  test.doesNotThrow(() => fc.assert(property, { numRuns: 25, seed: 7 }));
+  test.doesNotThrow(() => fc.assert(property, { numRuns: 25, seed: testSeed(7) }));
   test.end();
 });
 
@@ -45,7 +46,7 @@ void t.test('a script that fails is made as short as can be', (test) => {
   const isBad = ({ fault }: Step): boolean => fault === 'crash';
   const outcome = fc.check(
     fc.property(scripts, (script) => !script.some(isBad)),
-    { numRuns: 200, seed: 1 },
+    { numRuns: 200, seed: testSeed() },
   );
   test.equal(outcome.failed, true);
   const [shrunk] = outcome.counterexample ?? [[]];

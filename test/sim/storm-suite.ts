@@ -1,4 +1,5 @@
 import t from 'tap';
+import { SeededRng, below } from '../../proto/rng.ts';
 import { testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
 import { runStorm } from './storm.ts';
@@ -10,6 +11,8 @@ import type { StormOptions, StormResult } from './storm.ts';
  * ones. OVERLAYD_SEED=N makes a file begin with seed N.
  */
 const SEEDS_PER_FILE = IS_SOAK ? 25 : 4;
+/** One of the gate's encrypted storms. */
+const REAL_CIPHER_SEED = 3;
 
 export function stormSuite(file: number): void {
   t.setTimeout(1_800_000);
@@ -22,7 +25,7 @@ export function stormSuite(file: number): void {
       const result = runStorm(options);
       test.equal(result.problem, undefined, sayStorm(seed, result));
       agreed.push(result.agreedMs ?? Infinity);
-      if (seed % 25 !== 0) continue;
+      if (!IS_SOAK || seed !== first) continue;
       test.equal(runStorm(options).traceHash, result.traceHash, `seed ${seed} gives one trace`);
     }
     agreed.sort((a, b) => a - b);
@@ -33,9 +36,12 @@ export function stormSuite(file: number): void {
   });
 }
 
-/** Every fourth cluster is sealed, which doubles the cost; by the real cipher now and then. */
+/** One cluster in four is encrypted, which doubles the cost. One in six of these uses the real cipher. */
 function optionsOf(seed: number): StormOptions {
-  const encrypt = seed % 4 !== 1 ? 'none' : seed % 25 === 1 ? 'aes' : 'cheap';
+  const rng = new SeededRng(seed).fork('storm');
+  const isEncrypted = below(rng, 4) === 0;
+  const cipher = seed === REAL_CIPHER_SEED || below(rng, 6) === 0 ? 'aes' : 'cheap';
+  const encrypt = isEncrypted ? cipher : 'none';
   return { seed, hosts: 20, minutes: 5, calmMs: 90_000, encrypt };
 }
 

@@ -152,9 +152,8 @@ export class TunnelNet {
   }
 
   staticKeyOf(node: TunnelNode): Uint8Array {
-    return (
-      node.host ?? new TunnelHost({ name: node.name, addr: node.addr, seed: 0, staticByte: node.identity })
-    ).staticKeys.publicKey;
+    return (node.host ?? new TunnelHost({ name: node.name, addr: node.addr, staticByte: node.identity }))
+      .staticKeys.publicKey;
   }
 
   /** Traffic between all pairs, both ways, for ever. */

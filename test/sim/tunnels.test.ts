@@ -60,7 +60,7 @@ scenario(
 
 scenario('both begin at once: one session, soon', range(1, 25), (test, sim) => {
   const net = new TunnelNet(sim, { count: 2, psks: [pskOf(1)] });
-  sim.network.faults = sim.seed % 2 === 0 ? BAD_LINK : { ...GOOD_LINK, latencyMs: 30 };
+  sim.network.faults = below(sim.rng.fork('link'), 2) === 0 ? BAD_LINK : { ...GOOD_LINK, latencyMs: 30 };
   for (const node of net.nodes) node.start();
   test.ok(sim.runUntil(() => net.allAgree(), 10_000));
   sim.run(20_000);
@@ -69,16 +69,17 @@ scenario('both begin at once: one session, soon', range(1, 25), (test, sim) => {
   test.same(handshakes, [1, 1], 'nothing else is left');
 });
 
-scenario('a starting host that has missed an initiation waits for no retry', [1, 2], (test, sim) => {
-  const net = new TunnelNet(sim, { count: 2, psks: [pskOf(1)] });
-  // The early host wins the tie in one of the two orders.
-  const [early, late] = sim.seed % 2 === 0 ? net.nodes : net.nodes.toReversed();
-  early!.start();
-  sim.run(50);
-  late!.start();
-  sim.run(100);
-  test.ok(net.allAgree());
-});
+// The early host wins the tie in one of the two orders.
+for (const index of [0, 1])
+  scenario(`host ${index} starts late and misses an initiation, but waits for no retry`, [1], (test, sim) => {
+    const net = new TunnelNet(sim, { count: 2, psks: [pskOf(1)] });
+    const [early, late] = [net.nodes[1 - index], net.nodes[index]];
+    early!.start();
+    sim.run(50);
+    late!.start();
+    sim.run(100);
+    test.ok(net.allAgree());
+  });
 
 scenario('a restart, with a clock that is ten minutes back', range(1, 8), (test, sim) => {
   const net = new TunnelNet(sim, { count: 2, psks: [pskOf(1)] });
@@ -111,7 +112,7 @@ scenario(
     copy.identity = original.identity;
     sim.network.faults = BAD_LINK;
     // In half of the runs the copy comes first, while the original is off.
-    const [first, second] = sim.seed % 2 === 0 ? [original, copy] : [copy, original];
+    const [first, second] = below(sim.rng.fork('order'), 2) === 0 ? [original, copy] : [copy, original];
     for (const node of [first, ...others]) node.start();
     const isServed = (node: TunnelNode): boolean => others.every(({ host }) => agree(host!, node.host!));
     test.ok(sim.runUntil(() => isServed(first), 10_000));

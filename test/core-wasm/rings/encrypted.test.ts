@@ -4,6 +4,7 @@
  */
 import { createCipheriv } from 'node:crypto';
 import t from 'tap';
+import { testSeed } from '../../seed.ts';
 import { concat, mac, mustEqual, read16, u16, u32 } from '../../model/bytes.ts';
 import { BROADCAST, GSO, MAC_A, MAC_B, arp, ethernet, pattern, tcp, vnet } from '../../model/frame.ts';
 import { vxlan } from '../../model/harness.ts';
@@ -262,7 +263,7 @@ void t.test('a million forged datagrams: none gets in, and the good one after th
   const { b } = encryptedPair('release');
   const good = reference(KEY, 0x0b0b0b0b, 1n, vxlan(ENCRYPTED_VNI, plain(MAC_B)));
   const run = new Uint8Array(good.length * RUN);
-  let state = 20261122;
+  let state = testSeed(20261122);
   const dice = (): number => (state = (Math.imul(state, 1664525) + 1013904223) >>> 0);
   for (let sent = 0; sent < 1_000_000; sent += RUN) {
     for (let i = 0; i < RUN; i++) {

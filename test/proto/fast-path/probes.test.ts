@@ -5,7 +5,7 @@ import { viewOf } from '../../../proto/bytes.ts';
 import { causeOfBlock } from '../../../proto/fast-path/causes.ts';
 import { PROBE_CHECKSUM, PROBE_DESTINATION_AT, probeRequest } from '../../../proto/fast-path/frames.ts';
 import { FastPathProbes } from '../../../proto/fast-path/probes.ts';
-import { SeededRng } from '../../../proto/rng.ts';
+import { testRng } from '../../seed.ts';
 
 const B = { ip: 'fd00::b', frameBytes: 1_444 };
 const PAYLOAD_AT = 62;
@@ -13,7 +13,7 @@ const STEP_MS = 10;
 
 /** One prober, and a network that answers requests while `isOpen` holds for them. */
 class Scene {
-  readonly probes = new FastPathProbes(new SeededRng(1));
+  readonly probes = new FastPathProbes(testRng());
   readonly sent: Uint8Array[] = [];
   readonly states: string[] = [];
   now = 0;

@@ -1,6 +1,7 @@
 /** Small closed clusters around one pool, in which nothing fails unless the test says so. */
 import type { Role } from '../../../proto/ipam/allocation.ts';
 import { parseBlock, total } from '../../../proto/ipam/block.ts';
+import { testSeed } from '../../seed.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import { RangeFleet } from '../../sim/range-fleet.ts';
 
@@ -9,7 +10,7 @@ export const sizeOf = (host: RangeHost): number => Number(total(host.disk!.saved
 /** Hosts h1, h2 and so on, of which the first creates the pool. */
 export function fleetOf(roles: readonly (Role | undefined)[], subnet = '10.42.0.0/20') {
   const { block, family } = parseBlock(subnet)!;
-  const fleet = new RangeFleet(1, { subnet: block, family });
+  const fleet = new RangeFleet(testSeed(), { subnet: block, family });
   const hosts = roles.map((role, i) => fleet.admit(`h${i + 1}`, role, fleet.hosts[0]));
   fleet.settle();
   return { fleet, hosts: hosts as [RangeHost, RangeHost, RangeHost, RangeHost, ...RangeHost[]] };

@@ -3,6 +3,7 @@
  * otherwise.
  */
 import { blockText, parseBlock } from '../../../proto/ipam/block.ts';
+import { testSeed } from '../../seed.ts';
 import { RangeCluster } from '../../sim/range-cluster.ts';
 import type { RangeClusterOptions, RangeHost } from '../../sim/range-cluster.ts';
 
@@ -14,7 +15,7 @@ export function cluster(
   hosts: number,
   options: Partial<RangeClusterOptions> & { readonly seed?: number } = {},
 ): RangeCluster {
-  const { mayCreate = false, seed = 1 } = options;
+  const { mayCreate = false, seed = testSeed() } = options;
   const made = new RangeCluster(seed, hosts, { subnet: SUBNET, leaseMs: LEASE_MS, ...options });
   made.delayMs = 5;
   for (const host of made.hosts) made.start(host);

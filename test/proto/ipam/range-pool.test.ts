@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { parseBlock, total } from '../../../proto/ipam/block.ts';
+import { testSeed, testSeeds } from '../../seed.ts';
 import { RangeCluster } from '../../sim/range-cluster.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import {
@@ -34,7 +35,7 @@ void t.test(
 );
 
 void t.test('each of 64 hosts on a /16 gets a range without renumbering', (test) => {
-  const made = new RangeCluster(1, 64, { subnet: SUBNET, leaseMs: LEASE_MS });
+  const made = new RangeCluster(testSeed(), 64, { subnet: SUBNET, leaseMs: LEASE_MS });
   made.delayMs = 5;
   for (const host of made.hosts) made.start(host);
   for (const host of made.hosts) made.reportAlive(host);
@@ -262,7 +263,7 @@ function* moveTo(made: RangeCluster, to: RangeHost, address: bigint): Generator<
 }
 
 void t.test('when two separately created pools meet, the later one is discarded', (test) => {
-  const made = new RangeCluster(3, 2, { subnet: SUBNET, leaseMs: LEASE_MS, mayCreate: true });
+  const made = new RangeCluster(testSeed(3), 2, { subnet: SUBNET, leaseMs: LEASE_MS, mayCreate: true });
   const [a, b] = made.hosts as [RangeHost, RangeHost];
   made.partition(({ name }) => Number(name === 'h1'));
   made.start(b);
@@ -280,18 +281,18 @@ void t.test('when two separately created pools meet, the later one is discarded'
 });
 
 void t.test('of hosts that start together with one configuration, exactly one creates the pool', (test) => {
-  for (let seed = 0; seed < 20; seed++) {
+  for (const seed of testSeeds([...Array(20).keys()])) {
     const made = cluster(4, { mayCreate: true, seed });
     for (const host of made.hosts) if (!takeInTime(made, host)) test.fail(`seed ${seed}: ${host.name}`);
     const lineages = new Set(made.hosts.map((host) => host.pool!.view.lineage?.origin));
     if (lineages.size !== 1) test.fail(`seed ${seed}: ${[...lineages].join()}`);
   }
-  test.pass('20 seeds');
+  test.pass('each seed gives one pool');
   test.end();
 });
 
 void t.test('the host that created a network creates its pool, regardless of the order of names', (test) => {
-  const made = new RangeCluster(5, 3, { subnet: SUBNET, leaseMs: LEASE_MS, soleCreator: 'h3' });
+  const made = new RangeCluster(testSeed(5), 3, { subnet: SUBNET, leaseMs: LEASE_MS, soleCreator: 'h3' });
   made.delayMs = 5;
   const [a, b, c] = made.hosts as [RangeHost, RangeHost, RangeHost];
   for (const host of made.hosts) made.start(host);
@@ -338,7 +339,7 @@ void t.test(
 );
 
 void t.test('a pool that is created during a request asks to be flushed at once', (test) => {
-  const made = new RangeCluster(1, 1, { subnet: SUBNET, leaseMs: LEASE_MS, mayCreate: true });
+  const made = new RangeCluster(testSeed(), 1, { subnet: SUBNET, leaseMs: LEASE_MS, mayCreate: true });
   const [host] = made.hosts as [RangeHost];
   made.start(host);
   const pool = host.pool!;

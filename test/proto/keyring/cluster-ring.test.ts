@@ -7,8 +7,8 @@ import type { ClusterKey } from '../../../proto/keyring/cluster-key.ts';
 import { ClusterRing } from '../../../proto/keyring/cluster-ring.ts';
 import type { ClusterView, SavedClusterRing } from '../../../proto/keyring/cluster-ring.ts';
 import { Keyring, RING_MAX } from '../../../proto/memberlist/keyring.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { SecretKey } from '../../../proto/secret-key.ts';
+import { testRng } from '../../seed.ts';
 
 const [BEFORE, AFTER] = ['0'.repeat(48), '1'.repeat(48)];
 
@@ -17,7 +17,7 @@ function keyOf(generation: number, basis = BEFORE): ClusterKey {
 }
 
 function ringOf(saved: Partial<SavedClusterRing>): ClusterRing {
-  const options = { self: 'a', intervalMs: Infinity, rng: new SeededRng(1), sha256 };
+  const options = { self: 'a', intervalMs: Infinity, rng: testRng(), sha256 };
   return new ClusterRing(0, Keyring.empty(), { keys: [], ageMs: 0, adoption: undefined, ...saved }, options);
 }
 

@@ -7,8 +7,9 @@ import type { KeyAction } from '../../../proto/keyring/operation.ts';
 import { GONE_FOR_MS, RecentPrimaries } from '../../../proto/keyring/recent-primaries.ts';
 import { restoreKeyring } from '../../../proto/keyring/saved-ring.ts';
 import { unwrapKey, wrapKey } from '../../../proto/keyring/wrap.ts';
-import { SeededRng, below } from '../../../proto/rng.ts';
+import { below } from '../../../proto/rng.ts';
 import { WireError } from '../../../proto/bytes.ts';
+import { testRng } from '../../seed.ts';
 import { keyOfByte } from './keys.ts';
 
 const CRYPTO = { aead: aesGcm, sha256, hkdf };
@@ -17,7 +18,7 @@ const [A, B, C] = [keyOfByte(1), keyOfByte(2, 16), keyOfByte(3, 24)];
 void t.test(
   'a wrapped key is decrypted only with its wrapping key, and only under its own fingerprint',
   (test) => {
-    const rng = new SeededRng(1);
+    const rng = testRng();
     for (const key of [A, B, C]) {
       const wraps = [wrapKey(CRYPTO, rng, key, keyOfByte(9)), wrapKey(CRYPTO, rng, key, keyOfByte(8))];
       const opened = unwrapKey(CRYPTO, new Keyring([keyOfByte(8)]), key.fingerprint, wraps);
@@ -37,7 +38,7 @@ void t.test(
 );
 
 void t.test('operations round-trip, and every malformed one gives a WireError', (test) => {
-  const rng = new SeededRng(2);
+  const rng = testRng(2);
   const wraps = [wrapKey(CRYPTO, rng, A, B), wrapKey(CRYPTO, rng, A, C)];
   for (const action of ['add', 'use', 'remove'] as const) {
     const operation = {
@@ -87,7 +88,7 @@ void t.test('the plan does not depend on the order of operations, and is bounded
       plan.nextStamp,
     ]);
   };
-  const rng = new SeededRng(3);
+  const rng = testRng(3);
   const expected = planOf(received);
   for (let i = 0; i < 20; i++) {
     const shuffled = [...received, ...received]

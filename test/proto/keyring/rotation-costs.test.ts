@@ -6,7 +6,7 @@ import type { KeyringRecord } from '../../../proto/keyring/key-records.ts';
 import { encodeOperation } from '../../../proto/keyring/operation.ts';
 import { Rotation } from '../../../proto/keyring/rotation.ts';
 import type { KeyringCrypto } from '../../../proto/keyring/wrap.ts';
-import { SeededRng } from '../../../proto/rng.ts';
+import { testRng } from '../../seed.ts';
 import { keyOfByte } from './keys.ts';
 
 const [FILE, REMOVED] = [keyOfByte(1), keyOfByte(2)];
@@ -20,7 +20,7 @@ const rotation = (): Rotation =>
   new Rotation(new Keyring([FILE, REMOVED]), {
     self: 'me',
     intervalMs: Infinity,
-    rng: new SeededRng(1),
+    rng: testRng(),
     crypto,
   });
 

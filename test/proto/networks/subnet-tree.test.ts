@@ -1,10 +1,11 @@
 import t from 'tap';
 import { SubnetTree } from '../../../proto/networks/subnet-tree.ts';
 import { cidrsOverlap } from '../../../proto/prefix.ts';
-import { SeededRng, below } from '../../../proto/rng.ts';
+import { below } from '../../../proto/rng.ts';
+import { testRng } from '../../seed.ts';
 
 void t.test('finds the first overlapping subnet, as a linear search does', (test) => {
-  const rng = new SeededRng(7);
+  const rng = testRng(7);
   const random = (): string => {
     if (below(rng, 4) === 0) return `fd00:${below(rng, 4)}::${below(rng, 3)}/${below(rng, 129)}`;
     return `10.${below(rng, 4)}.${below(rng, 256)}.${below(rng, 256)}/${8 + below(rng, 25)}`;

@@ -3,7 +3,7 @@ import t from 'tap';
 import { plaintextProbe } from '../../../proto/pmtu/messages.ts';
 import { DEFAULT_TIMING } from '../../../proto/pmtu/options.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
-import { SeededRng } from '../../../proto/rng.ts';
+import { testRng, testSeed } from '../../seed.ts';
 import { Crowd } from './crowd.ts';
 
 /** Maximum interruption of a flow. */
@@ -42,7 +42,7 @@ for (const peers of [130, 300, 500]) {
 
 void t.test('all paths narrow at once: all are detected, one after the other', async (sub) => {
   const peers = 300;
-  const crowd = new Crowd({ seed: 4, peers, traffic: TRAFFIC });
+  const crowd = new Crowd({ seed: testSeed(4), peers, traffic: TRAFFIC });
   crowd.run(20_000);
   for (const name of crowd.mtus.keys()) crowd.mtus.set(name, 1_400);
   const took = crowd.run(120_000, () => crowd.areAll(({ mtu }) => mtu <= 1_400));
@@ -55,7 +55,7 @@ void t.test('all paths narrow at once: all are detected, one after the other', a
 
 void t.test('broadcasts alone do not count as traffic, large packets do', async (sub) => {
   const perSecond = (traffic: number): number => {
-    const crowd = new Crowd({ seed: 1, peers: 20, traffic });
+    const crowd = new Crowd({ seed: testSeed(), peers: 20, traffic });
     crowd.run(20_000);
     const { sent } = crowd;
     crowd.run(60_000);
@@ -68,7 +68,7 @@ void t.test('broadcasts alone do not count as traffic, large packets do', async 
 });
 
 void t.test('removed peers return their share of the probes', async (sub) => {
-  const paths = new Paths({ rng: new SeededRng(6), encrypt: () => undefined });
+  const paths = new Paths({ rng: testRng(6), encrypt: () => undefined });
   const peer = (port: number): Parameters<Paths['setPeer']>[2] => ({
     addr: { ip: '198.51.100.1', port },
     linkBytes: 1500,
@@ -95,7 +95,7 @@ void t.test('removed peers return their share of the probes', async (sub) => {
 void t.test(
   'many probes with the forged address of one member do not affect the answers to others',
   async (sub) => {
-    const paths = new Paths({ rng: new SeededRng(7), encrypt: () => undefined });
+    const paths = new Paths({ rng: testRng(7), encrypt: () => undefined });
     const forged = { ip: '198.51.100.1', port: 4789 };
     const honest = { ip: '198.51.100.2', port: 4789 };
     paths.setPeer(0, 'forged', { addr: forged, linkBytes: 1500, isEncrypted: false });

@@ -6,8 +6,8 @@ import { tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.
 import type { PathTransmit } from '../../../proto/pmtu/paths.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
 import { plaintextAnswer } from '../../../proto/pmtu/messages.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { ENCRYPTED_PROBE_BYTES } from '../../../proto/tunnel/probes.ts';
+import { testRng } from '../../seed.ts';
 import { TunnelHost, pskOf } from '../tunnel/host.ts';
 import { Link } from './link.ts';
 
@@ -17,8 +17,8 @@ const A = { ip: '192.0.2.1', port: 4789 };
 const B = { ip: '192.0.2.2', port: 4789 };
 
 function hosts(): { a: TunnelHost; b: TunnelHost } {
-  const a = new TunnelHost({ name: 'a', addr: A, seed: 1 });
-  const b = new TunnelHost({ name: 'b', addr: B, seed: 2 });
+  const a = new TunnelHost({ name: 'a', addr: A, staticByte: 1 });
+  const b = new TunnelHost({ name: 'b', addr: B, staticByte: 2 });
   for (const host of [a, b]) host.tunnels.setPsks(0, [pskOf(9)]);
   a.setPeer(0, b);
   b.setPeer(0, a);
@@ -57,8 +57,8 @@ void t.test('sends nothing without a session; finds the path MTU with one', asyn
 void t.test('refuses probes and answers with any changed bit', async (sub) => {
   const pair = hosts();
   connect(pair);
-  const of = (host: TunnelHost, seed: number): Paths => {
-    const paths = new Paths({ rng: new SeededRng(seed), encrypt: () => host.tunnels });
+  const of = (host: TunnelHost, stream: number): Paths => {
+    const paths = new Paths({ rng: testRng(stream), encrypt: () => host.tunnels });
     const addr = host === pair.a ? B : A;
     paths.setPeer(0, host === pair.a ? 'b' : 'a', { addr, linkBytes: 1500, isEncrypted: true });
     return paths;

@@ -6,6 +6,7 @@ import { Paths, headersOf } from '../../../proto/pmtu/paths.ts';
 import type { PathStatus, PathTransmit, PathsOptions, ProbeEncryption } from '../../../proto/pmtu/paths.ts';
 import { SeededRng } from '../../../proto/rng.ts';
 import type { Address } from '../../../proto/env.ts';
+import { testSeed } from '../../seed.ts';
 import type { Queue } from './queue.ts';
 
 export interface LinkOptions {
@@ -55,7 +56,15 @@ export class Link {
   #nextLookMs = 0;
 
   constructor(options: LinkOptions) {
-    const { seed = 1, mtu, loss = 0, delayMs = 0.5, jitterMs = 0, linkBytes = 1500, seals } = options;
+    const {
+      seed = testSeed(),
+      mtu,
+      loss = 0,
+      delayMs = 0.5,
+      jitterMs = 0,
+      linkBytes = 1500,
+      seals,
+    } = options;
     const [first = '192.0.2.1', second = '192.0.2.2'] = options.addrs ?? [];
     this.addrs = [
       { ip: first, port: 4789 },

@@ -9,9 +9,9 @@ import { DEFAULT_TIMING } from '../../../proto/pmtu/options.ts';
 import { PathSearch } from '../../../proto/pmtu/path-search.ts';
 import { Paths } from '../../../proto/pmtu/paths.ts';
 import { ProbeBudget } from '../../../proto/pmtu/probe-budget.ts';
-import { SeededRng } from '../../../proto/rng.ts';
+import { SeededRng, below } from '../../../proto/rng.ts';
 import { Link } from './link.ts';
-import { testSeed } from '../../seed.ts';
+import { testRng, testSeed } from '../../seed.ts';
 
 const SEED = testSeed(20261130);
 const STEP = 8;
@@ -51,7 +51,7 @@ void t.test('the search handles jumbo frames, IPv6, and an MTU below the base si
 });
 
 void t.test('starts with any interface MTU, in small rounds, and uses all of it', async (sub) => {
-  const rng = new SeededRng(2);
+  const rng = testRng(2);
   const budget = new ProbeBudget(1e6);
   for (let linkBytes = 68; linkBytes <= 2_000; linkBytes++) {
     const search = new PathSearch(0, {
@@ -93,19 +93,21 @@ void t.test('uses the link MTU until the search has a result', async (sub) => {
 
 void t.test('a path that narrows under traffic is detected within two seconds, lossy or not', async (sub) => {
   const worst = { clean: 0, lossy: 0 };
-  for (let seed = 0; seed < 60; seed++) {
-    const isLossy = seed % 2 === 1;
-    const link = new Link({ seed, mtu: 1500, delayMs: seed % 3 === 0 ? 30 : 0.3, jitterMs: 2 });
+  for (let run = 0; run < 60; run++) {
+    const seed = SEED + run;
+    const rng = new SeededRng(seed).fork('path');
+    const isLossy = below(rng, 2) === 1;
+    const link = new Link({ seed, mtu: 1500, delayMs: below(rng, 3) === 0 ? 30 : 0.3, jitterMs: 2 });
     link.loss = isLossy ? 0.1 : 0;
     link.isBusy = true;
-    link.run(4_000 + seed * 37);
+    link.run(4_000 + below(rng, 2_200));
     sub.equal(link.path.mtu, 1500);
-    const mtu = [1450, 1400, 1280, 1200, 1100][seed % 5] ?? 0;
+    const mtu = [1450, 1400, 1280, 1200, 1100][below(rng, 5)] ?? 0;
     link.mtu = mtu;
     const tookMs = link.run(20_000, () => link.path.mtu <= mtu);
     if (isLossy) worst.lossy = Math.max(worst.lossy, tookMs);
     else worst.clean = Math.max(worst.clean, tookMs);
-    sub.ok(link.path.mtu >= Math.min(mtu, 1200) - 100 || link.path.mtu >= 576);
+    sub.ok(link.path.mtu >= 576);
     link.run(8_000);
     sub.ok(link.path.mtu <= mtu && link.path.mtu > mtu - STEP, `${link.path.mtu} of ${mtu} in the end`);
     sub.ok(link.path.blackHoles >= 1);
@@ -200,7 +202,7 @@ void t.test('an idle path shows lasting loss, and forgets past loss before the a
 
 void t.test('loss and a dead path do not lower the MTU', async (sub) => {
   for (const loss of [0.01, 0.05, 0.1, 0.2]) {
-    const link = new Link({ seed: 7, mtu: 1500, delayMs: 10, jitterMs: 5 });
+    const link = new Link({ seed: testSeed(7), mtu: 1500, delayMs: 10, jitterMs: 5 });
     link.isBusy = true;
     link.run(2_000);
     link.loss = loss;
@@ -239,7 +241,7 @@ void t.test('a path that widens again is used again', async (sub) => {
 });
 
 void t.test('a size refused by our own kernel needs no repetition', async (sub) => {
-  const paths = new Paths({ rng: new SeededRng(3), encrypt: () => undefined });
+  const paths = new Paths({ rng: testRng(3), encrypt: () => undefined });
   const addr = { ip: '192.0.2.2', port: 4789 };
   paths.setPeer(0, 'b', { addr, linkBytes: 1500, isEncrypted: false });
   let now = 0;
@@ -297,7 +299,7 @@ void t.test(
     sub.equal(silent.path.mtu, 1500, 'the link is all that is known');
     sub.equal(link.sent.largestAnswer, 16);
 
-    const crowd = new Paths({ rng: new SeededRng(1), encrypt: () => undefined, probesPerSecond: 100 });
+    const crowd = new Paths({ rng: testRng(), encrypt: () => undefined, probesPerSecond: 100 });
     for (let i = 0; i < 500; i++) {
       crowd.setPeer(0, `p${i}`, {
         addr: { ip: `198.51.${i >> 8}.${i & 255}`, port: 1 },
@@ -322,7 +324,7 @@ void t.test(
     const { a, addrs } = link;
     const [, b] = addrs;
     const before = JSON.stringify(link.path);
-    const rng = new SeededRng(5);
+    const rng = testRng(5);
     const say = (bytes: Uint8Array, from = b, length = bytes.length): void => {
       a.handleDatagram(link.now, bytes.subarray(0, 64), length, from);
     };
@@ -399,7 +401,7 @@ void t.test('the search ends correctly after any sequence of path changes', asyn
 
 void t.test('the same seed gives the same trace', async (sub) => {
   const trace = (): string => {
-    const link = new Link({ seed: 9, mtu: 1333, loss: 0.1, delayMs: 3, jitterMs: 4 });
+    const link = new Link({ seed: testSeed(9), mtu: 1333, loss: 0.1, delayMs: 3, jitterMs: 4 });
     link.isBusy = true;
     link.run(20_000);
     return JSON.stringify([link.path, link.sent]);

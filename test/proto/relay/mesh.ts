@@ -1,6 +1,7 @@
 /** Hosts with Routes and links between them that are cut, heal and lose as told; virtual time, one seed. */
 import { Routes } from '../../../proto/relay/routes.ts';
 import { SeededRng } from '../../../proto/rng.ts';
+import { testSeed } from '../../seed.ts';
 
 export interface MeshOptions {
   readonly hosts: number;
@@ -32,7 +33,7 @@ export class Mesh {
   readonly #traffic = new Set<string>();
   #flights: Flight[] = [];
 
-  constructor({ hosts, seed = 1, loss = 0, delayMs = 1 }: MeshOptions) {
+  constructor({ hosts, seed = testSeed(), loss = 0, delayMs = 1 }: MeshOptions) {
     this.rng = new SeededRng(seed);
     this.loss = loss;
     this.#delayMs = delayMs;

@@ -3,6 +3,7 @@ import t from 'tap';
 import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
 import { readRouteProbe, wrapForRelay, writeRouteProbe } from '../../../proto/relay/messages.ts';
 import { plaintextProbe } from '../../../proto/pmtu/messages.ts';
+import { testSeeds } from '../../seed.ts';
 import { Mesh } from './mesh.ts';
 
 /** From a cut to traffic through a relay at most. */
@@ -141,7 +142,7 @@ for (const loss of [0, 0.05]) {
   void t.test(
     `eight hosts find every possible route through random partitions at ${loss * 100} % loss`,
     async (sub) => {
-      for (let seed = 1; seed <= 12; seed++) {
+      for (const seed of testSeeds(Array.from({ length: 12 }, (_, i) => i + 1))) {
         const mesh = new Mesh({ hosts: 8, seed, loss });
         const { rng, names } = mesh;
         const pick = (): string => names[rng.u32() % names.length]!;

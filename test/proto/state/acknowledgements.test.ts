@@ -5,6 +5,7 @@
 import t from 'tap';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KIND } from '../../../proto/state/wire/messages.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from './cluster.ts';
 
 const VNI = 4_096;
@@ -23,7 +24,7 @@ function counting(cluster: Cluster): (ms: number) => Record<'update' | 'heads' |
 }
 
 function trio(): Cluster {
-  const cluster = new Cluster(3);
+  const cluster = new Cluster(testSeed(3));
   for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
   cluster.meet();
   cluster.run(60_000);

@@ -1,7 +1,6 @@
 /** Limits that keep a State small under any load. */
 import t from 'tap';
 import { Lag } from '../../../proto/lag.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { decodeRoots } from '../../../proto/state/wire/digest.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { signBlock } from '../../../proto/state/records/block.ts';
@@ -20,6 +19,7 @@ import { State } from '../../../proto/state/replica/state.ts';
 import { encodeEndpoint } from '../../../proto/state/values/endpoint.ts';
 import { encodeInterest, interestKey } from '../../../proto/state/values/interest.ts';
 import { macKey } from '../../../proto/state/values/mac.ts';
+import { testRng } from '../../seed.ts';
 import { fakeSigner, fakeVerifier } from './fake-identity.ts';
 
 const WALL_MS = 1_700_000_000_000;
@@ -35,7 +35,7 @@ function host(
   verifier = fakeVerifier,
 ): State {
   const deps = {
-    rng: new SeededRng(1),
+    rng: testRng(),
     lag: new Lag(),
     wall: () => WALL_MS,
     signer: fakeSigner(node),

@@ -150,7 +150,7 @@ void t.test("replicas converge to the owners' records despite network faults", a
 });
 
 void t.test('deleted records never become visible again', async (test) => {
-  const cluster = new Cluster(5);
+  const cluster = new Cluster(testSeed(5));
   Object.assign(cluster.faults, { loss: 0.3, duplicate: 0.3, latencyMs: 5, jitterMs: 500 });
   for (const name of NAMES) cluster.start(name, [VNI]);
   cluster.meet();

@@ -7,6 +7,7 @@ import { encodeEndpoint } from '../../../proto/state/values/endpoint.ts';
 import { macKey, macKeyHex } from '../../../proto/state/values/mac.ts';
 import { TABLE_LEAVE } from '../../../proto/state/records/record.ts';
 import { recordsOf } from '../../../proto/state/records/block.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from './cluster.ts';
 
 const VNI = 4096;
@@ -17,7 +18,7 @@ const owners = (state: State): string[] =>
 
 /** Three hosts that know each other, and a MAC on a. */
 function three(): Cluster {
-  const cluster = new Cluster(1);
+  const cluster = new Cluster(testSeed());
   cluster.pushPullMs = 3_000;
   for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
   cluster.meet();

@@ -3,11 +3,12 @@ import t from 'tap';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { interestKey } from '../../../proto/state/values/interest.ts';
 import { KIND } from '../../../proto/state/wire/messages.ts';
+import { testSeed } from '../../seed.ts';
 import { makeLate } from '../late-host.ts';
 import { Cluster } from './cluster.ts';
 
 function formed(size: number): Cluster {
-  const cluster = new Cluster(1, { settleMs: 0, syncIntervalMs: 1e9 });
+  const cluster = new Cluster(testSeed(), { settleMs: 0, syncIntervalMs: 1e9 });
   cluster.pushPullMs = Infinity;
   for (let i = 0; i < size; i++) cluster.start(`h${i}`);
   cluster.meet();

@@ -3,7 +3,6 @@
  * between them. Nothing is lost, and only deadlines take time.
  */
 import { Lag } from '../../../proto/lag.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { SYNC_FLAG, decodeMessage, encodeUpdate } from '../../../proto/state/wire/messages.ts';
 import type { Message, Update } from '../../../proto/state/wire/messages.ts';
@@ -16,6 +15,7 @@ import { recordId } from '../../../proto/state/records/record.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { interestKey } from '../../../proto/state/values/interest.ts';
 import { macKey, macKeyHex } from '../../../proto/state/values/mac.ts';
+import { testRng } from '../../seed.ts';
 import { fakeSigner, fakeVerifier } from './fake-identity.ts';
 
 export const VNI = 7;
@@ -34,7 +34,7 @@ export class Replicas {
     for (const [i, name] of names.entries()) {
       const options = { node: name, epoch: BigInt(WALL_MS), rateBytes: 1e9, burstBytes: 1e9 };
       const parts = makeParts(withDefaults(options), {
-        rng: new SeededRng(i),
+        rng: testRng(i),
         lag: new Lag(),
         wall: () => WALL_MS + this.now,
         signer: fakeSigner(name),

@@ -1,12 +1,12 @@
 /** How many signature checks very many revocations of one host cause on others. */
 import t from 'tap';
 import { Lag } from '../../../proto/lag.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { revocationKey, signRevocation } from '../../../proto/state/trust/revocation.ts';
 import type { Verifier } from '../../../proto/signing.ts';
 import { State } from '../../../proto/state/replica/state.ts';
+import { testRng } from '../../seed.ts';
 import { fakeSigner, fakeVerifier } from './fake-identity.ts';
 
 const WALL_MS = 1_700_000_000_000;
@@ -26,7 +26,7 @@ function counted(node: string, peers: readonly string[]): { state: State; looks:
     },
   };
   const deps = {
-    rng: new SeededRng(1),
+    rng: testRng(),
     lag: new Lag(),
     wall: () => WALL_MS,
     signer: fakeSigner(node),

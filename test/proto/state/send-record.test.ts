@@ -1,10 +1,10 @@
 /** In a cluster that spreads updates by gossip, a host can send one record directly to a peer. */
 import t from 'tap';
 import { Lag } from '../../../proto/lag.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { State } from '../../../proto/state/replica/state.ts';
 import { MEDIUM_MAX } from '../../../proto/state/sending/targets.ts';
+import { testRng } from '../../seed.ts';
 import { cheapIdentity } from '../../sim/cheap-identity.ts';
 
 const NAMES = Array.from({ length: MEDIUM_MAX + 1 }, (_, i) => `h${i}`);
@@ -12,7 +12,7 @@ const NAMES = Array.from({ length: MEDIUM_MAX + 1 }, (_, i) => `h${i}`);
 function start(node: string): State {
   const state = new State(
     { node, epoch: 1n },
-    { ...cheapIdentity(node), rng: new SeededRng(1), lag: new Lag(), wall: () => 1_000 },
+    { ...cheapIdentity(node), rng: testRng(), lag: new Lag(), wall: () => 1_000 },
   );
   for (const name of NAMES) if (name !== node) state.handleMemberAlive(0, name, 1n);
   return state;

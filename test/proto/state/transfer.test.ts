@@ -11,6 +11,7 @@ import {
 import { Outbox, URGENCY } from '../../../proto/state/sending/outbox.ts';
 import { encodeEndpoint } from '../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../proto/state/values/mac.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from './cluster.ts';
 import { fakeSigner } from './fake-identity.ts';
 
@@ -29,7 +30,7 @@ const agree = (cluster: Cluster): boolean =>
 void t.test(
   'a joiner gets 20,000 records at the given rate, while the owner goes on writing',
   async (test) => {
-    const cluster = new Cluster(1, { rateBytes: 200_000, burstBytes: 50_000 });
+    const cluster = new Cluster(testSeed(), { rateBytes: 200_000, burstBytes: 50_000 });
     for (const name of ['a', 'b']) cluster.start(name, [VNI]);
     for (let m = 1; m <= 20_000; m++) put(cluster, 'a', m);
     cluster.meet();
@@ -54,7 +55,7 @@ void t.test(
 );
 
 void t.test('when many hosts join at once, some get BUSY and all get the records', async (test) => {
-  const cluster = new Cluster(2, { rateBytes: 100_000, burstBytes: 20_000 });
+  const cluster = new Cluster(testSeed(2), { rateBytes: 100_000, burstBytes: 20_000 });
   for (const name of ['a', 'b']) cluster.start(name, [VNI]);
   cluster.meet();
   for (let m = 1; m <= 3_000; m++) put(cluster, 'a', m);
@@ -73,7 +74,7 @@ void t.test('when many hosts join at once, some get BUSY and all get the records
 void t.test(
   'withheld records are detected by the signed digest and requested from the owner',
   async (test) => {
-    const cluster = new Cluster(3);
+    const cluster = new Cluster(testSeed(3));
     for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
     cluster.meet();
     put(cluster, 'a', 1);
@@ -101,7 +102,7 @@ void t.test(
 );
 
 void t.test('only a snapshot signed by the owner deletes records', async (test) => {
-  const cluster = new Cluster(3);
+  const cluster = new Cluster(testSeed(3));
   for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
   cluster.meet();
   for (let mac = 1; mac <= 3; mac++) put(cluster, 'a', mac);
@@ -122,7 +123,7 @@ void t.test('only a snapshot signed by the owner deletes records', async (test) 
 });
 
 void t.test('a log that is rewritten continuously keeps few blocks', async (test) => {
-  const cluster = new Cluster(4);
+  const cluster = new Cluster(testSeed(4));
   for (const name of ['a', 'b']) cluster.start(name, [VNI]);
   cluster.meet();
   for (let mac = 1; mac <= 500; mac++) put(cluster, 'a', mac);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { SeededRng } from '../../../proto/rng.ts';
 import { MemberTable, ProbeOrder } from '../../../proto/swim/member-table.ts';
 import type { OwnPeer, Peer } from '../../../proto/swim/peer.ts';
+import { testRng } from '../../seed.ts';
 
 const addrOf = (i: number): { ip: string; port: number } => ({ ip: `10.0.0.${i}`, port: 7946 });
 const peer = (name: string, i: number): OwnPeer => ({
@@ -24,7 +24,7 @@ const known = (table: MemberTable, name: string): Peer => {
 };
 
 void t.test('members are found by name and address after adding, moving and reaping', (test) => {
-  const table = new MemberTable(new SeededRng(1));
+  const table = new MemberTable(testRng());
   for (const i of [1, 2, 3]) table.add(peer(`n${i}`, i));
   table.add(peer('n9', 9));
   test.equal(table.size, 4);
@@ -49,7 +49,7 @@ void t.test('members are found by name and address after adding, moving and reap
 void t.test(
   'a round visits each member once, including new ones, and each round has its own order',
   (test) => {
-    const order = new ProbeOrder(new SeededRng(3));
+    const order = new ProbeOrder(testRng(3));
     const round = (sizeAt: (step: number) => number): number[] => {
       const places: number[] = [];
       for (
@@ -79,7 +79,7 @@ void t.test(
 );
 
 void t.test('every member comes first equally often', (test) => {
-  const order = new ProbeOrder(new SeededRng(4));
+  const order = new ProbeOrder(testRng(4));
   const firsts = new Map<number, number>();
   for (let i = 0; i < 10_000; i++) {
     order.next(10);

@@ -2,11 +2,11 @@ import t from 'tap';
 import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
 import { Lag } from '../../../proto/lag.ts';
-import { SeededRng } from '../../../proto/rng.ts';
 import { random } from '../../../proto/tunnel/crypto.ts';
 import { DataPathEcho, ECHO_BYTES, ECHO_TYPE, isEcho } from '../../../proto/tunnel/echo.ts';
 import type { EchoState } from '../../../proto/tunnel/echo.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import { testRng } from '../../seed.ts';
 import { pskOf } from './host.ts';
 
 /** Two hosts and the network between them: which of the four directions is blocked, and the latency. */
@@ -38,7 +38,7 @@ class Pair {
       const echo = new DataPathEcho({
         crypto: tunnelCrypto,
         lag: new Lag(),
-        rng: new SeededRng(i + 1),
+        rng: testRng(i + 1),
         wall,
       });
       echo.setKeys(psks[i]!, psks[i]!.length === 0);
@@ -121,11 +121,13 @@ void t.test('a silent port is not reported while a host is starting', async (tes
 void t.test('the echo exchanges of two hosts become simultaneous', async (test) => {
   const pair = new Pair();
   pair.run(20_000);
-  const apartMs = Array.from({ length: 20 }, () => {
-    pair.run(3_001);
+  const apartAfter = (ms: number): number => {
+    pair.run(ms);
     const [a, b] = pair.echoes.map((echo) => echo.status(pair.now)[0]!.receivedMs!);
     return Math.abs(a! - b!);
-  });
+  };
+  // One of two readings may fall between the arrivals at the two hosts.
+  const apartMs = Array.from({ length: 20 }, () => Math.min(apartAfter(3_001), apartAfter(2 * DELAY_MS)));
   test.ok(Math.max(...apartMs) <= DELAY_MS, apartMs.join());
 });
 
@@ -156,7 +158,7 @@ void t.test('a firewall that passes only replies is recognised by the host behin
 
 void t.test('loss does not count as a blocked port', async (t) => {
   const pair = new Pair();
-  const rng = new SeededRng(9);
+  const rng = testRng(9);
   pair.net.passes = () => rng.float() > 0.1;
   let shut = 0;
   for (let i = 0; i < 600; i++) {
@@ -196,7 +198,7 @@ void t.test('datagrams from port 0 are not answered', async (t) => {
   const asker = new DataPathEcho({
     crypto: tunnelCrypto,
     lag: new Lag(),
-    rng: new SeededRng(5),
+    rng: testRng(5),
     wall: () => WALL,
   });
   asker.setPeers(0, new Map([['h0', { addr: pair.addrs[0]!, keyed: false }]]));
@@ -218,7 +220,7 @@ void t.test('any input is counted, never amplified, and answered up to a rate', 
   const pair = new Pair();
   const echo = pair.echoes[0]!;
   const from = { ip: '10.0.0.2', port: 1 };
-  const rng = new SeededRng(3);
+  const rng = testRng(3);
   for (let i = 0; i < 10_000; i++) {
     const bytes = random(rng, i % 64);
     if (bytes.length > 0) bytes[0] = 16 + (i & 1);
@@ -373,7 +375,7 @@ void t.test('a silent port is reported later if the peer or this host is slow', 
     const lag = new Lag();
     const echo = new DataPathEcho({
       crypto: tunnelCrypto,
-      rng: new SeededRng(1),
+      rng: testRng(),
       wall: () => WALL,
       lag,
       pingByGossip: (_peer, _waitMs, onAnswer) => void (isPeerAwake && onAnswer(now)),
@@ -403,7 +405,7 @@ function blamed(
   lag.members = peers + 1;
   const echo = new DataPathEcho({
     crypto: tunnelCrypto,
-    rng: new SeededRng(1),
+    rng: testRng(),
     wall: () => WALL,
     lag,
     pingByGossip: (peer, _waitMs, onAnswer) => void (answersGossip(peer, now) && onAnswer(now)),
@@ -459,7 +461,7 @@ void t.test(
     const echo = new DataPathEcho({
       lag,
       crypto: tunnelCrypto,
-      rng: new SeededRng(1),
+      rng: testRng(),
       wall: () => WALL,
       pingByGossip: (peer, _waitMs, onAnswer) =>
         void ((peer !== '10.1.0.0' || now > 10_000) && onAnswer(now)),

@@ -2,12 +2,13 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { tunnelCrypto, tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
-import { SeededRng } from '../../../proto/rng.ts';
+import type { SeededRng } from '../../../proto/rng.ts';
 import { CookieMaker } from '../../../proto/tunnel/cookie.ts';
 import { concat, random } from '../../../proto/tunnel/crypto.ts';
 import { INITIATION_BYTES, TYPE, initiationHeader } from '../../../proto/tunnel/messages.ts';
 import { DEFAULT_TIMING } from '../../../proto/tunnel/options.ts';
 import { macKeysOf, macOf } from '../../../proto/tunnel/psk.ts';
+import { testRng, testSeed } from '../../seed.ts';
 import { TunnelHost, agree, pskOf } from './host.ts';
 
 /** A hundred thousand initiations of every kind in a second, against one host with one working session. */
@@ -18,8 +19,8 @@ const PSK = pskOf(9);
 const ADDR_B: Address = { ip: '10.0.0.2', port: 4789 };
 
 function victim(): { a: TunnelHost; b: TunnelHost } {
-  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: 4789 }, seed: 1 });
-  const b = new TunnelHost({ name: 'b', addr: ADDR_B, seed: 2 });
+  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: 4789 }, staticByte: 1 });
+  const b = new TunnelHost({ name: 'b', addr: ADDR_B, staticByte: 2 });
   for (const host of [a, b]) host.tunnels.setPsks(0, [PSK]);
   a.setPeer(0, b);
   b.setPeer(0, a);
@@ -59,7 +60,7 @@ const portOf = (i: number): number => 1 + (i % 0xffff);
 void t.test('without the cluster key no sender causes a Diffie-Hellman computation or an answer', (test) => {
   const { a, b } = victim();
   test.ok(agree(a, b));
-  const rng = new SeededRng(1);
+  const rng = testRng();
   const message = new Uint8Array(INITIATION_BYTES);
   const next = (i: number): Uint8Array => {
     message.set(random(rng, message.length));
@@ -82,7 +83,7 @@ void t.test(
   'with the cluster key: Diffie-Hellman computations and cookies are limited, and a host with a proven address succeeds',
   (test) => {
     const { a, b } = victim();
-    const rng = new SeededRng(2);
+    const rng = testRng(2);
     const macKey = macKeysOf(tunnelCrypto, PSK, a.staticKeys.publicKey).mac1.reveal();
     const before = a.count('dh');
     const sent = flood(a, asPeer, () => forged(rng, macKey));
@@ -101,7 +102,7 @@ void t.test(
     const again = new TunnelHost({
       name: 'b',
       addr: ADDR_B,
-      seed: 3,
+      seed: testSeed(0) + 3,
       staticByte: 2,
       wallMs: 1_800_000_100_000,
     });
@@ -123,8 +124,8 @@ void t.test(
 );
 
 void t.test('a cookie that arrives after the handshake has started again leads to an initiation', (test) => {
-  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: 4789 }, seed: 1 });
-  const b = new TunnelHost({ name: 'b', addr: ADDR_B, seed: 2 });
+  const a = new TunnelHost({ name: 'a', addr: { ip: '10.0.0.1', port: 4789 }, staticByte: 1 });
+  const b = new TunnelHost({ name: 'b', addr: ADDR_B, staticByte: 2 });
   // A host has two cluster keys during a rotation.
   for (const host of [a, b]) host.tunnels.setPsks(0, [PSK, pskOf(10)]);
   a.setPeer(0, b);
@@ -132,7 +133,7 @@ void t.test('a cookie that arrives after the handshake has started again leads t
   a.tunnels.handleDeadline(100);
   const initiation = a.poll()[0]!.bytes;
   const macKeys = macKeysOf(tunnelCrypto, PSK, b.staticKeys.publicKey);
-  const cookie = new CookieMaker(tunnelCrypto, new SeededRng(1)).reply(100, macKeys, initiation, a.addr);
+  const cookie = new CookieMaker(tunnelCrypto, testRng()).reply(100, macKeys, initiation, a.addr);
 
   a.tunnels.renew(100, 'b');
   a.handle(100, cookie, ADDR_B);
@@ -146,7 +147,7 @@ void t.test('a cookie that arrives after the handshake has started again leads t
 
 void t.test('initiations from port 0 get neither an answer nor a cookie', (test) => {
   const { a } = victim();
-  const rng = new SeededRng(7);
+  const rng = testRng(7);
   const macKey = macKeysOf(tunnelCrypto, PSK, a.staticKeys.publicKey).mac1.reveal();
   const sent = flood(
     a,
@@ -163,7 +164,7 @@ void t.test('a replayed initiation is answered once, then costs a lookup', (test
   const recorded = new TunnelHost({
     name: 'b',
     addr: ADDR_B,
-    seed: 4,
+    seed: testSeed(0) + 4,
     staticByte: 2,
     wallMs: 1_800_000_100_000,
   });
@@ -182,7 +183,7 @@ void t.test('a replayed initiation is answered once, then costs a lookup', (test
 
 void t.test('forged responses, cookies and keepalives cost only an index lookup', (test) => {
   const { a, b } = victim();
-  const rng = new SeededRng(5);
+  const rng = testRng(5);
   const before = a.count('dh');
   for (const [type, size] of [
     [TYPE.response, 80],

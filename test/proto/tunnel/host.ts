@@ -8,6 +8,7 @@ import { TYPE, indexOf, encryptedAad } from '../../../proto/tunnel/messages.ts';
 import type { TunnelTiming } from '../../../proto/tunnel/options.ts';
 import { tunnelPsk } from '../../../proto/tunnel/psk.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import { testSeed } from '../../seed.ts';
 import { ReplayWindow } from './replay-window.ts';
 import { Tunnels } from '../../../proto/tunnel/tunnels.ts';
 import { SeededRng } from '../../../proto/rng.ts';
@@ -18,7 +19,8 @@ import { SeededRng } from '../../../proto/rng.ts';
 export interface HostOptions {
   readonly name: string;
   readonly addr: Address;
-  readonly seed: number;
+  /** The default follows the test's seed, and differs between hosts with different keys. */
+  readonly seed?: number;
   readonly nowMs?: number;
   /** Its wall clock at nowMs. */
   readonly wallMs?: number;
@@ -65,15 +67,15 @@ export class TunnelHost {
     wallMs = WALL_MS,
     timing,
     crypto,
-    staticByte,
+    staticByte = seed ?? 1,
     lag,
     isStandby = false,
     isStarting,
   }: HostOptions) {
     this.name = name;
     this.addr = addr;
-    this.staticKeys = staticKeysOf(staticByte ?? seed);
-    const rng = new SeededRng(seed).fork(name);
+    this.staticKeys = staticKeysOf(staticByte);
+    const rng = new SeededRng(seed ?? testSeed(0) + staticByte).fork(name);
     this.tunnels = new Tunnels({
       crypto: crypto ?? tunnelCrypto,
       rng,

@@ -9,6 +9,7 @@ import { isSameAddress } from '../../../proto/swim/peer.ts';
 import { FloodGate } from '../../../proto/tunnel/flood-gate.ts';
 import { TYPE } from '../../../proto/tunnel/messages.ts';
 import { TunnelHost, agree, pskOf } from './host.ts';
+import { testSeed } from '../../seed.ts';
 
 await tunnelCryptoReady;
 
@@ -38,7 +39,7 @@ class RouterLine {
 
   constructor({ homeKey = 1, serverKey = 2, keepsMapping = true } = {}) {
     this.#serverKey = serverKey;
-    this.home = new TunnelHost({ name: 'home', addr: STAND_IN, seed: homeKey });
+    this.home = new TunnelHost({ name: 'home', addr: STAND_IN, staticByte: homeKey });
     this.startServer();
     this.home.tunnels.setPsks(0, [pskOf(9)]);
     this.setKeepsMapping(keepsMapping);
@@ -51,7 +52,12 @@ class RouterLine {
 
   restartHome(clockErrorMs: number): void {
     const staticByte = this.home.staticKeys.secretKey[0]!;
-    this.home = new TunnelHost({ name: 'home', addr: STAND_IN, seed: this.now + 8, staticByte });
+    this.home = new TunnelHost({
+      name: 'home',
+      addr: STAND_IN,
+      seed: testSeed(0) + this.now + 8,
+      staticByte,
+    });
     this.home.clockErrorMs = clockErrorMs;
     this.home.tunnels.setPsks(this.now, [pskOf(9)]);
     this.setKeepsMapping(true);
@@ -63,7 +69,7 @@ class RouterLine {
     this.server = new TunnelHost({
       name: 'server',
       addr: SERVER,
-      seed: now + 7,
+      seed: testSeed(0) + now + 7,
       staticByte: this.#serverKey,
       ...clock,
     });
@@ -196,7 +202,7 @@ void t.test('the mapping of a peer that was removed is not reported', async (t) 
 
 void t.test('a peer without a stand-in is still accepted only at its address', async (t) => {
   const line = new RouterLine();
-  const other = new TunnelHost({ name: 'other', addr: { ip: '127.200.0.2', port: 4789 }, seed: 3 });
+  const other = new TunnelHost({ name: 'other', addr: { ip: '127.200.0.2', port: 4789 }, staticByte: 3 });
   line.server.setPeer(0, other);
   line.server.setPeer(0, line.home, MAPPING);
   line.run(2_000);
@@ -237,7 +243,7 @@ void t.test(
     for (let i = 10; i < 20; i++)
       line.home.setPeer(
         line.now,
-        new TunnelHost({ name: `h${i}`, addr: { ip: `10.0.0.${i}`, port: 4789 }, seed: i }),
+        new TunnelHost({ name: `h${i}`, addr: { ip: `10.0.0.${i}`, port: 4789 }, staticByte: i }),
       );
     line.run(40_000);
     line.setKeepsMapping(true);

@@ -1,6 +1,7 @@
 /** The sessions of a host whose previous run still forwards. */
 import t from 'tap';
 import { tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
+import { testSeeds } from '../../seed.ts';
 import { TunnelHost, agree, pskOf } from './host.ts';
 
 await tunnelCryptoReady;
@@ -74,7 +75,7 @@ void t.test('a peer keeps the session of the previous run until the next one is 
 });
 
 void t.test('of two hosts in standby, either can make both use their prepared session', async (test) => {
-  for (let seed = 1; seed <= 8; seed++)
+  for (const seed of testSeeds([1, 2, 3, 4, 5, 6, 7, 8]))
     for (const first of [0, 1] as const) {
       const pair = new Pair(seed);
       pair.restart(0);

@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import t from 'tap';
+import { testSeed } from '../../seed.ts';
 import type { Test } from 'tap';
 import { tunnelCryptoReady } from '../../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Address } from '../../../proto/env.ts';
@@ -24,8 +25,8 @@ class Line {
   readonly seen: { readonly from: TunnelHost; readonly bytes: Uint8Array }[] = [];
 
   constructor(timing: Partial<TunnelTiming> = {}) {
-    this.a = new TunnelHost({ name: 'a', addr: ADDR_A, seed: 1, timing });
-    this.b = new TunnelHost({ name: 'b', addr: ADDR_B, seed: 2, timing });
+    this.a = new TunnelHost({ name: 'a', addr: ADDR_A, staticByte: 1, timing });
+    this.b = new TunnelHost({ name: 'b', addr: ADDR_B, staticByte: 2, timing });
     this.a.tunnels.setPsks(0, [pskOf(9)]);
     this.b.tunnels.setPsks(0, [pskOf(9)]);
     this.b.setPeer(0, this.a);
@@ -255,7 +256,7 @@ void t.test('a copy of a host at another address has separate sessions', (test) 
   const copy = new TunnelHost({
     name: 'copy',
     addr: { ip: '10.0.0.3', port: 4789 },
-    seed: 9,
+    seed: testSeed(0) + 9,
     staticByte: 2,
   });
   test.same(copy.staticKeys.publicKey, line.b.staticKeys.publicKey);
@@ -293,7 +294,7 @@ void t.test('an invalid static key is reported, and retried like a dead peer', (
 
 void t.test('unknown peers and wrong addresses get no answer; both sides show the reason', (test) => {
   const line = new Line();
-  const stranger = new TunnelHost({ name: 's', addr: ADDR_B, seed: 3 });
+  const stranger = new TunnelHost({ name: 's', addr: ADDR_B, staticByte: 3 });
   stranger.tunnels.setPsks(0, [pskOf(9)]);
   stranger.setPeer(0, line.a);
   stranger.tunnels.handleDeadline(50);
@@ -304,7 +305,7 @@ void t.test('unknown peers and wrong addresses get no answer; both sides show th
   line.a.handle(60, message!.bytes, { ip: '10.7.7.7', port: 4789 });
   test.equal(line.a.count('drop:unknown-source'), 1);
 
-  const third = new TunnelHost({ name: 't', addr: { ip: '10.0.0.3', port: 4789 }, seed: 4 });
+  const third = new TunnelHost({ name: 't', addr: { ip: '10.0.0.3', port: 4789 }, staticByte: 4 });
   line.a.setPeer(60, third);
   line.b.tunnels.handleDeadline(50);
   const initiation = line.b.poll().find(({ bytes }) => bytes[0] === 1)!;

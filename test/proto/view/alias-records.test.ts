@@ -7,6 +7,7 @@ import { decodeEndpoint, encodeEndpoint, fittingAliases } from '../../../proto/s
 import { macKey, macKeyHex } from '../../../proto/state/values/mac.ts';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from '../state/cluster.ts';
 import { FakeSource } from './fake-source.ts';
 
@@ -19,7 +20,7 @@ const sites = (count: number): string[] =>
 const LONGEST = sites(ALIASES_MAX).map((site) => site.padStart(253, 'subdomain.'));
 
 void t.test('all aliases reach another host, and are removed with their endpoint', async (test) => {
-  const cluster = new Cluster(3);
+  const cluster = new Cluster(testSeed(3));
   const owner = 'a'.repeat(255);
   const [writer, reader] = [cluster.start(owner, [VNI]), cluster.start('b', [VNI])];
   const view = new ForwardingView({ self: 'b', maxPayload: 1_450 }, reader);

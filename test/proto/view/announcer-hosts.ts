@@ -6,6 +6,7 @@ import type { CheckEvent } from '../../../proto/view/address-checks.ts';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { IpOwner } from '../../../proto/view/ip-owner.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from '../state/cluster.ts';
 
 export const VNI = 4096;
@@ -15,7 +16,7 @@ const NETWORK = { network: 0, vni: VNI, suppress: true, encrypted: false };
 
 /** Changes are passed on as in the agent. */
 export class Hosts {
-  readonly cluster = new Cluster(3);
+  readonly cluster = new Cluster(testSeed(3));
   readonly announcers = new Map<string, EndpointAnnouncer>();
   readonly cuts: string[] = [];
   readonly views = new Map<string, ForwardingView>();

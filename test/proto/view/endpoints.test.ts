@@ -1,6 +1,7 @@
 import t from 'tap';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
 import { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { testSeed } from '../../seed.ts';
 import { Cluster } from '../state/cluster.ts';
 import { Hosts, MAC, VNI, WALL_MS } from './announcer-hosts.ts';
 
@@ -215,7 +216,7 @@ void t.test(
 );
 
 void t.test('errors beyond the limits are counted', async (test) => {
-  const cluster = new Cluster(1, { recordsPerLog: 2 });
+  const cluster = new Cluster(testSeed(), { recordsPerLog: 2 });
   const state = cluster.start('a', [VNI]);
   const view = new ForwardingView({ self: 'a', maxPayload: 1_450 }, state);
   const a = new EndpointAnnouncer({ self: 'a', wall: () => 1, view }, state);

@@ -1,9 +1,10 @@
 /** Many MACs that claim one IP: which one wins, and at what cost. */
 import t from 'tap';
-import { SeededRng, below } from '../../../proto/rng.ts';
+import { below } from '../../../proto/rng.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { NetworkTable } from '../../../proto/view/network-table.ts';
 import type { RowChange } from '../../../proto/view/rows.ts';
+import { testRng } from '../../seed.ts';
 
 const IP = '10.0.0.1';
 const OWN = { network: 0, vni: 7, suppress: true, encrypted: false };
@@ -35,7 +36,7 @@ const claim = (sinceMs: number, isAssigned = false, held = false, owner = 'a'): 
 });
 
 void t.test('the best claim wins after any changes', async (test) => {
-  const rng = new SeededRng(1);
+  const rng = testRng();
   const { table, answer } = tableOf();
   const claims = new Map<number, Winner>();
   const best = (): number | undefined => {

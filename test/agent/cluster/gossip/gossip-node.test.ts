@@ -2,19 +2,19 @@ import { createSocket } from 'node:dgram';
 import t from 'tap';
 import { GossipNode } from '../../../../agent/cluster/gossip/gossip-node.ts';
 import { Lag } from '../../../../proto/lag.ts';
-import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import type { StateChange } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey, interestKeyHex } from '../../../../proto/state/values/interest.ts';
 import { encodeMeta, isOverlaydMeta } from '../../../../proto/swim/meta.ts';
 import { Swim } from '../../../../proto/swim/swim.ts';
+import { testRng } from '../../../seed.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { fakeSigner, fakeVerifier } from '../../../proto/state/fake-identity.ts';
 
 /** Real sockets, each node on an address of its own in the loopback range. */
 async function openNode(name: string, ip: string, port: number): Promise<GossipNode> {
-  const rng = new SeededRng(port);
+  const rng = testRng(port);
   const lag = new Lag();
   const state = new State(
     { node: name, epoch: 1n },

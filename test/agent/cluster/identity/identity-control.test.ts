@@ -12,6 +12,7 @@ import { encodeNotice } from '../../../../proto/state/wire/messages.ts';
 import { signRevocation } from '../../../../proto/state/trust/revocation.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { encodeVtep, vtepKey } from '../../../../proto/state/values/vtep.ts';
+import { testSeed } from '../../../seed.ts';
 import { Cluster } from '../../../proto/state/cluster.ts';
 import { fakeSigner } from '../../../proto/state/fake-identity.ts';
 import { recordingLog } from '../../recording-log.ts';
@@ -20,7 +21,7 @@ const keyHexOf = (name: string): string => toHex(fakeSigner(name).publicKey);
 
 /** Hosts a, b and c that know each other, with the control of a's keys. */
 function hosts(directory: string): { cluster: Cluster; control: IdentityControl } {
-  const cluster = new Cluster(1);
+  const cluster = new Cluster(testSeed());
   for (const name of ['a', 'b', 'c']) {
     const addr = { ip: '192.0.2.7', port: 4789 };
     cluster.start(name).put(cluster.now, 0, TABLE.vtep, vtepKey(name), encodeVtep(addr));

@@ -10,13 +10,13 @@ import type {
   TableChange,
 } from '../../../../agent/datapath/dataplane/dataplane.ts';
 import { Lag } from '../../../../proto/lag.ts';
-import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
 import { ENDPOINT_FLOATING, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { encodeInterest, interestKey } from '../../../../proto/state/values/interest.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../../../proto/state/values/vtep.ts';
+import { testRng } from '../../../seed.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { fakeSigner, fakeVerifier } from '../../../proto/state/fake-identity.ts';
 
@@ -60,11 +60,11 @@ class FakeDataplane {
 
 /** Two states that hear each other at once and without loss, and the reconciler of the first. */
 function pair(t: Test) {
-  const make = (node: string, seed: number): State =>
+  const make = (node: string, stream: number): State =>
     new State(
       { node, epoch: 1n },
       {
-        rng: new SeededRng(seed),
+        rng: testRng(stream),
         lag: new Lag(),
         wall: () => 1_000,
         signer: fakeSigner(node),

@@ -4,6 +4,7 @@ import tap from 'tap';
 import { RangeFile } from '../../../../agent/overlay/ipam/range-file.ts';
 import { createLog } from '../../../../agent/platform/base/log.ts';
 import { parseBlock } from '../../../../proto/ipam/block.ts';
+import { testSeed } from '../../../seed.ts';
 import { RangeCluster } from '../../../sim/range-cluster.ts';
 import { RangeFleet } from '../../../sim/range-fleet.ts';
 
@@ -11,7 +12,7 @@ const subnet = parseBlock('10.42.0.0/16')!.block;
 const log = createLog({ level: 'error', format: 'json' }, { write: () => undefined });
 
 void tap.test('what a host holds comes back as it was; a damaged file is put aside', (t) => {
-  const made = new RangeCluster(1, 2, { subnet, leaseMs: 86_400_000 });
+  const made = new RangeCluster(testSeed(), 2, { subnet, leaseMs: 86_400_000 });
   for (const host of made.hosts) made.start(host);
   for (const host of made.hosts) made.reportAlive(host);
   const [a, b] = made.hosts;
@@ -104,7 +105,7 @@ void tap.test('the file keeps the names of released versions', (t) => {
 });
 
 void tap.test('a replica without a lease is stored where earlier releases do not take it over', (t) => {
-  const fleet = new RangeFleet(1, { subnet });
+  const fleet = new RangeFleet(testSeed(), { subnet });
   const founder = fleet.admit('a', 'permanent');
   const workers = ['b', 'c', 'd'].map((name) => fleet.admit(name, 'ephemeral', founder));
   fleet.settle();

@@ -1,7 +1,6 @@
 /** The hash tree, and the repair of corrupt replicas. */
 import * as fc from 'fast-check';
 import t from 'tap';
-import { SeededRng } from '../../../../proto/rng.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { decodeMessage, encodeTree } from '../../../../proto/state/wire/messages.ts';
 import type { LogRecord } from '../../../../proto/state/records/record.ts';
@@ -10,7 +9,7 @@ import { HashTree, leafOf } from '../../../../proto/state/log/tree.ts';
 import type { TreePart } from '../../../../proto/state/wire/tree-wire.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { Replicas, VNI, contents, copyOf } from '../replica.ts';
-import { testSeed } from '../../../seed.ts';
+import { testRng, testSeed } from '../../../seed.ts';
 import { IS_SOAK, withSoak } from '../../../soak.ts';
 
 t.setTimeout(600_000);
@@ -228,7 +227,7 @@ void t.test('malicious TREE messages cause limited answers and tombstones, and n
   const { treeRepair, outbox, store } = replicas.parts('a');
   const log = store.log(VNI, 'a')!;
   const before = contents(log);
-  const rng = new SeededRng(3);
+  const rng = testRng(3);
   let out = 0;
   let inBytes = 0;
   const say = (from: string, id: number, part: TreePart): void => {

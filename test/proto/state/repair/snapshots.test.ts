@@ -5,6 +5,7 @@ import { SYNC_FLAG, decodeMessage } from '../../../../proto/state/wire/messages.
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
+import { testSeeds } from '../../../seed.ts';
 import { Cluster } from '../cluster.ts';
 import { Replicas, VNI } from '../replica.ts';
 
@@ -88,7 +89,7 @@ void t.test('early chunks are limited, and others are counted', async (test) => 
   test.equal(replicas.log('b', 'a').have, replicas.log('a', 'a').have);
 });
 
-for (const seed of [1, 2]) {
+for (const seed of testSeeds([1, 2])) {
   void t.test(`seed ${seed}: a joiner gets a complete snapshot despite jitter`, async (test) => {
     const cluster = new Cluster(seed);
     Object.assign(cluster.faults, { latencyMs: 20, jitterMs: 50 });

@@ -1,5 +1,6 @@
 /** When hosts that agree compare their logs. */
 import t from 'tap';
+import { testSeed } from '../../../seed.ts';
 import { Cluster } from '../cluster.ts';
 
 const NETWORKS = [7, 8, 9];
@@ -8,7 +9,7 @@ const INTERVAL_MS = 30_000;
 
 /** For each host and scope, while nothing changes. */
 function exchanges(pushPullMs: number): number {
-  const cluster = new Cluster(1);
+  const cluster = new Cluster(testSeed());
   cluster.pushPullMs = pushPullMs;
   for (const name of ['a', 'b', 'c', 'd', 'e']) cluster.start(name, NETWORKS);
   cluster.meet();

@@ -3,13 +3,14 @@ import t from 'tap';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
+import { testSeed } from '../../../seed.ts';
 import { Cluster } from '../cluster.ts';
 
 const VNI = 4096;
 const MAC = 0x02_00_00_00_00_01;
 
 void t.test('records count as received only when they are visible, or when there are none', async (test) => {
-  const cluster = new Cluster(1, {});
+  const cluster = new Cluster(testSeed(), {});
   for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
   cluster.meet();
   const value = encodeEndpoint({ mobility: 0, ips: [], flags: 0, name: 'web' });

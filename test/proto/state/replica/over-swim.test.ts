@@ -9,6 +9,7 @@ import { encodePull, encodeUpdate } from '../../../../proto/state/wire/messages.
 import { sendState } from '../../../../proto/state/replica/over-swim.ts';
 import { blockStatement } from '../../../../proto/signing.ts';
 import { interestKey } from '../../../../proto/state/values/interest.ts';
+import { testSeed } from '../../../seed.ts';
 import { Bench } from '../../swim/bench.ts';
 import { Cluster } from '../cluster.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
@@ -33,7 +34,7 @@ function longGoodbye(owner: string, epoch: bigint): Uint8Array {
 
 /** State b of three hosts that know each other, and a member that sends for it and knows c. */
 function hostB(): { cluster: Cluster; bench: Bench } {
-  const cluster = new Cluster(1);
+  const cluster = new Cluster(testSeed());
   for (const name of ['a', 'b', 'c']) cluster.start(name, [7]);
   cluster.meet();
   cluster.run(60_000);

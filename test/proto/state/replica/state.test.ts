@@ -6,6 +6,7 @@ import { macKey, macKeyHex } from '../../../../proto/state/values/mac.ts';
 import { interestKey } from '../../../../proto/state/values/interest.ts';
 import { signBlock } from '../../../../proto/state/records/block.ts';
 import { encodeHeads, encodeSync, encodeUpdate } from '../../../../proto/state/wire/messages.ts';
+import { testSeed } from '../../../seed.ts';
 import { Cluster } from '../cluster.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
 
@@ -22,7 +23,7 @@ function putMac(cluster: Cluster, host: string, mac: number, mobility = 0, ips: 
 const owners = (state: State, mac: number): string[] =>
   state.claims(VNI, TABLE.endpoint, macKeyHex(mac)).map((c) => (c.held ? `${c.owner} held` : c.owner));
 
-function three(seed = 1, options = {}): Cluster {
+function three(seed = testSeed(), options = {}): Cluster {
   const cluster = new Cluster(seed, options);
   for (const name of ['a', 'b', 'c']) cluster.start(name, [VNI]);
   cluster.meet();
@@ -268,7 +269,7 @@ void t.test('after a day tombstones are gone, and a snapshot repairs the replica
 });
 
 void t.test('writes beyond the limits throw', async (test) => {
-  const cluster = new Cluster(1, { recordsPerLog: 3 });
+  const cluster = new Cluster(testSeed(), { recordsPerLog: 3 });
   const a = cluster.start('a');
   test.throws(() => a.put(1, 0, TABLE.vtep, new Uint8Array(65), new Uint8Array(0)), RangeError);
   test.throws(() => a.put(1, 0, TABLE.vtep, new Uint8Array(1), new Uint8Array(1_025)), RangeError);
@@ -276,5 +277,5 @@ void t.test('writes beyond the limits throw', async (test) => {
   a.put(1, 0, TABLE.vtep, new Uint8Array(1), new Uint8Array(0));
   a.put(1, 0, TABLE.vtep, new Uint8Array(2), new Uint8Array(0));
   test.throws(() => a.put(1, 0, TABLE.vtep, new Uint8Array(3), new Uint8Array(0)), RangeError);
-  test.throws(() => new Cluster(1).start(''), RangeError);
+  test.throws(() => new Cluster(testSeed()).start(''), RangeError);
 });

@@ -26,7 +26,7 @@ const YEAR_MS = 365 * 24 * 3_600_000;
 const keyHexOf = (name: string): string => toHex(fakeSigner(name).publicKey);
 
 /** a, b and c, each with its own address. */
-function three(seed = 1): Cluster {
+function three(seed = testSeed()): Cluster {
   const cluster = new Cluster(seed);
   for (const name of ['a', 'b', 'c']) {
     const state = cluster.start(name, []);
@@ -302,7 +302,7 @@ void t.test(
 void t.test(
   'a host whose clock starts in 1970 applies revocations, and a single host cannot change its date',
   (test) => {
-    const cluster = new Cluster(1);
+    const cluster = new Cluster(testSeed());
     cluster.wallOffsets.set('b', -cluster.wallBase);
     for (const name of ['a', 'b', 'c', 'd']) {
       const state = cluster.start(name, []);

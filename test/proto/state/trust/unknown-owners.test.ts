@@ -2,7 +2,6 @@
 import t from 'tap';
 import type { Test } from 'tap';
 import { Lag } from '../../../../proto/lag.ts';
-import { SeededRng } from '../../../../proto/rng.ts';
 import { signBlock } from '../../../../proto/state/records/block.ts';
 import { toHex } from '../../../../proto/bytes.ts';
 import { Identities } from '../../../../proto/state/trust/identities.ts';
@@ -12,6 +11,7 @@ import type { LogRecord } from '../../../../proto/state/records/record.ts';
 import type { Signer } from '../../../../proto/signing.ts';
 import { State } from '../../../../proto/state/replica/state.ts';
 import { encodeVtep, vtepKey } from '../../../../proto/state/values/vtep.ts';
+import { testRng, testSeed } from '../../../seed.ts';
 import { Cluster } from '../cluster.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
 
@@ -22,7 +22,7 @@ const ADDR = { ip: '192.0.2.7', port: 4789 };
 function host(node: string, peers: readonly string[]): State {
   const options = { node, epoch: EPOCH, rateBytes: 1e9, burstBytes: 1e9 };
   const deps = {
-    rng: new SeededRng(1),
+    rng: testRng(),
     lag: new Lag(),
     wall: () => WALL_MS,
     signer: fakeSigner(node),
@@ -111,7 +111,7 @@ void t.test(
 void t.test(
   'a newcomer keeps the records of dead hosts and shows them when these return',
   async (test: Test) => {
-    const cluster = new Cluster(1);
+    const cluster = new Cluster(testSeed());
     for (const name of ['a', 'b', 'c'])
       cluster.start(name).put(cluster.now, 0, TABLE.vtep, vtepKey(name), encodeVtep(ADDR));
     cluster.meet();

@@ -2,7 +2,7 @@
 import * as fc from 'fast-check';
 import t from 'tap';
 import { Lag } from '../../../../proto/lag.ts';
-import { SeededRng } from '../../../../proto/rng.ts';
+import type { SeededRng } from '../../../../proto/rng.ts';
 import { openBlock, signBlock } from '../../../../proto/state/records/block.ts';
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../../../../proto/bytes.ts';
 import { decodeAck, decodeRoots, encodeAck, encodeRoots } from '../../../../proto/state/wire/digest.ts';
@@ -28,7 +28,7 @@ import { blockStatement, snapshotStatement } from '../../../../proto/signing.ts'
 import { State } from '../../../../proto/state/replica/state.ts';
 import type { TreeMessage, TreePart } from '../../../../proto/state/wire/tree-wire.ts';
 import { fakeSigner, fakeVerifier } from '../fake-identity.ts';
-import { testSeed } from '../../../seed.ts';
+import { testRng, testSeed } from '../../../seed.ts';
 
 function record(seq: number, fields: Partial<LogRecord> = {}): LogRecord {
   const key = fields.key ?? new Uint8Array([2, 0, 0, 0, 0, seq & 255]);
@@ -377,7 +377,7 @@ function mangle(rng: SeededRng, seed: Uint8Array): Uint8Array {
 }
 
 void t.test('a State that gets random messages neither throws nor grows, and keeps working', async (test) => {
-  const rng = new SeededRng(7);
+  const rng = testRng(7);
   const limits = { recordsPerLog: 64, ownersPerScope: 64 };
   const deps = {
     rng,

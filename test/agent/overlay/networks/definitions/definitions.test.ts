@@ -17,7 +17,7 @@ import { TABLE } from '../../../../../proto/state/interface.ts';
 import { State } from '../../../../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey } from '../../../../../proto/state/values/interest.ts';
 import { encodeNetwork, networkKey } from '../../../../../proto/state/values/network.ts';
-import { SeededRng } from '../../../../../proto/rng.ts';
+import { testRng } from '../../../../seed.ts';
 import { fakeSigner, fakeVerifier } from '../../../../proto/state/fake-identity.ts';
 import { scratchDirectory } from '../../../platform/api/fake-view.ts';
 import { recordingLog, type Line } from '../../../recording-log.ts';
@@ -32,7 +32,7 @@ function host(test: Test, directory: string, absent: readonly HostUse[] = []): H
   const { log, lines } = recordingLog();
   const state = new State(
     { node: 'a', epoch: BigInt(Date.now()) },
-    { rng: new SeededRng(1), lag: new Lag(), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
+    { rng: testRng(), lag: new Lag(), wall: wallMs, signer: fakeSigner('a'), verifier: fakeVerifier },
   );
   const definitions = new NetworkDefinitions({
     self: 'a',

@@ -10,7 +10,7 @@ import { optionsOf } from '../../../../../agent/overlay/networks/options.ts';
 import type { GivenOptions, NetworkUpdate } from '../../../../../agent/overlay/networks/options.ts';
 import { inherit } from '../../../../../agent/overlay/networks/protections/inheritance.ts';
 import { createNetwork } from '../../../../../agent/runtimes/netavark/create.ts';
-import { SeededRng } from '../../../../../proto/rng.ts';
+import { testRng } from '../../../../seed.ts';
 import { recordingLog } from '../../../recording-log.ts';
 import { directoryOf, localHost } from '../local-host.ts';
 
@@ -114,7 +114,7 @@ void t.test("Podman's network keeps the mode, unless its options or labels name 
   ] as const;
   for (const [given, label] of cases) {
     removeWith({ policy: 'deny' });
-    await createNetwork({ name: 'shop', ...given }, { ...deps, rng: new SeededRng(1) });
+    await createNetwork({ name: 'shop', ...given }, { ...deps, rng: testRng() });
     test.equal(definitions.find('shop')!.labels[POLICY], label);
   }
 });

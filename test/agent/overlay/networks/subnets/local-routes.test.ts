@@ -2,7 +2,7 @@ import t from 'tap';
 import type { LocalRoute } from '../../../../../agent/overlay/networks/subnets/local-routes.ts';
 import { routeOverlaps } from '../../../../../agent/overlay/networks/subnets/route-overlaps.ts';
 import { freeSubnet } from '../../../../../agent/overlay/networks/subnets/choice.ts';
-import { SeededRng } from '../../../../../proto/rng.ts';
+import { testRng } from '../../../../seed.ts';
 
 function route(cidr: string, device: string, isConnected = false): LocalRoute {
   return { cidr, device, isConnected, metric: 0, isReject: false };
@@ -51,7 +51,7 @@ void t.test('the way of this host to the network itself is no overlap', async (t
 });
 
 void t.test('a proposed subnet avoids routes where it can, and gives up the widest first', async (test) => {
-  const proposal = (...routed: string[]): string | undefined => freeSubnet(4, [], new SeededRng(1), routed);
+  const proposal = (...routed: string[]): string | undefined => freeSubnet(4, [], testRng(), routed);
   test.match(proposal('10.128.0.0/9', '10.64.0.0/11'), /^10\.(9[6-9]|1[01]\d|12[0-7])\.0\.0\/16$/);
   test.equal(proposal('10.0.0.0/8', '172.16.0.53/32'), '172.16.16.0/20');
   test.match(

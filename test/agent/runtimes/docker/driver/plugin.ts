@@ -5,7 +5,6 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { Test } from 'tap';
-import { SeededRng } from '../../../../../proto/rng.ts';
 import { containerSchema, networkSchema } from '../../../../../agent/runtimes/engine-api/schemas.ts';
 import type { DockerNetwork, ExistingContainer } from '../../../../../agent/runtimes/engine-api/schemas.ts';
 import { DriverStore } from '../../../../../agent/runtimes/docker/driver/driver-store.ts';
@@ -13,6 +12,7 @@ import type { DriverDeps } from '../../../../../agent/runtimes/docker/driver/dep
 import type { PortMapping } from '../../../../../agent/overlay/endpoints/endpoint.ts';
 import { EndpointJournal } from '../../../../../agent/overlay/endpoints/endpoint-journal.ts';
 import type { Endpoints } from '../../../../../agent/overlay/endpoints/endpoints.ts';
+import { testRng } from '../../../../seed.ts';
 import { memoryStore } from '../../../overlay/endpoints/fake-links.ts';
 import { IpamDriver } from '../../../../../agent/runtimes/docker/driver/ipam-driver.ts';
 import { DockerEndpoints } from '../../../../../agent/runtimes/docker/driver/docker-endpoints.ts';
@@ -122,7 +122,7 @@ export class PluginScene {
       scope: this.scope,
       encryptionProblem: () => this.encryptionProblem,
       untilSpread: () => this.spread(),
-      rng: new SeededRng(7),
+      rng: testRng(7),
       now: () => this.nowMs,
       log: this.#log,
     };
