@@ -8,6 +8,7 @@ import { Dice } from '../model/dice.ts';
 import { ENCRYPTED_NET as NET, ENCRYPTED_VNI as VNI, encryptedPair } from '../model/encrypted-host.ts';
 import { MAC_A, MAC_B, tcp, udp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
+import { FAMILIES, ROUTER, putGateway } from '../model/router.ts';
 
 const A = '192.0.2.1';
 const [BUSY, LIGHT] = [1, 2];
@@ -312,3 +313,40 @@ void tap.test(
     t.equal(h.imbalance(), 0);
   },
 );
+
+for (const { version, gateway, prefix, own, next } of FAMILIES)
+  void tap.test(`an error about a waiting IPv${version} packet leaves the next frame intact`, async (t) => {
+    const { h, read } = sharedTap();
+    const { exports, bytes } = h.core;
+    putGateway(h, NET, gateway, prefix, ['GATEWAY_RESERVED']);
+    h.network(NET + 1, VNI + 1);
+    h.port(1, NET + 1);
+    h.flood(NET + 1, 7);
+    read(LIGHT, 0);
+
+    const ends = { version, source: own, destination: next };
+    const ordinary = tcp({ ...ends, payload: new Uint8Array(8) }).frame;
+    // The error is longer than its packet. Behind the packet, this payload would read as a length and port 1.
+    const payload = new Uint8Array(version === 4 ? 28 : 48);
+    payload.set([vnet().length + ordinary.length, 0, 0, 0, 1]);
+    const expiring = tcp({ ...ends, to: ROUTER, hopLimit: 1, payload }).frame;
+
+    for (const frame of [...range(200).map(() => ordinary), expiring, ordinary]) {
+      const slot = h.constant('TAP_SLOT_BASE');
+      bytes.set(concat(vnet(), frame), slot);
+      exports.fromTapOrDefer(0, slot, vnet().length + frame.length);
+    }
+    t.equal(h.outs().length, 0, 'the expiring packet waits');
+    while (exports.takeFrameTurn(true) > 0);
+
+    t.match(
+      h.outs(),
+      [{ port: 0, frame: { length: expiring.length + payload.length } }],
+      'it gets its error',
+    );
+    mustEqual(
+      h.datagrams().map((datagram) => datagram.bytes),
+      range(201).map(() => vxlan(VNI, ordinary)),
+    );
+    t.equal(h.imbalance(), 0);
+  });

@@ -4,8 +4,8 @@
  * new length, or returns 0 if nothing may be sent.
  *
  * Errors and resets are rate-limited for each port. No error is sent about another error or to a multicast
- * address (RFC 1122 §3.2.2, RFC 4443 §2.4 e). An error is at most 48 bytes larger than the packet that caused
- * it.
+ * address (RFC 1122 §3.2.2, RFC 4443 §2.4 e). An error is at most REPLY_GROWTH bytes larger than the packet
+ * that caused it (memory/layout.ts).
  */
 import { writeArpReply, writeUnconfirmedArpReply } from '../../formats/arp';
 import { adjustChecksum, fold, subtractWord, sum } from '../../formats/checksum';
