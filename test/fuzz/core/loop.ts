@@ -2,9 +2,10 @@
  * Calls the core as the packet thread does (agent/datapath/dataplane/packet-thread/loop-batch.ts), in place
  * of the kernel and the cipher, and checks each output.
  */
-import { readCounter } from '../../../agent/datapath/dataplane/shared/core.ts';
+import { constant, readCounter } from '../../../agent/datapath/dataplane/shared/core.ts';
 import { concat, must } from '../../model/bytes.ts';
 import type { Message } from '../../model/harness.ts';
+import { LAYOUT } from './regions.ts';
 import type { Range } from './regions.ts';
 import { CIPHERTEXT, TAG_BYTES, checkCache, checkDatagram, checkWrite } from './secrecy.ts';
 import type { Origin } from './secrecy.ts';
@@ -44,6 +45,8 @@ export class Loop {
   lastOutput: Output | undefined;
   readonly #h: WatchedCore;
   #origin: Origin = 'plain port';
+  /** The bytes of the frames in the backlog. */
+  #waitingBytes = 0;
 
   constructor(h: WatchedCore) {
     this.#h = h;
@@ -52,7 +55,6 @@ export class Loop {
   /** Each read has a virtio header. */
   readTap(port: number, reads: readonly Uint8Array[]): void {
     const h = this.#h;
-    const { exports } = h.core;
     const plain = port === h.constant('PUNT_PORT') ? 'plain peer' : 'plain port';
 
     this.#receiving(h.isEncryptedPort(port) ? 'encrypted' : plain, reads.length, () => {
@@ -60,10 +62,10 @@ export class Loop {
       for (const batch of batchesOf(reads, h.constant('TAP_SLOTS') - 1)) {
         for (const [index, read] of batch.entries()) this.#readFrame(port, 1 + index, read);
         this.#push();
-        if (h.guarded([], () => exports.takeFrameTurn(false)) !== 0) this.#push();
+        this.#takeFrameTurn(false);
       }
-      while (h.guarded([], () => exports.takeFrameTurn(true)) !== 0) this.#push();
-      this.#push();
+      while (this.#takeFrameTurn(true));
+      must(this.#waitingBytes === 0, 'the frames in the backlog have changed their lengths');
     });
   }
 
@@ -106,14 +108,15 @@ export class Loop {
     if (this.#h.branches.run > BRANCHES_MAX) throw new EnoughWork();
   }
 
-  #receiving(origin: Origin, packets: number, act: () => void): void {
+  #received(): number {
     const { core } = this.#h;
-    const received = (): number =>
-      readCounter(core, 'COUNTER_FROM_TAP') + readCounter(core, 'COUNTER_FROM_TUNNEL');
+    return readCounter(core, 'COUNTER_FROM_TAP') + readCounter(core, 'COUNTER_FROM_TUNNEL');
+  }
 
-    const before = received();
+  #receiving(origin: Origin, packets: number, act: () => void): void {
+    const before = this.#received();
     this.run(origin, act);
-    const counted = received() - before;
+    const counted = this.#received() - before;
     // The core counts its probes for a gateway's address as frames of a container.
     must(counted >= packets, `the verdicts do not add up: ${packets} packets were counted as ${counted}`);
   }
@@ -121,27 +124,40 @@ export class Loop {
   #readFrame(port: number, slot: number, read: Uint8Array): void {
     const h = this.#h;
     const start = h.constant('TAP_SLOT_BASE') + slot * h.constant('TAP_SLOT_SIZE');
-    const buffer = { start, end: start + h.constant('TAP_SLOT_SIZE') };
+    const buffer = { start, end: start + read.length + constant(LAYOUT, 'REPLY_GROWTH') };
     h.journal.save(start, read.length);
     h.core.bytes.set(read, start);
 
+    const before = this.#received();
     const isFull = h.guarded([buffer], () => h.core.exports.fromTapOrDefer(port, start, read.length));
+    if (this.#received() === before) this.#waitingBytes += read.length;
     if (isFull !== 0) this.#flush();
   }
 
-  /** Fills the messages as recvmmsg does. Their buffers count as one, because coalescing crosses them. */
+  /** Returns false if no frame has had its turn. */
+  #takeFrameTurn(isDrained: boolean): boolean {
+    const h = this.#h;
+    const bytes = h.guarded([], () => h.core.exports.takeFrameTurn(isDrained));
+    this.#waitingBytes -= bytes;
+    this.#push();
+    return bytes !== 0;
+  }
+
+  /** Fills the messages as recvmmsg does. They count as one buffer, because coalescing crosses them. */
   #present(runs: readonly Uint8Array[][], { from, tos }: Reception): Range {
     const h = this.#h;
     const bufferOf = (index: number): number =>
       h.constant('RX_DATA_BASE') + index * h.constant('RX_DATA_SIZE');
     h.journal.save(h.constant('RX_TABLE'), bufferOf(0) - h.constant('RX_TABLE'));
 
+    let end = 0;
     for (const [index, run] of runs.entries()) {
       const data = concat(...run);
+      end = bufferOf(index) + data.length;
       h.journal.save(bufferOf(index), data.length);
       h.receive(index, from, data, run.length > 1 ? run[0]!.length : undefined, tos);
     }
-    return { start: bufferOf(0), end: bufferOf(runs.length) };
+    return { start: bufferOf(0), end };
   }
 
   #decide(buffers: readonly Range[], messages: number, { isAuthentic }: Reception): void {

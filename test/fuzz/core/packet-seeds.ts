@@ -4,13 +4,15 @@ import { PROGRAM_ROOT } from '../../../agent/platform/base/program-root.ts';
 import { probeRequest } from '../../../proto/fast-path/frames.ts';
 import type { Version } from '../../model/balanced.ts';
 import { concat, u32 } from '../../model/bytes.ts';
-import { BROADCAST, MAC_A, MAC_B, arp, icmp, ndp, pattern, udp } from '../../model/frame.ts';
+import { BROADCAST, MAC_A, MAC_B, arp, icmp, ndp, pattern, tcp, udp } from '../../model/frame.ts';
 import { vxlan } from '../../model/harness.ts';
-import { ROUTER } from '../../model/router.ts';
+import { HOST, ROUTER } from '../../model/router.ts';
 import {
   CONTAINERS,
   LOCAL_STATIONS,
+  OUTSIDE,
   REMOTE_STATIONS,
+  ROUTED,
   SERVICE,
   VERSIONS,
   addressesOf,
@@ -32,6 +34,7 @@ export function packetSeeds(): Steps[] {
   return [
     ...[...LOCAL_STATIONS, ...REMOTE_STATIONS].map(discovery),
     ...VERSIONS.map(usersRouter),
+    ...VERSIONS.map(errorsInBacklog),
     ...SENDERS.map((_, sender) => controlMessages(sender)),
     ...savedPackets(),
   ];
@@ -60,6 +63,13 @@ export function floodSeeds(): Steps[] {
       ['repeat', 255],
     ],
   ];
+}
+
+/** So many packets for an unused address that the later ones wait in the backlog before they get an error. */
+function errorsInBacklog(version: Version): Steps {
+  const ends = { version, from: HOST, to: ROUTER, source: OUTSIDE[version] };
+  const { frame } = tcp({ ...ends, destination: addressesOf(ROUTED, 99)[version], payload: pattern(48) });
+  return [arrival({ port: 'host link' }, frame), ['repeat', 140]];
 }
 
 /** The gateway's address is vacant, until a router of the user takes it. */
