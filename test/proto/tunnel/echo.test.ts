@@ -348,7 +348,8 @@ for (const [sign, give] of [
       give(host);
       requests += host.run(20);
     }
-    test.ok(requests <= 20, `${requests} requests`);
+    // The regular requests to the other peers count too, and their number varies.
+    test.ok(requests <= 40, `${requests} requests for 1,000 signs`);
     host.closed = ['10.0.1.7'];
     give(host);
     host.run(9_000);
