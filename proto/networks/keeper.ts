@@ -63,6 +63,8 @@ export interface Merge {
 
 /** Records of hosts that use the network may still be on their way. */
 const RENUMBER_AFTER_MS = 3_000;
+/** A network looks like an alias of its removed predecessor until the removal has arrived. */
+const TRIM_AFTER_MS = 15_000;
 /** Creation times further ahead come from a wrong clock and are ignored. */
 const AHEAD_MAX_MS = 5_000;
 const HLC_COUNTER_BITS = 16n;
@@ -93,6 +95,8 @@ export class NetworkKeeper {
   readonly #removals: RemovalRecords;
   readonly #expiry = new DelayedClock();
   readonly #renumberSinceMs = new Map<string, number>();
+  /** Since when each untrimmed alias has been one. */
+  #aliasSinceMs = new Map<string, number>();
   #uses: readonly HostUse[] = [];
   #resolution: NetworkResolution = { networks: [], apart: [], conflicts: [], renumberings: [] };
   #keptVersion: number;
@@ -147,13 +151,13 @@ export class NetworkKeeper {
     this.#resolve();
     this.#reportTwins(standing);
     this.#updateSuccessors(versions);
-    const renumberMs = this.#renumber(now);
+    const dueMs = Math.min(this.#trimLastingAliases(now), this.#renumber(now));
     this.#keep('later');
-    this.#nextMs = renumberMs;
+    this.#nextMs = dueMs;
     if (this.#options.isStored?.() === false) return;
 
     this.#nextMs = Math.min(
-      renumberMs,
+      dueMs,
       this.#removals.publish(now, registry),
       this.#definitions.publish(now, registry.made, definitions),
     );
@@ -255,7 +259,7 @@ export class NetworkKeeper {
   /** The networks in the configurations of live hosts. Only a worker itself sees its own, and they lose. */
   configured(): ConfiguredNetwork[] {
     const { self, state } = this.#options;
-    const isWorker = !state.administrators().includes(self);
+    const isWorker = this.#isWorker;
     const configured: ConfiguredNetwork[] = [];
     for (const { owner, hlc, value: bytes } of state.records(0, TABLE.network)) {
       const value = networkIn(bytes);
@@ -318,6 +322,11 @@ export class NetworkKeeper {
     this.#keptVersion = registry.version;
   }
 
+  get #isWorker(): boolean {
+    const { self, state } = this.#options;
+    return !state.administrators().includes(self);
+  }
+
   #all(): ResolvedNetwork[] {
     return [...this.#resolution.networks, ...this.#resolution.apart];
   }
@@ -373,10 +382,37 @@ export class NetworkKeeper {
       const twins = aliases.flatMap((id) => versions.filter(({ made }) => made.id === id));
       const after = withMissedUpdates(before, twins, registry.removalsOf(before.name));
       if (after && registry.merge(after)) this.#options.onMerge?.({ kind: 'successor', before, after });
-      for (const alias of this.#trimAliases(aliases, after ?? before)) registry.merge(alias);
+      if (after && !this.#isWorker)
+        for (const alias of this.#trimAliases(aliases, after)) registry.merge(alias);
       for (const { made } of twins) this.#mark(before.made.id, rulesMarkOf(made.labels));
     }
     if (registry.version !== version) this.#resolve();
+  }
+
+  /**
+   * A trimmed revision outweighs all updates of its network, so a host must be sure that it trims an alias.
+   * Only the creator cannot have missed the removal that came before. A worker never trims, because no other
+   * host would get that revision. Returns the time of the next due alias.
+   */
+  #trimLastingAliases(now: number): number {
+    const registry = this.#registry;
+    const { version } = registry;
+    const before = this.#aliasSinceMs;
+    this.#aliasSinceMs = new Map();
+
+    for (const { made, aliases } of this.#resolution.networks) {
+      if (made === undefined || aliases.length === 0 || this.#isWorker) continue;
+
+      for (const alias of this.#trimAliases(aliases, made)) {
+        const { id, creator } = alias.made;
+        const sinceMs = before.get(id) ?? now;
+        if (creator === this.#options.self || now >= sinceMs + TRIM_AFTER_MS) registry.merge(alias);
+        else this.#aliasSinceMs.set(id, sinceMs);
+      }
+    }
+
+    if (registry.version !== version) this.#resolve();
+    return Math.min(...this.#aliasSinceMs.values()) + TRIM_AFTER_MS;
   }
 
   #resolve(): void {
