@@ -11,6 +11,7 @@ import type { PoolEvent } from '../../../proto/ipam/events.ts';
 import { RangePool } from '../../../proto/ipam/pool/range-pool.ts';
 import { allocationKey } from '../../../proto/ipam/records.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
+import type { Lineage } from '../../../proto/ipam/allocation.ts';
 import { addressText } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
@@ -202,6 +203,21 @@ export class NetworkPool {
   /** Reserves exactly these addresses for containers that request them, running or not. */
   keep(fixed: ReadonlyMap<bigint, string>): void {
     if (this.pool.space.keep(fixed)) this.pool.markUnsaved();
+  }
+
+  /**
+   * See `RangePool.createNew`. A new network's pool is on disk before its command succeeds, because the next
+   * run could create the pool only when all members have answered.
+   */
+  createNew(now: number, former?: Lineage): void {
+    this.pool.createNew(now, former);
+    if (former !== undefined || !this.pool.view.hasAllocation) return;
+
+    try {
+      this.#flush(now, (content) => this.#file.write(content));
+    } catch {
+      // The next `pump` repeats the write, and logs its error.
+    }
   }
 
   /** Saves the state and waits for the disk, then publishes and sends. Throws OverlaydError. */

@@ -156,7 +156,7 @@ export class PoolSet {
           known?.network.subnet !== next.subnet &&
           !wasBroken
         )
-          this.#pools.get(key)?.pool.createNew(now, known?.pool.view.lineage);
+          this.#pools.get(key)?.createNew(now, known?.pool.view.lineage);
       }
     }
     for (const [key, pool] of this.#pools) {

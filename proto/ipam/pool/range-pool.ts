@@ -164,6 +164,8 @@ export class RangePool {
   readonly #regaining: Regaining;
   #alive: ReadonlySet<string> = new Set();
   #messages: { to: string; bytes: Uint8Array }[] = [];
+  /** This host has created the network while it was revoked. */
+  #isCreationDeferred = false;
   #ranVersion = -1;
   #publishedVersion = -1;
   #flushedVersion = -1;
@@ -293,6 +295,7 @@ export class RangePool {
     const { members } = state.closed;
     if (state.hasAllocation) return;
     if (members === undefined) return this.#creation.noteNew(now);
+    this.#isCreationDeferred = former === undefined && !members.has(state.self);
     if (!members.has(state.self)) return;
     // Other members still announce the former lineage under the same key, and the earlier lineage wins.
     state.create(former === undefined ? this.options.wall() : Math.max(0, former.atMs - 1));
@@ -574,6 +577,7 @@ export class RangePool {
   #run(now: number): void {
     const state = this.#state;
     this.#nowMs = now;
+    this.#createDeferred(now);
     for (let round = 0; round < ROUNDS_MAX; round++) {
       const { version } = state.changes;
       const { members } = state.closed;
@@ -608,6 +612,16 @@ export class RangePool {
     if (request !== undefined)
       this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
     this.#ranVersion = state.changes.version;
+  }
+
+  /** The members ignore a revoked host, so they learn of its network only when the revocation is undone. */
+  #createDeferred(now: number): void {
+    const { closed, self, peers } = this.#state;
+    if (!this.#isCreationDeferred || closed.members?.has(self) !== true) return;
+
+    this.#isCreationDeferred = false;
+    const hasPool = [...peers.values()].some(({ allocation }) => (allocation?.incarnation ?? 0) !== 0);
+    if (!hasPool) this.createNew(now);
   }
 
   #askForReserve(now: number): { readonly to: string; readonly ask: Ask } | undefined {
