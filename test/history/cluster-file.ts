@@ -10,8 +10,21 @@ import { portsApi } from '../../agent/overlay/ports/api.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import { OverlaydError } from '../../agent/platform/base/errors.ts';
 import { renderError } from '../../agent/platform/cli/context.ts';
-import type { Host } from './host.ts';
-import type { Operator } from './operator.ts';
+import type { Daemon, Host } from './host.ts';
+
+export interface WriteRequest {
+  readonly spec: RouteSpec;
+  /** The name or ID in the path. */
+  readonly reference: string | undefined;
+  readonly body: unknown;
+}
+
+/** Both functions reject with the command's error. */
+export interface Commands {
+  on<T>(host: Host, run: (daemon: Daemon) => T | Promise<T>): Promise<T>;
+  /** Runs the requests that change the cluster, in place of `on`. */
+  write?(host: Host, request: WriteRequest, run: (daemon: Daemon) => Promise<unknown>): Promise<unknown>;
+}
 
 export class FileUser {
   /** Runs before each request that changes the cluster, and may throw to interrupt the command. */
@@ -20,29 +33,38 @@ export class FileUser {
   writes = 0;
   readonly api: Api;
 
-  constructor(user: Operator, host: Host) {
+  constructor(user: Commands, host: Host) {
     const ask: Api['ask'] = async (spec, { parameters = {}, query, body } = {}) => {
       // The layer that serves these two routes is not simulated.
       if ((spec as RouteSpec) === statusApi.status)
-        return { cluster: await user.ask(host, clusterApi.show) } as never;
+        return { cluster: await user.on(host, (daemon) => daemon.api(clusterApi.show)) } as never;
       if ((spec as RouteSpec) === portsApi.check) return { closed: [], unknown: [] } as never;
 
       const isDryRun = spec.path.includes('/previews/') || (body as { dryRun?: boolean })?.dryRun === true;
-      if (spec.method !== 'GET' && !isDryRun) {
+      const isWrite = spec.method !== 'GET' && !isDryRun;
+      if (isWrite) {
         await this.beforeWrite();
         this.writes++;
       }
 
       const sent = body && JSON.parse(JSON.stringify(body));
-      const [result] = await user.on(host, (daemon) =>
-        Promise.allSettled([daemon.api(spec, sent, parameters['name'], query)]),
-      );
-      if (result.status === 'fulfilled') return JSON.parse(JSON.stringify(result.value));
+      const request = { spec: spec as RouteSpec, reference: parameters['name'], body: sent };
+      let failure: OverlaydError | undefined;
+      const run = (daemon: Daemon): Promise<unknown> =>
+        daemon.api(spec, sent, request.reference, query).catch((error: OverlaydError) => {
+          failure = error;
+          throw error;
+        });
 
-      // A simulated daemon has its own copy of the class.
-      const { code, message, hint, exitCode } = result.reason as OverlaydError;
-      if (exitCode === undefined) throw result.reason;
-      throw new OverlaydError(code, message, { ...(hint && { hint }), exitCode });
+      try {
+        const answer = await (isWrite && user.write ? user.write(host, request, run) : user.on(host, run));
+        return JSON.parse(JSON.stringify(answer));
+      } catch (error) {
+        // A simulated daemon has its own copy of the class.
+        if (failure?.exitCode === undefined || (error as Error).message !== failure.message) throw error;
+        const { code, message, hint, exitCode } = failure;
+        throw new OverlaydError(code, message, { ...(hint && { hint }), exitCode });
+      }
     };
     this.api = { ask };
   }

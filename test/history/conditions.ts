@@ -89,6 +89,7 @@ const CONDITIONS = {
   rules: runs,
   project: runs,
   confine: hasNetwork,
+  apply: runs,
   publish: hasNetwork,
   unpublish: hasNetwork,
   run: hasNetwork,
@@ -180,6 +181,7 @@ const OVERLAPPING: readonly string[] = [
   'rules',
   'project',
   'confine',
+  'apply',
   'publish',
   'unpublish',
   'run',
@@ -187,11 +189,27 @@ const OVERLAPPING: readonly string[] = [
   'grant',
 ] satisfies Verb[];
 
-/** Splits a line into its steps, each with the delay of its start. */
-export function commandsOf(line: string): { step: string; verb: string; delayMs: number }[] {
+/** The start of a line such as `crash 2 rm a red` (crash.ts). */
+export interface Interruption {
+  readonly kind: 'crash' | 'blackout';
+  readonly changes: number;
+}
+
+interface Command {
+  readonly step: string;
+  readonly verb: string;
+  readonly delayMs: number;
+  readonly interruption: Interruption | undefined;
+}
+
+/** Splits a line into its steps. */
+export function commandsOf(line: string): Command[] {
   return line.split('&').map((part) => {
-    const [, delay = '0', step = ''] = /^(?:\+(\d+) )?(.*)$/.exec(part.trim())!;
-    return { step, verb: step.split(' ')[0]!, delayMs: Number(delay) };
+    const [, delay = '0', kind, changes, step = ''] = /^(?:\+(\d+) |(crash|blackout) (\d+) )?(.*)$/.exec(
+      part.trim(),
+    )!;
+    const interruption = kind ? { kind: kind as Interruption['kind'], changes: Number(changes) } : undefined;
+    return { step, verb: step.split(' ')[0]!, delayMs: Number(delay), interruption };
   });
 }
 

@@ -11,8 +11,10 @@ export interface Exception {
    * `removal`: the host was removed while it could run containers. `expulsion`: an operator did that.
    * `retirement`: the host was switched off first, and never returns. `demotion`: it has lost a network.
    * `reclaim`: it has reclaimed addresses while a member was absent. `admission`: it has joined.
+   * `regrant`: it has got a network back, and may never learn that it had lost its addresses there.
    */
-  readonly kind: 'restore' | 'removal' | 'expulsion' | 'demotion' | 'retirement' | 'reclaim' | 'admission';
+  readonly kind:
+    'restore' | 'removal' | 'expulsion' | 'demotion' | 'regrant' | 'retirement' | 'reclaim' | 'admission';
   readonly host: Host;
   readonly sinceMs: number;
   /** The hosts that may have addresses of another owner. A mistaken owner also gives such addresses away. */
@@ -51,7 +53,8 @@ export class Exceptions {
     this.#now = now;
     if (this.current.length === 0) return;
     for (const { kind, host, mistaken } of this.current)
-      if (kind === 'restore' || kind === 'reclaim') for (const other of besides(host)) mistaken.add(other);
+      if (kind === 'restore' || kind === 'reclaim' || kind === 'regrant')
+        for (const other of besides(host)) mistaken.add(other);
     if (hosts.every((a) => hosts.every((b) => this.#knowledge.areInContact(a.name, b.name, DEADLINE_MS))))
       this.current = this.current.filter(({ sinceMs }) => now - sinceMs < DEADLINE_MS);
   }

@@ -5,6 +5,8 @@
  * Uniform choice seldom lets two hosts touch one object during one mishap. So each round separates hosts,
  * decides about one network on both sides, disturbs a host, and heals. The moves are dealt from decks that
  * consecutive seeds share, so a few seeds play all of them. A last round runs commands at the same time.
+ *
+ * Each seed also draws the quality of its network and its disks, and how often a daemon crashes in a command.
  */
 import { SeededRng, below, shuffle } from '../../proto/rng.ts';
 import { commandsOf, isPossible } from './conditions.ts';
@@ -27,6 +29,7 @@ const OPTION =
 const LIST = '(red|red|blue|blue,red|*|-)';
 const CREATE = 'create H N (||policy=labels|policy=labels|mesh=true|host-gateway=false)';
 const RUN = 'run H N BOX (|||||10)';
+const APPLY = `apply H N ${OPTION} (|rule=PORT|rule=PORT) (|port=PORT) (|||encrypted) (||prune)`;
 const PUBLISH = `${RUN}; publish H N PORT`;
 
 /** The moves on the two sides of a partition. */
@@ -40,6 +43,7 @@ const CONFLICTS: readonly (readonly [Move, Move])[] = [
   [RUN, `down H N; rm H N; ${CREATE}; ${RUN}`],
   [`divert H N (O|O H); ${RUN}`, `(divert H N O|divert H N|purge H N); ${CREATE}; ${RUN}`],
   [RUN, RUN],
+  [APPLY, `(apply H N policy=deny rule=PORT|apply H N prune|update H N policy=labels|rules H N PORT)`],
 ];
 
 const DECISIONS: readonly Move[] = [
@@ -61,6 +65,9 @@ const DECISIONS: readonly Move[] = [
   `${PUBLISH}; wait 12; unpublish ANY N`,
   `update H N mesh=true; ${PUBLISH}; wait 12; update ANY N mesh=false`,
   `${RUN}; alias H N BOX`,
+  APPLY,
+  `apply H N policy=labels rule=PORT port=PORT; ${RUN}; apply H N policy=deny (prune|rule=PORT)`,
+  `apply H green ${OPTION} rule=PORT (|port=PORT); run H green BOX`,
   'block H N',
   'create H green; attach H green; (restart|reboot) H; wait 12; detach H green',
 ];
@@ -75,6 +82,7 @@ const MISHAPS: readonly Move[] = [
   'restore H',
   'restore H',
   'join H J; (cut J|wait 0); run J N BOX',
+  'join H J; (cut J|wait 0); (reboot|restart) J; run J N BOX',
   'backup H; join H J; run J N BOX; restore H',
   `clock H ${CLOCK_ERROR}`,
   `clock H ${CLOCK_ERROR}; (reboot|restore) H; clock H 0`,
@@ -90,9 +98,10 @@ const RACES: readonly Move[] = [
   `update H N ${OPTION} ${AND} update O N ${OPTION}`,
   `(encrypt H N|divert H N O) ${AND} update (H|O) N ${OPTION}`,
   // An outbound list waits only if it turns the policy on, and another host uses the network.
-  'update H N policy=off; run O N BOX; wait 2; confine H N PORT & rules H N PORT',
+  'update H N policy=off; run O N BOX; wait 2; confine H N PORT & (rules H N PORT|project H N)',
   `(rules H N PORT|project H N) ${AND} (rules|confine) O N PORT`,
   `${PUBLISH}; publish H N PORT ${AND} (publish H N PORT|publish O N PORT|unpublish H N)`,
+  `${APPLY} ${AND} (update H N policy=deny|rules H N PORT|rules O N PORT|apply O N policy=labels rule=PORT)`,
   `run H N BOX ${AND} run (H|O) N BOX`,
   `update H N policy=deny ${AND} run (H|O) N BOX`,
 ];
@@ -147,18 +156,32 @@ const KINDS: readonly { clusters: readonly string[]; moves: readonly Move[]; mov
   },
 ];
 
+/** See history.ts. */
+const IMPAIRMENTS = '(||loss=1|loss=2|loss=5) (||delay=5|delay=20|delay=80) (|write=1|write=50|write=200)';
+
+/** The share of the commands during which a daemon crashes, in percent. */
+const CRASH_RATES = [0, 5, 5, 15];
+/** Most commands change the disk a few times, so the last choice is the instant after the answer. */
+const CRASH = '(crash|blackout|blackout) (1|2|3|4|5|6|8|11|99|99|99|99)';
+/** These verbs are no commands, or themselves end or suspend the host's membership. */
+const WITHOUT_CRASH =
+  /^(wait|heal|cut|kill|stop|start|restart|rename|reboot|damage|clock|backup|restore|reinstall|replace|checkpoint|knock|leave|reset)\b/;
+
 const NEWCOMERS = ['d', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'm', 'n', 'o'];
 const HOSTS_MAX = 5;
 const ROUNDS = 2;
 const DECISIONS_EACH = 2;
 const RACES_EACH = 2;
 
-/** Deals `count` cards for this turn. Consecutive turns empty the deck before it is shuffled again. */
+/**
+ * Deals `count` cards for this turn. Consecutive turns empty the deck before it is shuffled again. Each deck
+ * is shuffled differently, so that no card of one deck comes with the same card of another.
+ */
 function deal<Card>(deck: readonly Card[], turn: number, count: number): Card[] {
   return Array.from({ length: count }, (_, index) => {
     const position = (turn >>> 0) * count + index;
     const cards = [...deck];
-    shuffle(new SeededRng(Math.floor(position / deck.length)).fork('deck'), cards);
+    shuffle(new SeededRng(Math.floor(position / deck.length)).fork(deck.join()), cards);
     return cards[position % deck.length]!;
   });
 }
@@ -169,6 +192,7 @@ export class HistoryGenerator {
   /** The number of seeds before this one. */
   readonly #turn: number;
   readonly #kind: (typeof KINDS)[number];
+  readonly #crashRate: number;
   #world!: World;
   #count = 0;
 
@@ -176,7 +200,8 @@ export class HistoryGenerator {
     this.#rng = new SeededRng(seed).fork('history');
     this.#turn = (seed - 1) >>> 0;
     this.#kind = KINDS[(this.#turn + 1) % KINDS.length]!;
-    this.header = `cluster ${seed} ${this.#pick(this.#kind.clusters)}`;
+    this.header = this.#fill(`cluster ${seed} ${this.#pick(this.#kind.clusters)} ${IMPAIRMENTS}`, {});
+    this.#crashRate = this.#pick(CRASH_RATES);
   }
 
   *steps(world: World): Steps {
@@ -271,13 +296,18 @@ export class HistoryGenerator {
     const cast = this.#cast(lines[0]!, host, network) ?? this.#cast(lines[0]!, host, 'red');
     if (cast === undefined) return false;
 
-    let isExecuted = yield cast.first;
+    let isExecuted = yield this.#withCrash(cast.first);
     for (const line of lines.slice(1)) {
       const chosen = this.#fill(line, cast.names);
       const choices = this.#names().map((name) => chosen.replace('ANY', name));
-      isExecuted = yield choices.find((each) => this.#canAct(each)) ?? choices[0]!;
+      isExecuted = yield this.#withCrash(choices.find((each) => this.#canAct(each)) ?? choices[0]!);
     }
     return isExecuted;
+  }
+
+  #withCrash(line: string): string {
+    const mayCrash = !WITHOUT_CRASH.test(line) && !line.includes('&');
+    return mayCrash && below(this.#rng, 100) < this.#crashRate ? `${this.#fill(CRASH, {})} ${line}` : line;
   }
 
   /** Chooses the hosts of a move so that its first step can succeed. */
@@ -310,7 +340,7 @@ export class HistoryGenerator {
     if (verb === 'join') return this.#world.hosts.length < HOSTS_MAX;
 
     const needsAdministrator =
-      /^(create|update|divert|encrypt|rm|purge|rules|project|confine|(un)?publish)$/.test(verb);
+      /^(create|update|divert|encrypt|rm|purge|rules|project|confine|apply|(un)?publish)$/.test(verb);
     return (
       !needsAdministrator || this.#world.roles.isAdmin(this.#world.host(name)!) || below(this.#rng, 8) === 0
     );
@@ -322,6 +352,7 @@ export class HistoryGenerator {
       .replaceAll(/\b[HJNO](?=2?\b)/g, (placeholder) => names[placeholder] ?? placeholder)
       .replaceAll('BOX', () => `box${++this.#count}`)
       .replaceAll('PORT', () => `${++this.#count}`)
+      .replaceAll(/ +/g, ' ')
       .trim();
   }
 

@@ -4,12 +4,15 @@
  *
  *   cluster 7 a b w       the seed and the hosts. The first founds the cluster, and w to z are ephemeral.
  *                         Hosts p, y and z join as workers with the network red.
+ *                         `loss=2 delay=20 write=200` may follow: the lost share of packets in percent, their
+ *                         least delay in ms, which at most doubles, and the time of a write in ms.
  *   create a red
  *   wait 15               seconds
  *   cut b
  *   update b red policy=deny
  *   heal
  *   rules a red 80 & update b red mesh=true      at the same time (overlap.ts)
+ *   blackout 2 rm a red                          with a power cut during the command (crash.ts)
  *
  * After the last step all hosts run and reach each other. They must then agree, and start a container on
  * each network. `npm run history` runs, traces and shrinks histories.
@@ -19,14 +22,16 @@ import { tmpdir } from 'node:os';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import type { Line } from '../agent/recording-log.ts';
-import { isPossible } from './conditions.ts';
+import { commandsOf, isPossible } from './conditions.ts';
 import type { Verb } from './conditions.ts';
+import { runInterrupted } from './crash.ts';
 import { HistoryGenerator } from './generator.ts';
 import { Host } from './host.ts';
 import { CONTACT_MS, SPREAD_MS } from './knowledge.ts';
 import { runOverlapping } from './overlap.ts';
+import type { Scheduler } from './process.ts';
 import type { Program } from './program.ts';
-import { NETWORKS, Promises } from './promises.ts';
+import { Broken, NETWORKS, Promises } from './promises.ts';
 import { STEPS, join, noteWorker, start } from './steps.ts';
 import { Refusal, World } from './world.ts';
 
@@ -82,12 +87,13 @@ async function runCluster(
   options: RunOptions,
   takeSteps: (run: Run) => Promise<void>,
 ): Promise<Error | undefined> {
-  const [, seed, ...names] = header.split(' ');
+  const [, seed, ...words] = header.split(' ');
   const directory = mkdtempSync(`${tmpdir()}/overlayd-history-`);
 
   try {
     const run = new Run(Number(seed), directory, options);
-    await run.form(names);
+    for (const word of words.filter((each) => each.includes('='))) impair(run.world.scheduler, word);
+    await run.form(words.filter((each) => !each.includes('=')));
     await takeSteps(run);
     await run.finish();
     return undefined;
@@ -98,7 +104,17 @@ async function runCluster(
   }
 }
 
-/** Removes steps and hosts for as long as the failure is of the same kind. */
+function impair(scheduler: Scheduler, word: string): void {
+  const [name, text] = word.split('=');
+  const value = Number(text);
+
+  if (name === 'loss') scheduler.network.impair({ loss: value / 100 });
+  else if (name === 'delay') scheduler.network.impair({ latencyMs: value, jitterMs: value });
+  else if (name === 'write') scheduler.writeMs = value;
+  else throw new Error(`"${word}" is no setting of a history`);
+}
+
+/** Removes steps, crashes, hosts and impairments for as long as the failure is of the same kind. */
 export async function shrink(history: string, failure: Error, options: RunOptions): Promise<[string, Error]> {
   const kindOf = (error: Error | undefined) => error?.message.replaceAll(/\S+ on \w\b|\d+|\{.*/g, '');
   let lines = linesOf(history);
@@ -112,8 +128,12 @@ export async function shrink(history: string, failure: Error, options: RunOption
 
   for (let size = lines.length >> 1; size >= 1; size >>= 1)
     for (let at = lines.length - size; at >= 1; at -= size) await attempt(lines.toSpliced(at, size));
-  for (const name of lines[0]!.split(' ').slice(3))
-    await attempt(lines.with(0, lines[0]!.replace(` ${name}`, '')));
+  for (let at = 1; at < lines.length; at++) {
+    const { step, interruption } = commandsOf(lines[at]!)[0]!;
+    if (interruption !== undefined) await attempt(lines.with(at, step));
+  }
+  for (let at = lines[0]!.split(' ').length - 1; at >= 3; at--)
+    await attempt(lines.with(0, lines[0]!.split(' ').toSpliced(at, 1).join(' ')));
 
   return [lines.join('; '), last];
 }
@@ -173,7 +193,8 @@ class Run {
     if (!isPossible(world, line)) return new Refusal('impossible');
     if (line.includes('&')) return runOverlapping(world, line, (step) => this.#take(step));
 
-    const [verb, name = '', ...words] = line.split(' ');
+    const { step, interruption } = commandsOf(line)[0]!;
+    const [verb, name = '', ...words] = step.split(' ');
     if (verb === 'wait') return world.wait(Number(name) * 1_000);
     if (verb === 'heal') {
       world.sides.clear();
@@ -182,7 +203,8 @@ class Run {
 
     const newHost = (other: string): Host => this.#newHost(other);
     const context = { world, promises: this.#promises, host: world.host(name)!, newHost };
-    const result = await STEPS[verb as Verb](context, ...words);
+    const take = (): unknown => STEPS[verb as Verb](context, ...words);
+    const result = await (interruption ? runInterrupted(context, interruption, take) : take());
     // A newcomer is most vulnerable before its first gossip.
     if (verb !== 'reinstall' && verb !== 'join') await world.wait(PAUSE_MS);
     return result;
@@ -244,20 +266,34 @@ class Run {
     world.unremoved.clear();
   }
 
-  /** A change that no administrator has stays on the workers. They drop it by joining again. */
+  /**
+   * A change that no administrator has stays on the workers. Their doctor must report that, and they drop the
+   * change by joining again. All other hosts get no further time.
+   */
   async #rejoinStrayWorkers(): Promise<void> {
     const { world } = this;
-    if (!world.roles.hasWorkers || (await this.#promises.disagreement()) === undefined) return;
+    const workers = world.hosts.filter(({ daemon }) => daemon?.networks.open.definitions.role?.isWorker);
+    const admins = world.hosts.filter((host) => !workers.includes(host));
+    const amongAdmins = await this.#promises.disagreement(admins);
+    if (amongAdmins !== undefined) throw new Broken('agreed', amongAdmins);
+
+    const strays = new Map<Host, string>();
+    for (const worker of workers) {
+      const disagreement = await this.#promises.disagreement([admins[0]!, worker]);
+      if (disagreement !== undefined) strays.set(worker, disagreement);
+    }
+    if (strays.size === 0) return;
 
     await world.wait(STRAY_MS);
-    for (const host of world.hosts) {
-      if (host.daemon?.networks.open.definitions.role?.isWorker !== true) continue;
+    for (const [host, disagreement] of strays) {
       const findings = await world.read(host, ({ features }) => features.findings());
-      if (!findings!.some(({ check, severity }) => check === 'roles' && severity !== 'info')) continue;
-      if (host.isEphemeral) await this.step(`replace ${host.name}`);
-      else await this.step(`reinstall ${host.name} anyway`);
-      await world.wait(CONTACT_MS + STRAY_MS);
+      if (!findings!.some(({ check, severity }) => check === 'roles' && severity !== 'info'))
+        throw new Broken('agreed', `the doctor is silent, although ${disagreement}`);
     }
+
+    for (const host of strays.keys())
+      await this.step(host.isEphemeral ? `replace ${host.name}` : `reinstall ${host.name} anyway`);
+    await world.wait(CONTACT_MS + SPREAD_MS);
   }
 
   #newHost(name: string): Host {

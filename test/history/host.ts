@@ -1,5 +1,5 @@
 /** A simulated host: starts and stops the real daemon's layers, and calls their admin API. */
-import { cpSync, existsSync, rmSync, truncateSync } from 'node:fs';
+import { cpSync, existsSync, realpathSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RuleCommands } from '../../agent/commands/rule-commands.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
@@ -13,6 +13,8 @@ import type { Scheduler } from './process.ts';
 import type { Program } from './program.ts';
 
 export const EPHEMERAL_TIMEOUT_MS = 60_000;
+/** Linux writes changed files to the disk after this time. */
+const WRITE_BACK_MS = 30_000;
 
 export interface HostOptions {
   readonly name: string;
@@ -38,7 +40,7 @@ export class Host {
   readonly name: string;
   readonly ip: string;
   readonly isEphemeral: boolean;
-  readonly machine = new Machine();
+  readonly machine: Machine;
   /** These four take effect at the next start. A history calls a renamed host by its first name. */
   nodeName: string;
   program: Program;
@@ -50,13 +52,17 @@ export class Host {
   readonly #options: HostOptions;
   readonly #stateDir: string;
   #runs = 0;
+  /** Undoes what a crashed process has done in the rest of its last event. */
+  #rollBack: (() => void) | undefined;
 
   constructor(options: HostOptions, program: Program) {
     ({ name: this.name, ip: this.ip, isEphemeral: this.isEphemeral } = options);
     this.nodeName = this.name;
     this.program = program;
     this.#options = options;
-    this.#stateDir = join(options.directory, this.name);
+    this.#stateDir = join(realpathSync(options.directory), this.name);
+    this.machine = new Machine(this.#stateDir);
+    this.#writeBackLater();
   }
 
   start(): void {
@@ -71,10 +77,26 @@ export class Host {
 
   /** Like SIGKILL. The containers keep their interfaces. */
   kill(): void {
+    this.#rollBack?.();
+    this.#rollBack = undefined;
+
     if (this.process !== undefined) this.process.isRunning = false;
     this.process = this.daemon = undefined;
     this.#options.scheduler.network.unlisten({ ip: this.ip, port: 7946 });
     for (const each of this.machine.interfaces.values()) each.port = undefined;
+  }
+
+  /** Ends the process during its present event. Call `kill` after that event. */
+  crash(): void {
+    Object.assign(this.process!, { isRunning: false, hasCrashed: true });
+    this.#rollBack = this.machine.snapshot();
+  }
+
+  /** Ends the containers, and loses the changes of files that were not synced. */
+  cutPower(): void {
+    this.kill();
+    this.machine.reboot();
+    this.machine.disk.cutPower();
   }
 
   backUp(): void {
@@ -88,20 +110,26 @@ export class Host {
     this.machine.reboot();
     rmSync(this.#stateDir, { recursive: true, force: true });
     if (isRestored) cpSync(`${this.#stateDir}.backup`, this.#stateDir, { recursive: true });
+    this.machine.disk.writeBack();
   }
 
   damage(file: string): void {
     if (existsSync(join(this.#stateDir, file))) truncateSync(join(this.#stateDir, file), 10);
+    this.machine.disk.writeBack();
+  }
+
+  #writeBackLater(): void {
+    const { timers, now } = this.#options.scheduler;
+    timers.at(now + WRITE_BACK_MS, () => {
+      this.machine.disk.writeBack();
+      this.#writeBackLater();
+    });
   }
 
   /** A rejection ends the history. */
   #spawn(task: () => Promise<void>): void {
-    const { timers, now } = this.#options.scheduler;
-    const fail = (error: unknown): void =>
-      void timers.at(now, () => {
-        throw error;
-      });
-    this.process!.post(() => void task().catch(fail));
+    const process = this.process!;
+    process.post(() => void task().catch((error: unknown) => process.fail(error)));
   }
 
   async #serve(): Promise<void> {

@@ -110,7 +110,8 @@ export class Setting {
 
   /** Call when the command was refused. */
   cancel(change: Change): void {
-    this.changes.splice(this.changes.indexOf(change), 1);
+    const index = this.changes.indexOf(change);
+    if (index >= 0) this.changes.splice(index, 1);
   }
 
   /** The values that the host may have now. */

@@ -1,6 +1,7 @@
 /** The part of a simulated host that outlives its daemon, and a data path that records ports and sets. */
 import type { OpenedTap, TapSpec } from '../../agent/datapath/dataplane/dataplane.ts';
 import type { PortPolicy, SetMember } from '../../proto/policy/rows.ts';
+import { Disk } from './disk.ts';
 
 export interface Interface {
   /** The container's network namespace. Undefined while the interface is on the host. */
@@ -13,6 +14,7 @@ export interface Interface {
 export class Machine {
   clockErrorMs = 0;
   boots = 0;
+  readonly disk: Disk;
   readonly namespaces = new Set<string>();
   /** By the name of the TAP. */
   readonly interfaces = new Map<string, Interface>();
@@ -20,6 +22,10 @@ export class Machine {
   readonly sets = new Map<string, readonly SetMember[]>();
   /** Called when a port has a new policy, however briefly. */
   onPolicy = (): void => {};
+
+  constructor(stateDir: string) {
+    this.disk = new Disk(stateDir);
+  }
 
   interfaceIn(netns: string): Interface | undefined {
     return [...this.interfaces.values()].find((each) => each.netns === netns);
@@ -29,6 +35,21 @@ export class Machine {
     this.boots++;
     this.namespaces.clear();
     this.interfaces.clear();
+  }
+
+  /** Returns a function that undoes all later changes of the disk and the interfaces. */
+  snapshot(): () => void {
+    const restoreDisk = this.disk.snapshot();
+    const interfaces = structuredClone(this.interfaces);
+    const { onPolicy } = this;
+    this.onPolicy = () => {};
+
+    return () => {
+      restoreDisk();
+      this.interfaces.clear();
+      for (const [name, each] of interfaces) this.interfaces.set(name, each);
+      this.onPolicy = onPolicy;
+    };
   }
 }
 

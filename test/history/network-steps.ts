@@ -2,61 +2,21 @@
 import { OPTION_KEYS, STORED_OPTIONS } from '../../proto/networks/options.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
-import { optionOf } from '../../agent/overlay/networks/options.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
-import type { Daemon, Host } from './host.ts';
-import { Setting } from './knowledge.ts';
-import { Broken, NETWORKS, meshPortOf, optionsIn, outboundOn, portsOn, rulesOn } from './promises.ts';
+import { change, changePort, createNetwork, encrypt, removeNetwork, storedRules } from './network-changes.ts';
+import { Broken, PROJECT_ENTRY, SERVICE, meshPortOf, optionsIn, prefixOf } from './promises.ts';
 import { clockOf } from './step-context.ts';
 import type { Actor, Context, Step } from './step-context.ts';
 import { Refusal } from './world.ts';
 import type { Container, Network, World } from './world.ts';
 
-/** The value that a command gives a setting. A function reads a value that the command only copies. */
-type Assignment = readonly [setting: Setting, value: string | (() => string)];
-
-const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
-
-/** Every container has this alias. */
-const SERVICE = 'db';
-
 export const NETWORK_STEPS = {
   /** `create HOST NETWORK [OPTION=VALUE ...]` */
-  async create({ world, promises, host }, name, ...given) {
+  create(context, name, ...given) {
     const labels = Object.fromEntries(given.map((option) => `overlayd.${option}`.split('=')));
     const request = { name, subnets: [`${prefixOf(name)}.0/24`], labels };
-    const inherits = promises.expectsEncryption(host, name) && !given.includes('encrypted=false');
-    const predecessors = [...world.networks.values()].filter(
-      (each) => each.name === name && isGone(host, each),
-    );
-    const isDiverted = promises.expectsEgressHosts(host, name) && !('overlayd.egress-via' in labels);
-
-    const created = await world.command(host, (daemon) => daemon.api(networksApi.create, request));
-    if (created instanceof Refusal) return created;
-    if (created.changed && inherits && !created.encrypted)
-      throw new Broken('encrypted', `${host.name} has created ${name} without encryption`);
-    if (created.changed && isDiverted && optionOf(created, 'egressVia') === 'none')
-      throw new Broken('diverted', `${host.name} has created ${name} without egress hosts`);
-    if (world.networks.has(created.id!)) return new Refusal('the network exists');
-
-    const settings = Object.entries(optionsIn(created)).map(([key, value]) => [
-      key,
-      new Setting(world.knowledge, value),
-    ]);
-    const network: Network = {
-      id: created.id!,
-      name,
-      creator: host,
-      options: Object.fromEntries(settings),
-      port: new Setting(world.knowledge, ''),
-      predecessors,
-      dispossessed: new Set(),
-    };
-
-    world.networks.set(network.id, network);
-    world.knowledge.learn(host.name, network);
-    return network.id;
+    return createNetwork(context, request, (daemon) => daemon.api(networksApi.create, request));
   },
 
   /** `update HOST NETWORK OPTION=VALUE` */
@@ -82,29 +42,22 @@ export const NETWORK_STEPS = {
   },
 
   /** `encrypt HOST NETWORK` */
-  async encrypt(context, name) {
-    const { world, promises, host } = context;
+  encrypt(context, name) {
     const network = networkOn(context, name);
-
-    const result = await world.command(host, (daemon) =>
+    return encrypt(context, network, (daemon) =>
       daemon.api(networksApi.update, { encrypted: true }, network.id),
     );
-    if (result instanceof Refusal) return result;
-
-    promises.checkConfirmations(host, network, result.unconfirmed!);
-    if (result.changed) {
-      const fact = {};
-      (network.encryptions ??= []).push(fact);
-      world.knowledge.learn(host.name, fact);
-    }
-    return [`changed=${result.changed}`, ...(result.warnings ?? [])].join(' ');
   },
 
   /** `rm HOST NETWORK`, without --force. */
-  rm: (context, name) => removeNetwork(context, name, false),
+  rm: (context, name) =>
+    removeNetwork(context, name, false, (daemon) => daemon.api(networksApi.remove, undefined, name)),
 
   /** `purge HOST NETWORK` runs `networks rm --force`. */
-  purge: (context, name) => removeNetwork(context, name, true),
+  purge: (context, name) =>
+    removeNetwork(context, name, true, (daemon) =>
+      daemon.api(networksApi.remove, undefined, name, { force: 'true' }),
+    ),
 
   /** `confirm HOST NETWORK` accepts that the network lacks a protection of a removed one. */
   async confirm({ world, host }, name) {
@@ -119,7 +72,7 @@ export const NETWORK_STEPS = {
   /** `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. */
   rules(context, name, port) {
     const rule = port === undefined ? '' : `host:${port}`;
-    return change(context, storedRules(context, name, { rule, list: '' }), ({ ruleCommands }) =>
+    return change(context, storedRules(context, name, { rule, list: '', entry: '' }), ({ ruleCommands }) =>
       rule === ''
         ? ruleCommands.remove(name, false)
         : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }] }),
@@ -128,27 +81,46 @@ export const NETWORK_STEPS = {
 
   /** `project HOST NETWORK` stores the entry of another project, beside the rules that the host has. */
   project(context, name) {
-    return change(context, storedRules(context, name), ({ ruleCommands }) =>
-      ruleCommands.apply(name, { project: 'zoo', entries: [{ name: 'zoo/web', allow: [] }] }),
+    return change(context, storedRules(context, name, { entry: PROJECT_ENTRY }), ({ ruleCommands }) =>
+      ruleCommands.apply(name, { project: 'zoo', entries: [{ name: PROJECT_ENTRY, allow: [] }] }),
     );
   },
 
   /** `confine HOST NETWORK PORT` runs `networks update --allow-out host:PORT`. */
-  confine(context, name, port) {
+  async confine(context, name, port) {
+    const { world, host } = context;
     const network = networkOn(context, name);
-    const { policy } = optionsIn(context.host.daemon!.networks.open.definitions.find(name)!);
-    const values = storedRules(context, name, { list: `*,host:${port}` });
-    if (policy === 'off' || policy === 'audit') values.push([network.options['policy']!, 'labels']);
-    return change(context, values, (daemon) =>
+    const policy = network.options['policy']!;
+    const modeOf = (): string | undefined => {
+      const found = host.daemon!.networks.open.definitions.find(network.id);
+      return found && optionsIn(found)['policy'];
+    };
+
+    // The command sets `labels` if the mode is `off` after its wait, during which another mode can arrive.
+    const possible = policy.valuesOn(host.name);
+    const isWorker = host.daemon!.networks.open.definitions.role?.isWorker;
+    const fact = policy.begin(host.name, clockOf(world, host), 'labels');
+    if (!possible.includes('off') && fact.overlap === undefined) policy.cancel(fact);
+
+    const refusal = await change(context, storedRules(context, name, { list: `*,host:${port}` }), (daemon) =>
       daemon.api(networksApi.update, { allowOut: [`host:${port}`] }, network.id),
     );
+
+    // The mode `labels` does not show who has set it, if another command may have done that.
+    const rivals = policy.changes.filter(
+      (each) => each !== fact && each.overlap === fact.overlap && each.overlap,
+    );
+    const isCertain = refusal === undefined && !possible.includes('labels') && rivals.length === 0;
+    if (isWorker || refusal?.code !== undefined) policy.cancel(fact);
+    else if (isCertain && modeOf() === 'labels') world.knowledge.learn(host.name, fact);
+    return refusal;
   },
 
   /** `publish HOST NETWORK PORT` leads the network's mesh port to this port of its containers. */
-  publish: (context, name, port) => changePort(context, name, port),
+  publish: (context, name, port) => publish(context, name, port),
 
   /** `unpublish HOST NETWORK` */
-  unpublish: (context, name) => changePort(context, name, ''),
+  unpublish: (context, name) => publish(context, name, ''),
 
   /** `run HOST NETWORK CONTAINER [LAST BYTE OF ITS FIXED ADDRESS]` */
   async run(context, networkName, name, fixed) {
@@ -180,7 +152,7 @@ export const NETWORK_STEPS = {
       netns,
     };
 
-    const result = await world.command(host, (daemon) =>
+    const result = await world.attempt(host, (daemon) =>
       daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db', aliases: [SERVICE] }),
     );
     checkStart(result instanceof Refusal ? result : undefined);
@@ -189,6 +161,7 @@ export const NETWORK_STEPS = {
       return result;
     }
 
+    network.mayLackPool = false;
     container.exceptions = [...container.exceptions, ...world.exceptions.current];
     container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
     world.knowledge.learn(host.name, container);
@@ -212,9 +185,10 @@ export const NETWORK_STEPS = {
   async down({ world, host }, name) {
     for (const container of world.containersOn(host, name)) {
       forget(world, container);
-      await world.command(host, (daemon) =>
+      const result = await world.command(host, (daemon) =>
         daemon.api(attachmentsApi.remove, undefined, container.attachment!.id),
       );
+      if (result instanceof Refusal) throw new Error(`${container.name} cannot end: ${result.message}`);
     }
   },
 
@@ -249,8 +223,11 @@ export const NETWORK_STEPS = {
   async detach({ world, host }, name) {
     const tap = world.tapOn(host, name)!;
 
+    const { process } = host;
     const result = await world.command(host, (daemon) => daemon.api(networksApi.detach, {}, tap.network.id));
-    if (result instanceof Refusal) return result;
+    // The attempt before a crash may have taken effect.
+    if (result instanceof Refusal && !(process!.hasCrashed && result.code === 'OVL_NETWORK_NOT_ATTACHED'))
+      return result;
     world.taps = world.taps.filter((each) => each !== tap);
     if (host.machine.interfaces.has(tap.name))
       throw new Broken('durable', `${host.name} still has ${tap.name}`);
@@ -258,60 +235,17 @@ export const NETWORK_STEPS = {
   },
 } satisfies Record<string, Step>;
 
-async function removeNetwork({ world, host }: Actor, name: string, isForced: boolean): Promise<unknown> {
-  // The command first asks the other hosts, and twins may merge meanwhile.
-  const before = [...world.networks.values()].filter((each) => each.name === name && !isGone(host, each));
-  const containers = world.containers.filter((each) => each.network.name === name);
-  // A forced removal disconnects the host's own containers before the command returns.
-  if (isForced && world.roles.isAdmin(host))
-    for (const container of containers) container.mayLoseNetwork = true;
-
-  const query = isForced ? { force: 'true' } : {};
-  const removed = await world.command(host, (daemon) =>
-    daemon.api(networksApi.remove, undefined, name, query),
-  );
-  if (removed instanceof Refusal) return removed;
-
-  for (const network of before.filter((each) => isGone(host, each))) {
-    world.knowledge.learn(host.name, (network.removal ??= {}));
-    for (const container of containers)
-      if (isForced || container.mayBeForgotten || !world.knowledge.knows(host.name, container))
-        container.mayLoseNetwork = true;
-  }
-  return [removed.id, ...(removed.warnings ?? [])].join(' ');
-}
-
-const isGone = ({ daemon }: Host, { id }: Network): boolean =>
-  daemon?.networks.open.definitions.isGone(id) === true;
-
-/** Each network has one mesh port. An empty `port` closes it. */
-async function changePort(context: Context, name: string, port: string): Promise<Refusal | undefined> {
-  const { world, host } = context;
+/** An empty `port` closes the mesh port. */
+function publish(context: Context, name: string, port: string): Promise<Refusal | undefined> {
   const network = networkOn(context, name);
-  const twins = [...world.networks.values()].filter(
-    ({ id }) => host.daemon!.networks.open.definitions.find(id)?.id === network.id,
-  );
-  const hostPort = meshPortOf(name);
   const request = {
     network: network.id,
-    ports: [{ protocol: 'tcp', hostPort, port: Number(port || 1) } as const],
+    ports: [{ protocol: 'tcp', hostPort: meshPortOf(name), port: Number(port || 1) } as const],
   };
 
-  const refusal = await change(
-    context,
-    twins.map((each) => [each.port, port]),
-    (daemon) => daemon.api(port === '' ? portsApi.unpublish : portsApi.publish, request, SERVICE),
+  return changePort(context, network, port, (daemon) =>
+    daemon.api(port === '' ? portsApi.unpublish : portsApi.publish, request, SERVICE),
   );
-
-  const labels = host.daemon!.networks.open.definitions.find(network.id)?.labels ?? {};
-  if (refusal?.code === 'OVL_MESH' && optionOf({ labels }, 'hostGateway'))
-    throw new Broken('durable', `${host.name} refuses a mesh port of ${name}: ${refusal.message}`);
-
-  const ports = portsOn(host.daemon!, network.id).join();
-  const isOnlyCommand = world.knowledge.overlap === undefined;
-  if (refusal === undefined && isOnlyCommand && ports !== port)
-    throw new Broken('durable', `the mesh port of ${name} on ${host.name} is "${ports}", and not "${port}"`);
-  return refusal;
 }
 
 function forget(world: World, container: Container): void {
@@ -320,50 +254,3 @@ function forget(world: World, container: Container): void {
 }
 
 const networkOn = ({ world, host }: Actor, name: string): Network => world.networkOn(host, name)!;
-
-/** A change replaces all stored rules of a network, so it also sets those that it keeps. */
-function storedRules(
-  { world, host: { daemon } }: Context,
-  name: string,
-  given: { rule?: string; list?: string } = {},
-): Assignment[] {
-  const { rule, list } = given;
-  const { content, outbound, exist } = world.rulesOf(name);
-
-  return [
-    [content, rule ?? (() => rulesOn(daemon!, name))],
-    [outbound, list ?? (() => outboundOn(daemon!, name))],
-    [exist, rule === undefined ? () => rulesOn(daemon!, name) && 'yes' : rule && 'yes'],
-  ];
-}
-
-async function change(
-  { world, host }: Context,
-  values: readonly Assignment[],
-  command: (daemon: Daemon) => Promise<unknown>,
-): Promise<Refusal | undefined> {
-  const possible = values.map(([setting]) => setting.valuesOn(host.name));
-  const facts = values.map(([setting, value]) => {
-    const isCopy = typeof value === 'function';
-    return setting.begin(host.name, clockOf(world, host), isCopy ? value() : value, isCopy);
-  });
-  // Release 0.4.0 has no roles.
-  const isWorker = host.daemon?.networks.open.definitions.role?.isWorker === true;
-
-  const result = await world.command(host, command);
-  const refusal = result instanceof Refusal ? result : undefined;
-
-  // A worker's command succeeds only if it changes nothing.
-  if (isWorker || refusal?.code !== undefined)
-    for (const [index, [setting]] of values.entries()) setting.cancel(facts[index]!);
-  if (isWorker || refusal !== undefined) return refusal;
-
-  for (const [index, fact] of facts.entries()) {
-    // An earlier change may have arrived while the command waited, and the command has then copied that one.
-    const [, value] = values[index]!;
-    if (typeof value === 'function' && fact.overlap === undefined && possible[index]!.includes(value()))
-      fact.value = value();
-    world.knowledge.learn(host.name, fact);
-  }
-  return undefined;
-}

@@ -19,7 +19,9 @@ async function outcomeOf(test: Test, history: string) {
     async inspect(world) {
       const host = world.hosts[0]!;
       const findings = await world.read(host, ({ features }) => features.findings());
-      const network = await world.read(host, (daemon) => daemon.api(networksApi.show, undefined, 'red'));
+      const network =
+        world.networkOn(host, 'red') &&
+        (await world.read(host, (daemon) => daemon.api(networksApi.show, undefined, 'red')));
       outcome.doctor = findings!.map(({ severity, what }) => `${severity}: ${what}`).join('\n');
       outcome.shown = JSON.stringify(
         await world.command(host, ({ ruleCommands }) => ruleCommands.show('red')),

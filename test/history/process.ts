@@ -22,6 +22,8 @@ export class Scheduler {
   readonly rng: SeededRng;
   readonly network: SimNetwork;
   now = 0;
+  /** The time of one write in the background (file-system.ts). */
+  writeMs = 5;
   readonly #ready: (() => void)[] = [];
 
   constructor(seed: number) {
@@ -56,6 +58,8 @@ export class Process {
   readonly rng: Rng;
   readonly startMs: number;
   isRunning = true;
+  /** The process has ended in the middle of an event. The rest of that event must have no effect. */
+  hasCrashed = false;
 
   constructor(scheduler: Scheduler, machine: Machine, label: string) {
     this.scheduler = scheduler;
@@ -74,6 +78,16 @@ export class Process {
 
   post(event: () => void): void {
     this.scheduler.post(this, event);
+  }
+
+  /** Ends the simulation with an error that no caller awaits. */
+  fail(error: unknown): void {
+    if (this.hasCrashed) return;
+
+    const { timers, now } = this.scheduler;
+    timers.at(now, () => {
+      throw error;
+    });
   }
 }
 

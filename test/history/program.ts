@@ -12,6 +12,7 @@ import type { Plugin } from 'esbuild';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { ready } from '../../agent/platform/crypto/ed25519.ts';
 import type * as Layers from './layers.ts';
+import { current } from './process.ts';
 import { GLOBALS, MODULES } from './substitutes.ts';
 
 export type Program = typeof Layers;
@@ -78,6 +79,9 @@ export async function loadProgram(
   const source = `'use strict';${outputFiles[0]!.text}`;
   compileFunction(source, Object.keys(scope), { filename: 'daemon' })(...Object.values(scope));
   await Promise.all([module.exports.ready, ready]);
+
+  // Releases up to 0.6.0 lack this signal.
+  module.exports.taskFailures?.watch((error) => current.fail(error));
   return module.exports;
 }
 

@@ -42,6 +42,12 @@ const HISTORIES = {
     'cluster 295418315 a b; cut b; create a blue; run a blue box10; create b blue; publish a blue 13; demote b a red; heal; divert b blue a; create b blue; wait 72; grant b a blue & grant b a green',
   'a host is not reset while the issuer lacks the twin that its container uses':
     'cluster 313872883 a b; cut b; create a blue; run a blue box3; create b blue; run b blue box4 10; leave b; heal; rejoin b a; reset b',
+  'a network gets addresses although its creator had not yet learnt that its revocation was undone':
+    'cluster 1 a b c; kill c; slip b a 1; create a green; run a green box1',
+  'an outbound list keeps the mode deny that arrives while its command waits':
+    'cluster 1 a b c w; create a red; run w red box1; cut a; update a red policy=deny; expel a w; wait 15; heal; replace w; confine c red 13',
+  'a mesh port stays with its network when merged twins separate again':
+    'cluster 1 a b p; cut b; create a blue; create b blue mesh=true; promote a p; heal; wait 10; cut p; update p blue mesh=true; run p blue box1; publish p blue 10; update b blue mesh=false',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))
@@ -132,5 +138,5 @@ await t.test('a campaign fails for each verb that never succeeds', async (test) 
   test.ok(failures.includes('The step "retire" was drawn 0 times, and never succeeded.'));
 });
 
-// These seeds deal each move of the generator. Eight others may lack one.
-campaign(1, 8, program);
+// These seeds deal each move of the generator. Ten others may lack one.
+campaign(1, 10, program);

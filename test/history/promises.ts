@@ -18,6 +18,11 @@ import type { Container, Holding, Network, Refusal, World } from './world.ts';
 
 export const NETWORKS = ['red', 'blue', 'green'];
 
+/** Every container has this alias. */
+export const SERVICE = 'db';
+/** The stored entry of a Compose project. */
+export const PROJECT_ENTRY = 'zoo/web';
+
 export const PROMISES = {
   unique: 'no address has two holders',
   closed: 'nothing closed opens',
@@ -62,11 +67,14 @@ const entryOn = ({ rules }: Daemon, network: string, entry: string) =>
 export const rulesOn = (daemon: Daemon, name: string): string => entryOn(daemon, name, 'db')?.allow ?? '';
 export const outboundOn = (daemon: Daemon, name: string): string =>
   entryOn(daemon, name, '*')?.allowOut ?? '';
+export const projectOn = (daemon: Daemon, name: string): string =>
+  entryOn(daemon, name, PROJECT_ENTRY)?.name ?? '';
 /** The container ports behind the mesh port of a network and its merged twins. */
 export const portsOn = (daemon: Daemon, id: string): string[] =>
   servicePortsOn(daemon).flatMap(({ network, port }) =>
     daemon.networks.open.definitions.find(network)?.id === id ? `${port}` : [],
   );
+export const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
 export const meshPortOf = (network: string): number => 8_000 + NETWORKS.indexOf(network);
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
   [...forwarding.reconciler.view.participants()].some(({ own }) => own.vni === vni && !own.encrypted);
@@ -273,10 +281,9 @@ export class Promises {
     }
   }
 
-  /** Describes a host whose view of the cluster differs. */
-  async disagreement(): Promise<string | undefined> {
-    const { hosts } = this.#world;
-    const names = hosts.map(({ nodeName }) => nodeName).sort();
+  /** Describes one of these hosts whose view of the cluster differs from that of the first. */
+  async disagreement(hosts: readonly Host[]): Promise<string | undefined> {
+    const names = this.#world.hosts.map(({ nodeName }) => nodeName).sort();
 
     let first: unknown;
     for (const host of hosts) {
@@ -291,7 +298,7 @@ export class Promises {
   /** Call when the cluster has been whole for the deadline. */
   async checkAgreement(): Promise<void> {
     const { hosts, containers, knowledge } = this.#world;
-    const disagreement = await this.disagreement();
+    const disagreement = await this.disagreement(hosts);
     if (disagreement !== undefined) throw new Broken('agreed', disagreement);
     for (const host of hosts) await this.#checkLostEncryption(host);
 
@@ -339,6 +346,8 @@ export class Promises {
   /** Whether the host itself, or a permanent host in contact with it, must have a range of the network. */
   #reachesRange(host: Host, network: Network): boolean {
     const { hosts, containers, knowledge, exceptions, roles } = this.#world;
+    if (network.mayLackPool) return false;
+
     const isOwner = (other: Host): boolean => other === network.creator && !network.dispossessed.has(other);
     const permanent = hosts.filter(({ isEphemeral }) => !isEphemeral);
     const reached = permanent.filter(
@@ -481,15 +490,18 @@ export class Promises {
           allowed.flat().filter((each) => each || mayBeClosed),
         );
       this.#checkMeshPort(host, network, ports.length > 0);
-      expect(
-        `the rule of ${network.name}`,
-        rulesOn(daemon, network.name),
-        this.#world.rulesOf(network.name).content.valuesOn(name),
-      );
+
+      const { content, outbound, project } = this.#world.rulesOf(network.name);
+      expect(`the rule of ${network.name}`, rulesOn(daemon, network.name), content.valuesOn(name));
       expect(
         `the outbound list of ${network.name}`,
         outboundOn(daemon, network.name),
-        this.#world.rulesOf(network.name).outbound.valuesOn(name),
+        outbound.valuesOn(name),
+      );
+      expect(
+        `the project's entry of ${network.name}`,
+        projectOn(daemon, network.name),
+        project.valuesOn(name),
       );
     }
   }
@@ -565,6 +577,7 @@ function viewOf(daemon: Daemon): object {
       labels: withoutTimes(each.labels),
       rules: rulesOn(daemon, each.name),
       outbound: outboundOn(daemon, each.name),
+      project: projectOn(daemon, each.name),
       ports: portsOn(daemon, each.id).sort(),
     })),
   };

@@ -17,11 +17,14 @@ export const describeFailure = (history: string, failure: Error): string =>
 /** Resolves to a table of the drawn and the executed steps. */
 export async function runSeeds(first: number, count: number, options: SeedsOptions): Promise<string> {
   // The row "&" counts the lines whose steps run at the same time.
-  const verbs = [...Object.keys(STEPS), '&'];
+  const verbs = [...Object.keys(STEPS), '&', 'crash', 'blackout'];
   const counts = new Map(verbs.map((verb) => [verb, { drawn: 0, executed: 0 }]));
   const note = (line: string, isExecuted: boolean): void => {
-    const drawn = commandsOf(line).map(({ verb }) => verb);
-    if (drawn.length > 1) drawn.push('&');
+    const commands = commandsOf(line);
+    const drawn = commands.flatMap(({ verb, interruption }) =>
+      interruption ? [verb, interruption.kind] : verb,
+    );
+    if (commands.length > 1) drawn.push('&');
 
     for (const ofVerb of drawn.flatMap((verb) => counts.get(verb) ?? [])) {
       ofVerb.drawn++;

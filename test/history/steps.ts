@@ -12,6 +12,7 @@ import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
 import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { RECENT_MS } from '../../proto/state/trust/revocation-ages.ts';
+import { apply } from './apply-step.ts';
 import { issuerFor } from './conditions.ts';
 import type { Verb } from './conditions.ts';
 import type { Daemon, Host } from './host.ts';
@@ -22,7 +23,7 @@ import { extendedList, listOf, namesIn } from './roles.ts';
 import { clockOf } from './step-context.ts';
 import type { Actor, Step } from './step-context.ts';
 import { Refusal } from './world.ts';
-import type { World } from './world.ts';
+import type { Network, World } from './world.ts';
 
 const MEMBERSHIP = {
   /**
@@ -196,8 +197,9 @@ const MEMBERSHIP = {
     const { world, host } = context;
     const other = world.host(name)!;
     return retire(context, [other], async () => {
-      const result = await world.command(host, (daemon) =>
-        daemon.api(identityApi.forget, { name: other.nodeName }),
+      const key = await keyOf(context, other);
+      const result = await world.command(host, (daemon, isRepeat) =>
+        daemon.api(identityApi.forget, { name: other.nodeName, ...(isRepeat && key) }),
       );
       if (!(result instanceof Refusal)) await reclaim(context, other);
       return result;
@@ -219,8 +221,11 @@ const MEMBERSHIP = {
   async slip({ world, host }, name, seconds) {
     const other = world.host(name)!;
     const node = other.nodeName;
+    const key = await keyOf({ world, host }, other);
     world.revoked = other;
-    const revoked = await world.command(host, (daemon) => daemon.api(identityApi.revoke, { node }));
+    const revoked = await world.command(host, (daemon, isRepeat) =>
+      daemon.api(identityApi.revoke, { node, ...(isRepeat && key) }),
+    );
     await world.wait(Number(seconds) * 1_000);
     world.revoked = undefined;
     if (revoked instanceof Refusal) return revoked;
@@ -307,11 +312,10 @@ const MISHAPS = {
     return start(world, host);
   },
 
-  /** A power cut, which ends the host's containers. */
+  /** A power cut, which ends the host's containers and loses what is not synced. */
   reboot({ world, host }) {
     world.containers = world.containers.filter((each) => each.host !== host);
-    host.kill();
-    host.machine.reboot();
+    host.cutPower();
     return start(world, host);
   },
 
@@ -356,7 +360,7 @@ const MISHAPS = {
   },
 } satisfies Record<string, Step>;
 
-export const STEPS: Record<Verb, Step> = { ...NETWORK_STEPS, ...MEMBERSHIP, ...MISHAPS };
+export const STEPS: Record<Verb, Step> = { ...NETWORK_STEPS, apply, ...MEMBERSHIP, ...MISHAPS };
 
 export async function start(world: World, host: Host): Promise<void> {
   world.noteContacts();
@@ -365,6 +369,7 @@ export async function start(world: World, host: Host): Promise<void> {
     host.start();
   }
   await world.wait(SPREAD_MS, () => host.daemon !== undefined);
+  if (host.daemon === undefined) throw new Error(`the daemon on ${host.name} does not start`);
 }
 
 export async function join(world: World, host: Host, token: string): Promise<void> {
@@ -374,10 +379,15 @@ export async function join(world: World, host: Host, token: string): Promise<voi
 
   // The history continues before `overlayd join` returns, as after an unattended start.
   const { daemon, process } = host;
-  if (!host.isEphemeral)
-    process!.post(() => void daemon!.api(clusterApi.join, { token }).catch(() => undefined));
+  let refusal = '';
+  const noteRefusal = (error: Error): void => {
+    if (!(error instanceof host.program.OverlaydError)) process!.fail(error);
+    refusal = `: ${error.message}`;
+  };
+  if (!host.isEphemeral) process!.post(() => void daemon!.api(clusterApi.join, { token }).catch(noteRefusal));
+
   await world.wait(60_000, isAdmitted);
-  if (!isAdmitted()) throw new Error(`${host.name} was not admitted`);
+  if (!isAdmitted()) throw new Error(`${host.name} was not admitted${refusal}`);
 }
 
 /** A newcomer gets the issuer's networks with its admission, but not their rules, ports or containers. */
@@ -418,6 +428,16 @@ async function readmit(world: World, host: Host, issuer: Host, loseKey: () => un
   world.backups.delete(host);
   await admit(world, host, issuer, invited.token, networks);
   return `admitted by ${issuer.name}`;
+}
+
+/** A command that is repeated after a crash needs the fingerprint, because the key may be revoked already. */
+async function keyOf(
+  { world, host }: Actor,
+  { nodeName }: Host,
+): Promise<{ fingerprint: string } | undefined> {
+  const keys = await world.read(host, ({ identities }) => identities.list());
+  const pinned = keys!.find(({ name, state }) => name === nodeName && state === 'pinned');
+  return pinned && { fingerprint: pinned.fingerprint };
 }
 
 function removeHost({ world, host }: Actor, other: Host, more: { andInvited?: true } = {}): Promise<unknown> {
@@ -471,6 +491,11 @@ function expectLosses(world: World, worker: Host, list: string): void {
   const lost = [...world.networks.values()].filter(
     ({ name }) => list !== '*' && !namesIn(list).includes(name),
   );
+
+  const isRegranted = (network: Network): boolean =>
+    !lost.includes(network) && network.dispossessed.has(worker);
+  if (world.exceptions.has(worker, 'demotion') && [...world.networks.values()].some(isRegranted))
+    world.exceptions.begin('regrant', worker);
 
   if (lost.length > 0) world.exceptions.begin('demotion', worker);
   world.dispossess(worker, lost);

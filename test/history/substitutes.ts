@@ -3,18 +3,16 @@
  * ciphers, and the features that only move packets. All other code is real, and so are the signatures and
  * the files of the state directory.
  */
-import { mkdirSync } from 'node:fs';
-import { dirname } from 'node:path';
 import type { Endpoint } from '../../agent/overlay/endpoints/endpoint.ts';
 import { signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
-import { applyNow } from '../../agent/platform/store/file-change.ts';
-import type { FileChange } from '../../agent/platform/store/file-change.ts';
 import { getOrInsert } from '../../proto/maps.ts';
 import { below } from '../../proto/rng.ts';
 import { cheapAead } from '../sim/cheap-aead.ts';
 import { cheapIdentity } from '../sim/cheap-identity.ts';
+import { BACKGROUND_CALLS, BLOCKING_CALLS } from './file-system.ts';
 import { inert, partly } from './machine.ts';
 import { Timeout, current } from './process.ts';
+import type { Process } from './process.ts';
 import { openGossipTransport } from './transport.ts';
 
 type Work = (...values: unknown[]) => void;
@@ -39,6 +37,33 @@ export const GLOBALS = {
   clearInterval: clear,
 };
 
+interface Periodic {
+  readonly seconds: number;
+  readonly work: Work;
+}
+
+const periodic = new WeakMap<Process, Set<Periodic>>();
+
+/** Like the real function, but with a timer for each process. */
+function everySeconds(seconds: number, work: Work): () => void {
+  const tasks = periodic.get(current) ?? startBeat(current);
+  const task = { seconds, work };
+  tasks.add(task);
+  return () => void tasks.delete(task);
+}
+
+function startBeat(owner: Process): Set<Periodic> {
+  const tasks = new Set<Periodic>();
+  periodic.set(owner, tasks);
+
+  let beats = 0;
+  repeat(() => {
+    beats++;
+    for (const { seconds, work } of tasks) if (beats % seconds === 0) work();
+  }, 1_000);
+  return tasks;
+}
+
 function randomBytes(length: number): Buffer {
   const bytes = Buffer.alloc(length);
   current.rng.fill(bytes);
@@ -58,16 +83,6 @@ function verify(publicKey: Uint8Array, bytes: Uint8Array, signature: Uint8Array)
   if (verdicts.size > 10_000) verdicts.clear();
   const key = `${publicKey.length} ${signature.length} ${Buffer.concat([publicKey, signature, bytes]).toString('latin1')}`;
   return getOrInsert(verdicts, key, () => verifier.verify(publicKey, bytes, signature));
-}
-
-/** A daemon that is killed within this time loses the change. */
-const WRITE_MS = 5;
-
-async function applyInBackground(change: FileChange, signal: AbortSignal): Promise<void> {
-  await new Promise((resolve) => GLOBALS.setTimeout(resolve, WRITE_MS));
-  signal.throwIfAborted();
-  mkdirSync(dirname(change.path), { recursive: true });
-  applyNow(change.type === 'replace' ? { ...change, isDurable: false } : change);
 }
 
 class NoNamespace extends Error {}
@@ -90,18 +105,14 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'node:child_process': { spawn: refuse('spawn'), execFile: refuse('execFile') },
   'node:crypto': { randomBytes, randomInt: (bound: number) => below(current.rng, bound) },
   'node:dgram': { createSocket: refuse('createSocket') },
-  'node:fs': { fsyncSync: nothing, fdatasyncSync: nothing },
+  'node:fs': BLOCKING_CALLS,
+  'node:fs/promises': BACKGROUND_CALLS,
   'node:net': { connect: refuse('connect'), createServer: refuse('createServer') },
   'node:timers/promises': {
     setTimeout: (ms: number) => new Promise((resolve) => GLOBALS.setTimeout(resolve, ms)),
     setImmediate: () => new Promise((resolve) => GLOBALS.setImmediate(resolve)),
   },
-  'platform/base/beat': {
-    everySeconds(seconds: number, work: Work) {
-      const timer = repeat(work, seconds * 1_000);
-      return () => timer.close();
-    },
-  },
+  'platform/base/beat': { everySeconds },
   'platform/base/boot-id': { bootId: () => `boot ${current.machine.boots}` },
   'platform/base/clock': { monotonicMs: () => current.monotonicMs(), wallMs: () => current.wallMs() },
   'platform/base/entropy': { systemRng: () => current.rng },
@@ -136,7 +147,6 @@ export const MODULES: Record<string, Record<string, unknown>> = {
   'platform/io/tap/tap': { removeLeftoverTap: async (tap: string) => current.machine.interfaces.delete(tap) },
   'platform/store/checks': { checkStateDir: () => [] },
   'platform/store/directory-lock': { lockDirectory: () => nothing },
-  'platform/store/file-change': { applyInBackground },
   'cluster/gossip/member-query': { membersAt: nothing },
   'cluster/gossip/transport': { openGossipTransport },
   'cluster/peers/links': {
@@ -155,7 +165,11 @@ export const MODULES: Record<string, Record<string, unknown>> = {
     isInterfaceLost: (_: unknown, endpoint: Endpoint) => interfaceOf(endpoint) === undefined,
   },
   'overlay/endpoints/probe-tuning': { ProbeTuning: inert },
-  'overlay/gateway/feature': { GatewayFeature: inert },
+  'overlay/gateway/feature': {
+    GatewayFeature: function () {
+      return partly({ networks: () => [] });
+    },
+  },
   'overlay/gateway/foreign/own-ports': { ownPortFindings: () => [] },
   'overlay/gateway/isolation/feature': { IsolationFeature: inert },
   'overlay/gateway/neighbour-limits': { NeighbourLimitsFeature: inert },

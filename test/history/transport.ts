@@ -24,6 +24,8 @@ export async function openGossipTransport({ swim, clock, onEvent }: GossipTransp
   };
 
   function pump(): boolean {
+    if (owner.hasCrashed) return false;
+
     const transmit = swim.pollTransmit();
     if (transmit !== undefined) network.send(addr, transmit.to, transmit.bytes);
     const action = swim.pollStream();

@@ -3,7 +3,7 @@ import { getOrInsert } from '../../proto/maps.ts';
 import { Exceptions } from './exceptions.ts';
 import type { Exception } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
-import { Knowledge, Setting } from './knowledge.ts';
+import { Knowledge, SPREAD_MS, Setting } from './knowledge.ts';
 import { Scheduler } from './process.ts';
 import { Roles } from './roles.ts';
 
@@ -18,6 +18,8 @@ export interface Network {
   readonly predecessors: readonly Network[];
   /** The hosts that may have lost their addresses of this network, or had them taken away. */
   readonly dispossessed: Set<Host>;
+  /** Its creator has crashed during the command, and no container has got an address since. */
+  mayLackPool: boolean;
   /** The fact of its removal. */
   removal?: object;
   /** The facts of the updates that have encrypted it. */
@@ -60,11 +62,30 @@ export class Refusal {
   }
 }
 
+/** The stored rules of the networks with one name. */
+interface Rules {
+  /** The inbound rule. */
+  readonly content: Setting;
+  /** The list of the entry `*`. */
+  readonly outbound: Setting;
+  /** The name of another project's entry. */
+  readonly project: Setting;
+  /** A host that has lost the other three must still know that the inbound rule exists. */
+  readonly exist: Setting;
+}
+
 /** A task of `World.together` that waits for its next turn. */
 interface Waiter {
   readonly endMs: number;
   readonly isDone: () => boolean;
   readonly resume: () => void;
+}
+
+/** A crash (crash.ts) that awaits the commands of a host. */
+interface Crash {
+  readonly host: Host;
+  changesLeft: number;
+  readonly restart: () => Promise<void>;
 }
 
 const CHECK_EVERY_MS = 2_000;
@@ -105,8 +126,9 @@ export class World {
   /** What each host knew at its backup. */
   readonly backups = new Map<Host, object[]>();
   readonly exceptions = new Exceptions(this.knowledge);
+  crash: Crash | undefined;
   check = async (): Promise<void> => {};
-  readonly #rules = new Map<string, Record<'content' | 'outbound' | 'exist', Setting>>();
+  readonly #rules = new Map<string, Rules>();
   /** Ends the turn of the running task of `together`. */
   #endTurn: ((waiter?: Waiter) => void) | undefined;
 
@@ -140,14 +162,11 @@ export class World {
     this.blocks = this.blocks.filter((each) => each.host !== host || !networks.includes(each.network));
   }
 
-  /**
-   * `content` is the inbound rule, and `outbound` that of the entry `*`. A host that has lost both must
-   * still know that the inbound rule exists.
-   */
-  rulesOf(name: string): Record<'content' | 'outbound' | 'exist', Setting> {
+  rulesOf(name: string): Rules {
     return getOrInsert(this.#rules, name, () => ({
       content: new Setting(this.knowledge, ''),
       outbound: new Setting(this.knowledge, ''),
+      project: new Setting(this.knowledge, ''),
       exist: new Setting(this.knowledge, ''),
     }));
   }
@@ -155,7 +174,9 @@ export class World {
   /** What a host knows, apart from the content of rules. */
   factsWithoutRules(host: Host): object[] {
     const rules = new Set<object>(
-      [...this.#rules.values()].flatMap(({ content, outbound }) => [...content.changes, ...outbound.changes]),
+      [...this.#rules.values()].flatMap(({ content, outbound, project }) =>
+        [content, outbound, project].flatMap(({ changes }) => changes),
+      ),
     );
     return this.knowledge.factsOf(host.name).filter((fact) => !rules.has(fact));
   }
@@ -240,15 +261,36 @@ export class World {
     return Promise.all(results);
   }
 
-  /** Runs a command on a host while time passes. */
-  command<T>(host: Host, run: (daemon: Daemon) => T | Promise<T>): Promise<T | Refusal> {
-    return this.#call(host, run, (isDone) => this.wait(COMMAND_MAX_MS, isDone));
+  /** Runs a command on a host while time passes. The user repeats it if the daemon crashes. */
+  async command<T>(
+    host: Host,
+    run: (daemon: Daemon, isRepeat: boolean) => T | Promise<T>,
+  ): Promise<T | Refusal> {
+    const { process } = host;
+    const result = await this.attempt(host, (daemon) => run(daemon, false));
+    return process?.hasCrashed ? this.attempt(host, (daemon) => run(daemon, true)) : result;
   }
 
-  /** Runs a command that answers at once. */
+  /** Runs a command once. A daemon that has crashed during the command runs again at the return. */
+  async attempt<T>(host: Host, run: (daemon: Daemon) => T | Promise<T>): Promise<T | Refusal> {
+    const crash = this.crash?.host === host ? this.crash : undefined;
+    const { disk } = host.machine;
+    disk.onChange = () => {
+      if (crash !== undefined && --crash.changesLeft === 0) host.crash();
+    };
+
+    const result = await this.#call(host, run, (isDone) => this.wait(COMMAND_MAX_MS, isDone));
+    disk.onChange = () => {};
+    if (host.process?.hasCrashed) await crash!.restart();
+    return result;
+  }
+
+  /** Runs a query that must succeed, without checks meanwhile. Resolves to undefined if no daemon runs. */
   async read<T>(host: Host, run: (daemon: Daemon) => T | Promise<T>): Promise<T | undefined> {
-    const result = await this.#call(host, run, () => this.scheduler.run(0));
-    return result instanceof Refusal ? undefined : result;
+    const result = await this.#call(host, run, (isDone) => this.scheduler.run(SPREAD_MS, isDone));
+    if (!(result instanceof Refusal)) return result;
+    if (host.daemon === undefined) return undefined;
+    throw new Error(`${host.name} has refused a query: ${result.message}`);
   }
 
   noteContacts(): void {
@@ -268,6 +310,9 @@ export class World {
 
     // Such a host discards its own changes when it joins again.
     for (const { name } of exceptions.hostsOf('expulsion')) knowledge.replace(name, []);
+    // So does a new instance that has not been admitted yet.
+    for (const { name, isEphemeral, daemon } of exceptions.hostsOf('admission'))
+      if (isEphemeral && daemon?.cluster.control.isMember === false) knowledge.replace(name, []);
   }
 
   #isOut(host: Host): boolean {
@@ -301,7 +346,7 @@ export class World {
     );
     await wait(() => results.length > 0 || !process!.isRunning);
 
-    const [result] = results;
+    const [result] = process!.hasCrashed ? [] : results;
     if (result?.status === 'fulfilled') return result.value;
     if (result?.reason instanceof program.OverlaydError)
       return new Refusal(result.reason.message, result.reason.code);
