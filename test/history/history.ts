@@ -259,7 +259,10 @@ class Run {
     const admin = world.hosts.find((host) => world.roles.isAdmin(host))!;
     const findings = await world.read(admin, ({ features }) => features.findings());
     for (const { nodeName: name } of world.unremoved) {
-      if (!findings?.some(({ cure }) => cure?.includes(`"overlayd peers rm ${name}"`))) continue;
+      // A fix for several hosts lists them, and has a placeholder in its command.
+      const fix = new RegExp(`"overlayd peers rm ${name}"|\\b${name}[,.].*"overlayd peers rm HOST"`);
+      if (!findings!.some(({ cure = '' }) => fix.test(cure))) continue;
+
       await world.command(admin, (daemon) => daemon.api(removalApi.remove, { name }));
       await world.wait(CONTACT_MS);
     }

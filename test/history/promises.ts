@@ -285,9 +285,12 @@ export class Promises {
   async disagreement(hosts: readonly Host[]): Promise<string | undefined> {
     const names = this.#world.hosts.map(({ nodeName }) => nodeName).sort();
 
+    // A few lost probes make a member a suspect for a moment.
+    const liveStates = this.#world.scheduler.network.faults.loss > 0 ? ['alive', 'suspect'] : ['alive'];
+
     let first: unknown;
     for (const host of hosts) {
-      const view = await this.#world.read(host, viewOf);
+      const view = await this.#world.read(host, (daemon) => viewOf(daemon, liveStates));
       first ??= { ...view, members: names, alive: names };
       if (!isDeepStrictEqual(view, first))
         return `${host.name} has ${JSON.stringify(view)}, and not ${JSON.stringify(first)}`;
@@ -563,14 +566,14 @@ export class Promises {
   }
 }
 
-function viewOf(daemon: Daemon): object {
+function viewOf(daemon: Daemon, liveStates: readonly string[]): object {
   const { cluster, swim, networks } = daemon;
   return {
     members: [...cluster.node.members().keys()].sort(),
     roles: Array.from(cluster.node.members().values(), ({ grant }) => grant?.networks),
     alive: swim
       .members()
-      .flatMap(({ name, state }) => (state === 'alive' ? name : []))
+      .flatMap(({ name, state }) => (liveStates.includes(state) ? name : []))
       .sort(),
     networks: networks.open.definitions.all().map((each) => ({
       ...each,
