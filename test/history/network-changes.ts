@@ -148,7 +148,8 @@ export async function changePort(
 
   const ports = portsOn(host.daemon!, network.id).join();
   const isOnlyCommand = world.knowledge.overlap === undefined;
-  if (refusal === undefined && isOnlyCommand && ports !== port)
+  // A change by a host with a faster clock can arrive at once, and win.
+  if (refusal === undefined && isOnlyCommand && !network.port.valuesOn(host.name).includes(ports))
     throw new Broken('durable', `the mesh port of ${name} on ${host.name} is "${ports}", and not "${port}"`);
   return refusal;
 }
