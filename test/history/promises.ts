@@ -100,6 +100,8 @@ export class Promises {
   /** Since when each temporary fault has lasted. */
   #faults = new Map<string, number>();
   #faultsBefore = new Map<string, number>();
+  /** The blocks of all running hosts at the last check. */
+  #owned: readonly Holding[] = [];
   /** Whether two twins owned one block at the last check. */
   #haveTwinsOverlapped = false;
 
@@ -199,6 +201,7 @@ export class Promises {
     const owned: Holding[] = [];
     for (const host of hosts) owned.push(...(await this.#rangesOf(host)));
 
+    this.#owned = owned;
     this.#haveTwinsOverlapped = false;
     for (const [index, a] of owned.entries())
       for (const b of owned.slice(0, index)) {
@@ -247,6 +250,7 @@ export class Promises {
       if (code === undefined || network.removal || (code === 'OVL_NOT_ADMIN' && mayLack)) return;
       const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
       if (mayBeTaken || (this.#hasRival(network) && CONFLICT_CODES.includes(code))) return;
+      if (!isWhole && this.#areRangesFull(host, network)) return;
       if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);
     };
   }
@@ -370,6 +374,19 @@ export class Promises {
     );
     const mostWithoutRange = permanent.length + exceptions.hostsOf('retirement').length - HOSTS_WITH_RANGES;
     return informed.length > Math.max(0, mostWithoutRange) || informed.some((other) => users.includes(other));
+  }
+
+  /** Whether the reachable hosts have ranges, but containers use all of their addresses. */
+  #areRangesFull(host: Host, network: Network): boolean {
+    const reached = this.#world.besides(host);
+    const ips = this.#world.containers.flatMap((each) =>
+      each.network === network ? (each.attachment?.ip ?? []) : [],
+    );
+    const blocks = this.#owned.filter((each) => each.network === network && reached.includes(each.host));
+
+    const subnet = Array.from({ length: 253 }, (_, index) => `${prefixOf(network.name)}.${index + 2}`);
+    const addresses = subnet.filter((ip) => blocks.some(({ name }) => cidrContains(name, ip)));
+    return addresses.length > 0 && addresses.every((ip) => ips.includes(ip));
   }
 
   async #rangesOf(host: Host): Promise<Holding[]> {

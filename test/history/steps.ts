@@ -464,8 +464,28 @@ async function retire(
   for (const other of others) {
     world.knowledge.learn(host.name, other);
     world.removers.set(other, host);
+    world.removedAtMs.set(other, world.scheduler.now);
   }
+
+  await repeatOvertakenRemovals({ world, host }, others);
   return result;
+}
+
+/**
+ * A removal can be on its way while its author is removed. It then counts only on some hosts, until an
+ * operator repeats it.
+ */
+async function repeatOvertakenRemovals({ world, host }: Actor, authors: readonly Host[]): Promise<void> {
+  for (const [retired, remover] of world.removers) {
+    const isRecent = world.scheduler.now - world.removedAtMs.get(retired)! < SPREAD_MS;
+    const isMember = host.daemon!.cluster.node.members().has(retired.nodeName);
+    if (!authors.includes(remover) || !isRecent || !isMember) continue;
+
+    const result = await removeHost({ world, host }, retired);
+    if (result instanceof Refusal) throw new Error(result.message);
+    world.knowledge.learn(host.name, retired);
+    world.removers.set(retired, host);
+  }
 }
 
 /** Runs `networks reclaim` once the host has listed the other one as down for ten seconds. */

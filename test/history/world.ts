@@ -119,6 +119,8 @@ export class World {
   readonly retired: Host[] = [];
   /** The host that has removed each retired one. */
   readonly removers = new Map<Host, Host>();
+  /** When each retired host was removed. */
+  readonly removedAtMs = new Map<Host, number>();
   /** The retired hosts whose remover has returned to an earlier backup. They are at most revoked. */
   readonly unremoved = new Set<Host>();
   /** The host that is revoked by mistake at the moment. */
