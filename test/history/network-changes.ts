@@ -85,10 +85,11 @@ export async function encrypt(
   network: Network,
   send: Send<Outcome>,
 ): Promise<unknown> {
+  const members = [...host.daemon!.cluster.node.members().keys()];
   const result = await world.attempt(host, send);
   if (result instanceof Refusal) return result;
 
-  promises.checkConfirmations(host, network, result.unconfirmed!);
+  promises.checkConfirmations(host, network, members, result.unconfirmed!);
   if (result.changed) {
     const fact = {};
     (network.encryptions ??= []).push(fact);

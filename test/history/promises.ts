@@ -272,11 +272,17 @@ export class Promises {
     );
   }
 
-  /** Call when `networks update --encrypted` has returned on the host. */
-  checkConfirmations(author: Host, network: Network, unconfirmed: readonly string[]): void {
+  /** Call when `networks update --encrypted` has returned. `known` has the members at its start. */
+  checkConfirmations(
+    author: Host,
+    network: Network,
+    known: readonly string[],
+    unconfirmed: readonly string[],
+  ): void {
     const members = author.daemon?.cluster.node.members();
     for (const { nodeName, name, daemon } of this.#world.hosts) {
-      if (members?.has(nodeName) !== true || unconfirmed.includes(nodeName)) continue;
+      if (members?.has(nodeName) !== true || !known.includes(nodeName) || unconfirmed.includes(nodeName))
+        continue;
       // The command waits for no worker that may not use the network.
       if (!author.daemon!.networks.open.definitions.role.mayUse(network.name, nodeName)) continue;
       const found = daemon?.networks.open.definitions.find(network.id);
