@@ -207,6 +207,7 @@ export class Promises {
       for (const b of owned.slice(0, index)) {
         if (a.host === b.host || a.network !== b.network || !cidrsOverlap(a.name, b.name)) continue;
         if (mayShareAddresses(exceptions.current, a.host, b.host)) continue;
+        if (this.#isRemovedOnlyOnWorkers(a.network)) continue;
         const fault = `${b.host.name} owns ${b.name} of ${a.network.name}, and ${a.host.name} owns ${a.name}`;
         if (!this.#hasRival(a.network) || (isWhole && this.#hasLasted(fault, SPREAD_MS)))
           throw new Broken('unique', fault);
@@ -380,6 +381,14 @@ export class Promises {
     );
     const mostWithoutRange = permanent.length + exceptions.hostsOf('retirement').length - HOSTS_WITH_RANGES;
     return informed.length > Math.max(0, mostWithoutRange) || informed.some((other) => users.includes(other));
+  }
+
+  /** A restored host yields its blocks only when it has the records of all live members for that network. */
+  #isRemovedOnlyOnWorkers({ id }: Network): boolean {
+    const { hosts, roles } = this.#world;
+    const informed = hosts.filter(({ daemon }) => daemon?.networks.open.definitions.isGone(id));
+    const hasAdministrator = hosts.some((host) => roles.isAdmin(host) && host.daemon !== undefined);
+    return hasAdministrator && informed.length > 0 && informed.every((host) => !roles.isAdmin(host));
   }
 
   /** Whether the reachable hosts have ranges, but containers use all of their addresses. */
