@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
+import { getOrInsert } from '../../proto/maps.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
 import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import { egressSetKey } from '../../proto/policy/rows.ts';
@@ -14,6 +15,7 @@ import type { Line } from '../agent/recording-log.ts';
 import { mayShareAddresses } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
 import { SPREAD_MS } from './knowledge.ts';
+import type { Process } from './process.ts';
 import type { Container, Holding, Network, Refusal, World } from './world.ts';
 
 export const NETWORKS = ['red', 'blue', 'green'];
@@ -59,6 +61,9 @@ const START_MAX_MS = 25_000;
 /** A host opens or closes a mesh port this soon after it has stored the change. */
 const OPEN_MAX_MS = 1_000;
 
+/** The writes in the background end this soon, even on the slowest simulated disk. */
+const STORE_MAX_MS = 2_000;
+
 const PUBLIC_IP = '198.51.100.7';
 
 const interfaceOf = ({ host, netns }: Container) => host.machine.interfaceIn(netns);
@@ -95,6 +100,11 @@ export class Promises {
   /** The equal addresses that were allocated in two separate networks. */
   readonly #separate = new Set<string>();
   readonly #open = new Set<Container>();
+  /** The daemon that ran when each container lost its interface. */
+  readonly #losses = new Map<
+    Container,
+    { process: Process | undefined; sinceMs: number; isStored: boolean }
+  >();
   /** The first promise that was broken between two checks. */
   #broken: Broken | undefined;
   /** Since when each temporary fault has lasted. */
@@ -467,11 +477,22 @@ export class Promises {
     if (attachment === undefined || link?.port !== undefined) return;
     const fault = `${describe(container)} has ${link ? 'an interface without a port' : 'lost its interface'}`;
     if (link === undefined && !container.mayLoseNetwork) throw new Broken('connected', fault);
+    if (link === undefined && this.#mayHaveForgottenLoss(container)) return;
     if (host.daemon === undefined || !this.#hasLasted(fault, SPREAD_MS)) return;
     if (link !== undefined && !network.removal) throw new Broken('connected', fault);
     const findings = await this.#world.read(host, ({ features }) => features.findings());
     if (findings?.some(({ severity, what }) => severity === 'error' && what.includes(name)) === false)
       throw new Broken('connected', `${fault}, and the doctor does not name it`);
+  }
+
+  /** Call at each check after the loss of an interface, which the daemon stores in the background. */
+  #mayHaveForgottenLoss(container: Container): boolean {
+    const { process } = container.host;
+    const { now } = this.#world.scheduler;
+    const loss = getOrInsert(this.#losses, container, () => ({ process, sinceMs: now, isStored: false }));
+
+    if (process === loss.process && now - loss.sinceMs >= STORE_MAX_MS) loss.isStored = true;
+    return process !== loss.process && !loss.isStored;
   }
 
   #checkTap(tap: Holding): void {
