@@ -1,7 +1,8 @@
 /**
- * The root of the bundle that `main.ts` starts. The bundle evaluates a module only when it is first imported,
+ * The root of the bundles that `main.ts` starts. A bundle evaluates a module only when it is first imported,
  * so a command loads only what it needs.
  */
+import type { Role } from './platform/base/program-script.ts';
 import { processContext } from './platform/cli/context.ts';
 import { buildProgram, runCli } from './program.ts';
 
@@ -23,14 +24,8 @@ export async function main(argv: readonly string[]): Promise<void> {
  * Loads the modules of the daemon or of all client commands, so that V8 compiles them for the code cache. It
  * changes nothing on the host.
  */
-export async function loadModules(role: 'daemon' | 'client'): Promise<void> {
+export async function loadModules(role: Role): Promise<void> {
   await buildProgram(processContext(), role === 'daemon' ? 'run' : undefined);
-  if (role === 'daemon')
-    await Promise.all([
-      import('./run/serve.ts'),
-      import('./run/process-memory.ts'),
-      import('./run/priority.ts'),
-      import('./run/daemon.ts'),
-    ]);
+  if (role === 'daemon') await (await import('./run/serve.ts')).loadDaemonModules();
   else await Promise.all([import('./platform/api/client.ts'), import('./inspect/doctor/examine.ts')]);
 }

@@ -30,9 +30,13 @@ export function onDisk({ process: { pid }, host }: Daemon, file = ''): string {
   return join(`/proc/${pid}/root`, host.scratch, 'state', file);
 }
 
-/** The disk's numbers, as MAJOR:MINOR. */
 export function deviceOf(daemon: Daemon): string {
-  const { dev } = statSync(onDisk(daemon));
+  return deviceNumbers(onDisk(daemon));
+}
+
+/** The numbers of a file's disk, as MAJOR:MINOR. */
+export function deviceNumbers(path: string): string {
+  const { dev } = statSync(path);
   return `${(dev >> 8) & 0xfff}:${(dev & 0xff) | ((dev >> 12) & 0xfff00)}`;
 }
 

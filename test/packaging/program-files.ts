@@ -13,6 +13,7 @@ export function checkProgramFiles(t: Test, directory: string, nodeMajor: number)
       `the package has the ${role}'s code cache`,
     );
   }
+  t.ok(files.includes('build/bundle/client.js'), 'it has the script of the client commands');
   const licences = readFileSync(join(directory, 'build/bundle/LICENSES'), 'utf8');
   for (const name of [
     '@dagrejs/dagre',

@@ -37,12 +37,12 @@ const DOCKER = /^test\/(docker\/|soak\/docker-)/;
 /** Debian 12's Docker starts no privileged container on a machine that lacks one of the capabilities. */
 const NEEDS_NEWEST_DOCKER = 'test/soak/docker-first-commands.test.ts';
 /** These files, and the portable ones, run on every supported line of Node.js. */
-const ALSO_ON_OTHER_NODE = /^test\/soak\/(fresh-clone|small-heap)\./;
+const ALSO_ON_OTHER_NODE = /^test\/(netns\/program-memory|soak\/(fresh-clone|small-heap))\./;
 /** These files depend most on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
 const DEPENDS_ON_NODE = [
   /^test\/agent\/(platform\/(io|crypto)|datapath\/dataplane)\//,
   /^test\/agent\/platform\/base\/code-cache\./,
-  /^test\/(core-wasm\/rings\/encrypted|netns\/node)\./,
+  /^test\/(core-wasm\/rings\/encrypted|netns\/(node|program-memory))\./,
 ];
 /** These files start real daemons, which use the fast path between hosts unless a test names another mode. */
 const REAL_DAEMONS = /^test\/(docker|kubernetes|netns|soak)\//;

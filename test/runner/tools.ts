@@ -169,7 +169,7 @@ const RUNTIMES = [
   {
     name: 'musl',
     what: 'musl',
-    files: /^test\/((docker\/|soak\/docker-)dns-rules\b|docker\/podman\.)/,
+    files: /^test\/((docker\/|soak\/docker-)dns-rules\b|docker\/podman\.|netns\/program-memory\.)/,
     script: 'unpack-packages.sh',
     args: ['musl-dev'],
   },

@@ -6,6 +6,7 @@ import type { Direction } from '../../../proto/policy/rows.ts';
 import { EVERY_CONTAINER, formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
 import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { naturalOrder } from '../../platform/base/findings/limits.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import { projectOf } from './entries.ts';
 import { containerKey, ownTexts } from './judge.ts';
@@ -38,8 +39,6 @@ export interface DraftsInput {
   /** The stored entries of the network. */
   readonly entries?: readonly RuleEntry[] | undefined;
 }
-
-export const compare = new Intl.Collator('en', { numeric: true }).compare;
 
 export class Drafts {
   readonly warnings: string[] = [];
@@ -126,7 +125,7 @@ export class Drafts {
   }
 
   list(): Draft[] {
-    return [...this.#drafts.values()].sort((a, b) => compare(a.name, b.name));
+    return [...this.#drafts.values()].sort((a, b) => naturalOrder(a.name, b.name));
   }
 
   #addOwn(container: ContainerPolicy, judge: FlowJudge): void {

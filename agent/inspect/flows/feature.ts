@@ -167,10 +167,12 @@ export class FlowsFeature implements Feature {
   async #policies(network: string | undefined): Promise<PolicyListing> {
     const { hosts, missing } = await this.#collect({ subject: 'policies', network }, containerPolicySchema);
 
-    const { compare } = new Intl.Collator('en', { numeric: true });
     const rows = hosts
       .flatMap((host) => host.rows)
-      .sort((a, b) => compare(a.network, b.network) || compare(a.name, b.name) || compare(a.host, b.host));
+      .sort(
+        (a, b) =>
+          naturalOrder(a.network, b.network) || naturalOrder(a.name, b.name) || naturalOrder(a.host, b.host),
+      );
     return { rows, networks: this.#networks(network), missing };
   }
 

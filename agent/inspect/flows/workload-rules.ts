@@ -2,7 +2,8 @@
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { formatRule } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
-import { DIRECTIONS, compare } from './drafts.ts';
+import { naturalOrder } from '../../platform/base/findings/limits.ts';
+import { DIRECTIONS } from './drafts.ts';
 import type { Draft } from './drafts.ts';
 import type { Wanted } from './judge.ts';
 import type { SuggestedRules } from './schemas.ts';
@@ -40,7 +41,7 @@ function rulesOf(draft: Draft, toStore: ReadonlySet<string>): SuggestedRules {
 const kindOf = (rule: Wanted): string => formatRule({ ...rule, ports: [1, 1] });
 
 function byPeerAndPort(a: Wanted, b: Wanted): number {
-  return compare(kindOf(a), kindOf(b)) || (a.ports?.[0] ?? 0) - (b.ports?.[0] ?? 0);
+  return naturalOrder(kindOf(a), kindOf(b)) || (a.ports?.[0] ?? 0) - (b.ports?.[0] ?? 0);
 }
 
 export function joined(rules: ReadonlyMap<string, Wanted>): string[] {
