@@ -1,7 +1,9 @@
 /** Listeners of published ports: what they pass on, and what they refuse. */
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { connect, createServer } from 'node:net';
-import type { AddressInfo, Socket } from 'node:net';
+import { Socket, connect, createServer } from 'node:net';
+import type { AddressInfo } from 'node:net';
+import { buffer } from 'node:stream/consumers';
 import type { Test } from 'tap';
 import { ProxySlots } from '../../agent/overlay/ports/proxy/proxy-slots.ts';
 import { ProxyThread } from '../../agent/overlay/ports/proxy/proxy-thread.ts';
@@ -119,6 +121,26 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
     await until('it goes on', 20_000, () => read > 80 * MEBIBYTE);
     client.destroy();
   });
+
+  await t.test(
+    'a long transfer arrives whole, and the proxy frees each buffer that it has sent',
+    async (sub) => {
+      const { pair } = await tcpProxy(sub);
+      const { client, server } = await pair();
+      const forwarded = sub.capture(Socket.prototype, 'write', Socket.prototype.write);
+      const sent = randomBytes(16 * MEBIBYTE);
+      client.end(sent);
+      sub.ok((await buffer(server)).equals(sent));
+
+      // A buffer that has been freed is empty.
+      const lengths = forwarded().map(({ args: [bytes] }) => (bytes as Buffer).length);
+      sub.ok(lengths.includes(0));
+      sub.same(
+        lengths.filter((length) => length > 4_096),
+        [],
+      );
+    },
+  );
 
   await t.test('nobody serves in the container', async (sub) => {
     const listener = await listen(listenTcp, 9);

@@ -2,6 +2,7 @@
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { ipFamily } from '../../../platform/config/address.ts';
+import { freeBuffer } from './free-buffer.ts';
 import { targetIp } from './proxy.ts';
 import type { Address, Listen } from './proxy.ts';
 import type { Slot } from './proxy-slots.ts';
@@ -89,9 +90,21 @@ function forward(
       slot.touch('short');
       to.on('data', () => slot.touch('short'));
     });
-    from.pipe(to);
+    copy(from, to);
   }
   return container;
+}
+
+/** Works like `from.pipe(to)`, and frees each buffer when it has been written. */
+function copy(from: Socket, to: Socket): void {
+  from.on('data', (bytes: Buffer) => {
+    const hasRoom = to.write(bytes, (error) => {
+      if (!error) freeBuffer(bytes);
+    });
+    if (!hasRoom) from.pause();
+  });
+  to.on('drain', () => from.resume());
+  from.on('end', () => to.end());
 }
 
 function reset(socket: Socket): void {

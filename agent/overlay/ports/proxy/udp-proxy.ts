@@ -7,6 +7,7 @@ import { ipFamily } from '../../../platform/config/address.ts';
 import { numericSocket, sendDatagram } from '../../../platform/io/sockets/numeric-socket.ts';
 import { UdpListener } from '../../../platform/io/sockets/udp-listener.ts';
 import type { UdpClient } from '../../../platform/io/sockets/udp-listener.ts';
+import { freeBuffer, isWorthFreeing } from './free-buffer.ts';
 import { targetIp } from './proxy.ts';
 import type { Address, Admits, Listen, SourceFor } from './proxy.ts';
 import type { ProxySlots, Slot, TakeSlot } from './proxy-slots.ts';
@@ -95,6 +96,7 @@ class Connections {
       connection.answeredMs = Math.min(connection.answeredMs, this.#slots.nowMs());
       this.#touch(connection);
       this.#listener.reply(client, bytes);
+      freeBuffer(bytes);
     });
     this.#connections.set(key, connection);
 
@@ -119,5 +121,7 @@ class Connections {
 }
 
 function send(socket: Socket, bytes: Uint8Array, to: { readonly ip: string; readonly port: number }): void {
-  if (socket.getSendQueueSize() < QUEUE_MAX_BYTES) sendDatagram(socket, bytes, to);
+  if (socket.getSendQueueSize() >= QUEUE_MAX_BYTES) return;
+  // A callback would make each small datagram slower.
+  sendDatagram(socket, bytes, to, isWorthFreeing(bytes) ? () => freeBuffer(bytes) : undefined);
 }

@@ -1,0 +1,25 @@
+/**
+ * Frees a received buffer as soon as the proxy has sent it on.
+ *
+ * Node.js allocates a buffer for each read, and V8 frees it at the next garbage collection. Copying creates so
+ * few objects that a collection comes only after thousands of reads. By then the buffers take up to 80 MiB,
+ * which malloc keeps for good.
+ */
+import { MessageChannel } from 'node:worker_threads';
+
+/** Smaller buffers add up to only a few MiB between two collections. */
+const SMALL_BYTES = 2_048;
+
+/** A closed port discards each message, with the buffers that it transfers. Node.js 20 has no other way. */
+const { port1: closedPort } = new MessageChannel();
+closedPort.close();
+
+/** False for a small buffer, and for a part of a pool that other buffers share. */
+export function isWorthFreeing(bytes: Uint8Array): boolean {
+  return bytes.length > SMALL_BYTES && bytes.length === bytes.buffer.byteLength;
+}
+
+/** The caller must be the only user of `bytes`, which may be empty afterwards. */
+export function freeBuffer(bytes: Uint8Array): void {
+  if (isWorthFreeing(bytes)) closedPort.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
+}
