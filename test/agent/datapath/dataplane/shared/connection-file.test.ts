@@ -1,12 +1,25 @@
 /** The file of the connection table: taken over as it is, or made anew, and never in the way. */
-import { appendFileSync, chmodSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  fstatSync,
+  chmodSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { constant, loadCore } from '../../../../../agent/datapath/dataplane/shared/core.ts';
 import {
   ConnectionFile,
+  POLICY_CONNECTIONS,
   mapConnections,
 } from '../../../../../agent/datapath/dataplane/shared/connection-file.ts';
+import {
+  readBackendConnections,
+  readRemoteAddresses,
+} from '../../../../../agent/datapath/dataplane/supervisor/core-reader.ts';
 import { addressOf } from '../../../../../agent/platform/io/libc.ts';
 
 const core = loadCore();
@@ -77,4 +90,27 @@ void t.test('it is where the core has its table, and takes memory once it is use
   file.reserve(core);
   sub.ok(usedBytes() >= 32 << 20, 'no write can fail for want of it');
   file.close();
+});
+
+void t.test('a listing of connections leaves unused tables without pages', async (sub) => {
+  const unused = loadCore();
+  const log = {
+    debug: () => undefined,
+    info: () => undefined,
+    warn: () => undefined,
+    error: () => undefined,
+  };
+  const files = [undefined, POLICY_CONNECTIONS].map((kind) => {
+    // Without a path, the file is in memory, as in /run, where reading a page allocates it.
+    const file = ConnectionFile.open(undefined, unused.constants, log, kind);
+    sub.teardown(() => file.close());
+    mapConnections(unused, addressOf(unused.bytes), file.fd, kind);
+    return file;
+  });
+  const blocks = (): number[] => files.map(({ fd }) => fstatSync(fd).blocks);
+  const before = blocks();
+
+  sub.same(readBackendConnections(unused), new Map());
+  sub.same(readRemoteAddresses(unused, [1]), new Map([[1, new Set()]]));
+  sub.same(blocks(), before);
 });
