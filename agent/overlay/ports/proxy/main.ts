@@ -4,6 +4,7 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ClientFilter, NO_CLIENT_RULES } from './client-rules.ts';
+import { collectWhenIdle } from './idle-collection.ts';
 import { NO_OWN_CLIENT_RULES, OwnClients } from './own-clients.ts';
 import { ProxySlots } from './proxy-slots.ts';
 import type { ProxyListener } from './proxy.ts';
@@ -16,6 +17,8 @@ const slots = new ProxySlots(workerData as Uint32Array);
 const listeners = new Map<number, ProxyListener>();
 let filter = new ClientFilter(NO_CLIENT_RULES);
 let ownClients = new OwnClients(NO_OWN_CLIENT_RULES);
+
+collectWhenIdle(() => slots.used);
 
 async function listen(request: ProxyRequest & { readonly op: 'listen' }): Promise<ProxyResponse> {
   const { id, protocol, at, target } = request;
