@@ -130,10 +130,11 @@ try {
     const threads = loadSince(pid, before[index]!.threads, seconds);
     const perSecond = (datagrams(pid) - before[index]!.datagrams) / seconds;
     const kilobytes = (sentBytes(pid) - before[index]!.bytes) / seconds / 1000;
+    const memory = memoryMib(pid);
     const sum = (of: 'percent' | 'wakesPerSecond'): number =>
       threads.reduce((total, thread) => total + thread[of], 0);
     process.stdout.write(
-      `${main}\n  ${sum('percent').toFixed(3)} % of a core, ${sum('wakesPerSecond').toFixed(1)} wake-ups/s, ${perSecond.toFixed(0)} datagrams/s, ${kilobytes.toFixed(2)} KB/s sent, ${memoryMib(pid).now.toFixed(0)} MiB\n`,
+      `${main}\n  ${sum('percent').toFixed(3)} % of a core, ${sum('wakesPerSecond').toFixed(1)} wake-ups/s, ${perSecond.toFixed(0)} datagrams/s, ${kilobytes.toFixed(2)} KB/s sent, ${memory.now.toFixed(0)} MiB (${memory.private.toFixed(0)} private)\n`,
     );
     for (const { name, percent, wakesPerSecond } of threads) {
       if (percent >= SHOWN || wakesPerSecond >= 0.1)

@@ -48,11 +48,11 @@ async function measure(title: string, daemon: Daemon): Promise<void> {
   await sleep(seconds * 1_000);
   const after = counters(daemon);
 
-  const memory = memoryMib(daemon.process.pid).now;
+  const memory = memoryMib(daemon.process.pid);
   const megabytesADay = (((after.writtenBytes - before.writtenBytes) / seconds) * DAY_SECONDS) / 1e6;
   const kilobytes = (after.trafficBytes - before.trafficBytes) / seconds / 1_000;
   process.stdout.write(
-    `${title}: ${memory.toFixed(0)} MiB, ${megabytesADay.toFixed(1)} MB written a day, ${kilobytes.toFixed(2)} kB/s\n`,
+    `${title}: ${memory.now.toFixed(0)} MiB (${memory.private.toFixed(0)} private), ${megabytesADay.toFixed(1)} MB written a day, ${kilobytes.toFixed(2)} kB/s\n`,
   );
 }
 

@@ -1,5 +1,5 @@
 /**
- * Measures the CPU time of the daemon's start and of two commands, against a Node.js that runs an empty
+ * Measures the CPU time of the daemon's start and of four commands, against a Node.js that runs an empty
  * program. Needs root.
  *
  *   node build/bench/start.js [--rounds N] [--main FILE,FILE]
@@ -41,7 +41,8 @@ async function measure(host: Host, main: string): Promise<void> {
   const daemon = host.startDaemon({ join: [], program: main, args: ['--fast-path', 'on'] });
   await until('the daemon is up', READY_MS, () => daemon.log().includes(' is up'));
   note(`${main} run, until ready`, cpuSeconds(daemon.process.pid));
-  note(`${main} status`, await commandSeconds(host, [main, 'status', '--socket', daemon.socket]));
+  for (const command of ['status', 'peers', 'networks'])
+    note(`${main} ${command}`, await commandSeconds(host, [main, command, '--socket', daemon.socket]));
   await daemon.stop();
   note(`${main} --help`, await commandSeconds(host, [main, '--help']));
 }

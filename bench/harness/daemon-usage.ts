@@ -7,12 +7,23 @@ const KIB_PER_MIB = 1024;
 /** USER_HZ, which is the same on all supported architectures. */
 const TICKS_PER_SECOND = 100;
 
-/** VmRSS (now) and VmHWM (highest ever) of a process, MiB. */
-export function memoryMib(pid: number): { now: number; peak: number } {
+/** The memory of a process in MiB, from proc_pid_status(5). */
+export interface Memory {
+  /** All resident pages, including those of the program's files. */
+  readonly now: number;
+  /** The highest value that `now` has had. */
+  readonly peak: number;
+  /** The resident pages that belong to no file. */
+  readonly private: number;
+  /** The resident pages of files in memory, such as the connection tables. */
+  readonly shared: number;
+}
+
+export function memoryMib(pid: number): Memory {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   const field = (name: string): number =>
     Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) / KIB_PER_MIB;
-  return { now: field('VmRSS'), peak: field('VmHWM') };
+  return { now: field('VmRSS'), peak: field('VmHWM'), private: field('RssAnon'), shared: field('RssShmem') };
 }
 
 /** CPU seconds of all threads of a process since it began. */

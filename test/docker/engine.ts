@@ -26,9 +26,8 @@ import { text as readText } from 'node:stream/consumers';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { Background, PATIENCE, run, runNow, until } from '../../agent/demo/process.ts';
 import type { Finished } from '../../agent/demo/process.ts';
-import { missing } from '../netns/guard.ts';
 import { ISOLATED_GROUP } from '../../agent/platform/io/tap/tap-isolation.ts';
-import { findProgram } from '../programs.ts';
+import { findProgram, missing } from '../programs.ts';
 
 export const IMAGE = 'overlayd-test:1';
 const APPLETS = ['sh', 'ip', 'ping', 'wget', 'httpd', 'sleep', 'mkdir', 'timeout'] as const;

@@ -5,7 +5,9 @@
 import tap from 'tap';
 import type { Test } from 'tap';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import { findProgram } from '../programs.ts';
+import { missing } from '../programs.ts';
+
+export { missing };
 
 /** Runs `body` as a subtest when this machine can make a test bed and has the programs it needs. */
 export function netnsTest(name: string, programs: readonly string[], body: (t: Test) => Promise<void>): void {
@@ -17,10 +19,4 @@ export function rootTest(name: string, reason: string | undefined, body: (t: Tes
   if (reason === undefined) void tap.test(name, body);
   else if (process.env['OVERLAYD_TEST'] === 'required') tap.fail(`${name}: cannot run here: ${reason}`);
   else void tap.test(name, { skip: reason }, body);
-}
-
-/** The first of the programs that is not on PATH. */
-export function missing(programs: readonly string[]): string | undefined {
-  const lacking = programs.find((program) => findProgram(program) === undefined);
-  return lacking === undefined ? undefined : `the program ${lacking} is not installed`;
 }
