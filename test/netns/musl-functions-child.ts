@@ -1,4 +1,4 @@
-/** Preloaded into a daemon: koffi refuses each function of the C library that musl's libc.so does not name. */
+/** Preloaded into a daemon: koffi refuses each function of the C library that musl lacks. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';

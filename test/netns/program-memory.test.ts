@@ -1,4 +1,4 @@
-/** The daemon needs no page of Node.js from the disk after its start, and does without glibc's own functions. */
+/** After its start, the daemon reads no page of Node.js from the disk. It needs no more than musl has. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';

@@ -127,7 +127,7 @@ netnsTest('published ports: connections are passed on', [], async (t) => {
     async (sub) => {
       const { pair } = await tcpProxy(sub);
       const { client, server } = await pair();
-      const forwarded = sub.capture(Socket.prototype, 'write', Socket.prototype.write);
+      const forwarded = sub.capture(Socket.prototype, 'write', Reflect.get(Socket.prototype, 'write'));
       const sent = randomBytes(16 * MEBIBYTE);
       client.end(sent);
       sub.ok((await buffer(server)).equals(sent));

@@ -1,6 +1,7 @@
 /**
  * Chooses between the two scripts that `packaging/bundle.js` writes. A start reads, hashes and keeps its
- * whole script, so client commands have one without the daemon. An old Node.js must be able to load this file.
+ * whole script, so client commands have one without the daemon. An old Node.js must be able to load this
+ * file.
  */
 import { PROGRAM_ROOT } from './program-root.ts';
 

@@ -1,9 +1,9 @@
 /**
  * Frees a received buffer as soon as the proxy has sent it on.
  *
- * Node.js allocates a buffer for each read, and V8 frees it at the next garbage collection. Copying creates so
- * few objects that a collection comes only after thousands of reads. By then the buffers take up to 80 MiB,
- * which malloc keeps for good.
+ * Node.js allocates a buffer for each read, and V8 frees it at the next garbage collection. Copying creates
+ * so few objects that a collection comes only after about a thousand reads. By then the buffers take up to
+ * 80 MiB, which malloc keeps for good.
  */
 import { MessageChannel } from 'node:worker_threads';
 

@@ -42,16 +42,20 @@ export function collectWhenIdle(connections: () => number): void {
   }, CHECK_MS).unref();
 }
 
-let fullCollection: (() => void) | undefined;
+/** With this flavour, Node.js 24 also gives up its pool of free pages. Node.js 20 ignores it. */
+const THOROUGH = { type: 'major', execution: 'sync', flavor: 'last-resort' } as const;
+
+type Collection = (options: typeof THOROUGH) => void;
+let fullCollection: Collection | undefined;
 
 function collect(): void {
   if (fullCollection === undefined) {
     // Only a context that is created after this flag has the function.
     setFlagsFromString('--expose-gc');
-    fullCollection = runInNewContext('gc') as () => void;
+    fullCollection = runInNewContext('gc') as Collection;
   }
   // The second collection compacts the pages that the first one has thinned out.
-  fullCollection();
-  fullCollection();
+  fullCollection(THOROUGH);
+  fullCollection(THOROUGH);
   trimMalloc();
 }
