@@ -5,6 +5,7 @@
  * Every source is validated completely, including values that another source overrides.
  */
 import { z } from 'zod';
+import { naturalOrder } from '../base/findings/limits.ts';
 import { OverlaydError } from '../base/errors.ts';
 import { didYouMean } from './nearest.ts';
 import { OPTIONS } from './options.ts';
@@ -70,7 +71,7 @@ export function checkLayer(
 
 /** Sorted by location, with line 9 before line 10. */
 function inFileOrder(problems: readonly Problem[]): Problem[] {
-  return problems.toSorted((a, b) => a.where.localeCompare(b.where, 'en', { numeric: true }));
+  return problems.toSorted((a, b) => naturalOrder(a.where, b.where));
 }
 
 /**

@@ -1,5 +1,6 @@
 /** `overlayd containers`: the containers of all hosts. */
 import type { Command } from 'commander';
+import { naturalOrder } from '../../../platform/base/findings/limits.ts';
 import type { FdbEntry } from '../../../overlay/networks/schemas.ts';
 import type { ApiClient } from '../../../platform/api/client.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
@@ -56,7 +57,7 @@ export function containersCommand(context: CliContext, sources: NameSources): Co
       const { rows, missing, notes } = await withClient(options.socket, (client) =>
         find(client, words, options, sources),
       );
-      const sorted = rows.toSorted((a, b) => keyOf(a).localeCompare(keyOf(b), 'en', { numeric: true }));
+      const sorted = rows.toSorted((a, b) => naturalOrder(keyOf(a), keyOf(b)));
       printRows(context, options, sorted, COLUMNS);
       printNotes(context, notes);
       printGaps(context, missing);
