@@ -43,17 +43,10 @@ async function highestDuring(pid: number, work: () => Promise<void>): Promise<Me
   return samples.reduce((highest, each) => (each.now > highest.now ? each : highest), memoryMib(pid));
 }
 
-async function loadAndRest(
-  title: string,
-  { pid, loads }: Subject,
-  idle: Memory,
-): Promise<{ rest: Promise<void> }> {
-  for (const [phase, load] of loads) report(title, phase, await highestDuring(pid, load));
-  const rest = sleep(Number(values.rest) * 1_000).then(() => {
-    const after = memoryMib(pid);
-    report(title, `${values.rest} s later, ${(after.now / idle.now).toFixed(2)} of the idle figure`, after);
-  });
-  return { rest };
+async function reportAfterRest(title: string, pid: number, idle: Memory): Promise<void> {
+  await sleep(Number(values.rest) * 1_000);
+  const after = memoryMib(pid);
+  report(title, `${values.rest} s later, ${(after.now / idle.now).toFixed(2)} of the idle figure`, after);
 }
 
 // The connection tables are files beside the admin socket, which is in memory on a real host.
@@ -70,10 +63,11 @@ try {
   await sleep(Number(values.settle) * 1_000);
   process.stdout.write('resident  private   tables  MiB\n');
   const rests: Promise<void>[] = [];
-  for (const [title, subject] of subjects) {
-    const idle = memoryMib(subject.pid);
+  for (const [title, { pid, loads }] of subjects) {
+    const idle = memoryMib(pid);
     report(title, 'idle', idle);
-    rests.push((await loadAndRest(title, subject, idle)).rest);
+    for (const [phase, load] of loads) report(title, phase, await highestDuring(pid, load));
+    rests.push(reportAfterRest(title, pid, idle));
   }
   await Promise.all(rests);
 } finally {

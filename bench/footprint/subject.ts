@@ -38,11 +38,9 @@ export async function startSubject(testbed: Testbed, program: string, scale: num
     return (await engine.tryDocker('network', 'inspect', NETWORK)).status === 0;
   });
   const server = await startServer(engine);
-  const containers = [server];
-  while (containers.length < WORK.containers * scale) {
-    const index = containers.length;
+  for (let index = 1; index < WORK.containers * scale; index++) {
     const labels = [`--network-alias=app${index >> 1}`, '--label=overlayd.allow=client:80,server:80'];
-    containers.push(await engine.run(`task${index}`, NETWORK, { args: labels }));
+    await engine.run(`task${index}`, NETWORK, { args: labels });
   }
   const { client, virtualIp } = await startClient(other);
 
