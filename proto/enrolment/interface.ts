@@ -1,6 +1,7 @@
 /**
  * The enrolment protocol as a pure object: which hosts are members of a closed cluster, how a new host is
- * admitted, and how members send gossip keys to each other. docs/internals/protocol.md describes the formats.
+ * admitted, and how members send gossip keys to each other.
+ * docs/internals/protocols/enrolment.md describes the formats.
  *
  * Terms used in this directory:
  *

@@ -1,7 +1,7 @@
 /**
  * The messages of the enrolment stream after its handshake: a type byte and a body.
- * docs/internals/protocol.md lists them. Bytes at the end of a fixed body, and messages of unknown types, are
- * ignored so that the protocol can grow.
+ * docs/internals/protocols/enrolment.md lists them. Bytes at the end of a fixed body, and messages of unknown
+ * types, are ignored so that the protocol can grow.
  */
 import { ipToBytes } from '../address.ts';
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';

@@ -19,7 +19,7 @@ import type { VersionHolder } from './versions.ts';
 
 /**
  * State changes of members: alive, suspect and dead messages, refutation and suspicion. The numbered steps of
- * `alive` are described in docs/internals/protocol.md.
+ * `alive` are described in docs/internals/protocols/membership.md.
  *
  * Incarnations order the messages about a node, and only the node itself raises its own. A suspect that
  * doesn't refute in time is declared dead. Every change is broadcast and reported to the layer above.

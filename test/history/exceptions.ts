@@ -1,5 +1,5 @@
 /**
- * The events that docs/internals/protocol.md lists as exceptions. Each concerns one host, and ends when all
+ * The events that docs/internals/promises.md lists as exceptions. Each concerns one host, and ends when all
  * hosts have been in contact for the deadline.
  */
 import type { Host } from './host.ts';

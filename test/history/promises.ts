@@ -1,4 +1,4 @@
-/** Checks "Promises and their exceptions" of docs/internals/protocol.md, with the same deadlines. */
+/** Checks the promises of docs/internals/promises.md, with the same deadlines. */
 import { existsSync, readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';

@@ -1,4 +1,4 @@
-/** Every table and message of the code has a declared right, in the protocol's table of roles. */
+/** Every table and message of the code has a declared right, in docs/internals/protocols/roles.md. */
 import { readFileSync, readdirSync } from 'node:fs';
 import t from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
@@ -18,9 +18,7 @@ const read = (path: string): string => readFileSync(new URL(path, PROGRAM_ROOT),
 const range = (first: number, last = first): number[] =>
   Array.from({ length: last - first + 1 }, (_, i) => first + i);
 
-const rows = read('docs/internals/protocol.md')
-  .split('\n### Roles\n')[1]!
-  .split('\n#')[0]!
+const rows = read('docs/internals/protocols/roles.md')
   .split('\n')
   .map((line) => line.split('|').map((cell) => cell.trim()))
   .filter(([, , types = '']) => /^\d/.test(types))

@@ -76,7 +76,7 @@ function attempt<T>(parse: () => T, expected: typeof WireError | typeof Enrolmen
   }
 }
 
-void t.test('the formats are those of docs/internals/protocol.md', async (t) => {
+void t.test('the formats are those of docs/internals/protocols/enrolment.md', async (t) => {
   t.equal(TOKEN.length, 92);
   const tokenHex = Buffer.from(TOKEN.slice(5), 'base64url').toString('hex');
   t.equal(tokenHex.slice(0, -8), `007f3c9a02${'07'.repeat(16)}01${KEY}04c000020a1f0a`);
