@@ -55,7 +55,7 @@ export async function addEgressNetwork(bed: HostPair, isEncrypted: boolean): Pro
 }
 
 /**
- * The first host has the bridge of a Docker-like overlay. The second has the gateway address on its vxlan
+ * The first host has the bridge of the kernel VXLAN setup. The second has the gateway address on its vxlan
  * device, and masquerades.
  */
 export async function addVxlanGateway(bed: HostPair): Promise<EgressPath> {

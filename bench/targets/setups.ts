@@ -44,7 +44,7 @@ const SEGMENTATION = [
 ];
 
 const dockerOverlay: Setup = {
-  title: 'Docker-like overlay',
+  title: 'kernel VXLAN',
   up: addOverlayNetwork,
 };
 
@@ -74,7 +74,7 @@ export const SETUPS = {
   policyDeny: policy('overlayd, policy deny', 'deny'),
   policyOff: policy('overlayd without a policy mode', 'off'),
   virtualIp: { title: 'overlayd, virtual IP', up: async (bed) => ({ hosts: await addServiceNetwork(bed) }) },
-  dnat: { title: 'Docker-like overlay with DNAT', up: async (bed) => ({ hosts: await addDnatNetwork(bed) }) },
+  dnat: { title: 'kernel VXLAN with DNAT', up: async (bed) => ({ hosts: await addDnatNetwork(bed) }) },
   wireguardGo,
   dockerOverlayGro: withWireFrames(dockerOverlay),
   fastPathOnGro: withWireFrames(fastPathOn),

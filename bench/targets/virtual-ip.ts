@@ -8,7 +8,7 @@ import { addOverlayNetwork, addSandbox, iptables } from './docker-host.ts';
 
 const NETWORK = { name: 'bench', subnet: '10.98.0.0/16' };
 const SERVICE = 'load';
-/** This address is in the subnet of the Docker-like overlay, and no container has it. */
+/** This address is in the subnet of the kernel VXLAN setup, and no container has it. */
 const DNAT_ADDRESS = '10.98.0.100';
 const KNOWN_WITHIN_MS = 30_000;
 

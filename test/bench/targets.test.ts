@@ -127,12 +127,12 @@ void tap.test('the documented commands measure exactly the published rows', asyn
   t.strictSame(selected.toSorted(), PUBLISHED.toSorted());
 });
 
-void tap.test('the README has the recorded figures, and the ratio of the weakest path', async (t) => {
+void tap.test('the README has the recorded figures, and the lowest ratio of all rates', async (t) => {
   const readme = readFileSync(new URL('README.md', PROGRAM_ROOT), 'utf8');
   t.equal(withHeadlines(readme, RUNS), readme, 'otherwise, run "npm run bench:publish"');
   const rates = RUNS.flatMap(({ figures }) => figures).filter(({ unit }) => unit.endsWith('/s'));
-  const [weakest] = rates.toSorted((a, b) => a.ratio!.median - b.ratio!.median);
-  t.match(readme, `The weakest path there reaches ${weakest!.ratio!.median.toFixed(2)} ×`);
+  const [lowest] = rates.toSorted((a, b) => a.ratio!.median - b.ratio!.median);
+  t.match(readme, `The lowest rate in the benchmarks is ${lowest!.ratio!.median.toFixed(2)} ×`);
 });
 
 void tap.test('a run replaces only the rows that it has measured', async (t) => {
