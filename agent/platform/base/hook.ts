@@ -1,6 +1,6 @@
 /**
  * The one way in which a feature calls another that opens later. The earlier feature declares what it needs,
- * and the hook is set once, before the API opens. ARCHITECTURE.md lists all hooks.
+ * and the hook is set once, before the API opens. docs/internals/daemon.md lists all hooks.
  *
  * A hook is the last resort. A feature that only reports a change uses a signal, and a command that needs
  * several features belongs above them.

@@ -16,7 +16,7 @@ void t.test('a hook is set once', async (test) => {
   test.equal(hook.required, first);
 });
 
-void t.test('ARCHITECTURE.md lists exactly the hooks of the source', async (test) => {
+void t.test('docs/internals/daemon.md lists exactly the hooks of the source', async (test) => {
   const files = readdirSync(new URL('agent', PROGRAM_ROOT), { recursive: true, encoding: 'utf8' });
   const declared = files
     .filter((file) => file.endsWith('.ts'))
@@ -25,6 +25,6 @@ void t.test('ARCHITECTURE.md lists exactly the hooks of the source', async (test
       return Array.from(hooks, ([, name]) => `\`${name}\` in \`agent/${file}\``);
     });
 
-  const listed = read('ARCHITECTURE.md').match(/(?<=^\| )`\w+` in `agent\/\S+`/gm)!;
+  const listed = read('docs/internals/daemon.md').match(/(?<=^\| )`\w+` in `agent\/\S+`/gm)!;
   test.strictSame(listed.sort(), declared.sort());
 });
