@@ -24,18 +24,23 @@ const PIN_FILE: StateFormat<readonly Pin[]> = {
   encode: (pins) => ({
     hosts: pins.map(({ name, keyHex, minEpoch }) => ({ name, key: keyHex, epoch: `${minEpoch}` })),
   }),
-  writing: 'best-effort',
+  writing: 'durable',
   ifDamaged: 'set-aside',
   salvage: (text) => intactEntries(text, pinSchema),
   consequence: 'its intact entries are kept, and the next key seen of any other host is pinned',
 };
 
+const NO_VERSION = -1;
+
 export class PinFile {
   readonly #file: StateFile<readonly Pin[]>;
-  #writtenVersion = -1;
+  readonly #log: Log;
+  #writtenVersion = NO_VERSION;
+  #isFailing = false;
 
   constructor(stateDir: string, log: Log) {
     this.#file = new StateFile(stateDir, PIN_FILE, log);
+    this.#log = log;
   }
 
   get path(): string {
@@ -46,9 +51,18 @@ export class PinFile {
     return this.#file.read();
   }
 
-  /** Writes the file if `version` has changed. */
+  /** Writes the file in the background if `version` has changed, or if the last write has failed. */
   write(version: number, pins: Iterable<Pin>): void {
-    if (version !== this.#writtenVersion) this.#file.write([...pins]);
+    if (version === this.#writtenVersion) return;
     this.#writtenVersion = version;
+
+    this.#file.writeLater([...pins], (err) => {
+      const wasFailing = this.#isFailing;
+      this.#isFailing = err !== undefined;
+      if (err === undefined) return;
+
+      this.#writtenVersion = NO_VERSION;
+      if (!wasFailing) this.#log.warn({ err }, `${PIN_FILE.subject} could not be written`);
+    });
   }
 }

@@ -1,4 +1,4 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
@@ -45,3 +45,17 @@ void t.test(
     test.match(checkDamagedFiles([file.path]), [{ what: /identities.json was damaged/ }]);
   },
 );
+
+void t.test('a write that fails is logged once, and repeated', async (test) => {
+  const { log, lines } = recordingLog();
+  const file = new PinFile(test.testdir({}), log);
+  const pins = [{ name: 'a', keyHex: 'a'.repeat(64), minEpoch: 1n }];
+  mkdirSync(file.path);
+  file.write(1, pins);
+  file.write(1, pins);
+  test.match(lines, { length: 1, 0: { level: 'warn', message: 'could not be written' } });
+
+  rmSync(file.path, { recursive: true });
+  file.write(1, pins);
+  test.same(file.read(), pins);
+});
