@@ -2,11 +2,15 @@
  * The symptoms that docs/guides/troubleshooting.md starts from, each with the commands to run and the usual
  * causes.
  */
+import { TRANSCRIPTS } from './transcripts.ts';
+import type { Transcript } from './transcripts.ts';
+
 export interface Symptom {
   readonly title: string;
   /** What the user sees. */
   readonly seen: string;
   readonly commands: readonly (readonly [command: string, purpose: string])[];
+  readonly examples?: readonly Transcript[];
   readonly causes: readonly (readonly [cause: string, fix: string])[];
 }
 
@@ -19,6 +23,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ['overlayd services inspect db', 'which containers have this name?'],
       ['docker exec web nslookup db', 'what does the container receive?'],
     ],
+    examples: [TRANSCRIPTS.misspeltName],
     causes: [
       [
         'A container is not listed, because it was started without `--network`, or Compose lacks `external: true`.',
@@ -39,15 +44,15 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         "overlayd is stopped on the host of the client. Docker then resolves only the containers of that host, and Podman's containers resolve nothing.",
-        '`systemctl start overlayd`.',
+        'Run `systemctl start overlayd`.',
       ],
       [
         'The host of the other container is down, or has not joined.',
         'See [a host does not join](#a-host-does-not-join-or-is-down).',
       ],
       [
-        'The service cannot open DNS sockets in containers (finding `names`).',
-        '`systemctl enable --now overlayd-names.socket`. Linux must be 5.12 or newer.',
+        'The helper that lets overlayd answer DNS queries inside containers is not running (finding `names`).',
+        'Run `systemctl enable --now overlayd-names.socket`. Linux must be 5.12 or newer.',
       ],
       [
         "The program uses another DNS server than the one in the container's `/etc/resolv.conf`.",
@@ -95,7 +100,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Recreate that network with [another subnet](networks.md#choose-the-subnet).',
       ],
       [
-        'The network has `egress-via`, and its egress host is down or has lost its own Internet access.',
+        'The network has `egress-via`, and the host through which its traffic leaves is down or has lost its own Internet access.',
         'Repair that host, or [name another one](../reference/egress.md#when-a-host-is-down). `overlayd networks inspect blue` shows the host in use.',
       ],
       [
@@ -117,6 +122,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       ['docker exec web netstat -ltn', 'does the server listen on 0.0.0.0?'],
     ],
+    examples: [TRANSCRIPTS.takenPort],
     causes: [
       ['The server listens on 127.0.0.1 inside the container.', 'Make it listen on `0.0.0.0`.'],
       [
@@ -154,17 +160,18 @@ export const SYMPTOMS: readonly Symptom[] = [
       ['overlayd ping host-b', 'do the gossip port and the data port answer?'],
       ['overlayd capture --network blue', 'which frames pass this host, and why are some dropped?'],
     ],
+    examples: [TRANSCRIPTS.blockedDataPort, TRANSCRIPTS.deniedByPolicy, TRANSCRIPTS.loopbackServer],
     causes: [
       [
         'A policy denies the connection. Denied packets get no reply, also within one host.',
         '[Add a rule](policy.md#change-a-rule).',
       ],
       [
-        'The server is stopped, hung or paused, so it accepts no connections. `overlayd explain web db --port 5432` reports that.',
+        'The server is stopped, hung or paused, so it accepts no connections. `explain` reports that.',
         'Read `docker logs db`, and restart or unpause the container.',
       ],
       [
-        'The server listens only on IPv6, or only on 127.0.0.1, so connections are refused. `overlayd explain web db --port 5432` reports that.',
+        'The server listens only on IPv6, or only on 127.0.0.1, so connections are refused. `explain` reports both.',
         'Make it listen on `0.0.0.0`.',
       ],
       [
@@ -188,12 +195,12 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Follow the fix in `overlayd networks inspect blue`.',
       ],
       [
-        'The network is encrypted, and the hosts have no session (finding `session`).',
+        'The network is encrypted, and the two hosts have not agreed on keys (finding `session`).',
         '`overlayd peers` shows why. Also compare `overlayd keyring ls` on both hosts.',
       ],
       [
-        'Two containers have the same address (findings `duplicate-ip` and `docker-t8`).',
-        'Create the network with `--ipam-driver overlayd` on every host.',
+        'Two containers have the same address (finding `duplicate-ip`), usually because Docker chooses addresses on each host separately.',
+        'Recreate the Docker network with `--ipam-driver overlayd` on every host.',
       ],
       [
         'Two containers have the same MAC (finding `duplicate-mac`).',
@@ -203,7 +210,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'A container sends from an address that Docker did not give it (finding `guard`).',
         'See [containers that take addresses](../reference/networks.md#containers-that-take-addresses).',
       ],
-      ['A container has lost its interface (finding `interface`).', '`docker restart web`.'],
+      ['A container has lost its interface (finding `interface`).', 'Run `docker restart web`.'],
     ],
   },
   {
@@ -213,7 +220,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       [
         'Unhealthy containers of Podman get connections, because overlayd cannot read their health.',
-        '`systemctl enable --now podman.socket`.',
+        'Run `systemctl enable --now podman.socket`.',
       ],
       [
         'No backend is `running` or `healthy` (finding `services`).',
@@ -236,6 +243,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ['overlayd peers -o wide', 'what is the path MTU to each host?'],
       ['docker exec web ip link', 'what MTU does the container have?'],
     ],
+    examples: [TRANSCRIPTS.narrowPath],
     causes: [
       [
         'The MTU of the network is too large for the underlay (finding `tap-mtu`).',
@@ -258,7 +266,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       [
         '"overlayd is not running", or "plugin not found".',
-        '`systemctl enable --now overlayd`. overlayd then starts the containers that have a restart policy.',
+        'Run `systemctl enable --now overlayd`. overlayd then starts the containers that have a restart policy.',
       ],
       [
         '"network blue not found": the network exists in the cluster, but not in the runtime on this host.',
@@ -295,7 +303,7 @@ export const SYMPTOMS: readonly Symptom[] = [
     ],
     causes: [
       [
-        'The Node is waiting for admission (finding `kubernetes`).',
+        'The daemon of the Node has not joined the other Nodes yet (finding `kubernetes`).',
         '[Open the gossip port](install.md#open-the-ports) between the Nodes.',
       ],
       [
@@ -319,6 +327,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ['overlayd doctor', 'run it on both hosts'],
       ['overlayd invite ls', 'on a member: is the token still valid, and who has used it?'],
     ],
+    examples: [TRANSCRIPTS.hostDown],
     causes: [
       [
         'A firewall blocks the gossip port (findings `firewall`, `seed` and `gossip-port`).',
@@ -333,7 +342,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         '[Bring that host back](cluster.md#if-the-host-has-created-a-second-cluster). Do not move the others to its cluster.',
       ],
       [
-        'The host was removed, or is in another cluster.',
+        'The host was removed, or belongs to another cluster.',
         'Run `overlayd leave --forget` on it, and join with a new token.',
       ],
       [
@@ -345,7 +354,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         "Open that member's [TCP gossip port and its data port](install.md#open-the-ports) to all sources.",
       ],
       [
-        'The only server of hosts at home has moved, or is lost.',
+        'Hosts at home depend on a single public server, which has changed its address or is lost.',
         '[Move](cluster.md#move-a-host) or [replace](cluster.md#replace-the-only-server) it. Do not create a new cluster.',
       ],
       [
@@ -366,7 +375,7 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Remove it with `overlayd peers rm HOST`.',
       ],
       [
-        'The cluster uses no tokens.',
+        'The cluster is an open or keyring cluster, whose hosts join without tokens.',
         'See [open clusters and keyrings](../reference/open-clusters.md#start-the-service).',
       ],
     ],
@@ -386,7 +395,7 @@ export const SYMPTOMS: readonly Symptom[] = [
       ],
       [
         'The process lacks a capability or `/dev/net/tun` (findings `rights` and `tun`).',
-        'Run it as root or as the service; `modprobe tun`.',
+        'Run it as root or as the service. If the device is missing, run `modprobe tun`.',
       ],
       [
         'The state directory is full or not writable (finding `state-dir`).',

@@ -12,7 +12,8 @@ export function troubleshootingPage(): string {
     '# Troubleshooting',
     'Run `overlayd doctor` first, as root, on each host involved. It prints what is wrong with the host, and how to fix it. For one connection that fails, run `overlayd explain FROM TO --port PORT`. Then look for your symptom:',
     SYMPTOMS.map(({ title }) => `- [${title}](#${anchorOf(title)})`).join('\n'),
-    'The examples use the network `blue` and the containers `web` and `db`. With Podman, write `podman` for `docker`. The reference explains the [findings of the doctor](../reference/findings.md), the [causes that `explain` names](../reference/status-page.md#follow-a-packet) and the reasons for [dropped frames](../reference/drop-reasons.md).',
+    'In the examples, the container `web` runs on the host h1, and `db` on h2. Both are on the network `blue`. With Podman, write `podman` for `docker`.',
+    'The doctor starts each **finding** with its severity and the name of its check, such as `data-port`, and the tables below give these names. The examples omit its notes about the fast path and the kernel. The reference explains the [findings of the doctor](../reference/findings.md), the [causes that `explain` names](../reference/status-page.md#follow-a-packet) and the reasons for [dropped frames](../reference/drop-reasons.md).',
     ...SYMPTOMS.flatMap(symptomSection),
   ].join('\n\n');
 }
@@ -20,8 +21,9 @@ export function troubleshootingPage(): string {
 export function findingsPage(): string {
   return [
     '# Findings of the doctor',
-    '`overlayd doctor` prints each finding with its exact cause and its fix. An `error` means that traffic does not pass or that a protection is not in force, and a `warn` that something fails in part or may fail. With either, the doctor exits with 1. An `info` is only a note.',
-    'With `-o json`, each finding has its fix in `cure`, and an effect has the `id` of its cause in `causedBy`. A finding about past events, such as dropped frames, becomes a note and expires after ten minutes.',
+    '`overlayd doctor` prints each finding with its exact cause and its fix. The severity `error` means that traffic does not pass, or that a protection is not in force. `warn` means that something fails in part, or may fail. With either, the doctor exits with 1, whereas `info` is only a note. [Troubleshooting](../guides/troubleshooting.md) shows examples.',
+    'With `-o json`, each finding has its fix in the field `cure`. If one finding is the effect of another, its field `causedBy` has the `id` of that cause. A finding about past events, such as dropped frames, becomes a note and expires after ten minutes.',
+    'The name of a check identifies it in the output and in scripts. In names such as `docker-t8`, the number has no meaning.',
     table(
       ['Check', 'Usual meaning'],
       Object.entries(CHECKS).map(([check, [meaning, link]]) => [
@@ -44,11 +46,19 @@ export function dropReasonsPage(source: string): string {
   ].join('\n\n');
 }
 
-function symptomSection({ title, seen, commands, causes }: Symptom): string[] {
+function symptomSection({ title, seen, commands, examples = [], causes }: Symptom): string[] {
   const width = Math.max(...commands.map(([command]) => command.length));
   const lines = commands.map(([command, purpose]) => `${command.padEnd(width)}   # ${purpose}`);
-  return [`## ${title}`, seen, ['```', ...lines, '```'].join('\n'), table(['Usual cause', 'Fix'], causes)];
+  return [
+    `## ${title}`,
+    seen,
+    codeBlock('', lines.join('\n')),
+    ...examples.flatMap(({ mishap, text }) => [mishap, codeBlock('console', text)]),
+    table(['Usual cause', 'Fix'], causes),
+  ];
 }
+
+const codeBlock = (language: string, text: string): string => [`\`\`\`${language}`, text, '```'].join('\n');
 
 const anchorOf = (title: string): string => title.toLowerCase().replaceAll(',', '').replaceAll(' ', '-');
 

@@ -20,6 +20,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^agent\/overlay\/egress-hosts\//, 'netns/egress-hosts'],
   [/^agent\/datapath\/dataplane\/|^core-wasm\/rings\//, 'netns/assistants'],
   [/^agent\/demo\/|^docs\/getting-started\/demo/, 'netns/demo'],
+  [/^agent\/reference\/transcripts|^agent\/inspect\/explain\//, 'netns/troubleshooting'],
   [/^\.github\//, 'packaging/release'],
 ];
 
