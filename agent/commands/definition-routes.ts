@@ -6,7 +6,7 @@ import type { Route } from '../platform/api/route.ts';
 import { sortBy } from '../platform/base/sort-by.ts';
 import { isPodNetwork } from '../overlay/networks/cluster-hosts.ts';
 import type { ClusterHosts } from '../overlay/networks/cluster-hosts.ts';
-import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinition } from '../overlay/networks/interface.ts';
 import { specOf } from '../overlay/networks/network-spec.ts';
 import { definitionsApi } from './definitions-api.ts';
@@ -31,7 +31,7 @@ export function definitionRoutes(parts: Parts): Route[] {
       networkCommands.createWithRules(specOf(network), entries),
     ),
     route(definitionsApi.previewCreation, ({ body: { network, entries } }) => {
-      const preview = definitions.previewCreation(specOf(network));
+      const preview = definitions.creation.preview(specOf(network));
       if (entries !== undefined) ruleCommands.prepareEntries(network.name, entries);
       return settingsOf(preview);
     }),

@@ -16,7 +16,7 @@ import type { EndpointCounts } from '../overlay/networks/definitions/uses.ts';
 import type { ReceivedCounts } from '../overlay/networks/local/received-counts.ts';
 
 export interface EndpointCounterOptions {
-  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'usesOf'>;
+  readonly definitions: Pick<NetworkDefinitions, 'resolve' | 'uses'>;
   readonly receivedCounts: Pick<ReceivedCounts, 'own' | 'of'>;
   readonly gossip: Pick<Gossip, 'send' | 'onMessages'>;
   /** Whether another host is up. */
@@ -59,7 +59,7 @@ export class EndpointCounter {
   async count(network: ResolvedNetwork): Promise<EndpointCounts> {
     const { definitions, receivedCounts, isUp } = this.#options;
     const received = receivedCounts.of(network);
-    const rounded = definitions.usesOf(network).filter(({ atLeast }) => atLeast === true);
+    const rounded = definitions.uses.of(network).filter(({ atLeast }) => atLeast === true);
     const hosts = rounded.map(({ host }) => host).filter((host) => !received.has(host));
 
     const { answers } = await askHosts(hosts, {

@@ -16,7 +16,7 @@ import { SMALL_REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../cluster/g
 import type { HostAnswers } from '../cluster/gossip/ask-hosts.ts';
 import type { Gossip } from '../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../cluster/gossip/peer-rpc.ts';
-import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkHosts } from '../overlay/networks/definitions/network-hosts.ts';
 import type { Confirmation } from '../overlay/networks/option-table.ts';

@@ -83,7 +83,7 @@ function withModeForList(
   if (isNew) definitions.role.checkAdministrator(`create network "${name}"`);
 
   const wanted = NETWORK_OPTIONS.policy.label in labels ? optionOf(spec, 'policy') : undefined;
-  const policy = modeForList(wanted, definitions.modeFor(spec));
+  const policy = modeForList(wanted, definitions.creation.modeFor(spec));
   if (!isNew && (list.isChange || policy !== wanted)) {
     throw new OverlaydError(
       'OVL_NETWORK_EXISTS',

@@ -10,9 +10,9 @@ import type { ResolvedNetwork } from '../../proto/networks/resolve.ts';
 import type { PolicyMode } from '../../proto/policy/declared.ts';
 import type { MadeNetwork } from '../../proto/state/values/network.ts';
 import { listedHosts } from '../platform/base/findings/limits.ts';
-import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
-import { isChange } from '../overlay/networks/definitions/update.ts';
+import { isChange } from '../overlay/networks/definitions/revision.ts';
 import type { NetworkDefinition } from '../overlay/networks/interface.ts';
 import type { Confirmation } from '../overlay/networks/option-table.ts';
 import {
@@ -88,10 +88,11 @@ export async function runUpdate(
 
   const { update, list } = plan;
   const before = definitionOf(plan.network);
-  const confirmsLoss = update.confirm === true && definitions.expectedProtections().has(before.name);
+  const confirmsLoss =
+    update.confirm === true && definitions.predecessors.expectedProtections().has(before.name);
   const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
 
-  const { id } = definitions.update(before.id, update, agreed);
+  const { id } = definitions.updates.apply(before.id, update, agreed);
   list?.store();
 
   const stored = definitions.mustResolve(id);
@@ -116,7 +117,7 @@ export async function previewUpdate(
   const plan = planUpdate(parts, nameOrId, withCanonicalTexts(given));
   await checkObstacles(parts, plan);
 
-  return parts.definitions.previewUpdate(plan.network.id, plan.update);
+  return parts.definitions.updates.preview(plan.network.id, plan.update);
 }
 
 /** The API's schema accepts any text for an option that has its own parser. Throws OverlaydError. */
@@ -145,7 +146,7 @@ function planUpdate(
   const network = definitions.mustResolve(nameOrId);
 
   if (allowOut !== undefined) update.policy = modeForList(update.policy, modeOf(network));
-  definitions.checkUpdate(nameOrId, update);
+  definitions.updates.check(nameOrId, update);
 
   const list = allowOut && ruleCommands.prepareList(network.value.name, allowOut);
   return { network, update, list };
@@ -189,7 +190,7 @@ function sideEffects(
   if (update.policy !== request.policy && modeOf(before) === 'audit')
     warnings.push('the policy mode has changed from audit to labels, so all rules are now enforced.');
 
-  if (update.mesh === false && definitions.mesh.some(({ id }) => id === after.id))
+  if (update.mesh === false && definitions.tracking.mesh.some(({ id }) => id === after.id))
     warnings.push('the ports of "overlayd services publish" stay open. "overlayd services" lists them.');
 
   return warnings;

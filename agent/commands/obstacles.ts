@@ -13,7 +13,7 @@ import type { StoredRules } from '../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { listedHosts } from '../platform/base/findings/limits.ts';
 import type { Capability } from '../overlay/networks/cluster-hosts.ts';
-import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkHosts } from '../overlay/networks/definitions/network-hosts.ts';
 import { encryptionObstacle } from '../overlay/networks/protections/encryption.ts';
@@ -21,7 +21,7 @@ import type { KeptRules } from '../overlay/policy/rule-store.ts';
 import type { HostReports } from './host-reports.ts';
 
 interface Parts {
-  readonly definitions: Pick<NetworkDefinitions, 'usesOf'>;
+  readonly definitions: Pick<NetworkDefinitions, 'uses'>;
   readonly networkHosts: NetworkHosts;
   readonly rules: Pick<KeptRules, 'get'>;
   readonly reports: Pick<HostReports, 'collect'>;
@@ -38,7 +38,7 @@ export class Obstacles {
     const { networkHosts, rules } = this.#parts;
     const { name } = network.value;
     const tightens = valueLevel('policy', mode) > levelOf(definitionOf(network), 'policy');
-    // `NetworkDefinitions.update` refuses a configured network, and only such a network has static peers.
+    // `NetworkUpdates.apply` refuses a configured network, and only such a network has static peers.
     if (!tightens || network.definers.length > 0) return;
 
     const older = networkHosts.attachedWithout(network, 'policy');
@@ -93,7 +93,7 @@ export class Obstacles {
   async checkEncryption(network: ResolvedNetwork): Promise<void> {
     const { networkHosts, reports } = this.#parts;
     const { name, encrypted } = network.value;
-    // `NetworkDefinitions.update` refuses a configured network.
+    // `NetworkUpdates.apply` refuses a configured network.
     if (encrypted || network.definers.length > 0) return;
 
     const hosts = networkHosts.users(network);
@@ -118,7 +118,7 @@ export class Obstacles {
   async #hostsWithSharedTap(network: ResolvedNetwork): Promise<string[]> {
     const { definitions, networkHosts, reports } = this.#parts;
     const answers = await reports.collect(network, networkHosts.attached(network));
-    const recorded = new Set(definitions.usesOf(network).flatMap((use) => (use.attached ? use.host : [])));
+    const recorded = new Set(definitions.uses.of(network).flatMap((use) => (use.attached ? use.host : [])));
 
     // The hosts are listed again, because one may have attached a TAP during the wait.
     return networkHosts.attached(network).filter((host) => {

@@ -9,7 +9,7 @@ import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { listed, listedHosts } from '../platform/base/findings/limits.ts';
 import type { Log } from '../platform/base/log.ts';
-import { definitionOf } from '../overlay/networks/definitions/definitions.ts';
+import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import { optionOf } from '../overlay/networks/options.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';

@@ -29,7 +29,7 @@ await t.test("a runtime's copy may name an unknown host, and gives way to a newe
   const { operator, a, update, remove, recreate } = await threeHosts(test);
   const restore = (spec: Partial<NetworkSpec>) =>
     operator.on(a, ({ networks }) =>
-      networks.open.definitions.create({ name: 'red', isRestored: true, ...spec }),
+      networks.open.definitions.creation.create({ name: 'red', isRestored: true, ...spec }),
     );
   await restore(via('x; reboot'));
   const { warnings } = await recreate(a, via('none'));

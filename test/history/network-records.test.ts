@@ -88,7 +88,7 @@ class Cluster extends Operator {
 
   /** Does not wait for other hosts, so that a crash can follow at once. */
   remove(host: Host, name: string) {
-    return this.on(host, () => definitionsOn(host).remove(name, true));
+    return this.on(host, () => definitionsOn(host).removal.remove(name, true));
   }
 
   agree(names?: readonly string[]): boolean {
@@ -243,7 +243,7 @@ await t.test('an update reaches all hosts, also from a host that crashes at once
   await cluster.create(hosts[0]!, 'blue');
   await cluster.wait(60);
   const update = (host: Host, policy: 'audit' | 'deny') =>
-    cluster.on(host, () => definitionsOn(host).update('blue', { policy }));
+    cluster.on(host, () => definitionsOn(host).updates.apply('blue', { policy }));
   const allHave = (mode: string) => (): boolean =>
     hosts.every((host) => definitionsOn(host).find('blue')!.labels['overlayd.policy'] === mode);
   await update(fifth, 'deny');
@@ -264,7 +264,8 @@ await t.test('every host knows the last mode of a name, whatever the clocks say'
   const cluster = new Cluster(test);
   const hosts = await cluster.grow(3);
   const [first, second, third] = hosts as [Host, Host, Host];
-  const modeOn = (host: Host) => cluster.on(host, () => definitionsOn(host).modeFor({ name: 'shop' }));
+  const modeOn = (host: Host) =>
+    cluster.on(host, () => definitionsOn(host).creation.modeFor({ name: 'shop' }));
   // The clock of the third host is four seconds ahead, so the later removal has the earlier time.
   for (const [host, mode] of [
     [third, 'audit'],

@@ -31,7 +31,7 @@ void t.test('a creation does not bring back a network that was removed during it
   const creation = user.on(a, async (daemon) => {
     const pending = daemon.api(networksApi.create, { name: 'ci', allowOut: ['host:80'] });
     await untilItWaits();
-    daemon.networks.open.definitions.remove('ci', true);
+    daemon.networks.open.definitions.removal.remove('ci', true);
     return pending;
   });
 
@@ -45,7 +45,7 @@ void t.test('a repeated mode is checked for obstacles if the network has lost it
   const update = user.on(a, async (daemon) => {
     const pending = daemon.api(networksApi.update, { policy: 'deny' }, 'red');
     await untilItWaits();
-    daemon.networks.open.definitions.update('red', { policy: 'off' });
+    daemon.networks.open.definitions.updates.apply('red', { policy: 'off' });
     await daemon.api(networksApi.attach, {}, 'red');
     return pending;
   });

@@ -55,7 +55,7 @@ const INPUTS: Record<string, Input> = {
   },
   'a new network': (sender) => sender.api(networksApi.create, { name: 'green' }),
   'a policy mode': (sender) => sender.api(networksApi.update, { policy: 'deny' }, 'red'),
-  'the removal of a network': ({ networks }) => networks.open.definitions.remove('blue', true),
+  'the removal of a network': ({ networks }) => networks.open.definitions.removal.remove('blue', true),
   'stored rules': ({ ruleCommands }) =>
     ruleCommands.apply('red', { entries: [{ name: 'db', allow: ['host:1'] }] }),
   'a service port': rawRecord(TABLE.service),

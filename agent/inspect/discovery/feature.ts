@@ -197,7 +197,7 @@ export class DiscoveryFeature implements Feature {
     const viewed = [...this.#served.values()].filter(({ socket }) => socket.view !== undefined);
     const ids = viewed.map(({ network }) => network.id);
 
-    definitions.requestTracking('reading', ids);
+    definitions.tracking.request('reading', ids);
     joined.updateTracked();
   }
 

@@ -306,7 +306,7 @@ export class FlowsFeature implements Feature {
       const resolved = definitions.resolution.networks.find(({ value }) => value.name === name);
       if (resolved === undefined) continue;
 
-      for (const { host, endpoints } of definitions.usesOf(resolved)) {
+      for (const { host, endpoints } of definitions.uses.of(resolved)) {
         const isExpected = endpoints !== 0 && (subject === 'policies' || mode !== 'off');
         if (host !== self) hosts.set(host, hosts.get(host) === true || isExpected);
       }

@@ -93,7 +93,7 @@ export class ListingsFeature implements Feature {
     const filter = checked({ names: name === undefined ? [] : [name.toLowerCase()] });
     const local = name === undefined ? services.list() : services.show(name);
     const read = joined.passive().map(({ definition }) => definition.id);
-    const alsoCovered = read.filter((id) => definitions.mesh.some((mesh) => mesh.id === id));
+    const alsoCovered = read.filter((id) => definitions.tracking.mesh.some((mesh) => mesh.id === id));
     const only = network === undefined ? undefined : networks.nameOf(network);
     const subject = { name: 'services', schema: remoteServices, local, alsoCovered } as const;
     const { rows, missing } = await this.#list(subject, filter, network);
@@ -163,7 +163,7 @@ export class ListingsFeature implements Feature {
     for (const resolved of [...winners, ...apart]) {
       const { name, vni } = resolved.value;
       if (!isWanted(name)) continue;
-      const uses = definitions.usesOf(resolved).filter(({ host }) => host !== gossip.swim.self.name);
+      const uses = definitions.uses.of(resolved).filter(({ host }) => host !== gossip.swim.self.name);
       const ofHost = uses.filter(({ host }) => filter.host === undefined || host === filter.host);
       down.push(...downHosts({ name, vni, uses: ofHost }));
       const isCovered = [resolved.id, ...resolved.aliases].some((id) => covered.has(id));

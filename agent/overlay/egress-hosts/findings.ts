@@ -96,7 +96,7 @@ export class EgressReport implements Feature {
   #olderHosts({ id, name }: Network): Finding[] {
     const { definitions, hosts } = this.#parts.networks;
     const network = definitions.resolve(id);
-    const attached = network ? definitions.usesOf(network).map(({ host }) => host) : [];
+    const attached = network ? definitions.uses.of(network).map(({ host }) => host) : [];
     const older = listed(attached.filter((host) => ignoresEgressHosts(hosts, host)));
 
     const what = `containers of network "${name}" on ${older} connect from their own host's address, because the release of overlayd there ignores egress-via`;

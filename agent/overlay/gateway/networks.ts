@@ -29,7 +29,7 @@ export interface GatewaySources {
   /** The name of this host. */
   readonly self: string;
   readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
-  readonly definitions: Pick<NetworkDefinitions, 'find' | 'isRouted' | 'resolve' | 'usesOf'>;
+  readonly definitions: Pick<NetworkDefinitions, 'find' | 'isRouted' | 'resolve' | 'uses'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly runtimeUse: (network: string) => RuntimeUse;
   readonly view: { ipOwner(vni: number, ip: string): unknown };
@@ -117,7 +117,7 @@ function sourcePortsOf(
 ): GatewayNetwork['sourcePorts'] {
   const network = definitions.resolve(id);
   // The hosts must agree, and they may remember different absent ones.
-  const uses = network === undefined ? [] : definitions.usesOf(network).filter(({ away }) => !away);
+  const uses = network === undefined ? [] : definitions.uses.of(network).filter(({ away }) => !away);
   const hosts = [...new Set([self, ...uses.map(({ host }) => host)])].sort();
   return sourcePortShare(hosts.indexOf(self), hosts.length);
 }
@@ -177,5 +177,5 @@ export function inheritedLink(
 function hasTaps({ definitions }: GatewaySources, { id }: NetworkDefinition): boolean {
   const network = definitions.resolve(id);
   if (network === undefined) return false;
-  return network.definers.length > 0 || definitions.usesOf(network).some(({ attached }) => attached);
+  return network.definers.length > 0 || definitions.uses.of(network).some(({ attached }) => attached);
 }

@@ -156,7 +156,7 @@ export class NetworkAdmission implements NetworkPort {
     const own = definitions.created().filter(({ made }) => !shared.has(made.id));
     const used = own.filter(({ name, made }) => {
       const network = definitions.resolve(made.id);
-      const isUsed = network && definitions.usersOf(network).some(({ host }) => host === self);
+      const isUsed = network && definitions.uses.usersOf(network).some(({ host }) => host === self);
       return isUsed && definitions.role.mayUse(name);
     });
     const unused = own.filter((network) => !used.includes(network));
@@ -200,7 +200,7 @@ export class NetworkAdmission implements NetworkPort {
   /** Undefined if the host has neither a container nor a TAP on the network. */
   #useBy(host: string, network: ResolvedNetwork): NetworkUse | undefined {
     const { definitions, receivedCounts } = this.#parts;
-    const uses = withCounts(definitions.usersOf(network), receivedCounts.of(network));
+    const uses = withCounts(definitions.uses.usersOf(network), receivedCounts.of(network));
     return uses.find((use) => use.host === host);
   }
 

@@ -97,7 +97,7 @@ export class NetworksFeature implements Feature {
     const { view } = this.#options.reconciler;
     return firstRecords({
       passive: () => joined.passive(),
-      announced: (vni) => definitions.uses.filter((use) => use.vni === vni),
+      announced: (vni) => definitions.uses.all.filter((use) => use.vni === vni),
       known: (vni) => Array.from(view.winners(vni), ({ owner }) => owner),
     });
   }
@@ -112,7 +112,7 @@ export class NetworksFeature implements Feature {
     );
 
     return [
-      ...checkDefinitions(conflicts, (id) => definitions.isInUse(id)),
+      ...checkDefinitions(conflicts, (id) => definitions.uses.isInUse(id)),
       ...this.open.inheritance.findings(),
       ...this.#checkEncryption(),
       ...this.losses.findings(),

@@ -135,7 +135,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     largestMtu,
     prepareEncryption: (network) => prepareEncryption(network, parts),
     networksMax: dataplane.limits.networks,
-    selectTracked: (...host) => definitions.selectTracked(...host),
+    selectTracked: (...host) => definitions.tracking.select(...host),
   });
   followVnis(state, definitions, joined);
 

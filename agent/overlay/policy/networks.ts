@@ -3,7 +3,7 @@ import { compilePolicy } from '../../../proto/policy/compile.ts';
 import type { CompiledPolicy, Placement, PolicyNetwork } from '../../../proto/policy/compile.ts';
 import { policyOf } from '../endpoints/endpoint.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
-import { definitionOf } from '../networks/definitions/definitions.ts';
+import { definitionOf } from '../networks/definitions/definition-of.ts';
 import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import { hostAddressOf } from '../networks/host-gateway.ts';
 import type { NetworkDefinition } from '../networks/interface.ts';

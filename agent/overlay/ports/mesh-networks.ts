@@ -10,7 +10,7 @@ import type { Winner } from '../../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
 import { publishedRanges } from '../endpoints/published-ranges.ts';
-import { definitionOf } from '../networks/definitions/definitions.ts';
+import { definitionOf } from '../networks/definitions/definition-of.ts';
 import { gatewayObstacle } from '../networks/host-gateway.ts';
 import type { JoinedNetworks } from '../networks/local/joined.ts';
 import { optionOf } from '../networks/options.ts';

@@ -72,7 +72,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
 
   const trackPublished = (): void => {
     const ids = services.list().flatMap((port) => (port.isStandalone ? port.network : []));
-    definitions.requestTracking('ports', ids);
+    definitions.tracking.request('ports', ids);
     joined.updateTracked();
   };
   services.changed.watch(trackPublished);
@@ -90,7 +90,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
     networks: () =>
       meshNetworks({
         self,
-        networks: definitions.mesh,
+        networks: definitions.tracking.mesh,
         joined,
         view,
         services: services.list(),
@@ -141,7 +141,7 @@ export function openPorts(parts: PortsParts): { ports: PortsFeature; servicePort
       joined.list().flatMap(({ name: network, vni }) => (view.named(vni, name).length > 0 ? network : [])),
     unread: () => {
       const read = new Set(mesh.networks.map(({ name }) => name));
-      const all = isIngress ? definitions.mesh.map(({ value }) => value) : [];
+      const all = isIngress ? definitions.tracking.mesh.map(({ value }) => value) : [];
       return all
         .filter(({ name }) => !read.has(name))
         .map(({ name, vni, encrypted }) => ({

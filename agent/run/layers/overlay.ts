@@ -324,7 +324,7 @@ async function openTraffic(
       networksChanged: joined.changed,
       networks: () => joined.list(),
       others: () => {
-        const mesh = new Set(definitions.mesh.map(({ id }) => id));
+        const mesh = new Set(definitions.tracking.mesh.map(({ id }) => id));
         return joined.passive().flatMap(({ definition }) => (mesh.has(definition.id) ? definition : []));
       },
       isDown: (host) => below.downHosts.list().some(({ name }) => name === host),

@@ -14,7 +14,7 @@ import { directoryOf, localHost } from '../overlay/networks/local-host.ts';
 /** Host "a" with a network that these hosts use. The host "down" is down, and "silent" never responds. */
 async function start(test: Test, hosts: readonly string[]) {
   const { definitions } = await localHost(test, directoryOf(test));
-  definitions.create({ name: 'shop' });
+  definitions.creation.create({ name: 'shop' });
   const requests = { open: 0, most: 0 };
   let listener: MessageListener;
   const send = (host: string, bytes: Uint8Array): void => {

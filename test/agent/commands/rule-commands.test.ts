@@ -40,7 +40,7 @@ async function setUp(
   mode = 'audit',
 ) {
   const { definitions } = await localHost(t, directoryOf(t));
-  definitions.create({ name: 'blue', labels: { 'overlayd.policy': mode } });
+  definitions.creation.create({ name: 'blue', labels: { 'overlayd.policy': mode } });
   const missing: RulesChange['missing'] = [];
   let set: RuleChange | undefined;
   const evidenceOf = async () => ({

@@ -46,7 +46,7 @@ const FILE: StateFormat<readonly Entry[]> = {
   ifDamaged: 'ignore',
 };
 
-type Definitions = Pick<NetworkDefinitions, 'find' | 'resolve' | 'merged' | 'inherited' | 'updated'>;
+type Definitions = Pick<NetworkDefinitions, 'find' | 'resolve' | 'merged' | 'creation' | 'updates'>;
 
 export class InheritanceReport {
   readonly #definitions: Definitions;
@@ -66,14 +66,14 @@ export class InheritanceReport {
       for (const entry of added) logFinding(log, findingOf(name, entry), { network: name });
     };
 
-    definitions.inherited.watch(({ network: { id, name }, changes }) =>
+    definitions.creation.inherited.watch(({ network: { id, name }, changes }) =>
       add(
         name,
         changes.map((change) => ({ ...change, id })),
       ),
     );
     definitions.merged.watch((merge) => add(merge.after.name, entriesOfMerge(merge)));
-    definitions.updated.watch(({ network, update }) => {
+    definitions.updates.updated.watch(({ network, update }) => {
       const isStillReported = ({ id, key }: Entry): boolean =>
         update[key] === undefined || definitions.find(id)?.id !== network.id;
       if (!this.#entries.every(isStillReported)) this.#store(this.#entries.filter(isStillReported));

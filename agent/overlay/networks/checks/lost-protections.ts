@@ -12,7 +12,8 @@ import { limited, logFinding } from '../../../platform/base/findings/finding.ts'
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
-import type { LostOption, NetworkDefinitions } from '../definitions/definitions.ts';
+import type { NetworkDefinitions } from '../definitions/definitions.ts';
+import type { LostOption } from '../definitions/predecessors.ts';
 import { userGatewayOf } from '../host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
 import { withoutComparedDefaults } from '../network-spec.ts';
@@ -32,7 +33,7 @@ import { recreation } from '../subnets/route-overlaps.ts';
 /** Docker's driver replaces a new network after reading Docker's labels, which may turn encryption on. */
 const LOG_DELAY_MS = 3_000;
 
-type Definitions = Pick<NetworkDefinitions, 'list' | 'expectedProtections' | 'lostOptions' | 'resolved'>;
+type Definitions = Pick<NetworkDefinitions, 'list' | 'predecessors' | 'resolved'>;
 
 interface Loss {
   /** Contains the network's ID, so that the same loss of the next network is logged again. */
@@ -78,8 +79,8 @@ export class LostProtections {
   }
 
   #find(): Loss[] {
-    const expected = this.#definitions.expectedProtections();
-    const options = this.#definitions.lostOptions();
+    const expected = this.#definitions.predecessors.expectedProtections();
+    const options = this.#definitions.predecessors.lostOptions();
     if (expected.size + options.length === 0) return [];
 
     return this.#definitions.list().flatMap((network) => {

@@ -8,7 +8,7 @@ import type { SwimNode } from '../../../../proto/swim/interface.ts';
 import { sortBy } from '../../../platform/base/sort-by.ts';
 import type { RunningConfig } from '../../../platform/config/running.ts';
 import { conflictsOf, describeConflict } from '../definitions/conflicts.ts';
-import { definitionOf } from '../definitions/definitions.ts';
+import { definitionOf } from '../definitions/definition-of.ts';
 import type { EgressTable } from '../local/egress.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { egressHostsOf } from '../egress-via.ts';
@@ -108,9 +108,9 @@ export class NetworkView {
       labels: { ...labels },
       ...(createdBy !== '' && { createdBy }),
       configuredOn: [...network.definers],
-      uses: definitions.usesOf(network),
+      uses: definitions.uses.of(network),
       conflicts: conflictsOf(network, definitions.resolution).map((conflict) =>
-        describeConflict(conflict, (id) => definitions.isInUse(id)),
+        describeConflict(conflict, (id) => definitions.uses.isInUse(id)),
       ),
     };
   }
@@ -170,7 +170,7 @@ export class NetworkView {
   /** Other live hosts in a network, sorted, without those that use its VNI for another one. */
   #otherHostsOn(vni: number, network: ResolvedNetwork | undefined): string[] {
     const { state, swim, definitions } = this.#parts;
-    const foreign = network === undefined ? new Set<string>() : definitions.otherUsersOfVni(network);
+    const foreign = network === undefined ? new Set<string>() : definitions.uses.otherUsersOfVni(network);
     return state
       .interested(vni)
       .filter((name) => name !== swim.self.name && !foreign.has(name))

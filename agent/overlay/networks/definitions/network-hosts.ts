@@ -7,7 +7,7 @@ import type { NetworkDefinitions } from './definitions.ts';
 
 interface Parts {
   readonly self: string;
-  readonly definitions: Pick<NetworkDefinitions, 'usesOf' | 'otherUsersOfVni' | 'role'>;
+  readonly definitions: Pick<NetworkDefinitions, 'uses' | 'role'>;
   readonly state: Pick<StateNode, 'interested'>;
   readonly hosts: ClusterHosts;
 }
@@ -22,9 +22,9 @@ export class NetworkHosts {
   /** The hosts that exchange frames of the network. A configuration may name only its VNI. */
   attached(network: ResolvedNetwork): string[] {
     const { definitions, state } = this.#parts;
-    const strangers = definitions.otherUsersOfVni(network);
+    const strangers = definitions.uses.otherUsersOfVni(network);
     const byVni = state.interested(network.value.vni).filter((host) => !strangers.has(host));
-    const byId = definitions.usesOf(network).map(({ host }) => host);
+    const byId = definitions.uses.of(network).map(({ host }) => host);
 
     return [...new Set([...byId, ...byVni])].sort();
   }

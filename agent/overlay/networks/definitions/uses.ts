@@ -1,8 +1,8 @@
-/** Describes how hosts use a network, and why that prevents its removal. */
-import type { HostUse } from '../../../../proto/networks/resolve.ts';
+/** Finds and describes how the hosts use a network. */
+import type { HostUse, ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { macText } from '../../../../proto/state/values/mac.ts';
-import { OverlaydError } from '../../../platform/base/errors.ts';
 import type { NetworkUse } from '../schemas.ts';
+import type { DefinitionsContext } from './context.ts';
 
 /** The exact number of a host's endpoints on a network, and the names of the first few. */
 export interface EndpointCount {
@@ -19,11 +19,62 @@ interface NamedEndpoint {
   readonly name?: string | undefined;
 }
 
+export class NetworkUses {
+  readonly #context: DefinitionsContext;
+
+  constructor(context: DefinitionsContext) {
+    this.#context = context;
+  }
+
+  /** The interest records of all hosts that are present. */
+  get all(): readonly HostUse[] {
+    return this.#context.keeper.uses;
+  }
+
+  /** Whether a host has containers or a TAP on the network, or has it in its configuration. */
+  isInUse(id: string): boolean {
+    const network = this.#context.definitions.resolve(id);
+    return network !== undefined && network.definers.length + this.usersOf(network).length > 0;
+  }
+
+  /** The hosts that have containers on the network, or a TAP that an operator attached. */
+  usersOf(network: ResolvedNetwork): NetworkUse[] {
+    return this.of(network).filter(({ endpoints = 0, attached }) => endpoints > 0 || attached);
+  }
+
+  /** The hosts that are attached to the network, including absent ones, sorted by name. */
+  of({ id, aliases, value, definers }: ResolvedNetwork): NetworkUse[] {
+    const { role, keeper, storedUses } = this.#context;
+    const ids = new Set([id, ...aliases]);
+    const isUseOfNetwork = (use: HostUse): boolean => {
+      if (use.isReading === true || !role.mayUse(value.name, use.owner)) return false;
+      if (use.id !== undefined) return ids.has(use.id);
+      return use.vni === value.vni && definers.includes(use.owner);
+    };
+
+    const here = keeper.uses.filter(isUseOfNetwork).map((use) => useOf(use, false));
+    const away = (storedUses?.absent ?? []).filter(isUseOfNetwork).map((use) => useOf(use, true));
+    return [...here, ...away].sort((a, b) => (a.host < b.host ? -1 : 1));
+  }
+
+  /**
+   * The hosts that use this network's VNI for another network, or track the network without being attached.
+   */
+  otherUsersOfVni({ id, aliases, value }: ResolvedNetwork): Set<string> {
+    const ids = new Set([id, ...aliases]);
+    const others = this.#context.keeper.uses.filter((use) => {
+      if (use.vni !== value.vni || use.id === undefined) return false;
+      return use.isReading === true || !ids.has(use.id);
+    });
+    return new Set(others.map(({ owner }) => owner));
+  }
+}
+
 export function endpointText({ mac, ips, name }: NamedEndpoint): string {
   return [name || macText(mac), ips[0] ?? ''].join(' ').trim();
 }
 
-export function useOf(use: HostUse, away: boolean): NetworkUse {
+function useOf(use: HostUse, away: boolean): NetworkUse {
   const { owner, id, endpoints, names, isAttached, isRounded } = use;
   const count = id === undefined ? {} : { endpoints, ...(isRounded === true && { atLeast: true }) };
   return { host: owner, ...count, names: [...names], attached: isAttached, away };
@@ -35,30 +86,6 @@ export function withCounts(uses: readonly NetworkUse[], counts: EndpointCounts |
     const { atLeast, ...rest } = use;
     const count = atLeast === true ? counts?.get(use.host) : undefined;
     return count === undefined ? use : { ...rest, endpoints: count.endpoints, names: [...count.names] };
-  });
-}
-
-/** `unknown` has the members whose uses this host has never seen. */
-export function inUseError(
-  name: string,
-  uses: readonly NetworkUse[],
-  unknown: readonly string[],
-): OverlaydError {
-  const lines = [
-    ...uses.map(describeUse),
-    ...unknown.map((host) => `${host}: unknown, currently unreachable`),
-  ];
-  const fixes = [
-    uses.length > 0 &&
-      `Remove or disconnect these containers, and run "overlayd networks detach ${name}" on the hosts that are attached. A Docker container that is only stopped must be recreated or reconnected after the removal.`,
-    (unknown.length > 0 || uses.some(({ away }) => away)) &&
-      'Reconnect the unreachable hosts, or remove them with "overlayd peers rm HOST" if they are permanently gone.',
-    'Or use --force, which removes the network and its interfaces on every host.',
-  ];
-  const message = `network "${name}" ${uses.length > 0 ? 'is' : 'may be'} in use:\n    ${lines.join('\n    ')}`;
-  return new OverlaydError('OVL_NETWORK_IN_USE', message, {
-    hint: fixes.filter(Boolean).join(' '),
-    details: { uses },
   });
 }
 

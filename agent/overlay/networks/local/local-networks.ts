@@ -17,7 +17,7 @@ import { setting } from '../../../platform/base/setting.ts';
 import type { NetworkRemoval } from '../schemas.ts';
 import { NetworkTaps, tapFor } from './network-taps.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
-import { definitionOf } from '../definitions/definitions.ts';
+import { definitionOf } from '../definitions/definition-of.ts';
 import type { EndpointCounts } from '../definitions/uses.ts';
 import type { StoredTap, AttachedFile } from './attached-file.ts';
 import type { TapPorts } from './tap-ports.ts';
@@ -146,11 +146,11 @@ export class LocalNetworks implements Networks {
   }
 
   confirmSubnets(subnets: readonly string[]): void {
-    this.#options.definitions.confirmSubnets(subnets);
+    this.#options.definitions.creation.confirmSubnets(subnets);
   }
 
   async create(spec: NetworkSpec, beforeStoring?: () => void): Promise<NetworkDefinition> {
-    const network = this.#options.definitions.create(spec, beforeStoring);
+    const network = this.#options.definitions.creation.create(spec, beforeStoring);
     this.requested.emit(spec);
     return network;
   }
@@ -162,7 +162,7 @@ export class LocalNetworks implements Networks {
   async removeNetwork(nameOrId: string, force: boolean, counts?: EndpointCounts): Promise<NetworkRemoval> {
     // The check for endpoints reads this host's announcement, which can be a second old.
     this.#options.joined.announce();
-    const removal = this.#options.definitions.remove(nameOrId, force, counts);
+    const removal = this.#options.definitions.removal.remove(nameOrId, force, counts);
     await this.#followAll();
     return removal;
   }
@@ -170,7 +170,7 @@ export class LocalNetworks implements Networks {
   /** Throws what `removeNetwork` would throw without `force`. */
   checkRemoval(nameOrId: string, counts?: EndpointCounts): void {
     this.#options.joined.announce();
-    this.#options.definitions.checkRemoval(nameOrId, false, counts);
+    this.#options.definitions.removal.check(nameOrId, false, counts);
   }
 
   // A TAP for a whole network

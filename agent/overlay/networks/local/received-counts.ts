@@ -6,15 +6,14 @@ import { getOrInsert } from '../../../../proto/maps.ts';
 import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { INTEREST_NAMES_MAX } from '../../../../proto/state/values/interest.ts';
 import type { EndpointEntry, ForwardingView } from '../../../../proto/view/forwarding.ts';
-import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { endpointText } from '../definitions/uses.ts';
-import type { EndpointCount, EndpointCounts } from '../definitions/uses.ts';
+import type { EndpointCount, EndpointCounts, NetworkUses } from '../definitions/uses.ts';
 import type { JoinedNetworks } from './joined.ts';
 import { isRoundingOf } from './rounding.ts';
 
 interface Parts {
   readonly self: string;
-  readonly definitions: Pick<NetworkDefinitions, 'uses'>;
+  readonly definitions: { readonly uses: Pick<NetworkUses, 'all'> };
   readonly joined: Pick<JoinedNetworks, 'list' | 'exactCount'>;
   readonly view: Pick<ForwardingView, 'endpoints'>;
 }
@@ -38,7 +37,9 @@ export class ReceivedCounts {
   of(network: ResolvedNetwork): EndpointCounts {
     const { self, definitions, view } = this.#parts;
     const ids = new Set([network.id, ...network.aliases]);
-    const rounded = definitions.uses.filter(({ id = '', isRounded }) => isRounded === true && ids.has(id));
+    const rounded = definitions.uses.all.filter(
+      ({ id = '', isRounded }) => isRounded === true && ids.has(id),
+    );
     const counts = new Map<string, EndpointCount>();
     if (rounded.length === 0) return counts;
 

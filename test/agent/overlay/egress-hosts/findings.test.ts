@@ -15,7 +15,7 @@ function findingsOf(list: string, untracked: readonly { id: string }[] = []) {
       definitions: {
         all: () => [network],
         resolve: () => network,
-        usesOf: () => [],
+        uses: { of: () => [] },
         role,
         changed,
         resolved: changed,

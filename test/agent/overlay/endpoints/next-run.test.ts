@@ -67,7 +67,7 @@ void t.test('killed between two steps: what was begun is known, and goes', async
   test.same([second.interests(), second.dataplane.open.size], [[4_096], 0]);
   // The network was removed, and the daemon killed before it had cut everything off.
   await second.endpoints.create(WEB);
-  second.definitions.remove('blue', true);
+  second.definitions.removal.remove('blue', true);
   second.close();
   const third = await localHost(test, directory);
   test.same([third.interests(), third.links.listOpen()], [[4_096], []]);

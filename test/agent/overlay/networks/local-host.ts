@@ -227,7 +227,7 @@ export async function localHost(
       if (more.seals !== true) throw new OverlaydError('OVL_KEYRING_MISSING', 'no keyring');
     },
     networksMax: dataplane.limits.networks,
-    selectTracked: (...host) => definitions.selectTracked(...host),
+    selectTracked: (...host) => definitions.tracking.select(...host),
   });
   const networks = new LocalNetworks({
     definitions,

@@ -28,7 +28,7 @@ async function start(test: Test) {
   const stateDir = directoryOf(test);
   const host = await localHost(test, stateDir);
   const { definitions, dataplane } = host;
-  const shop = definitions.create({ name: 'shop', subnet: '10.43.0.0/16', subnet6: 'fd43::/64' });
+  const shop = definitions.creation.create({ name: 'shop', subnet: '10.43.0.0/16', subnet6: 'fd43::/64' });
   const members = new Map<string, readonly SetMember[]>();
   const policy = {
     setMembers: (key: string, list: readonly SetMember[]) => void members.set(key, list),
@@ -123,7 +123,7 @@ void t.test('the host link may not use the addresses of a network that enforces 
   const expected = { labels: containers, audit: [], deny: containers, off: [] };
   for (const [policy, forbidden] of Object.entries(expected)) {
     const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
-    definitions.update('shop', { policy: policy as keyof typeof expected });
+    definitions.updates.apply('shop', { policy: policy as keyof typeof expected });
     await changed;
     test.strictSame(members.get(HOST_LINK_FORBIDDEN), forbidden, policy);
   }
@@ -141,7 +141,7 @@ void t.test("with host-source=gateway, a pod's own Node includes the gateway add
   const expected = { gateway: ['192.0.2.1', '10.43.0.1', 'fd43::1'], host: ['192.0.2.1'] };
   for (const hostSource of ['gateway', 'host'] as const) {
     const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
-    definitions.update('shop', { policy: 'labels', hostSource });
+    definitions.updates.apply('shop', { policy: 'labels', hostSource });
     await changed;
     sets.renew([THIS_HOST]);
     test.strictSame(
@@ -181,7 +181,7 @@ void t.test('a member of a named set counts only from the host that owns it', as
 void t.test('a Compose project has a name only if one of its services is called so', async (test) => {
   const { host, definitions, shop, feature } = await start(test);
   const changed = new Promise<void>((resolve) => void definitions.changed.watch(() => resolve()));
-  definitions.update('shop', { policy: 'labels' });
+  definitions.updates.apply('shop', { policy: 'labels' });
   await changed;
   const { view } = host.reconciler;
   const containers = [

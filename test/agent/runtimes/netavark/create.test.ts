@@ -7,9 +7,9 @@ void t.test('a namesake without host-gateway=false is refused', async (test) => 
   const { definitions } = await localHost(test, directoryOf(test));
   const stored = { name: 'blue', options: { 'host-gateway': 'false', guard: 'strict' } };
   const check = (): void => checkProtection(stored, 'blue', definitions);
-  definitions.create({ name: 'blue', labels: { 'overlayd.host-gateway': 'false' } });
+  definitions.creation.create({ name: 'blue', labels: { 'overlayd.host-gateway': 'false' } });
   test.doesNotThrow(check, 'an update may have changed the guard');
-  definitions.remove('blue', false);
-  definitions.create({ name: 'blue' });
+  definitions.removal.remove('blue', false);
+  definitions.creation.create({ name: 'blue' });
   test.throws(check, { message: /"blue" is protected by host-gateway=false, but/ });
 });

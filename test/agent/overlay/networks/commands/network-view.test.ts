@@ -8,7 +8,7 @@ import { localHost } from '../local-host.ts';
 
 void tap.test('MACs of a network that this host takes no part in are not known', async (t) => {
   const host = await localHost(t, t.testdir({}));
-  host.definitions.create({ name: 'blue' });
+  host.definitions.creation.create({ name: 'blue' });
   const parts = {
     definitions: host.definitions,
     state: host.state,

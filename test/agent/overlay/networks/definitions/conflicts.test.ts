@@ -39,7 +39,7 @@ async function healed(test: Test, older: Side, newer: Side): Promise<LocalHost> 
       network: id,
       link: { tap: `ovd-test-e${index}` },
     });
-    await until('the use is announced', 10_000, () => host.definitions.isInUse(id));
+    await until('the use is announced', 10_000, () => host.definitions.uses.isInUse(id));
   }
   return host;
 }
@@ -56,7 +56,7 @@ void t.test('the advice removes neither a network in use nor the better protecte
   ];
   for (const [older, newer, removed] of cases) {
     const { definitions, lines } = await healed(test, older, newer);
-    const findings = checkDefinitions(definitions.resolution.conflicts, (id) => definitions.isInUse(id));
+    const findings = checkDefinitions(definitions.resolution.conflicts, (id) => definitions.uses.isInUse(id));
     const named = findings.map(({ cure = '' }) => /[0-9a-f]{32}/.exec(cure)?.[0]);
     test.strictSame(named, [removed], JSON.stringify([older, newer]));
     test.notMatch(JSON.stringify(lines), 'networks rm', 'the log advises no removal');
@@ -83,7 +83,7 @@ void t.test('of two networks in use, only the less protected one has to go', asy
   for (const [older, newer, cure] of cases) {
     const { definitions } = await healed(test, sides(older), sides(newer));
     test.match(
-      checkDefinitions(definitions.resolution.conflicts, (id) => definitions.isInUse(id)),
+      checkDefinitions(definitions.resolution.conflicts, (id) => definitions.uses.isInUse(id)),
       [{ cure }],
     );
   }

@@ -58,7 +58,7 @@ void t.test('made, found by name and id, and there after a restart', async (test
   const first = host(test, directory);
   let changes = 0;
   first.definitions.changed.watch(() => changes++);
-  const blue = first.definitions.create({ name: 'blue', labels: { team: 'web' } });
+  const blue = first.definitions.creation.create({ name: 'blue', labels: { team: 'web' } });
   test.match(blue, { name: 'blue', mtu: 1_450, createdBy: 'a', labels: { team: 'web' }, encrypted: false });
   test.match(blue.subnet, /^10\.\d+\.\d+\.0\/20$/);
   test.equal(changes, 1);
@@ -68,7 +68,7 @@ void t.test('made, found by name and id, and there after a restart', async (test
   test.equal(first.definitions.find(blue.id.slice(0, 7)), undefined, 'too short to be an id');
   const second = host(test, directory);
   test.same(second.definitions.list(), [blue], 'the very same');
-  second.definitions.remove('blue', false);
+  second.definitions.removal.remove('blue', false);
   test.same(host(test, directory).definitions.list(), [], 'gone for good');
   test.ok(readFileSync(join(directory, 'networks.json'), 'utf8').includes(blue.id), 'which is remembered');
 });
@@ -90,36 +90,36 @@ void t.test('changes that come without end keep no change from being heard', (te
 void t.test('a removal that could not be kept has not happened', async (test) => {
   const directory = directoryOf(test);
   const { definitions, state } = host(test, directory);
-  const blue = definitions.create({ name: 'blue' });
+  const blue = definitions.creation.create({ name: 'blue' });
   const file = join(directory, 'networks.json');
   rmSync(file);
   mkdirSync(join(file, 'full'), { recursive: true });
-  test.throws(() => definitions.remove('blue', true), { code: 'OVL_STATE_DIR' });
+  test.throws(() => definitions.removal.remove('blue', true), { code: 'OVL_STATE_DIR' });
   rmSync(file, { recursive: true });
-  const red = definitions.create({ name: 'red' });
+  const red = definitions.creation.create({ name: 'red' });
   test.same([definitions.list(), definitions.isGone(blue.id)], [[blue, red], false]);
   test.same([...state.records(0, TABLE.networkGone)], [], 'nothing was said of it');
   test.same(host(test, directory).definitions.list(), [blue, red], 'also after a restart');
-  definitions.remove('blue', true);
+  definitions.removal.remove('blue', true);
   test.same([definitions.list(), definitions.isGone(blue.id)], [[red], true]);
 });
 
 void t.test('an equal one is taken, another one of the name refused', async (test) => {
   const { definitions } = host(test, directoryOf(test));
-  const blue = definitions.create({ name: 'blue', vni: 7 });
-  test.same(definitions.create({ name: 'blue' }), blue);
-  test.same(definitions.create({ name: 'blue', vni: 7, mtu: 1_450 }), blue);
-  test.throws(() => definitions.create({ name: 'blue', vni: 8 }), {
+  const blue = definitions.creation.create({ name: 'blue', vni: 7 });
+  test.same(definitions.creation.create({ name: 'blue' }), blue);
+  test.same(definitions.creation.create({ name: 'blue', vni: 7, mtu: 1_450 }), blue);
+  test.throws(() => definitions.creation.create({ name: 'blue', vni: 8 }), {
     code: 'OVL_NETWORK_EXISTS',
     message: /vni is 7, not 8/,
   });
-  test.throws(() => definitions.create({ name: 'red', vni: 7 }), {
+  test.throws(() => definitions.creation.create({ name: 'red', vni: 7 }), {
     code: 'OVL_VNI_TAKEN',
     message: /already used by network "blue"/,
   });
-  const red = definitions.create({ name: 'red', subnet: '10.1.0.0/16' });
+  const red = definitions.creation.create({ name: 'red', subnet: '10.1.0.0/16' });
   test.equal(
-    definitions.create({ name: 'green', subnet: '10.1.0.0/16' }).subnet,
+    definitions.creation.create({ name: 'green', subnet: '10.1.0.0/16' }).subnet,
     red.subnet,
     'overlaps are allowed',
   );
@@ -130,21 +130,21 @@ void t.test('a routed network has a gateway, and addresses that no older one has
   const { definitions, lines } = host(test, directoryOf(test));
   const labels = { 'overlayd.routed': 'true' };
   const subnets = { subnet: '10.50.0.0/16', subnet6: 'fd50::/64' };
-  test.match(definitions.create({ name: 'red', labels, ...subnets }), {
+  test.match(definitions.creation.create({ name: 'red', labels, ...subnets }), {
     gateway: '10.50.0.1',
     gateway6: 'fd50::1',
   });
-  const chosen = definitions.create({ name: 'blue', labels });
+  const chosen = definitions.creation.create({ name: 'blue', labels });
   test.equal(chosen.gateway, chosen.subnet?.replace('0/20', '1'));
-  test.equal(definitions.create({ name: 'plain' }).gateway, undefined);
-  const late = definitions.create({ name: 'late', labels, subnet: '10.50.7.0/24' });
+  test.equal(definitions.creation.create({ name: 'plain' }).gateway, undefined);
+  const late = definitions.creation.create({ name: 'late', labels, subnet: '10.50.7.0/24' });
   test.same([definitions.isRouted(chosen.id), definitions.isRouted(late.id)], [true, false]);
   const said = /"late" \(10\.50\.7\.0\/24\) is not routed.*older network "red"/;
   test.match(lines.at(-1), { level: 'warn', message: said });
   const [finding, ...others] = checkRouting(definitions.routing.refused);
   test.match(finding, { check: 'routed', severity: 'warn', what: said, cure: /another subnet/ });
   test.same(others, []);
-  definitions.remove('red', false);
+  definitions.removal.remove('red', false);
   test.ok(definitions.isRouted(late.id), 'as soon as the older one is gone');
   test.match(checkUntracked(['x', 'y']), [{ what: /2 routed networks, such as "x"/ }]);
   test.end();
@@ -152,16 +152,16 @@ void t.test('a routed network has a gateway, and addresses that no older one has
 
 void t.test('removal: refused while somebody uses it, and says who', async (test) => {
   const { definitions, state } = host(test, directoryOf(test));
-  const { id, vni } = definitions.create({ name: 'blue' });
+  const { id, vni } = definitions.creation.create({ name: 'blue' });
   const interest = { id, isAttached: true, endpoints: 5, names: ['web 10.43.0.2'] };
   state.put(monotonicMs(), 0, TABLE.interest, interestKey(vni), encodeInterest(interest));
-  test.throws(() => definitions.remove('blue', false), {
+  test.throws(() => definitions.removal.remove('blue', false), {
     code: 'OVL_NETWORK_IN_USE',
     message: /a: 5 endpoints \(web 10\.43\.0\.2, …\), attached/,
     hint: /--force.*every host/,
   });
-  test.match(definitions.remove('blue', true), { id, cut: [{ host: 'a', endpoints: 5 }] });
-  test.throws(() => definitions.remove('blue', true), { code: 'OVL_NETWORK_NOT_FOUND' });
+  test.match(definitions.removal.remove('blue', true), { id, cut: [{ host: 'a', endpoints: 5 }] });
+  test.throws(() => definitions.removal.remove('blue', true), { code: 'OVL_NETWORK_NOT_FOUND' });
 });
 
 void t.test('one that a host has in its configuration is not removed', async (test) => {
@@ -176,13 +176,13 @@ void t.test('one that a host has in its configuration is not removed', async (te
   };
   state.put(monotonicMs(), 0, TABLE.network, networkKey('overlay'), encodeNetwork(value));
   state.put(monotonicMs(), 0, TABLE.interest, interestKey(4_096), encodeInterest());
-  test.throws(() => definitions.remove('overlay', true), {
+  test.throws(() => definitions.removal.remove('overlay', true), {
     code: 'OVL_NETWORK_CONFIGURED',
     message: /configuration of a/,
   });
   test.match(definitions.find('overlay'), { subnet6: 'fd00::/64', gateway6: 'fd00::1', createdBy: '' });
   test.equal(definitions.find('overlay')?.subnet, undefined);
-  test.throws(() => definitions.create({ name: 'red', vni: 4_096 }), { code: 'OVL_VNI_TAKEN' });
+  test.throws(() => definitions.creation.create({ name: 'red', vni: 4_096 }), { code: 'OVL_VNI_TAKEN' });
 });
 
 void t.test('a damaged file is put aside; one that cannot be written makes no network', async (test) => {
@@ -192,14 +192,14 @@ void t.test('a damaged file is put aside; one that cannot be written makes no ne
   test.match(lines[0]?.message, /could not be read.*networks\.json\.damaged/);
   rmSync(directory, { recursive: true });
   writeFileSync(directory, 'in the way');
-  test.throws(() => definitions.create({ name: 'blue' }), { code: 'OVL_STATE_DIR' });
+  test.throws(() => definitions.creation.create({ name: 'blue' }), { code: 'OVL_STATE_DIR' });
   test.same(definitions.list(), [], 'nothing was said');
 });
 
 void t.test('the use of an absent host prevents a new subnet, and its shared TAP a mode', async (test) => {
   const directory = directoryOf(test);
   const first = host(test, directory);
-  const { id, vni } = first.definitions.create({ name: 'blue' });
+  const { id, vni } = first.definitions.creation.create({ name: 'blue' });
   const blue = first.definitions.mustResolve(id).made!;
   const older = { ...blue, name: 'red', vni: 9, made: { ...blue.made, id: 'ab'.repeat(16), hlc: 1n } };
   first.definitions.close();
@@ -223,10 +223,10 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
 
 void t.test("the copy of the protections follows the cluster's networks after an admission", async (test) => {
   const cluster = host(test, directoryOf(test)).definitions;
-  cluster.create({ name: 'blue', labels: { 'overlayd.policy': 'deny' } });
+  cluster.creation.create({ name: 'blue', labels: { 'overlayd.policy': 'deny' } });
   const directory = directoryOf(test);
   const { definitions } = host(test, directory);
-  definitions.create({ name: 'blue' });
+  definitions.creation.create({ name: 'blue' });
   // The registry that replaces this host's has seen equally many changes.
   definitions.yieldTo({ networks: cluster.saved().made, removed: [], pools: [] });
   const lost = new ProtectionFile(directory, recordingLog().log).lostLabelsOf('blue');

@@ -10,9 +10,9 @@ import { WEB, directoryOf, localHost } from '../local-host.ts';
 void t.test('options change, other labels stay, and the result is stored', async (test) => {
   const directory = directoryOf(test);
   const first = await localHost(test, directory);
-  const blue = first.definitions.create({ name: 'blue', labels: { team: 'web', drouter: 'true' } });
+  const blue = first.definitions.creation.create({ name: 'blue', labels: { team: 'web', drouter: 'true' } });
   test.ok(first.definitions.isRouted(blue.id));
-  const updated = first.definitions.update('blue', { routed: false, guard: 'strict' });
+  const updated = first.definitions.updates.apply('blue', { routed: false, guard: 'strict' });
   test.notOk(first.definitions.isRouted(blue.id), "docker-drouter's label is an option, too");
   test.match(updated, { id: blue.id, gateway: blue.gateway, labels: { team: 'web' } });
   test.equal(updated.labels['overlayd.guard'], 'strict');
@@ -21,15 +21,19 @@ void t.test('options change, other labels stay, and the result is stored', async
 
   const { definitions } = await localHost(test, directory);
   test.strictSame(definitions.find('blue'), updated);
-  test.equal(definitions.update('blue', { mesh: true }).labels['overlayd.guard'], 'strict');
-  test.equal(definitions.mesh.length, 1);
-  test.notOk('overlayd.guard' in definitions.update('blue', { guard: 'default' }).labels);
-  const { subnet } = definitions.create({ name: 'plain' });
+  test.equal(definitions.updates.apply('blue', { mesh: true }).labels['overlayd.guard'], 'strict');
+  test.equal(definitions.tracking.mesh.length, 1);
+  test.notOk('overlayd.guard' in definitions.updates.apply('blue', { guard: 'default' }).labels);
+  const { subnet } = definitions.creation.create({ name: 'plain' });
   const gateway = subnet?.replace('0/20', '1');
-  test.equal(definitions.update('plain', { routed: true }).gateway, gateway, 'the record names the gateway');
+  test.equal(
+    definitions.updates.apply('plain', { routed: true }).gateway,
+    gateway,
+    'the record names the gateway',
+  );
   const revision = (): number => definitions.mustResolve('blue').made!.made.revision;
   const before = revision();
-  definitions.update('blue', { mesh: true });
+  definitions.updates.apply('blue', { mesh: true });
   test.equal(
     revision(),
     before + 1,
@@ -39,18 +43,25 @@ void t.test('options change, other labels stay, and the result is stored', async
 
 void t.test('an impossible update is refused and changes nothing', async (test) => {
   const { definitions } = await localHost(test, directoryOf(test));
-  definitions.create({ name: 'inner', internal: true });
-  definitions.create({ name: 'own', subnet: '10.9.0.0/24', gateway: '10.9.0.7' });
+  definitions.creation.create({ name: 'inner', internal: true });
+  definitions.creation.create({ name: 'own', subnet: '10.9.0.0/24', gateway: '10.9.0.7' });
   const labels = Object.fromEntries(Array.from({ length: 15 }, (_, index) => [`k${index}`, 'v']));
-  definitions.create({ name: 'full', labels: { ...labels, 'overlayd.idle-gateway': 'true' } });
-  definitions.create({ name: 'none', labels: { 'overlayd.host-gateway': 'false' } });
+  definitions.creation.create({ name: 'full', labels: { ...labels, 'overlayd.idle-gateway': 'true' } });
+  definitions.creation.create({ name: 'none', labels: { 'overlayd.host-gateway': 'false' } });
   const before = definitions.list();
-  test.throws(() => definitions.update('none', { routed: true }), { message: /host-gateway=false/ });
-  test.throws(() => definitions.update('inner', { guard: 'off', routed: true }), { code: 'OVL_ROUTED' });
-  test.throws(() => definitions.update('own', { mesh: true }), { code: 'OVL_MESH', message: /10\.9\.0\.7/ });
-  test.throws(() => definitions.update('full', { guard: 'off' }), { message: /no room/ });
-  test.throws(() => definitions.update('overlay', { guard: 'off' }), { code: 'OVL_NETWORK_CONFIGURED' });
-  test.throws(() => definitions.update('nosuch', { guard: 'off' }), { message: /nosuch/ });
+  test.throws(() => definitions.updates.apply('none', { routed: true }), { message: /host-gateway=false/ });
+  test.throws(() => definitions.updates.apply('inner', { guard: 'off', routed: true }), {
+    code: 'OVL_ROUTED',
+  });
+  test.throws(() => definitions.updates.apply('own', { mesh: true }), {
+    code: 'OVL_MESH',
+    message: /10\.9\.0\.7/,
+  });
+  test.throws(() => definitions.updates.apply('full', { guard: 'off' }), { message: /no room/ });
+  test.throws(() => definitions.updates.apply('overlay', { guard: 'off' }), {
+    code: 'OVL_NETWORK_CONFIGURED',
+  });
+  test.throws(() => definitions.updates.apply('nosuch', { guard: 'off' }), { message: /nosuch/ });
   test.strictSame(definitions.list(), before);
 });
 
@@ -66,14 +77,14 @@ void t.test('the guard follows on the ports of running containers', async (test)
     isNetAdmin: async () => false,
   });
   test.teardown(() => guard.close());
-  definitions.create({ name: 'blue', vni: 7, subnet: '10.43.0.0/16' });
+  definitions.creation.create({ name: 'blue', vni: 7, subnet: '10.43.0.0/16' });
   await endpoints.create({ ...WEB, floating: [floating] });
   const binding = () => [...dataplane.bindings.values()][0];
 
-  definitions.update('blue', { guard: 'off' });
+  definitions.updates.apply('blue', { guard: 'off' });
   test.match(binding(), { isOpen: true, ips: [...WEB.ips, floating] });
   test.match(host.records(7)[0], floating);
-  definitions.update('blue', { guard: 'strict' });
+  definitions.updates.apply('blue', { guard: 'strict' });
   test.strictSame(binding(), { mac: binding()?.mac, ips: WEB.ips });
   test.notMatch(host.records(7)[0], floating, 'other hosts stop sending to the floating address');
 });
@@ -84,11 +95,16 @@ void t.test(
     const { definitions, networks, endpoints } = await localHost(test, directoryOf(test));
     const obstacle = { code: 'OVL_POLICY_OBSTACLE' };
     const both = { 'overlayd.guard': 'off', 'overlayd.policy': 'audit' };
-    test.throws(() => definitions.create({ name: 'both', labels: both }), obstacle);
-    definitions.create({ name: 'blue', vni: 7, subnet: '10.43.0.0/16', labels: { 'overlayd.guard': 'off' } });
-    test.throws(() => definitions.update('blue', { policy: 'labels' }), obstacle);
-    definitions.update('blue', { policy: 'labels', guard: 'default' });
-    test.throws(() => definitions.update('blue', { guard: 'off' }), obstacle);
+    test.throws(() => definitions.creation.create({ name: 'both', labels: both }), obstacle);
+    definitions.creation.create({
+      name: 'blue',
+      vni: 7,
+      subnet: '10.43.0.0/16',
+      labels: { 'overlayd.guard': 'off' },
+    });
+    test.throws(() => definitions.updates.apply('blue', { policy: 'labels' }), obstacle);
+    definitions.updates.apply('blue', { policy: 'labels', guard: 'default' });
+    test.throws(() => definitions.updates.apply('blue', { guard: 'off' }), obstacle);
     await test.rejects(networks.attach('blue'), obstacle);
     await test.rejects(endpoints.create({ ...WEB, link: 'shared' }), obstacle);
     test.strictSame(endpoints.list(), []);

@@ -139,7 +139,7 @@ void t.test('a failed removal of an interface delays no other, and is retried', 
   const reported = (): string[] =>
     lines.filter(({ level }) => level === 'error').map(({ fields }) => String(fields['tap']));
 
-  definitions.remove('blue', true);
+  definitions.removal.remove('blue', true);
   while (reported().length < 2) await nextTurn();
   test.same(reported(), [WEB.link.tap, 'ovd-test-blue'], 'both failures are logged');
   test.same(

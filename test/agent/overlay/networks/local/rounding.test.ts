@@ -44,7 +44,7 @@ void t.test(
     };
     const counts = new ReceivedCounts({
       self: 'a',
-      definitions: { uses },
+      definitions: { uses: { all: uses } },
       joined: { list: () => [], exactCount: () => ({ endpoints: 0, names: [] }) },
       view: {
         *endpoints() {

@@ -26,12 +26,12 @@ async function start(test: Test, directory = directoryOf(test)) {
   const lost = (): string[] => losses.findings().map(({ what }) => what.replace(/,.*/, ''));
   /** Leaves a removed network "shop" that had these options. */
   const removeWith = (update: NetworkUpdate): void => {
-    if (definitions.find('shop') === undefined) definitions.create({ name: 'shop' });
-    definitions.update('shop', update);
-    definitions.remove('shop', false);
+    if (definitions.find('shop') === undefined) definitions.creation.create({ name: 'shop' });
+    definitions.updates.apply('shop', update);
+    definitions.removal.remove('shop', false);
   };
   const create = (spec: Partial<NetworkSpec> = {}): GivenOptions =>
-    optionsOf(definitions.create({ name: 'shop', ...spec }), ['policy', 'guard']);
+    optionsOf(definitions.creation.create({ name: 'shop', ...spec }), ['policy', 'guard']);
   return { ...host, directory, report, lost, lines, removeWith, create };
 }
 
@@ -41,8 +41,8 @@ void t.test('the mode and the strict guard outlive the network and a restart', a
   first.close();
 
   const second = await start(test, first.directory);
-  test.strictSame(second.definitions.create({ name: 'other' }).labels, {});
-  const { labels } = second.definitions.create({ name: 'shop', labels: { team: 'web' } });
+  test.strictSame(second.definitions.creation.create({ name: 'other' }).labels, {});
+  const { labels } = second.definitions.creation.create({ name: 'shop', labels: { team: 'web' } });
   test.strictSame(labels, { team: 'web', [POLICY]: 'deny', [GUARD]: 'strict' });
   test.match(JSON.stringify(second.lines), /has kept policy=deny .*--opt policy=off/);
   second.close();
@@ -52,7 +52,7 @@ void t.test('the mode and the strict guard outlive the network and a restart', a
     { severity: 'info', what: /"shop" has kept policy=deny/, cure: /update shop --opt policy=off/ },
     { severity: 'info', what: /"shop" has kept guard=strict/, cure: /update shop --opt guard=default/ },
   ]);
-  definitions.remove('shop', false);
+  definitions.removal.remove('shop', false);
   test.strictSame(report.findings(), []);
   test.strictSame(create(), { policy: 'deny', guard: 'strict' }, 'an inherited option is inherited again');
   removeWith({ policy: 'off', guard: 'off' });
@@ -72,7 +72,7 @@ void t.test('an option of the request wins, and a weaker one is reported', async
       report.findings().map((each) => `${each.severity} ${each.what}`),
       policy === 'deny' ? [] : [`warn ${what}`],
     );
-    definitions.update('shop', { policy });
+    definitions.updates.apply('shop', { policy });
     test.strictSame(report.findings(), [], 'an update confirms the mode');
   }
   test.throws(() => create(specOf({ name: 'shop', labels: { [POLICY]: 'off' } })), {
@@ -123,10 +123,10 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
   const first = await start(test);
   const fixed = { encrypted: true, internal: true, labels: { 'overlayd.host-gateway': 'false' } };
   first.create(fixed);
-  first.definitions.remove('shop', false);
-  first.definitions.create({ name: 'other' });
+  first.definitions.removal.remove('shop', false);
+  first.definitions.creation.create({ name: 'other' });
   test.strictSame(first.lost(), [], 'a network with another name has lost nothing');
-  const successor = first.definitions.create({ name: 'shop' });
+  const successor = first.definitions.creation.create({ name: 'shop' });
   test.match(successor, { encrypted: false, internal: false }, 'the settings are not inherited');
   test.strictSame(successor.labels, {});
   const all = ['is not encrypted', 'is not internal', 'lets the hosts be its gateway'].map(
@@ -139,7 +139,7 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
 
   const { definitions, lost, create } = await start(test, first.directory);
   const recreate = (spec: Partial<NetworkSpec>): string[] => {
-    definitions.remove('shop', false);
+    definitions.removal.remove('shop', false);
     create(spec);
     return lost();
   };
@@ -147,9 +147,9 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
   test.strictSame(recreate({}), all, 'another removal keeps the findings');
   test.strictSame(recreate(fixed), []);
   test.strictSame(recreate({ encrypted: true }), all.slice(1));
-  definitions.update('shop', { policy: 'audit' });
+  definitions.updates.apply('shop', { policy: 'audit' });
   test.strictSame(lost(), all.slice(1), 'another update confirms nothing');
-  definitions.update('shop', { confirm: true });
+  definitions.updates.apply('shop', { confirm: true });
   test.strictSame(lost(), []);
   test.strictSame(recreate({}), all.slice(0, 1), 'only the confirmed losses are forgotten');
 });

@@ -54,7 +54,7 @@ export class FakeNetworks extends FakeLinks implements Networks {
   create(spec: NetworkSpec): Promise<NetworkDefinition> {
     if (this.find(spec.name) !== undefined) throw new Error(`${spec.name} is there`);
     const number = ++this.#made;
-    // As in definitions.ts: with one family given, the other is not wanted; and no gateway is chosen.
+    // As in creation.ts: with one family given, the other is not wanted; and no gateway is chosen.
     const isChosen = spec.subnet === undefined && spec.subnet6 === undefined;
     const definition: NetworkDefinition = {
       id: String(number).padStart(32, '0'),

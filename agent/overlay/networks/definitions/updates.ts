@@ -1,0 +1,131 @@
+/** Changes the options of an existing network, if this host may do so. revision.ts computes the labels. */
+import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
+import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
+import { monotonicMs } from '../../../platform/base/clock.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
+import { Signal } from '../../../platform/base/signal.ts';
+import { checkEncryption, encryptedMtu } from '../protections/encryption.ts';
+import { checkEgressHosts } from '../protections/egress-hosts.ts';
+import type { NetworkDefinition } from '../interface.ts';
+import { onlyConfirms, setsOptions } from '../options.ts';
+import type { NetworkUpdate } from '../options.ts';
+import { isChange, updatedRecord } from './revision.ts';
+import type { DefinitionsContext } from './context.ts';
+import { definitionOf, definitionOfRecord } from './definition-of.ts';
+import type { Predecessors } from './predecessors.ts';
+import type { NetworkUses } from './uses.ts';
+
+const USE_CREATED = 'Use a network created with "overlayd networks create" or "docker network create".';
+const ENCRYPT_CONFIGURED =
+  'Add "encrypted" to the network in the configuration of each host and restart overlayd, or use a network from "overlayd networks create".';
+
+export class NetworkUpdates {
+  /** This host has accepted an update, which may have changed nothing. */
+  readonly updated = new Signal<{ network: NetworkDefinition; update: NetworkUpdate }>();
+  readonly #context: DefinitionsContext;
+  readonly #predecessors: Predecessors;
+  readonly #uses: NetworkUses;
+
+  constructor(context: DefinitionsContext, predecessors: Predecessors, uses: NetworkUses) {
+    this.#context = context;
+    this.#predecessors = predecessors;
+    this.#uses = uses;
+  }
+
+  /**
+   * Changes options of a network on all hosts. `agreed` is a record that all hosts are known to have: if that
+   * has the values already, nothing is written. Throws OverlaydError, and then nothing has changed.
+   */
+  apply(nameOrId: string, update: NetworkUpdate, agreed?: MadeNetwork): NetworkDefinition {
+    const { timer, role, definitions } = this.#context;
+    timer.step();
+    this.check(nameOrId, update);
+
+    const keepsRecord = onlyConfirms(update) || role.isWorker;
+    const network = keepsRecord
+      ? definitionOf(definitions.mustResolve(nameOrId))
+      : this.#revise(nameOrId, update, agreed);
+    if (update.confirm === true) this.#confirmLosses(network.name);
+
+    this.updated.emit({ network, update });
+    return network;
+  }
+
+  /** Throws OverlaydError on a worker, unless the update would change nothing for other hosts. */
+  check(nameOrId: string, update: NetworkUpdate): void {
+    const { role, definitions, keeper } = this.#context;
+    if (!role.isWorker) return;
+
+    const network = definitionOf(definitions.mustResolve(nameOrId));
+    const { name } = network;
+    const confirms = update.confirm === true && keeper.unconfirmedRemovals(name).length > 0;
+    if (confirms || network.createdBy === '' || isChange(network, update))
+      role.checkAdministrator(`change network "${name}"`);
+  }
+
+  #confirmLosses(name: string): void {
+    const { keeper, protections, log, timer } = this.#context;
+    keeper.confirmLosses(monotonicMs(), name);
+    protections?.forget(name);
+    log.info({ network: name }, 'the protections of a network were confirmed');
+    timer.afterCommand();
+  }
+
+  #revise(nameOrId: string, update: NetworkUpdate, agreed: MadeNetwork | undefined): NetworkDefinition {
+    const { definitions, keeper, log, timer } = this.#context;
+    const network = definitions.mustResolve(nameOrId);
+    const definition = definitionOf(network);
+    const record = createdRecord(network, update);
+
+    const hasLostOption = (): boolean =>
+      this.#predecessors.lostOptions().some(({ name }) => name === definition.name);
+    const isAgreed = record === agreed && !hasLostOption();
+    const isRedundant = !isChange(definition, update) && (!setsOptions(update) || isAgreed);
+    if (isRedundant) return definition;
+
+    const next = this.#nextRecord(network, update);
+    keeper.revise(monotonicMs(), next);
+    log.info({ network: definition.name }, 'the options of a network were set');
+    timer.afterCommand();
+    return definitionOf(definitions.mustResolve(network.id));
+  }
+
+  /** The network that `apply` would return. Stores nothing, and throws what `apply` would throw. */
+  preview(nameOrId: string, update: NetworkUpdate): NetworkDefinition {
+    this.check(nameOrId, update);
+    return definitionOfRecord(this.#nextRecord(this.#context.definitions.mustResolve(nameOrId), update));
+  }
+
+  /** Throws OverlaydError. */
+  #nextRecord(network: ResolvedNetwork, update: NetworkUpdate): MadeNetwork {
+    const { limits, definitions, state, hosts } = this.#context;
+    const definition = definitionOf(network);
+
+    let record = createdRecord(network, update);
+    if (update.encrypted === true && !record.encrypted) {
+      const mtu = encryptedMtu(record.mtu, limits.largestMtu(true));
+      checkEncryption(definition, mtu, update, definitions.routing);
+      record = { ...record, encrypted: true, mtu };
+    }
+
+    const wallMs = state.clock.read();
+    const next = updatedRecord(definition, record, update, wallMs);
+    if (update.egressVia !== undefined && hosts) {
+      const attached = this.#uses.of(network).map(({ host }) => host);
+      checkEgressHosts({ name: next.name, labels: next.made.labels }, attached, hosts);
+    }
+
+    return next;
+  }
+}
+
+/** The record that an update changes. Throws OverlaydError for a configured network, which has none. */
+function createdRecord({ made, definers, value }: ResolvedNetwork, update: NetworkUpdate): MadeNetwork {
+  if (made !== undefined && definers.length === 0) return made;
+
+  throw new OverlaydError(
+    'OVL_NETWORK_CONFIGURED',
+    `network "${value.name}" is defined in the configuration of ${definers.join(', ')}, which does not support these options`,
+    { hint: update.encrypted ? ENCRYPT_CONFIGURED : USE_CREATED },
+  );
+}
