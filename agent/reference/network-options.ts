@@ -59,7 +59,8 @@ export function networkOptionsPage(): string {
       `${code('overlayd networks create')} takes them too, but has the flags ${code('--vni')} and ${code('--mtu')}, and lacks ${missing}.`,
     table(titles, [...OPTION_KEYS.flatMap(optionRows), ...OTHER_ROWS]),
     'Each option also works as a label of the network, such as `--label overlayd.encrypted=true`, except with the setting `docker-socket: none`. ' +
-      'Creating a network again is no error if the options match.',
+      'Creating a network that already exists succeeds if the options match.',
+    'A network that is removed and created again [inherits](networks.md#what-a-new-network-inherits) the options that have "yes" in the last column. "With a warning" means that overlayd warns if the new network lacks this protection.',
     '`overlayd networks ls -o wide`, `overlayd networks inspect NAME` and the status page show the options that differ from their defaults.',
   ].join('\n\n');
 }

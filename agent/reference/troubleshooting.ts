@@ -38,7 +38,7 @@ export function findingsPage(): string {
 export function dropReasonsPage(source: string): string {
   return [
     '# Dropped frames',
-    '`overlayd status` counts dropped frames by reason, as does the [metric](metrics.md) `overlayd_drops_total`. Single drops are normal. A reason whose count grows with your traffic explains what is missing.',
+    '`overlayd status` counts dropped frames by reason, as does the [metric](metrics.md) `overlayd_drops_total`. Single drops are normal. If traffic is lost, look for a reason whose count grows while you repeat the attempt.',
     table(
       ['Reason', 'Cause'],
       dropReasons(source).map(([reason, cause]) => [code(reason), cause]),

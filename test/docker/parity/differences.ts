@@ -10,7 +10,7 @@ export interface Difference {
 
 export const DIFFERENCES = {
   virtualIp: {
-    what: 'A name that several containers share resolves to the virtual IP of a [service](services.md), except for those containers.',
+    what: 'A name that several containers share resolves to the virtual IP of a [service](services.md), unless one of these containers looks it up.',
     reason: 'Clients that resolve a name only once are balanced too, and avoid unhealthy containers.',
   },
   idleBackends: {
@@ -22,28 +22,29 @@ export const DIFFERENCES = {
     reason: 'Docker checks names on one host only, and Compose gives replicas the same names on each host.',
   },
   reverseName: {
-    what: 'The address of a container whose own name is shared resolves back to [its short ID](names.md#a-name-as-an-identity).',
+    what: 'If several containers have the same container name, a reverse lookup of the address of one returns [its short ID](names.md#a-name-as-an-identity).',
     reason: 'Software that names or checks its peers by reverse lookups needs a name for each container.',
   },
   ownAddressFirst: {
-    what: 'A container gets its own address first for a name that it shares.',
+    what: 'A container that looks up a name that it shares with others gets its own address first.',
     reason: 'A program that binds to the name takes the first address.',
   },
   mappedAddress: {
     what: "On Docker 28, a container's own address in `/etc/hosts` has the form `::ffff:10.59.208.20`.",
-    reason: 'This is a defect of those Docker versions, which only plugins meet.',
+    reason: 'This defect of Docker affects only the networks of plugins.',
   },
   shortTtl: {
     what: 'DNS responses for containers have a TTL of 5 seconds instead of 600.',
     reason: 'Clients notice soon when a container moves to another host.',
   },
   networkCase: {
-    what: 'The network in `NAME.NETWORK` is compared without case.',
+    what: 'The network in `NAME.NETWORK` is not case-sensitive.',
     reason: 'DNS ignores case, and some clients change it.',
   },
   qualifiedName: {
-    what: 'An alias that ends in `.NETWORK` is [hidden on the other networks](names.md#a-name-on-several-networks).',
-    reason: 'A worker could take a name from a network that it was not given.',
+    what: 'An alias such as `db.blue` on another network [does not resolve for clients of the network `blue`](names.md#a-name-on-several-networks).',
+    reason:
+      'Otherwise, a worker could use such an alias to pose as a container of a network that it may not use.',
   },
   oneSetOfRules: {
     what: 'On Docker 20.10, an AAAA query stops at the first network that has the name, as on Docker 28.',
@@ -67,7 +68,8 @@ export const DIFFERENCES = {
   },
   hostMulticast: {
     what: "The host does not receive its containers' multicasts and broadcasts.",
-    reason: 'The host reaches the network through a router, and has no interface on it.',
+    reason:
+      'The host has no interface on the network, and reaches it through overlayd, which acts as a router.',
   },
   mtu: {
     what: "The MTU of a container's interface is at least 50 bytes smaller than that of the host's.",
@@ -75,7 +77,7 @@ export const DIFFERENCES = {
   },
   guard: {
     what: 'A container cannot send from addresses that it was not given, unless it has `NET_ADMIN`.',
-    reason: 'It could take the address of a container on any host.',
+    reason: 'Otherwise, it could pose as a container on any host.',
   },
   bridgeOptions: {
     what: 'The options `com.docker.network.bridge.*` have no effect. `overlayd doctor` names them.',
@@ -83,6 +85,7 @@ export const DIFFERENCES = {
   },
   daemonDown: {
     what: 'While overlayd is down, only established connections pass, for a short time. DNS queries [wait or go to Docker](names.md#restarts).',
-    reason: "The kernel only [repeats overlayd's decisions](fast-path.md#while-the-daemon-is-down).",
+    reason:
+      'Without the daemon, the kernel forwards [only the connections that it already knows](fast-path.md#while-the-daemon-is-down).',
   },
 } as const satisfies Record<string, Difference>;
