@@ -50,7 +50,11 @@ export function listServices(
         ...(of.some(({ prefer }) => prefer === SAME_HOST) && { prefer: SAME_HOST }),
         ...(addresses && { addresses: [...addresses] }),
         ...(ports.length > 0 && { ports: [...ports] }),
-        members: sortBy(of, ({ container }) => container),
+        members: sortBy(
+          of,
+          ({ container }) => container,
+          ({ host }) => host,
+        ),
       };
     }),
     ({ name }) => name,
