@@ -90,8 +90,7 @@ function tapRow(name: string, read: Read, batch: number, unitsEach: number, refi
   fillSlots(core, read);
   const prepare = (): void => {
     if (refill) fillSlots(core, read);
-    exports.txReset();
-    exports.outReset();
+    exports.endBatch();
   };
   const work = (): void => {
     for (let slot = 0; slot < batch; slot++) exports.fromTap(0, base + slot * size, read.length);
@@ -121,8 +120,7 @@ function policyRow(name: string, read: Read, size: number, isRoaming: boolean): 
       // The source port follows the destination address.
       view.setUint16(at + 4, 40_000 + slot);
     }
-    exports.txReset();
-    exports.outReset();
+    exports.endBatch();
   };
   const work = (): void => {
     for (let slot = 0; slot < batch; slot++) exports.fromTap(0, base + slot * slotBytes, read.length);
@@ -146,7 +144,7 @@ function coalesceRow(name: string, read: Read): Row {
   const receiver = new Tables();
   const messages = constant(core.constants, 'RX_VLEN');
   const prepare = (): void => {
-    receiver.core.exports.outReset();
+    receiver.core.exports.endBatch();
     for (let i = 0; i < messages; i++) receiver.receive(i, run.bytes, run.segment);
   };
   const units = messages * Math.ceil(run.bytes.length / run.segment);

@@ -20,7 +20,7 @@ import { inBatch } from '../memory/batch';
 import { load32 } from '../memory/bytes';
 import { count, drop, dropMany } from '../memory/count';
 import { COUNTER_FROM_TUNNEL, COUNTER_FROM_TUNNEL_BYTES, COUNTER_PUNTED } from '../memory/counters';
-import { BATCH_IS_ALTERNATE_PORT, RX_VLEN } from '../memory/layout';
+import { BATCH_IS_ALTERNATE_PORT, BATCH_IS_PAUSED, RX_VLEN } from '../memory/layout';
 import {
   REASON_BAD_VXLAN,
   REASON_CLEAR_REFUSED,
@@ -106,11 +106,7 @@ let lastNetwork: u32 = NO_NETWORK;
 /** The TOS byte or traffic class of the outer header of the current message. */
 let outerTos: u32 = 0;
 
-/**
- * True if the last call stopped because the out table was full. The next call resumes at the saved message
- * and datagram.
- */
-let isPaused: bool = false;
+/** The message and datagram at which the next call resumes a batch with BATCH_IS_PAUSED. */
 let pausedMessage: u32 = 0;
 let pausedDatagram: u32 = 0;
 
@@ -181,12 +177,13 @@ function queueMessage(peer: u32, message: u32): void {
  */
 export function fromTunnel(messages: u32): u32 {
   const present = messages < RX_VLEN ? messages : RX_VLEN;
-  let isResumed = isPaused;
-  isPaused = false;
+  const pausedAt = inBatch(BATCH_IS_PAUSED);
+  let isResumed = load<bool>(pausedAt);
+  store<bool>(pausedAt, false);
   if (!isResumed) nextJob = 0;
   for (let message: u32 = isResumed ? pausedMessage : 0; message < present; message++) {
     receive(message, isResumed);
-    if (isPaused) {
+    if (load<bool>(pausedAt)) {
       flushGroup();
       return 1;
     }
@@ -223,7 +220,7 @@ function receive(message: u32, isResumed: bool): void {
   let left = length - first * size;
   for (let i: u32 = first; i < datagrams; i++) {
     if (!outHasRoom()) {
-      isPaused = true;
+      store<bool>(inBatch(BATCH_IS_PAUSED), true);
       pausedMessage = message;
       pausedDatagram = i;
       return;

@@ -1,10 +1,10 @@
 /** The steps that concern all output of the selected batch (memory/batch.ts). */
 import { inBatch } from '../memory/batch';
-import { BATCH_HAS_FAILED_SEND, BATCH_HAS_FAILED_WRITE } from '../memory/layout';
+import { BATCH_HAS_FAILED_SEND, BATCH_HAS_FAILED_WRITE, BATCH_IS_PAUSED } from '../memory/layout';
 import { releaseBlock } from './backlog';
 import { encryptReset } from './encrypted';
 import { outCount, outReset } from './out';
-import { noteSent, txClear, txPending } from './transmit';
+import { noteSent, txPending, txReset } from './transmit';
 
 /** The kinds of output: datagrams to peers, and frames to TAPs. */
 const OUTPUT_SENDS: u32 = 1;
@@ -23,15 +23,13 @@ export function beginOutput(): void {
   if (txPending()) noteSent();
 }
 
-/** Call after the output was sent. Counts its failures and empties the tables. The input stays intact. */
-export function endOutput(): void {
-  encryptReset();
-  txClear();
-  outReset();
-}
-
-/** Like `endOutput`, for a batch whose input is not needed any more either. */
+/**
+ * Call after the output was sent. Counts its failures and empties the tables. Input from the backlog is
+ * released, unless `fromTunnel` has paused in it.
+ */
 export function endBatch(): void {
-  endOutput();
-  releaseBlock();
+  encryptReset();
+  txReset();
+  outReset();
+  if (!load<bool>(inBatch(BATCH_IS_PAUSED))) releaseBlock();
 }

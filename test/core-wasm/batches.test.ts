@@ -8,7 +8,7 @@ import {
   readDrops,
 } from '../../agent/datapath/dataplane/shared/core.ts';
 import { concat, mac, read32, u32 } from '../model/bytes.ts';
-import { MAC_A, MAC_B, tcp, vnet } from '../model/frame.ts';
+import { BROADCAST, MAC_A, MAC_B, tcp, vnet } from '../model/frame.ts';
 import { Harness, vxlan } from '../model/harness.ts';
 
 const [NET, VNI, PEER, PORT] = [3, 9, 7, 1];
@@ -149,3 +149,31 @@ for (const [name, { read, takeTurn }] of Object.entries(LANES)) {
     t.equal(h.imbalance(), 0);
   });
 }
+
+void tap.test('queued datagrams stay intact if their turn pauses for a full out table', async (t) => {
+  const h = openCore(2);
+  const { exports } = h.core;
+  for (let port = 2; port < 600; port++) h.port(port, NET);
+  const queueAll = (first: number, to: string): void => {
+    h.selectBatch(0);
+    for (let serial = first; serial < first + 150; serial++) {
+      h.receive(0, ADDRESS, vxlan(VNI, frameOf(serial, to, MAC_FAR)));
+      exports.deferDatagrams(1, false);
+      exports.fromTunnel(1);
+      h.reset();
+    }
+  };
+
+  queueAll(1000, BROADCAST);
+  h.selectBatch(1);
+  const messages = exports.takeDatagramTurn(true);
+  let pauses = 0;
+  for (; exports.fromTunnel(messages) === 1; pauses++) h.reset();
+  const rest = outputOf(h, 1).written;
+  t.ok(pauses > 0);
+  t.equal(rest.at(-1), 1149, 'the turn has emptied the queue');
+
+  // These datagrams would take the block if a pause had freed it.
+  queueAll(2000, MAC_B);
+  t.strictSame(new Set(outputOf(h, 1).written), new Set(rest));
+});

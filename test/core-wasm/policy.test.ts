@@ -601,7 +601,7 @@ void t.test('a container that opens 300,000 flows ends no connection of another 
     }
     h.tap(0, header, request);
     h.tap(1, header, reply);
-    h.core.exports.outReset();
+    h.reset();
   }
   sub.ok(h.counter('connections-evicted') > 100_000, 'the table has overflowed');
   sub.ok(h.dropped() - dropped < 100, 'new flows still get rows');

@@ -37,9 +37,8 @@ const packetOf = (size: number, spec: Partial<TupleSpec> = {}): Uint8Array =>
 void t.test('a host without traffic to peers keeps fragmenting', async (test) => {
   const h = bench();
   const frame = packetOf(60_000);
-  // The packet loop resets the transmit tables only if they contain datagrams.
   for (let i = 0; i < 100; i++) {
-    h.core.exports.outReset();
+    h.reset();
     h.tap(0, vnet(), frame);
   }
   test.same(reassemble(h.outs().map((out) => out.frame)), frame);

@@ -35,7 +35,7 @@ function receive(h: Harness, datagram: Uint8Array, tos?: number, segment?: numbe
   h.receive(0, PEER, datagram, segment, tos);
   h.core.exports.fromTunnel(1);
   const frames = h.outs().map(({ frame }) => frame);
-  h.core.exports.outReset();
+  h.reset();
   return frames;
 }
 

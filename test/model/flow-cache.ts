@@ -119,8 +119,7 @@ export class CachedCore {
 
   toCore(origin: Origin, frame: Uint8Array): void {
     const { h } = this;
-    h.core.exports.outReset();
-    if (h.core.exports.txPending() !== 0) h.reset();
+    h.reset();
     if (origin !== 'peer') h.tap(origin, vnet(), frame);
     else
       h.tap(h.constant('PUNT_PORT'), vnet(), concat(originOf(origin).subarray(0, PUNT_HEADER_SIZE), frame));

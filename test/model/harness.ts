@@ -56,7 +56,8 @@ export class Harness {
   #slot = 0;
   #batchOffset = 0;
   trafficReports = 0;
-  readonly #written: Written[] = [];
+  /** The output that the last `tunnel` had to flush before it was done. */
+  #flushed: { sent: Message[]; written: Written[] } = { sent: [], written: [] };
 
   constructor(build: 'release' | 'debug' = 'release', memory?: WebAssembly.Memory) {
     this.core = loadCore({ build, seed: 0.7310585786300049, ...(memory ? { memory } : {}) });
@@ -229,16 +230,17 @@ export class Harness {
     this.receive(0, from, data, segment);
     if (open === undefined) this.core.exports.queueEncrypted(1);
     else open(1);
-    this.#written.length = 0;
+    this.#flushed = { sent: [], written: [] };
     while (this.core.exports.fromTunnel(1) === 1) {
-      this.#written.push(...this.#outs());
-      this.core.exports.outReset();
+      const flushed = { sent: this.messages(), written: this.outs() };
+      this.reset();
+      this.#flushed = flushed;
     }
   }
 
   messages(): Message[] {
     const { exports, view, bytes } = this.core;
-    const found: Message[] = [];
+    const found = [...this.#flushed.sent];
     for (let table = 0; table < this.constant('TX_SOCKETS'); table++) {
       for (let index = 0; index < exports.txCount(table); index++) {
         const at = exports.txTable(table) + index * 64;
@@ -273,7 +275,7 @@ export class Harness {
 
   /** What there is to be written to ports; of the last `tunnel` also what was written amid it. */
   outs(): Written[] {
-    return [...this.#written, ...this.#outs()];
+    return [...this.#flushed.written, ...this.#outs()];
   }
 
   #outs(): Written[] {
@@ -295,9 +297,9 @@ export class Harness {
   }
 
   reset(): void {
-    this.#written.length = 0;
-    this.core.exports.txReset();
-    this.core.exports.outReset();
+    this.#flushed = { sent: [], written: [] };
+    this.core.exports.beginOutput();
+    this.core.exports.endBatch();
   }
 
   /** Reports of traffic are only counted, in `trafficReports`. */

@@ -228,18 +228,13 @@ class Churn {
   }
 
   #tap(port: number, frame: Uint8Array): void {
-    if (this.#roll(3) > 0) this.#flush();
-    if (this.h.tap(port, vnet(), frame) !== 0) this.#flush();
-  }
-
-  #flush(): void {
-    this.h.reset();
-    this.h.core.exports.encryptReset();
+    if (this.#roll(3) > 0) this.h.reset();
+    if (this.h.tap(port, vnet(), frame) !== 0) this.h.reset();
   }
 
   /** A broadcast that no table can answer, compared with the model. */
   #broadcast(port: number, from: number): void {
-    this.#flush();
+    this.h.reset();
     const before = this.h.counter('delivered') + this.h.counter('sent') + this.h.drops('no-destination');
     this.h.tap(port, vnet(), ethernet(BROADCAST, macText(from), 0x88b5, pattern(46)));
     const flooded =
@@ -272,7 +267,7 @@ class Churn {
   }
 
   #datagram(): void {
-    this.#flush();
+    this.h.reset();
     const [from, to] = [this.#roll(MACS), this.#roll(MACS + 1)];
     const frame = ethernet(to === MACS ? BROADCAST : macText(to), macText(from), 0x88b5, pattern(60));
     const vni = 100 + this.#roll(NETWORKS * 2);
@@ -284,7 +279,7 @@ class Churn {
 
   /** Deletes everything, in some order. */
   end(): void {
-    this.#flush();
+    this.h.reset();
     const deletions: (() => void)[] = [
       ...range(PORTS).map((port) => () => this.#deletePort(port)),
       ...range(NETWORKS).map((network) => () => this.#deleteNetwork(network)),

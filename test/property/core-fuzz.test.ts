@@ -194,7 +194,6 @@ function checkPointers(h: Harness): void {
 
 function feed(h: Harness, entry: 'tap' | 'tunnel', dice: Dice, input: Input): void {
   h.reset();
-  h.core.exports.encryptReset();
   if (entry === 'tap') {
     const port = dice.roll(6);
     h.tap(port === 5 ? h.constant('HOST_PORT') : port, input.bytes, new Uint8Array());

@@ -131,7 +131,7 @@ export class Loop {
     const before = this.#received();
     const isFull = h.guarded([buffer], () => h.core.exports.fromTapOrDefer(port, start, read.length));
     if (this.#received() === before) this.#waitingBytes += read.length;
-    if (isFull !== 0) this.#flush();
+    if (isFull !== 0) this.#push();
   }
 
   /** Returns false if no frame has had its turn. */
@@ -171,19 +171,14 @@ export class Loop {
       if (isAuthentic && isPending) view.setUint32(status, h.constant('DECRYPT_OK'), true);
     }
 
-    while (h.guarded(buffers, () => exports.fromTunnel(messages)) === MUST_FLUSH) this.#flush();
+    while (h.guarded(buffers, () => exports.fromTunnel(messages)) === MUST_FLUSH) this.#push();
     this.#push();
   }
 
   #push(): void {
-    this.#flush();
-    this.#h.core.exports.endBatch();
-  }
-
-  #flush(): void {
     const h = this.#h;
     const { exports } = h.core;
-    if (exports.outputKinds() === 0) return;
+    if (exports.outputKinds() === 0) return exports.endBatch();
 
     exports.beginOutput();
     const plaintext = this.#encrypt();
@@ -195,7 +190,7 @@ export class Loop {
       if (this.failing === 'writes') exports.outFailed(index, h.constant('REASON_WRITE_FAILED'));
       this.lastOutput = { port, bytes: frame };
     }
-    h.guarded([], () => exports.endOutput());
+    h.guarded([], () => exports.endBatch());
     this.#endIfEnough();
   }
 

@@ -79,7 +79,7 @@ export class Dispatcher {
   flush(): void {
     while (this.#outputCount > 0) if (!this.#collectOutput()) this.#helpOrWait(false);
     this.#outputHere();
-    this.#stages.endOutput();
+    this.#stages.endBatch();
   }
 
   /** Takes back the batches that the assistants have finished. Returns true if there were any. */

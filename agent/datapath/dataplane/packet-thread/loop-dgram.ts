@@ -169,15 +169,18 @@ export class DgramLoop {
   }
 
   #push(): void {
-    this.#deliver();
     const core = this.#core;
+    core.beginOutput();
+    this.#deliver();
+
     encryptQueued(core, this.#cipher);
     const pending = core.txPending();
     for (let socket = 0; pending >>> socket !== 0; socket++) {
       const count = core.txCount(socket);
       for (let i = 0; i < count; i++) this.#send(socket, i);
     }
-    if (pending !== 0) core.txReset();
+
+    core.endBatch();
   }
 
   #send(socket: number, index: number): void {
@@ -224,7 +227,6 @@ export class DgramLoop {
         core.outFailed(i, this.#constant(busy ? 'REASON_WRITE_BUSY' : 'REASON_WRITE_FAILED'));
       }
     }
-    if (count > 0) core.outReset();
   }
 
   #beat(): void {

@@ -22,7 +22,6 @@ export interface Stages extends AssistantStages {
   encryptJobs(): number;
   outputKinds(): number;
   beginOutput(): void;
-  endOutput(): void;
   endBatch(): void;
 }
 
@@ -80,10 +79,6 @@ export class CoreStages implements Stages {
 
   beginOutput(): void {
     this.#core.beginOutput();
-  }
-
-  endOutput(): void {
-    this.#core.endOutput();
   }
 
   endBatch(): void {

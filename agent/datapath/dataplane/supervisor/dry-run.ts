@@ -84,7 +84,7 @@ export class DryRunCore implements DryRun {
     const slots = this.#constant('COMMAND_SLOTS');
     for (let at = 0; at < commands.length; at += slots) {
       ring.push(commands.slice(at, at + slots));
-      while (this.#core.exports.runCommands(slots) > 0) this.#reset();
+      while (this.#core.exports.runCommands(slots) > 0) this.#core.exports.endBatch();
     }
     ring.close();
   }
@@ -101,15 +101,8 @@ export class DryRunCore implements DryRun {
       sent: this.#sentFrames(),
       written: this.#writtenFrames(),
     };
-    this.#reset();
+    this.#core.exports.endBatch();
     return outcome;
-  }
-
-  #reset(): void {
-    const { exports } = this.#core;
-    exports.encryptReset();
-    exports.txReset();
-    exports.outReset();
   }
 
   #sentFrames(): SentFrame[] {

@@ -152,18 +152,14 @@ export class CheckedStages implements Stages {
     must(this.#thread === PACKET_THREAD, 'an assistant changes the core');
   }
 
-  endOutput(): void {
+  endBatch(): void {
+    must(this.#batch.arrival === 0 || this.#paused === this.#batch, 'a batch is ended before its decision');
     must(this.#thread === PACKET_THREAD, 'an assistant changes the core');
     must(this.#batch.isOutput === 1, 'a batch is emptied before its output');
     this.#work(() => {
       for (const kind of this.#kinds()) this.totals[`counted ${kind}`]++;
     });
     Object.assign(this.#batch, { sends: 0, writes: 0, isOutput: 0 });
-  }
-
-  endBatch(): void {
-    must(this.#batch.arrival === 0, 'a batch is ended before its decision');
-    this.endOutput();
   }
 
   #kinds(): Kind[] {
