@@ -16,8 +16,6 @@ import { Signal, unwatchAll, watchBatched } from '../../platform/base/signal.ts'
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Feature, ReloadStep } from '../../platform/feature/feature.ts';
-import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
-import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
@@ -40,7 +38,7 @@ export interface EgressHostsOptions {
   readonly gossip: Pick<Gossip, 'swim' | 'changed'>;
   readonly state: Pick<StateNode, 'put' | 'delete' | 'claims'>;
   readonly downHosts: Pick<DownHosts, 'remembered'>;
-  readonly hosts: Pick<Hosts, 'watch' | 'update' | 'announcedAddresses'>;
+  readonly hosts: Pick<Hosts, 'watch' | 'update' | 'announcedAddresses' | 'ownCidrs'>;
   readonly reconciler: Pick<Reconciler, 'view' | 'changed'>;
   readonly dataplane: Pick<Dataplane, 'policy'>;
   readonly log: Log;
@@ -232,42 +230,33 @@ export class EgressHostsFeature implements Feature {
   #watchCluster(): Unwatch {
     const { hosts, reconciler } = this.#options;
     const addresses = new Signal();
-    const monitor = monitorNetlink(['addresses'], () => addresses.emit());
+    const unwatchHosts = hosts.watch((changes) => {
+      if (changes.addresses) addresses.emit();
+    });
     this.#followSurroundings();
 
     return unwatchAll(
-      monitor.unwatch,
+      unwatchHosts,
       reconciler.changed.peers.watch(() => this.#writeSets()),
       // The end of FAILOVER_MS, and the grant and public addresses of another host, have no signal.
       everySeconds(1, () => this.#writeSets()),
-      hosts.watch((changes) => {
-        if (changes.addresses) addresses.emit();
-      }),
-      watchBatched([addresses], () => this.#followSurroundings(), {
-        isPending: () => this.#surroundings === undefined,
-      }),
+      watchBatched([addresses], () => this.#followSurroundings()),
     );
   }
 
   #followSurroundings(): void {
-    const { running, hosts, log } = this.#options;
+    const { running, hosts } = this.#options;
     const before = this.#surroundings;
 
-    try {
-      const own = rtnetlink.localCidrs();
-      hosts.update();
-      this.#surroundings = {
-        own,
-        hosts: hosts.announcedAddresses().sort(),
-        shared: running.now.sharedLans,
-      };
+    hosts.update();
+    this.#surroundings = {
+      own: hosts.ownCidrs,
+      hosts: hosts.announcedAddresses().sort(),
+      shared: running.now.sharedLans,
+    };
 
-      if (!isDeepStrictEqual(before, this.#surroundings))
-        this.destinations = new Destinations(this.#surroundings);
-    } catch (err) {
-      this.#surroundings = undefined;
-      log.warn({ err }, "this host's addresses cannot be read for its egress routes; retrying");
-    }
+    if (!isDeepStrictEqual(before, this.#surroundings))
+      this.destinations = new Destinations(this.#surroundings);
     this.#writeSets();
   }
 }

@@ -13,7 +13,6 @@ import type { DescribedRule, PolicyNetwork } from '../../../proto/policy/compile
 import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../proto/policy/rows.ts';
-import { addressOf } from '../../../proto/prefix.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -22,10 +21,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { ipKind } from '../../platform/config/address.ts';
-import { rtnetlink } from '../../platform/io/netlink/rtnetlink.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import { monitorNetlink } from '../../platform/io/netlink/netlink-monitor.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
@@ -71,8 +67,6 @@ export interface PolicyOptions {
 
 const SAVE_MS = 500;
 const SWEEP_SECONDS = 60;
-/** Each veth pair and TAP may bring an address, and reading all of them takes time. */
-const OWN_ADDRESSES_MS = 200;
 
 export class PolicyFeature implements Feature, PolicyEnforcer {
   readonly changed = new Signal();
@@ -90,7 +84,6 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   readonly #journal: LookupJournal;
   readonly #ports: PolicedPorts;
   readonly #saving = new CoalescedTask(() => this.#save(), { delayMs: SAVE_MS });
-  readonly #addressReading = new CoalescedTask(() => this.#readOwnAddresses(), { delayMs: OWN_ADDRESSES_MS });
   readonly #unwatch: Unwatch;
   #saved: SavedPolicy;
   /** Set while a network has a mode. */
@@ -284,7 +277,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     this.settled.close();
     this.#journal.close();
 
-    await Promise.all([this.#sets.close(), this.#saving.close(), this.#addressReading.close()]);
+    await Promise.all([this.#sets.close(), this.#saving.close()]);
     this.#save();
   }
 
@@ -373,7 +366,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
   #watchCluster(): Unwatch {
     const { gossip, reconciler } = this.#options;
     const unwatchHosts = this.#hosts.watch((changes) => this.#followHosts(changes));
-    this.#readOwnAddresses();
+    this.#hosts.update();
 
     return unwatchAll(
       unwatchHosts,
@@ -384,18 +377,7 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
       gossip.changed.records.watch((changes) => {
         for (const change of changes) this.#index.handleChange(change);
       }),
-      monitorNetlink(['addresses'], () => this.#addressReading.schedule()).unwatch,
     );
-  }
-
-  #readOwnAddresses(): void {
-    try {
-      this.#hosts.setOwnAddresses(ownAddresses());
-    } catch (err) {
-      this.#options.log.warn({ err }, "this host's addresses cannot be read for network policy; retrying");
-      this.#addressReading.schedule(5_000);
-    }
-    this.#hosts.update();
   }
 
   #followHosts(changed: HostChanges): void {
@@ -411,8 +393,4 @@ export class PolicyFeature implements Feature, PolicyEnforcer {
     if (!isDeepStrictEqual(saved, this.#saved)) this.#file.write(saved);
     this.#saved = saved;
   }
-}
-
-function ownAddresses(): string[] {
-  return rtnetlink.localCidrs().filter((cidr) => ipKind(addressOf(cidr)) !== 'loopback');
 }

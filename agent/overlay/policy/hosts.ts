@@ -1,6 +1,6 @@
 /**
  * Tracks what policy and egress hosts need to know about hosts: their addresses, their peer indexes, and
- * which of them enforce no policy. It follows the cluster only while a feature watches it.
+ * which of them enforce no policy. It follows the cluster and the kernel only while a feature watches it.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrInsert, update } from '../../../proto/maps.ts';
@@ -11,6 +11,7 @@ import type { SwimNode } from '../../../proto/swim/interface.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
+import { ipKind } from '../../platform/config/address.ts';
 import type { KnownPeers } from '../../platform/store/known-peers.ts';
 
 export interface HostsOptions {
@@ -19,6 +20,8 @@ export interface HostsOptions {
   readonly view: Pick<ForwardingView, 'vteps' | 'peerRows'>;
   /** The signals of members and peers, which name the hosts that have changed. */
   readonly sources: readonly Watchable<ReadonlySet<string> | undefined>[];
+  /** The addresses of this host's interfaces, as own-addresses.ts reports them. */
+  readonly interfaces: Watchable<readonly string[]>;
 }
 
 export type HostChanges = Readonly<Record<'addresses' | 'peers' | 'capabilities', boolean>>;
@@ -30,9 +33,10 @@ export class Hosts implements Watchable<HostChanges> {
   /** The capabilities of each host. Membership forgets a dead host sooner than its records expire. */
   #capabilities = new Map<string, number>();
   #peers = new Map<string, number | undefined>();
+  #ownCidrs: readonly string[] = [];
   #own: readonly string[] = [];
   #lans: readonly string[] = [];
-  #haveLansChanged = false;
+  #haveCidrsChanged = false;
   /** The addresses of this host that other hosts do not know. */
   #unannounced: ReadonlySet<string> = new Set();
   #names = new Map<string, string>();
@@ -45,12 +49,14 @@ export class Hosts implements Watchable<HostChanges> {
 
   /** Call `update` afterwards, because changes are missed while no feature watches. */
   watch(listener: (changes: HostChanges) => void): Unwatch {
-    const { sources } = this.#options;
+    const { sources, interfaces } = this.#options;
+    const unwatch = this.#changed.watch(listener);
     this.#unwatchSources ??= unwatchAll(
       ...sources.map((source) => source.watch((hosts) => this.update(hosts))),
+      interfaces.watch((cidrs) => this.#followInterfaces(cidrs)),
     );
 
-    return unwatchAll(this.#changed.watch(listener), () => {
+    return unwatchAll(unwatch, () => {
       if (this.#changed.isWatched) return;
       this.#unwatchSources?.();
       this.#unwatchSources = undefined;
@@ -65,6 +71,11 @@ export class Hosts implements Watchable<HostChanges> {
   /** The name of the host that has each address. */
   get addresses(): ReadonlyMap<string, string> {
     return this.#names;
+  }
+
+  /** The addresses of this host's interfaces in CIDR notation, including loopback addresses. */
+  get ownCidrs(): readonly string[] {
+    return this.#ownCidrs;
   }
 
   get ownAddresses(): readonly string[] {
@@ -96,14 +107,6 @@ export class Hosts implements Watchable<HostChanges> {
     return all.filter((peer) => !enforcing.has(peer));
   }
 
-  /** Sets the addresses of this host's interfaces, in CIDR notation. They count from the next full update. */
-  setOwnAddresses(cidrs: readonly string[]): void {
-    const lans = publicLans(cidrs);
-    this.#haveLansChanged ||= !isDeepStrictEqual(lans, this.#lans);
-    this.#lans = lans;
-    this.#own = cidrs.map(addressOf);
-  }
-
   /** Reads the members and their VTEPs, or just these `hosts`. Signals and returns what has changed. */
   update(hosts?: ReadonlySet<string>): HostChanges {
     const isPartial = hosts !== undefined && [...hosts].every((host) => this.#hasOnlyGained(host));
@@ -111,6 +114,17 @@ export class Hosts implements Watchable<HostChanges> {
 
     this.#changed.emit(changes);
     return changes;
+  }
+
+  #followInterfaces(cidrs: readonly string[]): void {
+    if (isDeepStrictEqual(cidrs, this.#ownCidrs)) return;
+
+    const withoutLoopback = cidrs.filter((cidr) => ipKind(addressOf(cidr)) !== 'loopback');
+    this.#ownCidrs = cidrs;
+    this.#own = withoutLoopback.map(addressOf);
+    this.#lans = publicLans(withoutLoopback);
+    this.#haveCidrsChanged = true;
+    this.update();
   }
 
   #readSome(hosts: ReadonlySet<string>): HostChanges {
@@ -172,10 +186,10 @@ export class Hosts implements Watchable<HostChanges> {
     const unannounced = new Set(this.#own.filter((ip) => !names.has(ip)));
     for (const ip of this.#own) names.set(ip, swim.self.name);
 
-    const haveOwnChanged = this.#haveLansChanged || !isDeepStrictEqual(unannounced, this.#unannounced);
+    const haveOwnChanged = this.#haveCidrsChanged || !isDeepStrictEqual(unannounced, this.#unannounced);
     const addresses = haveOwnChanged || differ(names, this.#names);
     const changed = { addresses, peers: differ(peers, this.#peers) };
-    this.#haveLansChanged = false;
+    this.#haveCidrsChanged = false;
     this.#names = names;
     this.#unannounced = unannounced;
     this.#peers = peers;

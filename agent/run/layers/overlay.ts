@@ -31,6 +31,7 @@ import { UnsharedRecords } from '../../overlay/networks/checks/unshared.ts';
 import { PolicyFeature } from '../../overlay/policy/feature.ts';
 import { PolicyReport } from '../../overlay/policy/findings.ts';
 import { Hosts } from '../../overlay/policy/hosts.ts';
+import { watchOwnAddresses } from '../../overlay/policy/own-addresses.ts';
 import { PolicyNetworks } from '../../overlay/policy/networks.ts';
 import { KeptRules } from '../../overlay/policy/rule-store.ts';
 import type { PortsFeature } from '../../overlay/ports/feature.ts';
@@ -194,6 +195,7 @@ async function openEndpoints(below: ClusterLayer, recovered: RecoveredEndpoints)
     known: below.known,
     view: reconciler.view,
     sources: [gossip.changed.members, reconciler.changed.peers],
+    interfaces: { watch: (listener) => watchOwnAddresses(listener, log) },
   });
   const egressHosts = features.add(
     new EgressHostsFeature({ ...below, hosts, reconciler, networks: networks.open }),

@@ -45,7 +45,12 @@ function open(t: Test, list: string, hostIps: readonly string[] = []) {
     },
     state: { claims: () => [], put() {}, delete() {} },
     downHosts: { remembered: () => facts.roster },
-    hosts: { watch: () => () => {}, update() {}, announcedAddresses: () => [...hostIps] },
+    hosts: {
+      watch: () => () => {},
+      update() {},
+      ownCidrs: ['192.0.2.1/24'],
+      announcedAddresses: () => [...hostIps],
+    },
     reconciler: {
       view: { vtep: (host: string) => facts.peers[host] },
       changed: { peers: new Signal() },

@@ -9,8 +9,10 @@ function cluster() {
   const [members, vteps] = [new Map<string, object>(), new Map<string, { peer: number }>()];
   const listings = { count: 0 };
   const source = new Signal<Set<string>>();
+  const interfaces = new Signal<string[]>();
   const options = {
     sources: [source],
+    interfaces,
     swim: {
       self: { name: 'self' },
       member: (name: string) => members.get(name),
@@ -31,7 +33,7 @@ function cluster() {
     else vteps.set(name, vtep);
     return new Set([name]);
   };
-  return { hosts: new Hosts(options), reference: new Hosts(options), listings, set, source };
+  return { hosts: new Hosts(options), reference: new Hosts(options), listings, set, source, interfaces };
 }
 
 void t.test('a join, a death and a return list no members', async (test) => {
@@ -77,29 +79,30 @@ void t.test(
   },
 );
 
-void t.test(
-  "the announced addresses do not depend on whether policy has read this host's own",
-  async (test) => {
-    const { hosts, set } = cluster();
-    set('self', 1);
-    hosts.setOwnAddresses(['192.0.2.1/24', '192.0.2.7/24']);
-    hosts.update();
+void t.test('an address of an interface belongs to this host, but is not an announced one', async (test) => {
+  const { hosts, set, interfaces } = cluster();
+  test.teardown(hosts.watch(() => undefined));
+  set('self', 1);
+  interfaces.emit(['127.0.0.1/8', '192.0.2.1/24', '192.0.2.7/24']);
 
-    test.strictSame(hosts.announcedAddresses(), ['192.0.2.1']);
-    test.equal(hosts.addresses.get('192.0.2.7'), 'self');
+  test.strictSame(hosts.announcedAddresses(), ['192.0.2.1']);
+  test.strictSame(hosts.ownAddresses, ['192.0.2.1', '192.0.2.7']);
+  test.equal(hosts.addresses.get('192.0.2.7'), 'self');
 
-    test.ok(hosts.update(set('self', 7)).addresses, 'this host now announces its other address');
-  },
-);
+  test.ok(hosts.update(set('self', 7)).addresses, 'this host now announces its other address');
+});
 
 void t.test('a new prefix length of an own address is a change of the addresses', async (test) => {
-  const { hosts, set } = cluster();
+  const { hosts, set, interfaces } = cluster();
+  let changes = 0;
+  const unwatch = hosts.watch(({ addresses }) => (changes += Number(addresses)));
   set('self', 1);
-  hosts.setOwnAddresses(['192.0.2.1/32']);
-  hosts.update();
 
-  hosts.setOwnAddresses(['192.0.2.1/24']);
-  test.ok(hosts.update().addresses);
+  for (const cidr of ['192.0.2.1/32', '192.0.2.1/24', '192.0.2.1/24']) interfaces.emit([cidr]);
+  test.equal(changes, 2);
   test.strictSame(hosts.lans, ['192.0.2.0/24']);
   test.notOk(hosts.update().addresses);
+
+  unwatch();
+  test.notOk(interfaces.isWatched);
 });
