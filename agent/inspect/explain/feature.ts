@@ -20,8 +20,10 @@ import { ExplainRpc } from './rpc.ts';
 import { Directory, labelOf } from './directory.ts';
 import type { Endpoint } from './directory.ts';
 import { UNCHECKED } from './firewall.ts';
-import { HopTracer } from './hop-tracer.ts';
-import type { HopTracerOptions } from './hop-tracer.ts';
+import { fromContainer } from './hops/from-container.ts';
+import { fromHostPort, toContainer } from './hops/from-host.ts';
+import { fromPeer } from './hops/from-peer.ts';
+import type { HopContext, HopOptions } from './hops/hop.ts';
 import { HostPorts } from './host-ports.ts';
 import type { HostPortsOptions } from './host-ports.ts';
 import { knownHosts, ownIps, searchHosts } from './hosts.ts';
@@ -48,7 +50,7 @@ const LEGS_MAX = 4;
 /** Texts that are too long for a response are cut in steps of this length, and not below it. */
 const TEXT_MIN = 32;
 
-export type ExplainOptions = HopTracerOptions &
+export type ExplainOptions = HopOptions &
   ConflictSources &
   HostPortsOptions &
   PathsOptions & {
@@ -61,7 +63,7 @@ export class ExplainFeature implements Feature {
   readonly routes: readonly Route[];
   readonly #options: ExplainOptions;
   readonly #paths: Paths;
-  readonly #tracer: HopTracer;
+  readonly #hopContext: HopContext;
   readonly #rpc: ExplainRpc;
   readonly #hostPorts: HostPorts;
 
@@ -69,7 +71,7 @@ export class ExplainFeature implements Feature {
     const { gossip } = options;
     this.#options = options;
     this.#paths = new Paths(options);
-    this.#tracer = new HopTracer(options, this.#paths);
+    this.#hopContext = { ...options, paths: this.#paths };
     this.#rpc = new ExplainRpc({ send: (to, bytes) => gossip.send(to, bytes), log: options.log }, (request) =>
       this.#handleRequest(request),
     );
@@ -327,11 +329,13 @@ export class ExplainFeature implements Feature {
       const directory = new Directory(this.#options);
       return { location: this.#locateHere(directory, request) ?? null };
     }
-    if ('arrival' in request) return shortened(await this.#tracer.fromPeer(request.arrival));
+    if ('arrival' in request) return shortened(await fromPeer(this.#hopContext, request.arrival));
     if ('inbound' in request)
-      return shortened(this.#withWarning(await this.#tracer.toContainer(request.inbound), request.inbound));
-    if ('hostPort' in request) return shortened(await this.#tracer.fromHostPort(request.hostPort));
-    const first = await this.#tracer.fromContainer(request.connection);
+      return shortened(
+        this.#withWarning(await toContainer(this.#hopContext, request.inbound), request.inbound),
+      );
+    if ('hostPort' in request) return shortened(await fromHostPort(this.#hopContext, request.hostPort));
+    const first = await fromContainer(this.#hopContext, request.connection);
     if (request.followsPorts === true) return shortened(this.#withWarning(first, request.connection));
     // A requester of release 0.3.0 would report that the packet arrives, so it gets the hop through the
     // published port instead.
