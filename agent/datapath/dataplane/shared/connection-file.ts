@@ -71,7 +71,7 @@ export class ConnectionFile {
    */
   readonly fd: number;
   readonly #size: number;
-  readonly #lastSeenAt: number;
+  readonly #lastSeenAt: readonly number[];
   #isReserved = false;
 
   private constructor(fd: number, table: FileLayout) {
@@ -108,7 +108,7 @@ export class ConnectionFile {
    * would die of SIGBUS if the core wrote to a page that the file system cannot provide.
    */
   reserve({ view }: Core): void {
-    if (this.#isReserved || this.fd < 0 || view.getUint32(this.#lastSeenAt) === 0) return;
+    if (this.#isReserved || this.fd < 0 || this.#lastSeenAt.every((at) => view.getUint32(at) === 0)) return;
     this.#isReserved = fallocate(this.fd, this.#size) === 0;
   }
 
@@ -135,8 +135,11 @@ interface FileLayout {
   readonly header: Uint8Array;
   readonly size: number;
   readonly secretsAt: number;
-  /** The offset of the header's last-seen time in the memory of a core that has mapped the file. */
-  readonly lastSeenAt: number;
+  /**
+   * The offsets of the header's last-seen times in the memory of a core that has mapped the file. Balanced
+   * connections have their own.
+   */
+  readonly lastSeenAt: readonly number[];
 }
 
 function layoutOf(core: CoreConstants, { base, end, version }: ConnectionTable): FileLayout {
@@ -147,7 +150,9 @@ function layoutOf(core: CoreConstants, { base, end, version }: ConnectionTable):
   header.writeUInt32LE(size, SIZE_AT);
   header.write(readFileSync(BOOT_ID, 'latin1').replaceAll('-', ''), BOOT_AT, 'hex');
   const secretsAt = constant(core, 'CONNECTION_SECRETS');
-  const lastSeenAt = constant(core, base) + constant(core, 'CONNECTION_LAST_SEEN');
+  const lastSeenAt = ['CONNECTION_LAST_SEEN', 'CONNECTION_LAST_BALANCED'].map(
+    (time) => constant(core, base) + constant(core, time),
+  );
   return { header, size, secretsAt, lastSeenAt };
 }
 

@@ -78,19 +78,22 @@ void t.test('where there can be no file, memory does', async (sub) => {
   file.close();
 });
 
-void t.test('it is where the core has its table, and takes memory once it is used', async (sub) => {
-  const path = join(sub.testdir(), 'overlayd.flows');
-  const { file } = open(path);
-  const usedBytes = (): number => statSync(path).blocks * 512;
-  mapConnections(core, addressOf(core.bytes), file.fd);
-  file.reserve(core);
-  sub.ok(usedBytes() < 1 << 16, 'an idle host pays nothing');
-  core.view.setUint32(at('CONNECTION_BASE') + at('CONNECTION_LAST_SEEN'), 7, true);
-  sub.equal(readFileSync(path).readUInt32LE(at('CONNECTION_LAST_SEEN')), 7);
-  file.reserve(core);
-  sub.ok(usedBytes() >= 32 << 20, 'no write can fail for want of it');
-  file.close();
-});
+// Connections that enter through a mesh port and connections to services each have their own time.
+for (const time of ['CONNECTION_LAST_SEEN', 'CONNECTION_LAST_BALANCED']) {
+  void t.test(`it is where the core has its table, and takes memory once ${time} is set`, async (sub) => {
+    const path = join(sub.testdir(), 'overlayd.flows');
+    const { file } = open(path);
+    const usedBytes = (): number => statSync(path).blocks * 512;
+    mapConnections(core, addressOf(core.bytes), file.fd);
+    file.reserve(core);
+    sub.ok(usedBytes() < 1 << 16, 'an idle host pays nothing');
+    core.view.setUint32(at('CONNECTION_BASE') + at(time), 7, true);
+    sub.equal(readFileSync(path).readUInt32LE(at(time)), 7);
+    file.reserve(core);
+    sub.ok(usedBytes() >= 32 << 20, 'no write can fail for want of it');
+    file.close();
+  });
+}
 
 void t.test('a listing of connections leaves unused tables without pages', async (sub) => {
   const unused = loadCore();
