@@ -13,7 +13,7 @@ export interface ContainerNames {
 /** The names of Docker's and Podman's containers, and those of Compose's services, in lower case. */
 const CONTAINER_NAME = /^[a-z0-9_][a-z0-9_.-]*$/;
 
-/** Throws OverlaydError unless a container can have the name, and the port's record can hold it. */
+/** Throws OverlaydError unless a container can have the name, and all releases can read its record. */
 export function checkFutureName(name: string): void {
   if (CONTAINER_NAME.test(name) && name.length <= SERVICE_NAME_MAX_BYTES) return;
   throw serviceNotFound(

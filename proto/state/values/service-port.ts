@@ -9,6 +9,7 @@
  * belong to later versions.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
+import { ALIAS_MAX_BYTES } from './aliases.ts';
 
 export interface ServicePortKey {
   /** 32 hex digits. */
@@ -39,6 +40,7 @@ const ID_BYTES = 16;
 const FLAG_CLOSED = 1;
 const FLAG_STANDALONE = 2;
 const PORT_MAX = 0xffff;
+/** Hosts up to 0.7.0 ignore a record with a longer name. Only an alias can be longer. */
 export const SERVICE_NAME_MAX_BYTES = 64;
 const NODE_MAX_BYTES = 255;
 
@@ -78,7 +80,7 @@ export function decodeServicePort(value: Uint8Array): ServicePortValue {
     ...((flags & FLAG_STANDALONE) !== 0 && { isStandalone: true }),
     atMs: r.varint(),
     port: r.varint(PORT_MAX),
-    name: r.text(SERVICE_NAME_MAX_BYTES),
+    name: r.text(ALIAS_MAX_BYTES),
     by: r.text(NODE_MAX_BYTES),
   };
 }

@@ -3,6 +3,7 @@ import t from 'tap';
 import { SERVICE_PORTS_MAX, ServicePorts } from '../../../proto/networks/service-ports.ts';
 import type { ServicePortRecord, ServicePortsOptions } from '../../../proto/networks/service-ports.ts';
 import type { StateRecord } from '../../../proto/state/interface.ts';
+import { ALIAS_MAX_BYTES } from '../../../proto/state/values/aliases.ts';
 import { toHex } from '../../../proto/bytes.ts';
 
 const HALF_A_YEAR_MS = 181 * 24 * 3_600_000;
@@ -162,3 +163,18 @@ void t.test(
     sub.match(disk, [{ isClosed: true }]);
   },
 );
+
+void t.test('the port of the longest alias opens and closes on all hosts', async (sub) => {
+  const cluster = new Cluster();
+  const [a, b] = [cluster.host('a'), cluster.host('b')];
+  const long = { ...web, name: 'x'.repeat(ALIAS_MAX_BYTES) };
+
+  a.change(0, long);
+  cluster.run([a, b], 20_000);
+  sub.same(shown(b), [`${long.name} 8080:80`]);
+  sub.same(a.unannounced(), []);
+
+  b.change(cluster.nowMs, { ...long, isClosed: true });
+  cluster.run([a, b], 20_000);
+  sub.same(shown(a), []);
+});
