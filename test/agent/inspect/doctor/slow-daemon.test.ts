@@ -9,10 +9,12 @@ import { withOtherHosts } from '../../../../agent/inspect/doctor/all-hosts.ts';
 import { doctorApi } from '../../../../agent/inspect/doctor/api.ts';
 import { examine } from '../../../../agent/inspect/doctor/examine.ts';
 import { statusApi } from '../../../../agent/inspect/status/api.ts';
+import { networksApi } from '../../../../agent/overlay/networks/commands/api.ts';
 import { ApiClient } from '../../../../agent/platform/api/client.ts';
 import type { OverlaydError } from '../../../../agent/platform/base/errors.ts';
 import type { Test } from 'tap';
 import { scratchDirectory, startFakeDaemon } from '../../platform/api/fake-view.ts';
+import { FakeDocker } from '../../runtimes/docker/fake-docker.ts';
 
 const READ_LOG = /^The machine may be overloaded\..* read its log/;
 
@@ -52,6 +54,40 @@ void tap.test('the daemon reports its status, but not its findings', async (t) =
   t.match(
     findings.find(({ check }) => check === 'daemon'),
     { what: /does not respond/, cure: READ_LOG },
+  );
+});
+
+void tap.test('the daemon falls silent while Docker is examined, and Docker is not blamed', async (t) => {
+  const daemon = await startFakeDaemon();
+  t.teardown(() => daemon.close());
+  daemon.view.findings = [];
+  const docker = new FakeDocker();
+  await docker.start();
+  t.teardown(() => docker.stop());
+  docker.others.set('/info', {}).set('/containers/json', []);
+  docker.networks.set('n1', { Id: 'n1', Name: 'overlay', Driver: 'overlayd', Containers: {} });
+
+  const [client, silent] = [new ApiClient(daemon.socket), new ApiClient(await silentSocket(t), 1)];
+  const ask = client.ask.bind(client);
+  client.ask = (route, question) =>
+    route.path === networksApi.show.path && docker.asked.length > 0
+      ? silent.ask(route, question)
+      : ask(route, question);
+
+  const findings = await examine({
+    client,
+    environment: {},
+    configFile: '',
+    dockerSocket: docker.socket,
+    defaultDockerSocket: '/nowhere/docker.sock',
+  });
+  t.match(
+    findings.find(({ check }) => check === 'daemon'),
+    { what: /does not respond/, cure: READ_LOG },
+  );
+  t.same(
+    findings.filter(({ check }) => check === 'docker'),
+    [],
   );
 });
 
