@@ -7,6 +7,8 @@ import type { Test } from 'tap';
 import type { Container } from '../../agent/demo/hosts.ts';
 import { Background, until } from '../../agent/demo/process.ts';
 import { Testbed, testbedProblem } from '../../agent/demo/testbed.ts';
+import { closeAll } from '../../agent/platform/io/sockets/passed-descriptors.ts';
+import { openOnce } from '../../agent/platform/io/sockets/socket-source.ts';
 import { IS_SOAK, soakOk } from '../soak.ts';
 import { netnsPath } from './endpoints.ts';
 import { missing, rootTest } from './guard.ts';
@@ -95,6 +97,9 @@ const ASK_FROM_ONE_PORT = ASK.replace('socket.connect(', 'socket.bind(5300).conn
 const resolve = async (container: Container, script = ASK, waitMs = ANSWER_MS): Promise<string> =>
   (await container.exec([process.execPath, '-e', script, `${waitMs}`])).stdout.trim();
 
+const mountSandbox = (container: Container): string =>
+  `mkdir -p /run/docker/netns && touch ${SANDBOX} && mount --bind ${netnsPath(container)} ${SANDBOX}`;
+
 type Serve = (namespace: string) => Promise<{ child: Background; said: string }>;
 
 async function start(t: Test): Promise<{ serve: Serve; container: Container }> {
@@ -105,8 +110,7 @@ async function start(t: Test): Promise<{ serve: Serve; container: Container }> {
   const container = host.addContainer();
   const systemd = await SystemdHost.start(host, helperUnits);
   t.teardown(() => systemd.close());
-  const script = `mkdir -p /run/docker/netns && touch ${SANDBOX} && mount --bind ${netnsPath(container)} ${SANDBOX}`;
-  t.equal(await systemd.run('sh', '-c', script), '');
+  t.equal(await systemd.run('sh', '-c', mountSandbox(container)), '');
   await systemd.run('systemctl', 'start', 'overlayd-names.socket');
   let served = 0;
   const serve: Serve = async (namespace) => {
@@ -178,5 +182,31 @@ rootTest(
     t.equal(await resolve(container, ASK_FROM_ONE_PORT), '10.0.0.2', 'it follows the new rule');
     await restarted.child.stop('SIGKILL');
     t.equal(await resolve(container, ASK_FROM_ONE_PORT), '10.9.9.9', 'it returns to Docker after kill -9');
+  },
+);
+
+rootTest(
+  'a burst of single requests does not exhaust the helpers',
+  testbedProblem()?.message ?? systemdProblem(),
+  async (t) => {
+    const testbed = new Testbed();
+    t.teardown(() => testbed.close());
+    const host = testbed.addHost();
+    host.ip('tuntap', 'add', 'tap0', 'mode', 'tap');
+    const container = host.addContainer();
+    const systemd = await SystemdHost.start(host, helperUnits);
+    t.teardown(() => systemd.close());
+    await systemd.run('sh', '-c', mountSandbox(container));
+    await systemd.run('systemctl', 'start', 'overlayd-names.socket');
+
+    // The socket unit admits eight connections. Only the helper sees the sandbox's mount.
+    const requests = Array.from({ length: 16 }, () =>
+      openOnce(SANDBOX, 'routes', systemd.path('/run/overlayd-names.sock')).then(closeAll, String),
+    );
+    t.strictSame((await Promise.all(requests)).filter(Boolean), []);
+    t.match(
+      await systemd.run('systemctl', 'show', '-p', 'NAccepted', 'overlayd-names.socket'),
+      'NAccepted=16',
+    );
   },
 );

@@ -14,7 +14,7 @@ import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { namespaceExists } from '../../platform/io/netns.ts';
 import { RemoteInterfaces } from '../../platform/io/netlink/remote-interfaces.ts';
-import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
+import { openOnce } from '../../platform/io/sockets/socket-source.ts';
 import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -175,8 +175,7 @@ export class Disconnections implements Feature {
 
 /** A macvlan interface belongs to Docker, so it would outlive its endpoint. */
 async function deleteInterface(netns: string, mac: number): Promise<void> {
-  const sockets = new SocketSource();
-  const [netlink] = await sockets.open(netns, 'routes').finally(() => sockets.close());
+  const [netlink] = await openOnce(netns, 'routes');
   const interfaces = new RemoteInterfaces(netlink, netns);
   try {
     for (const link of interfaces.list()) if (link.mac === mac) interfaces.delete(link);

@@ -12,7 +12,7 @@ import { FAR_AWAY } from '../../platform/config/underlay.ts';
 import type { Endpoint, PortMapping } from '../endpoints/endpoint.ts';
 import { close } from '../../platform/io/libc.ts';
 import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
-import { SocketSource } from '../../platform/io/sockets/socket-source.ts';
+import { openOnce } from '../../platform/io/sockets/socket-source.ts';
 import { ALL_ADDRESSES } from './reserve.ts';
 
 export interface GatewayFacts {
@@ -86,9 +86,7 @@ export async function routeSourceIn(
   namespace: string,
   to: string = FAR_AWAY[4],
 ): Promise<string | undefined> {
-  const sockets = new SocketSource();
-  const [netlink] = await sockets.open(namespace, 'routes').catch(() => []);
-  sockets.close();
+  const [netlink] = await openOnce(namespace, 'routes').catch(() => []);
   if (netlink === undefined) return undefined;
   try {
     return lookUpRoute({ to }, netlink)?.source;

@@ -140,6 +140,21 @@ export class SocketSource {
   }
 }
 
+const singleRequests = new SerialQueue();
+
+/**
+ * Like `SocketSource.open`, with a new helper, which sees the newest mounts and ends afterwards. Such
+ * requests take turns, because each helper is a process, and the socket unit admits only eight.
+ */
+export function openOnce<P extends Purpose>(
+  namespace: string,
+  purpose: P,
+  path: string = HELPER_SOCKET,
+): Promise<NamespaceSockets[P]> {
+  const source = new SocketSource(path);
+  return singleRequests.run(() => source.open(namespace, purpose).finally(() => source.close()));
+}
+
 /** Opens the sockets in this process, which needs CAP_SYS_ADMIN. Throws OverlaydError. */
 export function openSockets<P extends Purpose>(namespace: string, purpose: P): NamespaceSockets[P] {
   const fds = inNamespace(namespace, () =>

@@ -13,7 +13,7 @@ import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
 import { RemoteInterfaces } from '../../../platform/io/netlink/remote-interfaces.ts';
-import { SocketSource } from '../../../platform/io/sockets/socket-source.ts';
+import { openOnce } from '../../../platform/io/sockets/socket-source.ts';
 import { containerInterfaceOf, macFor } from '../../../overlay/endpoints/endpoint.ts';
 import { NETWORK_DENIED } from '../../../overlay/endpoints/losses.ts';
 import type { Endpoint, PortRequest } from '../../../overlay/endpoints/endpoint.ts';
@@ -213,8 +213,7 @@ export class DockerEndpoints {
       endpoint,
       gatewaysOn(store.networks.get(endpoint.runtimeNetwork ?? '')),
     );
-    const sockets = new SocketSource();
-    const [netlink] = await sockets.open(endpoint.netns, 'routes').finally(() => sockets.close());
+    const [netlink] = await openOnce(endpoint.netns, 'routes');
     const interfaces = new RemoteInterfaces(netlink, endpoint.netns);
     return endpoints
       .recreate(id, interfaces, (current) =>
