@@ -72,29 +72,33 @@ function answered(h: Harness, from: string, fields: Partial<TcpSpec> = {}): numb
   return flags;
 }
 
-void t.test('even shares, and who leaves or comes moves no connection of the others', async (sub) => {
-  const [h, without] = [crowd(), crowd()];
-  dropMember(without, 3);
-  const shares = new Map<string, number>();
-  const moved = { from: new Set<string>(), ports: 0 };
-  for (let port = 1024; port < 1024 + 3000; port++) {
-    if (port % 500 === 0) for (const each of [h, without]) each.pass(1000);
-    const [first, second] = [h, without].map((each) => askedOf(each, { sourcePort: port })) as [
-      string,
-      string,
-    ];
-    shares.set(first, (shares.get(first) ?? 0) + 1);
-    if (first === second) continue;
-    moved.from.add(first);
-    moved.ports++;
-  }
-  const even = 3000 / MEMBERS;
-  const chiSquare = [...shares.values()].reduce((sum, share) => sum + (share - even) ** 2 / even, 0);
-  sub.equal(shares.size, MEMBERS);
-  sub.ok(chiSquare < UNLIKELY, `chi-square ${chiSquare.toFixed(1)}`);
-  sub.same([...moved.from], [remote(3)]);
-  sub.equal(moved.ports, shares.get(remote(3)));
-});
+// A container's TCP connections go to the backends in turn, so only UDP shows the hash.
+void t.test(
+  'the hash gives even shares, and a backend that leaves moves no flow of the others',
+  async (sub) => {
+    const [h, without] = [crowd(), crowd()];
+    dropMember(without, 3);
+    const shares = new Map<string, number>();
+    const moved = { from: new Set<string>(), ports: 0 };
+    for (let port = 1024; port < 1024 + 3000; port++) {
+      if (port % 500 === 0) for (const each of [h, without]) each.pass(1000);
+      const [first, second] = [h, without].map((each) => askedOf(each, { sourcePort: port }, udp)) as [
+        string,
+        string,
+      ];
+      shares.set(first, (shares.get(first) ?? 0) + 1);
+      if (first === second) continue;
+      moved.from.add(first);
+      moved.ports++;
+    }
+    const even = 3000 / MEMBERS;
+    const chiSquare = [...shares.values()].reduce((sum, share) => sum + (share - even) ** 2 / even, 0);
+    sub.equal(shares.size, MEMBERS);
+    sub.ok(chiSquare < UNLIKELY, `chi-square ${chiSquare.toFixed(1)}`);
+    sub.same([...moved.from], [remote(3)]);
+    sub.equal(moved.ports, shares.get(remote(3)));
+  },
+);
 
 void t.test('draining members keep their connections and get no new ones', async (sub) => {
   const h = served(4);
