@@ -14,6 +14,8 @@ import type { ConnectionReport, ConnectionTarget } from './steady-connections.ts
 
 const REPORT_MS = 100;
 const MESSAGE_BYTES = 1_200;
+/** A short connection that is silent for this long counts as broken. */
+const SILENCE_MS = 20_000;
 const [IPPROTO_IP, IP_MTU_DISCOVER] = [0, 10];
 
 const print = (line: string): unknown => process.stdout.write(`${line}\n`);
@@ -78,6 +80,31 @@ function openTcp(target: ConnectionTarget, meter: Meter): () => void {
   };
 }
 
+/** Returns the function that opens the next short connection. Each one counts as one echo when it closes. */
+function openShortTcp(target: ConnectionTarget, meter: Meter): () => void {
+  const { address, port, lifetimeMs } = target;
+  return () => {
+    const message = randomBytes(MESSAGE_BYTES);
+    const socket = connect({ port, host: address, noDelay: true, timeout: SILENCE_MS });
+    const openedAt = new Date().toISOString();
+    let received = Buffer.alloc(0);
+    const fail = (problem: string): void =>
+      meter.noteProblem(`${problem} after ${received.length} bytes of the connection of ${openedAt}`);
+
+    socket.on('error', (error) => fail(error.message));
+    socket.on('timeout', () => socket.destroy(new Error('silence')));
+    socket.on('data', (data) => {
+      received = Buffer.concat([received, data]);
+      if (received.equals(message)) setTimeout(() => socket.end(message), lifetimeMs);
+    });
+    socket.on('close', () => {
+      if (received.equals(Buffer.concat([message, message]))) meter.noteEcho();
+      else fail('closed or damaged');
+    });
+    socket.write(message);
+  };
+}
+
 function socketWithoutDf(): number {
   const fd = libc.socket(libc.AF_INET, libc.SOCK_DGRAM | libc.SOCK_NONBLOCK, 0);
   if (libc.setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, new Uint8Array(4), 4) !== 0)
@@ -103,14 +130,15 @@ function openUdp(target: ConnectionTarget, meter: Meter): () => void {
   return () => socket.send(messages[turn]!, port, address, () => undefined);
 }
 
+function open(target: ConnectionTarget, meter: Meter): () => void {
+  if (target.protocol === 'udp') return openUdp(target, meter);
+  return target.lifetimeMs === undefined ? openTcp(target, meter) : openShortTcp(target, meter);
+}
+
 function send(targets: readonly ConnectionTarget[], sendMs: number): void {
   const connections = targets.map((target) => {
     const meter = new Meter();
-    return {
-      name: target.name,
-      meter,
-      sendNext: (target.protocol === 'tcp' ? openTcp : openUdp)(target, meter),
-    };
+    return { name: target.name, meter, sendNext: open(target, meter) };
   });
   setInterval(() => {
     for (const { sendNext } of connections) sendNext();

@@ -20,6 +20,8 @@ export interface ConnectionTarget {
   readonly protocol: 'tcp' | 'udp';
   readonly address: string;
   readonly port: number;
+  /** For TCP. Each message opens a new connection, which sends it again after this time and then closes. */
+  readonly lifetimeMs?: number;
   /** For UDP. The default is any port. */
   readonly sourcePort?: number;
   /** The sizes of the IP packets, in turn. UDP repeats a size until its echo arrives. */

@@ -15,14 +15,16 @@ import type { Pod } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
+/** The release, whether its network is encrypted, and the chart's values for the upgrade. */
 const CASES = [
-  ['a1cfed7', false],
-  ['a1cfed7', true],
-  ['71c9094', true],
+  ['176d79d', false, {}],
+  ['176d79d', true, { updateStrategy: HANDOVER }],
+  ['71c9094', true, {}],
+  ['a1cfed7', false, {}],
 ] as const;
 const REQUEST_PAUSE_MS = 100;
 
-for (const [release, encrypted] of CASES) {
+for (const [release, encrypted, upgradeValues] of CASES) {
   const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(release);
   rootTest(
     `rollouts of ${encrypted ? 'an encrypted' : 'an unencrypted'} pod network of ${release}`,
@@ -44,7 +46,7 @@ for (const [release, encrypted] of CASES) {
       ]);
 
       const rounds = {
-        'the upgrade': {},
+        'the upgrade': upgradeValues,
         'the default strategy': {},
         'the handover': { updateStrategy: HANDOVER },
       };

@@ -8,14 +8,16 @@ import { until } from '../../agent/demo/process.ts';
 import type { Peer, Status } from '../../agent/inspect/status/schemas.ts';
 import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { VERSION } from '../../agent/platform/base/version.ts';
-import { bareHostsProblem, shell } from '../docker/bare-hosts.ts';
+import { bareHostsProblem, shell, untilPrinted } from '../docker/bare-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { HOME_PROGRAMS } from '../netns/homes.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
+import { LOGGED } from '../netns/unit-hosts.ts';
 import { buildProblem } from '../released/build.ts';
 import { isSince } from '../released/samples.ts';
 import {
   HOSTS,
+  LOG_FILE,
   POLICED,
   RULES,
   applyRules,
@@ -28,6 +30,7 @@ import type { HostName, Hosts, Origin } from './upgrade-cluster.ts';
 import { Discovery } from './upgrade-discovery.ts';
 import { connectViaEgressHosts, setEgressHosts, wrongSources } from './upgrade-egress.ts';
 import type { EgressPath } from './upgrade-egress.ts';
+import { NewConnections } from './upgrade-new-connections.ts';
 import { deniedPages, failedRequests, startTraffic } from './upgrade-traffic.ts';
 import type { Traffic } from './upgrade-traffic.ts';
 
@@ -39,6 +42,8 @@ interface Scene {
   /** Releases before 0.6.0 have neither egress hosts nor discovery. */
   readonly egressPaths?: readonly EgressPath[];
   readonly discovery?: Discovery;
+  /** Releases before 0.7.0 have no handover, so they may refuse a connection during their upgrade. */
+  readonly newConnections?: NewConnections;
 }
 
 export function rollingUpgradeTest(from: Origin, order: readonly HostName[], fastPath: FastPathMode): void {
@@ -59,8 +64,7 @@ export function rollingUpgradeTest(from: Origin, order: readonly HostName[], fas
 
     await check('the setup', []);
     for (const [index, name] of order.entries()) {
-      t.match(await install(hosts[name], 'current'), /was upgraded and restarted/, `apt restarts ${name}`);
-      await untilAllAlive(hosts);
+      await upgrade(t, scene, name, fastPath);
       await check(`the upgrade of ${name}`, order.slice(0, index + 1));
     }
 
@@ -79,15 +83,33 @@ async function startScene(t: Test, from: Origin, fastPath: FastPathMode): Promis
   const traffic = await startTraffic(t, hosts);
   const egressPaths = await connectViaEgressHosts(cluster, traffic);
   const discovery = await Discovery.start(t, hosts, traffic.containers);
-  return { hosts, traffic, egressPaths, discovery };
+  if (!isSince(from.commit, '176d79d')) return { hosts, traffic, egressPaths, discovery };
+
+  const newConnections = await NewConnections.start(t, hosts, traffic, egressPaths);
+  return { hosts, traffic, egressPaths, discovery, newConnections };
+}
+
+async function upgrade(t: Test, scene: Scene, name: HostName, mode: FastPathMode): Promise<void> {
+  const { hosts, newConnections } = scene;
+  await shell(hosts[name], `: >${LOG_FILE}`);
+  t.match(await install(hosts[name], 'current'), /was upgraded and restarted/, `apt restarts ${name}`);
+  await untilAllAlive(hosts);
+  if (newConnections === undefined) return;
+
+  const takeover = untilPrinted(hosts[name], `cat ${LOG_FILE}`, new RegExp(LOGGED.takenOver));
+  await t.resolves(takeover, `the release hands over on ${name}`);
+  if (mode === 'on' && (name === 'server' || name === 'instance'))
+    await t.resolves(newConnections.untilKernelOpens(name), `the kernel of ${name} opens connections`);
 }
 
 async function checkTraffic(t: Test, scene: Scene, step: string): Promise<void> {
-  const { hosts, traffic, egressPaths, discovery } = scene;
+  const { hosts, traffic, egressPaths, discovery, newConnections } = scene;
   t.same(await traffic.connections.stalled(), [], `all connections continue after ${step}`);
   t.same(await failedRequests(hosts, traffic), [], `names and new connections work after ${step}`);
   t.same(await deniedPages(hosts), ['', ''], `the stored rules have held throughout ${step}`);
 
+  if (newConnections !== undefined)
+    t.same(await newConnections.failures(), [], `each new connection has worked throughout ${step}`);
   if (egressPaths !== undefined)
     t.same(await wrongSources(egressPaths), [], `new connections use the egress hosts after ${step}`);
   if (discovery !== undefined) {

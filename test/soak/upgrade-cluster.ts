@@ -26,6 +26,9 @@ export const NETWORKS = {
 };
 export const POLICED = ['guarded', 'vault'];
 export const RULES = `app:80, app:${ECHO_PORT}, app:${ECHO_PORT}/udp`;
+/** The hosts have no journal, so a drop-in sends the daemon's log to this file. */
+export const LOG_FILE = '/run/overlayd.log';
+const LOG_DROP_IN = '/etc/systemd/system/overlayd.service.d/log.conf';
 
 export type HostName = (typeof HOSTS)[number];
 export type Hosts = Readonly<Record<HostName, SystemdHost>>;
@@ -48,6 +51,8 @@ export async function formCluster(t: Test, from: Origin, fastPath: string): Prom
   const { hosts } = cluster;
   await Promise.all(
     Object.values(hosts).map(async (host) => {
+      save(host, 'log.conf', `[Service]\nStandardOutput=append:${LOG_FILE}\nStandardError=inherit\n`);
+      await shell(host, `install -D -m 644 log.conf ${LOG_DROP_IN}`);
       await install(host, 'released');
       await addSetting(host, `fast-path: "${fastPath}"`);
       await shell(host, 'systemctl restart overlayd');

@@ -17,7 +17,7 @@ import type { HostName, Hosts } from './upgrade-cluster.ts';
 /** The lasting connections cause most of the test's CPU time, in proportion to their packets. */
 const SEND_MS = 400;
 /** These mesh ports lead to the container web-home. */
-const MESH_PORTS = { http: 8080, echo: 8007 };
+export const MESH_PORTS = { http: 8080, echo: 8007 };
 /** The containers of these hosts hold connections to the virtual IP. */
 const SERVICE_CLIENTS: readonly HostName[] = ['server', 'home'];
 
@@ -26,6 +26,11 @@ export interface AppContainer extends Place {
   readonly ip: string;
   readonly network: string;
   readonly hostName: HostName;
+}
+
+interface ContainerSpec extends Pick<AppContainer, 'name' | 'network' | 'hostName'> {
+  /** Further flags of "docker run". */
+  readonly flags: string;
 }
 
 export interface Traffic {
@@ -40,8 +45,8 @@ export async function startTraffic(t: Test, hosts: Hosts): Promise<Traffic> {
   const connections = new SteadyConnections(SEND_MS);
   const containers: AppContainer[] = [];
   for (const [network, { hosts: names }] of Object.entries(NETWORKS)) {
-    const started = await Promise.all(names.map((name) => startContainer(t, hosts, name, network)));
-    await connectContainers(connections, started, await virtualIpOf(hosts, network));
+    const started = await Promise.all(names.map((name) => startApp(t, hosts, name, network)));
+    await connectContainers(connections, started, await virtualIpOf(hosts, `shop-${network}`));
     if (POLICED.includes(network)) await startStranger(hosts, started[0]!);
     containers.push(...started);
   }
@@ -51,21 +56,24 @@ export async function startTraffic(t: Test, hosts: Hosts): Promise<Traffic> {
   return { connections, containers, client };
 }
 
-async function startContainer(
+function startApp(t: Test, hosts: Hosts, hostName: HostName, network: string): Promise<AppContainer> {
+  const flags = hostName === 'server' ? '' : `-l overlayd.service=shop-${network}`;
+  return startContainer(t, hosts, { name: `${network}-${hostName}`, hostName, network, flags });
+}
+
+export async function startContainer(
   t: Test,
   hosts: Hosts,
-  hostName: HostName,
-  network: string,
+  { name, hostName, network, flags }: ContainerSpec,
 ): Promise<AppContainer> {
-  const [host, name] = [hosts[hostName], `${network}-${hostName}`];
+  const host = hosts[hostName];
   await until(`Docker on ${hostName} has the network ${network}`, WAIT_MS, async () =>
     (await shell(host, 'docker network ls --format "{{.Name}}"')).split('\n').includes(network),
   );
 
-  const service = hostName === 'server' ? '' : `-l overlayd.service=shop-${network}`;
-  const labels = `-l overlayd.groups=app -l site=${name} ${service}`;
+  const allFlags = `--name ${name} --network ${network} -l overlayd.groups=app -l site=${name} ${flags}`;
   const command = `sh -c 'echo ${name} >index.html && exec httpd -f'`;
-  await shell(host, `docker run -d --name ${name} --network ${network} ${labels} busybox ${command}`);
+  await shell(host, `docker run -d ${allFlags} busybox ${command}`);
 
   const format = `{{.NetworkSettings.Networks.${network}.IPAddress}} {{.NetworkSettings.SandboxKey}}`;
   const [ip = '', path = ''] = (await shell(host, `docker inspect -f '${format}' ${name}`)).trim().split(' ');
@@ -85,9 +93,9 @@ async function startContainer(
   };
 }
 
-async function virtualIpOf(hosts: Hosts, network: string): Promise<string> {
-  const [{ addresses }] = await until(`${network} has its service`, WAIT_MS, () =>
-    json<[{ addresses: [string] }]>(hosts.server, `services inspect shop-${network}`).catch(() => undefined),
+export async function virtualIpOf(hosts: Hosts, service: string): Promise<string> {
+  const [{ addresses }] = await until(`the service ${service} exists`, WAIT_MS, () =>
+    json<[{ addresses: [string] }]>(hosts.server, `services inspect ${service}`).catch(() => undefined),
   );
   return addresses[0];
 }
