@@ -35,7 +35,9 @@ export async function threeHosts(test: Test) {
   const update = (host: Host, body: NetworkUpdate) =>
     spread(operator.ask(host, networksApi.update, body, 'red'));
   const remove = (host: Host) =>
-    spread(operator.on(host, ({ networks }) => networks.open.definitions.removal.remove('red', true)));
+    spread(
+      operator.on(host, (daemon) => daemon.api(networksApi.remove, undefined, 'red', { force: 'true' })),
+    );
   const recreate = (host: Host, more?: Partial<NetworkCreate>) => remove(host).then(() => create(host, more));
   const heal = (): Promise<void> => {
     operator.cut();
