@@ -1,4 +1,4 @@
-/** Finds the protections and options that the removed networks of a name pass on to its next network. */
+/** Finds the protections and options that a network inherits from the removed networks of its name. */
 import { expectedProtections } from '../../../../proto/networks/fixed-protections.ts';
 import {
   distinctLabels,
