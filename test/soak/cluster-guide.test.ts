@@ -157,7 +157,12 @@ class Cluster {
   }
 }
 
-/** Lets root on every host log in to the servers. Each sshd ends with the systemd of its host. */
+/**
+ * Lets root on every host log in to the servers. Each sshd ends with the systemd of its host.
+ *
+ * The login shell is sh, because bash would run this machine's .bashrc. If that is slow, the home's router
+ * forgets the idle connection.
+ */
 async function startSsh(hosts: readonly SystemdHost[], servers: readonly SystemdHost[]): Promise<void> {
   const keys = join(hosts[0]!.directory, 'keys');
   mkdirSync(keys);
@@ -182,7 +187,7 @@ async function startSsh(hosts: readonly SystemdHost[], servers: readonly Systemd
   for (const server of servers)
     await shell(
       server,
-      `{ id sshd || useradd -r sshd; } && usermod -p '*' root && mkdir -p /run/sshd &&
+      `{ id sshd || useradd -r sshd; } && usermod -p '*' -s /bin/sh root && mkdir -p /run/sshd &&
         ${TOOLS}/sshd -f /dev/null -h /root/.ssh/host_key -E /run/sshd.log`,
     );
 }
