@@ -9,6 +9,7 @@ import type { EndpointCounts } from '../overlay/networks/definitions/uses.ts';
 import type { NetworksFeature } from '../overlay/networks/feature.ts';
 import type { DockerState, NetworkDefinition, NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
+import { removedDuringCommand } from '../overlay/networks/not-found.ts';
 import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import type { NetworkDetail, NetworkRemoval, NetworkSummary, Stranded } from '../overlay/networks/schemas.ts';
 import type { KeptRules } from '../overlay/policy/rule-store.ts';
@@ -100,17 +101,17 @@ export class ClusterNetworkCommands implements NetworkCommands {
     return this.#afterCreation(await runCreateWithRules(this.#parts, spec, entries));
   }
 
-  async #afterCreation({ id, changed, warnings }: CreationOutcome): Promise<NetworkDetail> {
+  async #afterCreation({ id, name, changed, warnings }: CreationOutcome): Promise<NetworkDetail> {
     const inherited = this.#parts.networks.open.inheritance.findings(id).map(warningOf);
 
-    const network = await this.#afterChange(id);
+    const network = await this.#afterStoring(id, name);
     return withWarnings({ ...network, changed }, [...inherited, ...warnings]);
   }
 
   async update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail> {
-    const { id, warnings, ...outcome } = await runUpdate(this.#parts, nameOrId, update);
+    const { id, name, warnings, ...outcome } = await runUpdate(this.#parts, nameOrId, update);
 
-    const network = await this.#afterChange(id);
+    const network = await this.#afterStoring(id, name);
     return withWarnings({ ...network, ...outcome }, warnings);
   }
 
@@ -163,6 +164,12 @@ export class ClusterNetworkCommands implements NetworkCommands {
   async detach(nameOrId: string, force: boolean): Promise<NetworkDetail> {
     await this.#parts.local.detach(nameOrId, force);
     return this.#afterChange(nameOrId);
+  }
+
+  /** Another command may have removed the network while this one waited for the hosts' confirmations. */
+  #afterStoring(id: string, name: string): Promise<NetworkDetail> {
+    if (this.find(id) === undefined) throw removedDuringCommand(name);
+    return this.#afterChange(id);
   }
 
   /** Waits for Docker, so that the next command of a script finds the network there. */

@@ -19,6 +19,7 @@ export interface CreationParts {
 
 export interface CreationOutcome {
   readonly id: string;
+  readonly name: string;
   readonly changed: boolean;
   readonly warnings: readonly string[];
 }
@@ -69,7 +70,7 @@ async function create(
   const { id } = await local.create(spec, rules?.store);
 
   const confirmed = isNew ? await rules?.confirm() : undefined;
-  return { id, changed: isNew, warnings: confirmed?.warnings ?? [] };
+  return { id, name: spec.name, changed: isNew, warnings: confirmed?.warnings ?? [] };
 }
 
 /** Throws OverlaydError if the network exists without this list. */

@@ -38,6 +38,7 @@ export interface UpdateParts {
 
 interface UpdateOutcome {
   readonly id: string;
+  readonly name: string;
   readonly changed: boolean;
   readonly unconfirmed?: string[];
   readonly warnings: readonly string[];
@@ -92,7 +93,7 @@ export async function runUpdate(
     update.confirm === true && definitions.predecessors.expectedProtections().has(before.name);
   const changed = isChange(before, update) || confirmsLoss || list?.isChange === true;
 
-  const { id } = definitions.updates.apply(before.id, update, agreed);
+  const { id, name } = definitions.updates.apply(before.id, update, agreed);
   list?.store();
 
   const stored = definitions.mustResolve(id);
@@ -100,12 +101,12 @@ export async function runUpdate(
 
   const waits = expectedSettings(stored, update).map((setting) => confirmSetting(parts, stored, setting));
   if (list !== undefined) waits.unshift(list.confirm());
-  if (waits.length === 0) return { id, changed, warnings };
+  if (waits.length === 0) return { id, name, changed, warnings };
 
   const results = await Promise.all(waits);
   const unconfirmed = new Set(results.flatMap((result) => result.unconfirmed));
   warnings.push(...results.flatMap((result) => result.warnings));
-  return { id, changed, unconfirmed: [...unconfirmed].sort(), warnings };
+  return { id, name, changed, unconfirmed: [...unconfirmed].sort(), warnings };
 }
 
 /** Returns the network as `runUpdate` would leave it, and stores nothing. Rejects with OverlaydError. */

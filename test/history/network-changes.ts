@@ -189,7 +189,7 @@ export async function change(
   const refusal = result instanceof Refusal ? result : undefined;
 
   // A worker's command succeeds only if it changes nothing.
-  if (isWorker || refusal?.code !== undefined) {
+  if (isWorker || refusal?.hasChangedNothing) {
     for (const [index, [setting]] of values.entries()) setting.cancel(facts[index]!);
     return refusal;
   }
@@ -197,8 +197,9 @@ export async function change(
   for (const [index, fact] of facts.entries()) {
     // An earlier change may have arrived while the command waited, and the command has then copied that one.
     const [, value] = values[index]!;
-    if (typeof value === 'function' && fact.overlap === undefined && possible[index]!.includes(value()))
-      fact.value = value();
+    // The daemon of a removed ephemeral host may be restarting by now.
+    const isReadable = typeof value === 'function' && host.daemon !== undefined;
+    if (isReadable && fact.overlap === undefined && possible[index]!.includes(value())) fact.value = value();
     if (refusal === undefined) world.knowledge.learn(host.name, fact);
   }
   return refusal;

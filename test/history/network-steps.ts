@@ -92,7 +92,7 @@ export const NETWORK_STEPS = {
     const network = networkOn(context, name);
     const policy = network.options['policy']!;
     const modeOf = (): string | undefined => {
-      const found = host.daemon!.networks.open.definitions.find(network.id);
+      const found = host.daemon?.networks.open.definitions.find(network.id);
       return found && optionsIn(found)['policy'];
     };
 
@@ -111,7 +111,7 @@ export const NETWORK_STEPS = {
       (each) => each !== fact && each.overlap === fact.overlap && each.overlap,
     );
     const isCertain = refusal === undefined && !possible.includes('labels') && rivals.length === 0;
-    if (isWorker || refusal?.code !== undefined) policy.cancel(fact);
+    if (isWorker || refusal?.hasChangedNothing) policy.cancel(fact);
     else if (isCertain && modeOf() === 'labels') world.knowledge.learn(host.name, fact);
     return refusal;
   },

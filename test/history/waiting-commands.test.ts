@@ -35,7 +35,10 @@ void t.test('a creation does not bring back a network that was removed during it
     return pending;
   });
 
-  await test.rejects(creation, { code: 'OVL_NETWORK_NOT_FOUND' });
+  await test.rejects(creation, {
+    code: 'OVL_NETWORK_NOT_FOUND',
+    message: /removed while this command waited/,
+  });
   test.notOk((await user.ask(a, networksApi.list)).some(({ name }) => name === 'ci'));
 });
 

@@ -60,6 +60,11 @@ export class Refusal {
     this.message = message;
     this.code = code;
   }
+
+  /** Whether the command has certainly stored nothing. */
+  get hasChangedNothing(): boolean {
+    return this.code !== undefined && !this.message.startsWith('the change was stored');
+  }
 }
 
 /** The stored rules of the networks with one name. */

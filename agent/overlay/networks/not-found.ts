@@ -16,3 +16,15 @@ export function networkNotFound(nameOrId: string, known: readonly string[]): Ove
     exitCode: 5,
   });
 }
+
+/** For a command that has stored its change, and then finds the network removed. */
+export function removedDuringCommand(name: string): OverlaydError {
+  return new OverlaydError(
+    'OVL_NETWORK_NOT_FOUND',
+    `the change was stored, but network "${name}" was removed while this command waited`,
+    {
+      hint: `A new network of that name keeps the stored rules and the protections. If there is one, check it with "overlayd networks inspect ${quoted(name)}".`,
+      exitCode: 5,
+    },
+  );
+}
