@@ -1,4 +1,4 @@
-/** The promises hold in the recorded histories, and in a few random ones. The soak suite has thousands. */
+/** The promises hold in the recorded histories, and in a few random ones. The soak suite has hundreds. */
 import t from 'tap';
 import { campaign } from './campaign.ts';
 import { CASES } from './cases.ts';
@@ -48,6 +48,12 @@ const HISTORIES = {
     'cluster 1 a b c w; create a red; run w red box1; cut a; update a red policy=deny; expel a w; wait 15; heal; replace w; confine c red 13',
   'a mesh port stays with its network when merged twins separate again':
     'cluster 1 a b p; cut b; create a blue; create b blue mesh=true; promote a p; heal; wait 10; cut p; update p blue mesh=true; run p blue box1; publish p blue 10; update b blue mesh=false',
+  'a removed ephemeral host restarts just after it has stored an outbound list':
+    'cluster 341895543 a w; create w red host-gateway=false; rules w red 80; run a red box1; expel a w; confine w red 6',
+  'an update says that it has stored its list, although the network was removed during its wait':
+    'cluster 909344563 a b c e; create e red; run c red box1; cut e; rules e red 8; confine c red 9; purge c red; create c red; heal; confine e red 12',
+  'a newcomer calls its issuer again after a revocation that came before their first gossip':
+    'cluster 1 a; join a f; slip f a 1',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))

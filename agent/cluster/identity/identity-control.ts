@@ -1,5 +1,6 @@
 import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
 import type { EnrolmentNode, RevokeOutcome } from '../../../proto/enrolment/interface.ts';
+import type { Address } from '../../../proto/env.ts';
 import type { IdentityList } from '../../../proto/state/trust/identities.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import type {
@@ -41,7 +42,15 @@ export interface IdentityControlOptions {
   readonly file: RevocationFile;
   readonly enrolment: Pick<
     EnrolmentNode,
-    'cluster' | 'members' | 'droppedHosts' | 'invitedBy' | 'invitations' | 'revoke' | 'hasRoles' | 'grantOf'
+    | 'cluster'
+    | 'members'
+    | 'addressOf'
+    | 'droppedHosts'
+    | 'invitedBy'
+    | 'invitations'
+    | 'revoke'
+    | 'hasRoles'
+    | 'grantOf'
   >;
   /**
    * Requests a new gossip key for the cluster. false: rotation is off; undefined: gossip is not encrypted.
@@ -61,6 +70,11 @@ export class IdentityControl {
   readonly #selfHex: string;
   #reported = new Set<string>();
   #isSelfReported = false;
+  /**
+   * By key: the stored addresses of revoked members that gossip did not know. Such an address may be outdated,
+   * so the revocation must not ban it, but the undoing needs it.
+   */
+  readonly #storedAddresses = new Map<string, Address>();
   /** Rate limit, so that a member that repeats itself cannot fill the disk. */
   readonly #lines = new TokenBucket(LINES_PER_MINUTE / 60, LINES_PER_MINUTE);
 
@@ -266,8 +280,8 @@ export class IdentityControl {
     // An ephemeral host detaches its containers only if its revocation has an address.
     const peer = swim.member(name);
     const addr = enrolment.members().get(name)?.isEphemeral === true && !isUp(peer) ? undefined : peer?.addr;
-    // Gossip soon forgets a revoked host, so the undoing tells the members where to call it.
-    const formerAddr = action === 'restore' ? state.revocations.about(keyHex)?.addr : undefined;
+    if (action === 'revoke' && peer === undefined) this.#keepStoredAddress(name, keyHex);
+    const formerAddr = action === 'restore' ? this.#formerAddress(keyHex) : undefined;
     const outcome = this.#issue({ action, name, keyHex, addr: addr ?? formerAddr }, andInvited);
     this.save();
     const cancelledEphemeral = enrolment
@@ -284,6 +298,17 @@ export class IdentityControl {
         openInvitations: enrolment.invitations().flatMap(({ id, state: is }) => (is === 'open' ? id : [])),
       }),
     };
+  }
+
+  #keepStoredAddress(name: string, keyHex: string): void {
+    const { enrolment } = this.#options;
+    const addr = enrolment.members().get(name)?.keyHex === keyHex ? enrolment.addressOf(name) : undefined;
+    if (addr !== undefined) this.#storedAddresses.set(keyHex, addr);
+  }
+
+  /** Gossip and the ledger soon forget a revoked host, so the undoing tells the members where to call it. */
+  #formerAddress(keyHex: string): Address | undefined {
+    return this.#options.state.revocations.about(keyHex)?.addr ?? this.#storedAddresses.get(keyHex);
   }
 
   /**

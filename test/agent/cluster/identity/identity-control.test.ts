@@ -39,6 +39,7 @@ function hosts(directory: string): { cluster: Cluster; control: IdentityControl 
       cluster: undefined,
       hasRoles: false,
       members: () => new Map(),
+      addressOf: () => undefined,
       grantOf: () => undefined,
       droppedHosts: () => [],
       invitedBy: () => [],
