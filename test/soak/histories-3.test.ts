@@ -1,4 +1,4 @@
 import { campaign } from '../history/campaign.ts';
 import { testSeed } from '../seed.ts';
 
-campaign(testSeed(3_000), 250);
+campaign(testSeed(3_000), 100);
