@@ -22,6 +22,10 @@ import { PING_WAIT } from './answers.ts';
 const HOSTILE = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const CONNECTION = fileURLToPath(new URL('connection-child.js', import.meta.url));
 const CONNECTION_PORT = '5333';
+/**
+ * TCP retransmits about 0.2, 0.6, 1.4, 3 and 6.2 s after the cut, so this bound allows 3 s for finding the
+ * path's MTU. That is close on a busy machine, where the rounds of probes wait longer for their answers.
+ */
 const RECOVERY_MS = 5_000;
 const MEBIBYTE = 1 << 20;
 const STEP = 8;
