@@ -71,8 +71,8 @@ export class IdentityControl {
   #reported = new Set<string>();
   #isSelfReported = false;
   /**
-   * By key: the stored addresses of revoked members that gossip did not know. Such an address may be outdated,
-   * so the revocation must not ban it, but the undoing needs it.
+   * By key: the stored addresses of revoked members that gossip did not know. Such an address may be
+   * outdated, so the revocation must not ban it, but the undoing needs it.
    */
   readonly #storedAddresses = new Map<string, Address>();
   /** Rate limit, so that a member that repeats itself cannot fill the disk. */
