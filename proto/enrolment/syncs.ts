@@ -62,9 +62,9 @@ export class Syncs {
   readonly #roster: Roster;
   readonly #checkpoints: Checkpoints;
   readonly #proofs: Proofs;
-  /** The first two members with which this host has agreed, and the suspects until then. */
+  /** The first two members with which this host has agreed, and those that were not alive until then. */
   readonly #witnesses = new Set<string>();
-  readonly #suspects = new Set<string>();
+  readonly #absentees = new Set<string>();
   readonly #isCurrent: () => boolean;
   /** These four are by key. */
   readonly #silentMs = new Map<string, number>();
@@ -80,7 +80,7 @@ export class Syncs {
   readonly #delivered = new Map<string, true>();
   /** The last known epoch of each permanent member, by key. */
   #epochs = new Map<string, bigint | undefined>();
-  /** The names of the members that this host has yet to call after their restart or refutation. */
+  /** The names of the members that this host has yet to call after their restart or return. */
   readonly #toCall = new Set<string>();
   #lostMs = -Infinity;
   #randomMs = -Infinity;
@@ -294,15 +294,15 @@ export class Syncs {
   }
 
   /**
-   * A newcomer may have joined behind a short partition. If its issuer is restored meanwhile, no other host
-   * has its admission, so it calls the first suspect that turns out to be alive.
+   * This host may have joined behind a partition. If its only witness is restored meanwhile, no other host
+   * has its admission, so it calls the first absent member that turns out to be alive.
    */
-  #noteRefutation(name: string, state: string | undefined): void {
-    if (this.#deps.saved !== undefined || this.#witnesses.size > 1) return;
-    if (state === 'suspect') this.#suspects.add(name);
-    else if (this.#suspects.delete(name) && state === 'alive' && !this.#witnesses.has(name)) {
+  #noteReturn(name: string, state: string | undefined): void {
+    if (this.#witnesses.size > 1) return;
+    if (state !== 'alive') this.#absentees.add(name);
+    else if (this.#absentees.delete(name) && !this.#witnesses.has(name)) {
       this.#toCall.add(name);
-      this.#suspects.clear();
+      this.#absentees.clear();
     }
   }
 
@@ -328,13 +328,14 @@ export class Syncs {
     for (const host of view.members.values()) {
       const member = swim.member(host.name);
       const addr = isUp(member) ? member!.addr : this.addressOf(host.name);
-      if (host.keyHex === self.keyHex || addr === undefined) continue;
+      if (host.keyHex === self.keyHex) continue;
+      this.#noteReturn(host.name, member?.state);
+      if (addr === undefined) continue;
       // A host also leaves when it stops without containers. A permanent one may return from a backup that
       // knows no address. Across a router, only one of the two can call the other again.
       const isSought = member?.state !== 'left' || !host.isEphemeral;
       if (isSought || isStandIn(addr.ip) || isStandIn(swim.self.addr.ip)) addresses.set(host.name, addr);
       if (isSought) (isUp(member) ? up : lost).push(host);
-      this.#noteRefutation(host.name, member?.state);
     }
     this.#noteRestarts(up.length);
     const hasUnknown = swim.members().some((member) => isUp(member) && !view.members.has(member.name));

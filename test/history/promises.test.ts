@@ -54,6 +54,8 @@ const HISTORIES = {
     'cluster 909344563 a b c e; create e red; run c red box1; cut e; rules e red 8; confine c red 9; purge c red; create c red; heal; confine e red 12',
   'a newcomer calls its issuer again after a revocation that came before their first gossip':
     'cluster 1 a; join a f; slip f a 1',
+  'a newcomer that has restarted shows its admission after a partition in which its issuer was restored':
+    'cluster 536230269 a b c w write=50; clock w 157680000; create c red policy=labels; wait 1; backup a; run a red box1; replace w; cut b; create w blue; run w blue box9; create b blue; run b blue box10; backup b; join b f; crash 99 run f red box11; restore b; run b green box12; wait 3',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))
