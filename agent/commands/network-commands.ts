@@ -166,10 +166,13 @@ export class ClusterNetworkCommands implements NetworkCommands {
     return this.#afterChange(nameOrId);
   }
 
-  /** Another command may have removed the network while this one waited for the hosts' confirmations. */
-  #afterStoring(id: string, name: string): Promise<NetworkDetail> {
-    if (this.find(id) === undefined) throw removedDuringCommand(name);
-    return this.#afterChange(id);
+  /** Another command may remove the network while this one waits for the other hosts or for Docker. */
+  async #afterStoring(id: string, name: string): Promise<NetworkDetail> {
+    await this.#parts.docker?.sync();
+
+    const network = this.find(id);
+    if (network === undefined) throw removedDuringCommand(name);
+    return this.examine(network);
   }
 
   /** Waits for Docker, so that the next command of a script finds the network there. */

@@ -42,6 +42,25 @@ void t.test('a creation does not bring back a network that was removed during it
   test.notOk((await user.ask(a, networksApi.list)).some(({ name }) => name === 'ci'));
 });
 
+void t.test('the hint after such a removal leads to the list that the command has stored', async (test) => {
+  const { user, a } = await start(test, 'off');
+
+  const hint = await user.on(a, async (daemon) => {
+    const pending = daemon.api(networksApi.create, { name: 'ci', allowOut: ['host:80'] });
+    await untilItWaits();
+    daemon.networks.open.definitions.removal.remove('ci', true);
+    return pending.then(
+      () => '',
+      (error) => error.hint,
+    );
+  });
+  const name = /"overlayd networks inspect (\S+)"/.exec(hint)?.[1];
+
+  await user.ask(a, networksApi.create, { name: 'ci' });
+  const { policy, allowOut } = await user.ask(a, networksApi.show, undefined, name);
+  test.strictSame({ policy, allowOut }, { policy: 'labels', allowOut: ['*', 'host:80'] });
+});
+
 void t.test('a repeated mode is checked for obstacles if the network has lost it meanwhile', async (test) => {
   const { user, a, mode } = await start(test, 'deny');
 
