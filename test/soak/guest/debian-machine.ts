@@ -49,6 +49,8 @@ const ENABLED_UNITS = {
   'network-online.target.wants/systemd-networkd-wait-online.service':
     '/usr/lib/systemd/system/systemd-networkd-wait-online.service',
 };
+/** These start at a random time, and then occupy an emulated processor for minutes. */
+const MASKED_UNITS = ['apt-daily.timer', 'apt-daily-upgrade.timer'];
 
 export interface Outcome {
   /** Undefined if the connection failed, or ended before the command. */
@@ -173,4 +175,5 @@ function writeConfiguration(etc: string, { name, ipv4 }: Host): void {
   writeFileSync(place('systemd/system/service.d/emulation.conf'), NO_TIMEOUTS);
   for (const [link, unit] of Object.entries(ENABLED_UNITS))
     symlinkSync(unit, place(`systemd/system/${link}`));
+  for (const unit of MASKED_UNITS) symlinkSync('/dev/null', place(`systemd/system/${unit}`));
 }
