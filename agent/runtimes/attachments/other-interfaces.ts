@@ -20,8 +20,11 @@ import { RUNTIME } from './runtime.ts';
 
 /** The kinds of interfaces that runtimes give a container. A tunnel's traffic passes one of them. */
 const KINDS = new Set(['veth', 'macvlan', 'ipvlan']);
-/** A runtime has usually set up the other networks of a container within this time. */
-const DELAY_SECONDS = 2;
+/**
+ * The ages at which a namespace is examined for the log. A runtime has usually set up the other networks of a
+ * container by the first one, but takes longer on a busy host.
+ */
+const AGES_SECONDS = [2, 30] as const;
 
 /** The doctor enters every namespace that has rules. For the log, only new and changed ones are entered. */
 export function reportOtherInterfaces(
@@ -30,7 +33,8 @@ export function reportOtherInterfaces(
   log: Log,
 ): Feature {
   const logged = new FindingLog(log);
-  const examined = new WeakSet<Endpoint>();
+  /** The age for which each endpoint was last examined. */
+  const examined = new WeakMap<Endpoint, number | undefined>();
 
   const examine = async (all: readonly PolicedEndpoint[]): Promise<Finding[]> => {
     const findings: Finding[] = [];
@@ -42,17 +46,20 @@ export function reportOtherInterfaces(
     return findings;
   };
 
-  const isDue = ({ endpoint }: PolicedEndpoint): boolean =>
-    !examined.has(endpoint) && Math.abs(wallMs() - endpoint.sinceMs) >= DELAY_SECONDS * 1_000;
+  const isDue = ({ endpoint }: PolicedEndpoint): boolean => examined.get(endpoint) !== reachedAge(endpoint);
 
   return {
     findings: async () => limited(logged.replace(await examine(policy.list()))),
-    close: everySeconds(DELAY_SECONDS, () => {
+    close: everySeconds(AGES_SECONDS[0], () => {
       const due = policy.list().filter(hasRules).filter(isDue);
-      for (const { endpoint } of due) examined.add(endpoint);
+      for (const { endpoint } of due) examined.set(endpoint, reachedAge(endpoint));
       void examine(due).then((findings) => logged.add(findings));
     }),
   };
+}
+
+function reachedAge({ sinceMs }: Endpoint): number | undefined {
+  return AGES_SECONDS.findLast((seconds) => Math.abs(wallMs() - sinceMs) >= seconds * 1_000);
 }
 
 function hasRules({ endpoint, mode, lists }: PolicedEndpoint): boolean {
