@@ -155,18 +155,20 @@ netnsTest('an egress host opens only what it shares, and ports keep working', EG
   }
 });
 
-netnsTest('new connections via an egress host need no daemon', EGRESS_PROGRAMS, async (t) => {
-  const bed = await EgressBed.create(t, 2);
-  const [home, server] = bed.hosts as [Host, Host];
-  const [here, there] = [bed.daemonOf(home), await bed.join(server)];
-  await bed.createNetwork('--opt', 'encrypted=false', '--opt', 'egress-via=internet@h2');
-  const app = addNamespace(home, 'app');
-  await Promise.all([bed.attach(app), serveName(bed.internet, 'internet')]);
-  await untilSources(app, PUBLIC, addressesOf(server));
+// Without the fast path, the daemons forward every frame.
+if (process.env['OVERLAYD_FAST_PATH'] !== 'off')
+  netnsTest('new connections via an egress host need no daemon', EGRESS_PROGRAMS, async (t) => {
+    const bed = await EgressBed.create(t, 2);
+    const [home, server] = bed.hosts as [Host, Host];
+    const [here, there] = [bed.daemonOf(home), await bed.join(server)];
+    await bed.createNetwork('--opt', 'encrypted=false', '--opt', 'egress-via=internet@h2');
+    const app = addNamespace(home, 'app');
+    await Promise.all([bed.attach(app), serveName(bed.internet, 'internet')]);
+    await untilSources(app, PUBLIC, addressesOf(server));
 
-  const client = await ServiceClient.start(app, PUBLIC);
-  await client.untilFastPath([here, there].map(apiOf));
-  await client.ask(1);
-  const names = await whileFrozen(here, () => whileFrozen(there, () => client.ask(8)));
-  checkShares(t, names, ['internet'], 16, 'they open while both daemons are suspended');
-});
+    const client = await ServiceClient.start(app, PUBLIC);
+    await client.untilFastPath([here, there].map(apiOf));
+    await client.ask(1);
+    const names = await whileFrozen(here, () => whileFrozen(there, () => client.ask(8)));
+    checkShares(t, names, ['internet'], 16, 'they open while both daemons are suspended');
+  });
