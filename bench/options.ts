@@ -99,7 +99,7 @@ export function parseOptions(
     )
     .option(
       '--node <version...>',
-      'overlayd on these versions of Node.js, too, such as 22 24: fetched by npm',
+      'overlayd on these versions of Node.js, too, such as 26.0: fetched by npm',
       [],
     )
     .addHelpText(

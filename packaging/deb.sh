@@ -47,7 +47,7 @@ Homepage: $DEB_HOMEPAGE}
 Installed-Size: $(du -sk --exclude=DEBIAN "$tree" | cut -f1)
 Section: net
 Priority: optional
-Depends: iptables, libc6 (>= 2.28), libstdc++6, libgcc-s1 | libgcc1
+Depends: iptables, libatomic1, libc6 (>= 2.28), libstdc++6, libgcc-s1 | libgcc1
 Description: one Ethernet for the containers of many hosts
  Run overlayd on each host, create a network, and containers everywhere talk
  as if they were on one switch: VXLAN, gossip, no coordinator.

@@ -8,8 +8,8 @@ set -euo pipefail
 . "$(dirname "$0")/private-apt.sh"
 architecture=$1 root=$2
 suite=bookworm+security
-packages=(libc6 libgcc-s1 libstdc++6 gcc-12-base iptables libxtables12 libmnl0 libnftnl11 libnfnetlink0
-  libnetfilter-conntrack3 coreutils base-files)
+packages=(libc6 libatomic1 libgcc-s1 libstdc++6 gcc-12-base iptables libxtables12 libmnl0 libnftnl11
+  libnfnetlink0 libnetfilter-conntrack3 coreutils base-files)
 
 if ! command -v apt-get >/dev/null || [ ! -e /usr/share/keyrings/debian-archive-keyring.gpg ]; then
   echo "This image needs Debian's archive. Build it on Debian or Ubuntu, with debian-archive-keyring." >&2

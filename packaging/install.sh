@@ -49,7 +49,8 @@ copy_tree() {
   chmod 700 "$new/etc/overlayd"
   problem=$("$new/opt/overlayd/overlayd" --version 2>&1) ||
     refuse "The Node.js of this archive cannot run here: ${problem##*$'\n'}" \
-      "Use the archive for this machine's architecture ($(uname -m)), on a distribution with glibc 2.28 or newer."
+      "Use the archive for this machine's architecture ($(uname -m)), on a distribution with glibc 2.28 or newer." \
+      'If libatomic.so.1 is missing, install the package libatomic1 or libatomic.'
   # Only Debian and its derivatives have a directory of libraries for each architecture.
   libraries=$(cd "$new" && echo usr/lib/*-linux-gnu)
   [ -d "$root/$libraries" ] || mv "$new/$libraries" "$new/usr/lib64"

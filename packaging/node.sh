@@ -3,7 +3,7 @@
 # DIRECTORY/LICENSE.
 #
 # Without MAJOR, it fetches the Node.js of overlayd's packages, or copies it from NODE_DIST, an unpacked
-# archive of nodejs.org. MAJOR may include a minor version, as in 20.19.
+# archive of nodejs.org. MAJOR may include a minor version, as in 26.0.
 # NODE_ARCH (x64 or arm64) selects another architecture than this machine's.
 # The program comes from the npm registry, and is used only if its hash is the pinned one.
 set -euo pipefail

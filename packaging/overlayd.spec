@@ -17,6 +17,7 @@ AutoReqProv: no
 # RHEL 8 has the nf_tables variant in the package iptables.
 Requires: (iptables-nft or iptables)
 Requires: glibc >= 2.28
+Requires: libatomic
 Requires: libstdc++
 Requires: bash
 Requires: /usr/bin/setsid

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# pin-node.sh: moves each line of Node.js from 22 on in node.sha256 to its newest release. The pins of Node.js
-# 20 stay, because a test needs these two releases.
+# pin-node.sh: moves the first version in node.sha256, that of the packages, to the newest release of its
+# line. The other pins stay, because tests need these releases.
 #
 # The hashes come from the Node.js project's own archives (NODE_MIRROR names another copy of them). node.sh
 # then accepts the program from npm, which a third party publishes, only if it is the same.
@@ -10,11 +10,12 @@ mirror=${NODE_MIRROR:-https://nodejs.org/dist}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
+packaged=$(awk '/^[0-9]/ { print $1; exit }' "$pins")
 
 while IFS= read -r line; do
   read -r version architecture _ <<<"$line"
-  if [[ $version =~ ^([0-9]+)\. ]] && ((BASH_REMATCH[1] >= 22)); then
-    directory=$mirror/latest-v${BASH_REMATCH[1]}.x
+  if [ "$version" = "$packaged" ]; then
+    directory=$mirror/latest-v${version%%.*}.x
     curl -fsSL "$directory/SHASUMS256.txt" | grep -E " node-v[0-9.]+-linux-$architecture\.tar\.gz\$" >sum
     read -r _ archive <sum
     newest=${archive#node-v} && newest=${newest%%-*}

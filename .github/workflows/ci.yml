@@ -22,10 +22,10 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: mamba-org/setup-micromamba@v2
         with: { init-shell: none }
-      - name: Unpack Debian 12 with Node.js 20
+      - name: Unpack Debian 12 with Node.js 26
         run: |
           sudo mkdir /mnt/debian
-          docker export "$(docker create node:20-bookworm)" | sudo tar -x --numeric-owner -C /mnt/debian
+          docker export "$(docker create node:26-bookworm)" | sudo tar -x --numeric-owner -C /mnt/debian
           sudo install "$(command -v micromamba)" /mnt/debian/usr/local/bin/
       # The runner's profiles apply by path, so they would also confine Debian's programs, such as tcpdump.
       - name: Unload the AppArmor profiles

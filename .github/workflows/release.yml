@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: actions/setup-node@v5
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - run: npm audit --audit-level=high
       - uses: azure/setup-helm@v4
       - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring rpm skopeo

@@ -86,7 +86,7 @@ export class Wire {
     const member = this.#bound.get(socket.localAddress ?? '')?.member;
     socket.on('error', () => {});
     if (member?.isUp !== true) return void socket.resetAndDestroy();
-    socket.once('data', (first) => {
+    socket.once('data', (first: Buffer) => {
       const isEnrolment = first[0] === ENROLMENT_MAGIC;
       const handle = isEnrolment ? this.#serveEnrolment(member, socket) : this.#serveGossip(member, socket);
       handle(first.subarray(isEnrolment ? 1 : 0));

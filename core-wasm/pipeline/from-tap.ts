@@ -10,8 +10,8 @@
  * While the flow cache is on, the decision is also written to the cache before it is executed
  * (stages/cache/).
  *
- * Node.js 20 does not inline WebAssembly calls, and one call costs about 2 % of the time for a small packet.
- * The stages therefore mark some calls on the common paths with `inline.always`. Measure with bench/core.ts
+ * V8 inlines only some WebAssembly calls, and one call costs about 2 % of the time for a small packet. The
+ * stages therefore mark some calls on the common paths with `inline.always`. Measure with bench/core.ts
  * before changing them.
  */
 import { ETHERNET_SIZE, TAG_SIZE } from '../formats/ethernet';

@@ -199,7 +199,7 @@ async function answer(request: Request): Promise<unknown> {
     }
     default:
       await dataplane.stop(request.removeTaps);
-      setImmediate(() => process.disconnect()); // after the answer; nothing else keeps this process alive
+      setImmediate(() => process.disconnect?.()); // after the answer; nothing else keeps this process alive
       return undefined;
   }
 }

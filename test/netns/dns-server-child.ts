@@ -34,7 +34,7 @@ udp.on('message', (query, from) => respond(query, (response) => udp.send(respons
 const tcp = createServer((socket) => {
   const reader = new FrameReader(QUERY_MAX_BYTES);
   socket.on('error', () => undefined);
-  socket.on('data', (chunk) => {
+  socket.on('data', (chunk: Buffer) => {
     for (const query of reader.read(chunk))
       if (query !== 'too-long') respond(query, (response) => socket.write(frame(response)));
   });

@@ -1,7 +1,4 @@
-/**
- * What a daemon has of its Node.js: FFI, threads, OpenSSL. Short, because the full suite runs it on
- * other versions, too.
- */
+/** The parts of Node.js that a daemon depends on most: FFI, threads and OpenSSL. */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

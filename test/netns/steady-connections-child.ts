@@ -66,7 +66,7 @@ function openTcp(target: ConnectionTarget, meter: Meter): () => void {
   let unanswered = Buffer.alloc(0);
   socket.on('error', (error) => meter.noteProblem(error.message));
   socket.on('close', () => meter.noteProblem('closed'));
-  socket.on('data', (data) => {
+  socket.on('data', (data: Buffer) => {
     if (!data.equals(unanswered.subarray(0, data.length))) meter.noteProblem('damaged data');
     unanswered = unanswered.subarray(data.length);
     meter.noteEcho();
@@ -93,7 +93,7 @@ function openShortTcp(target: ConnectionTarget, meter: Meter): () => void {
 
     socket.on('error', (error) => fail(error.message));
     socket.on('timeout', () => socket.destroy(new Error('silence')));
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       received = Buffer.concat([received, data]);
       if (received.equals(message)) setTimeout(() => socket.end(message), lifetimeMs);
     });

@@ -91,7 +91,7 @@ function take(socket: Socket): void {
   let [bytes, gapMs, last] = [0, 0, performance.now()];
   let tail = Buffer.alloc(0);
   socket.on('connect', () => say('ready'));
-  socket.on('data', (chunk) => {
+  socket.on('data', (chunk: Buffer) => {
     bytes += chunk.length;
     tail = Buffer.concat([tail, chunk]);
     digest.update(tail.subarray(0, -DIGEST_BYTES));

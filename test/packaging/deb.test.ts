@@ -239,7 +239,7 @@ rootTest(
     await t.test('a first installation', async (sub) => {
       sub.match(await must('dpkg', '-i', current), /overlayd init .*\n.*overlayd join TOKEN/);
       sub.notMatch(await must('dpkg', '-s', 'overlayd'), /nodejs/);
-      sub.match(await must('overlayd', 'version'), '(node v24.');
+      sub.match(await must('overlayd', 'version'), '(node v26.');
       sub.match(await must('cat', '/opt/overlayd/node/LICENSE'), /^Node\.js is licensed/);
       checkProgramFiles(sub, systemd.path('/opt/overlayd'), 24);
       const copyright = await must('cat', '/usr/share/doc/overlayd/copyright');

@@ -37,7 +37,7 @@ for (const [script, argument] of [
       status: 1,
       stderr: /has the SHA-256 \w{64}, but .* lists \w{64}/,
     });
-    t.match(readFileSync(join(directory, 'bin/asked'), 'utf8'), / node-linux-\w+@24\.\d+\.\d+$/m);
+    t.match(readFileSync(join(directory, 'bin/asked'), 'utf8'), / node-linux-\w+@26\.\d+\.\d+$/m);
     const written = readdirSync(join(directory, 'out'), { recursive: true, withFileTypes: true });
     t.strictSame(
       written.filter((entry) => entry.isFile()),
@@ -52,7 +52,7 @@ void tap.test('node.sh delivers a program with the pinned hash', async (t) => {
   const hash = createHash('sha256').update(PROGRAM).digest('hex');
   writeFileSync(
     join(directory, 'node.sha256'),
-    `24.1.0 other ${'0'.repeat(64)}\n24.1.0 ${process.arch} ${hash}\n`,
+    `26.1.0 other ${'0'.repeat(64)}\n26.1.0 ${process.arch} ${hash}\n`,
   );
   t.equal(run('./node.sh', 'out').status, 0);
   t.equal(readFileSync(join(directory, 'out/node'), 'utf8'), PROGRAM);
@@ -100,12 +100,12 @@ void tap.test(
   async (t) => {
     const { directory, run } = registry(t);
     const sha256 = (bytes: string | Buffer): string => createHash('sha256').update(bytes).digest('hex');
-    const [pins, latest] = [join(directory, 'node.sha256'), join(directory, 'latest-v24.x')];
-    const name = 'node-v24.2.0-linux-x64';
+    const [pins, latest] = [join(directory, 'node.sha256'), join(directory, 'latest-v26.x')];
+    const name = 'node-v26.2.0-linux-x64';
     cpSync(join(PACKAGING, 'pin-node.sh'), join(directory, 'pin-node.sh'));
     cpSync(join(directory, 'package'), join(latest, name), { recursive: true });
     execFileSync('tar', ['-czf', `${name}.tar.gz`, name], { cwd: latest });
-    const before = '# A comment.\n24.1.0 x64 old\n20.19.2 x64 kept\n';
+    const before = '# A comment.\n26.1.0 x64 old\n26.0.0 x64 kept\n';
     writeFileSync(pins, before);
     const update = (checksum: string): number | null => {
       writeFileSync(join(latest, 'SHASUMS256.txt'), `${checksum}  ${name}.tar.gz\n`);
@@ -114,6 +114,6 @@ void tap.test(
     t.equal(update(sha256('another archive')), 1);
     t.equal(readFileSync(pins, 'utf8'), before);
     t.equal(update(sha256(readFileSync(join(latest, `${name}.tar.gz`)))), 0);
-    t.equal(readFileSync(pins, 'utf8'), before.replace('24.1.0 x64 old', `24.2.0 x64 ${sha256(PROGRAM)}`));
+    t.equal(readFileSync(pins, 'utf8'), before.replace('26.1.0 x64 old', `26.2.0 x64 ${sha256(PROGRAM)}`));
   },
 );

@@ -26,7 +26,7 @@ tap.setTimeout(1_200_000);
 const PACKAGING = fileURLToPath(new URL('packaging/', PROGRAM_ROOT));
 const DROP_IN = '/etc/systemd/system/overlayd.service.d';
 const HOLD = `ExecStartPre=/bin/sh -c 'while [ -e /run/hold ]; do sleep 0.1; done'`;
-const SYSTEM = ['/bin/sh', '/usr/bin/setsid', 'bash', 'glibc = 2.28', 'libstdc++'];
+const SYSTEM = ['/bin/sh', '/usr/bin/setsid', 'bash', 'glibc = 2.28', 'libatomic', 'libstdc++'];
 /** Debian gives dnf no release, and rpm a database in each user's home directory. */
 const SET_UP_DNF = `mkdir -p /etc/dnf/vars /etc/rpm && echo 1 >/etc/dnf/vars/releasever &&
   echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros && dnf install -y stubs/noarch/*.rpm && dnf mark remove iptables-nft`;

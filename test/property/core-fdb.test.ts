@@ -133,6 +133,6 @@ for (const build of ['release', 'debug'] as const) {
       for (const s of steps) apply(h, model, s);
       compare(h, model);
     });
-    sub.doesNotThrow(() => fc.assert(property, { seed: SEED, numRuns: 8, endOnFailure: true }));
+    await sub.resolves(fc.assert(property, { seed: SEED, numRuns: 8, endOnFailure: true }));
   });
 }

@@ -61,7 +61,7 @@ function made(c: AnyFrame): { header: Uint8Array; frame: Uint8Array } {
 for (const build of ['release', 'debug'] as const) {
   void t.test(`${build}: damaged frames on paths of any width`, async (sub) => {
     const h = bench(build);
-    fc.assert(
+    await fc.assert(
       fc.property(anyFrame, (c) => {
         const { header, frame } = made(c);
         for (const [at, value] of c.damage) if (at < frame.length) frame[at] = value;
@@ -93,7 +93,7 @@ for (const build of ['release', 'debug'] as const) {
   void t.test(`${build}: TCP arrives whole and sound, however small it had to be cut`, async (sub) => {
     const h = bench(build);
     let cut = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyFrame, (c) => {
         const kind: AnyFrame['kind'] = c.kind.endsWith('super') && c.size > c.gsoSize ? 'tcp-super' : 'tcp';
         const spec = { ...c, kind, size: Math.max(1, c.size), flags: ACK | PSH | FIN };

@@ -140,7 +140,7 @@ for (const build_ of ['release', 'debug'] as const) {
         }
         must(from.imbalance() === 0 && to.imbalance() === 0, 'every frame has one verdict');
       });
-      sub.doesNotThrow(() => fc.assert(property, { seed: SEED, numRuns: RUNS }));
+      await sub.resolves(fc.assert(property, { seed: SEED, numRuns: RUNS }));
     },
   );
 
@@ -205,7 +205,7 @@ for (const build_ of ['release', 'debug'] as const) {
           );
         },
       );
-      sub.doesNotThrow(() => fc.assert(property, { seed: SEED, numRuns: RUNS }));
+      await sub.resolves(fc.assert(property, { seed: SEED, numRuns: RUNS }));
     },
   );
 
@@ -252,7 +252,7 @@ for (const build_ of ['release', 'debug'] as const) {
       }
       sub.equal(to.imbalance(), 0);
     });
-    sub.doesNotThrow(() => fc.assert(property, { seed: SEED, numRuns: 30 }));
+    await sub.resolves(fc.assert(property, { seed: SEED, numRuns: 30 }));
   });
 
   void t.test(`${build_}: merging keeps every byte and the order, whatever is mixed in`, async (sub) => {
@@ -299,7 +299,7 @@ for (const build_ of ['release', 'debug'] as const) {
         must(to.imbalance() === 0, 'every frame has one verdict');
       },
     );
-    sub.doesNotThrow(() => fc.assert(property, { seed: SEED, numRuns: RUNS }));
+    await sub.resolves(fc.assert(property, { seed: SEED, numRuns: RUNS }));
   });
 }
 

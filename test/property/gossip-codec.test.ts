@@ -91,30 +91,28 @@ const streamMessage: fc.Arbitrary<StreamMessage> = fc.oneof(
   fc.record({ type: fc.constant('err' as const), error: name }),
 );
 
-void t.test('messages', (test) => {
-  fc.assert(
+void t.test('messages', async (test) => {
+  await fc.assert(
     fc.property(message, (written) => {
       test.same(decodeMessage(encodeMessage(written)), written);
     }),
     { seed: testSeed(), numRuns: 300 },
   );
-  test.end();
 });
 
-void t.test('packets through every stage', (test) => {
+void t.test('packets through every stage', async (test) => {
   const parts = fc.array(message, { minLength: 1, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(parts, fc.boolean(), fc.boolean(), bytes(20), (written, crc, compress, label) => {
       const packet = encryptPacket(written.map(encodeMessage), crc, { label, compress });
       test.same(openPacket(packet, label).parts.map(decodeMessage), written);
     }),
     { seed: testSeed(), numRuns: 150 },
   );
-  test.end();
 });
 
-void t.test('streams cut anywhere', (test) => {
-  fc.assert(
+void t.test('streams cut anywhere', async (test) => {
+  await fc.assert(
     fc.property(streamMessage, fc.array(fc.nat({ max: 5000 }), { maxLength: 30 }), (written, cuts) => {
       const stream = encodeStream(written, NO_LABEL);
       const parser = new StreamParser(NO_LABEL);
@@ -129,28 +127,26 @@ void t.test('streams cut anywhere', (test) => {
     }),
     { seed: testSeed(), numRuns: 150 },
   );
-  test.end();
 });
 
-void t.test('LZW and text', (test) => {
+void t.test('LZW and text', async (test) => {
   const compressible = fc.oneof(
     bytes(3000),
     fc.array(fc.constantFrom(0, 1, 97), { maxLength: 6000 }).map((values) => Uint8Array.from(values)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(compressible, (input) => {
       test.equal(toHex(lzwDecode(lzwEncode(input), input.length)), toHex(input));
       test.equal(toHex(unwrapCompressed(wrapCompressed(input), 10_000).inner), toHex(input));
     }),
     { seed: testSeed(), numRuns: 100 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(bytes(200), (input) => toHex(textToBytes(bytesToText(input))) === toHex(input)),
     { seed: testSeed() },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: 'grapheme' }), (text) => bytesToText(textToBytes(text)) === text),
     { seed: testSeed() },
   );
-  test.end();
 });

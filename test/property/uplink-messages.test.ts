@@ -72,7 +72,7 @@ void t.test('the messages of an uplink have fixed bytes', async (t) => {
 });
 
 void t.test('every uplink message is read as it was written', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(uplinkMessage, (message) =>
       deepStrictEqual(decodeUplinkMessage(encodeUplinkMessage(message)), message),
     ),
@@ -88,7 +88,7 @@ void t.test('arbitrary and damaged bytes give a valid uplink message or a WireEr
         .fill(byte, at, at + 1)
         .slice(0, length),
     );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(bytes, damaged), (input) => {
       const message = attempt(() => decodeUplinkMessage(input));
       if (message === undefined) return;
@@ -119,7 +119,7 @@ void t.test(
       port.map((own): Message => ({ type: 'uplink-request', port: own })),
       bytes.map((body): Message => ({ type: 'uplink', bytes: body })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(message, bytes, (written, rest) => {
         const encoded = encodeMessage(written);
         deepStrictEqual(decodeMessage(encoded), written);
@@ -134,7 +134,7 @@ void t.test(
 void t.test(
   "the router's address in Meta is read as written, and ignored if it has a wrong length",
   async () => {
-    fc.assert(
+    await fc.assert(
       fc.property(fc.ipV4(), bytes, (routerIp, value) => {
         deepStrictEqual(decodeMeta(encodeMeta({ ...LEAST, routerIp })), { ...LEAST, routerIp });
         const read = decodeMeta(Uint8Array.of(...encodeMeta(LEAST), 11, value.length, ...value))!;

@@ -111,7 +111,7 @@ for (const [role, own, others] of [
         for (const [id, { end }] of host.streams)
           ok(end !== undefined || closedIds.has(id), 'a stream has no end');
       });
-      fc.assert(property, { seed: testSeed(), numRuns: 300 });
+      await fc.assert(property, { seed: testSeed(), numRuns: 300 });
     },
   );
 
@@ -128,7 +128,7 @@ void t.test(
     const noise = Uint8Array.from({ length: 300_000 }, (_, i) => Math.imul(i, i + 0x9e37_79b1) >>> 13);
     const property = fc.property(
       fc.array(plan, { minLength: 1, maxLength: 5 }),
-      fc.infiniteStream(fc.nat(3)),
+      fc.iterator(fc.nat(3), { minLength: Infinity }),
       (plans, schedule) => {
         const hosts = [SERVERS[0]!, HOMES[0]!, HOMES[1]!].map(({ ip }) => new UplinkHost(ip));
         const pairs = hosts.slice(1).flatMap((host) => {
@@ -172,6 +172,6 @@ void t.test(
         for (const { uplinks } of hosts) deepStrictEqual({ ...uplinks.usage, links: 0 }, EMPTY);
       },
     );
-    fc.assert(property, { seed: testSeed(), numRuns: 60 });
+    await fc.assert(property, { seed: testSeed(), numRuns: 60 });
   },
 );

@@ -151,5 +151,5 @@ void tap.test('parsing, formatting and comparisons agree with ipaddr.js', async 
       expected,
     );
   });
-  t.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 2_000 }));
+  await t.resolves(fc.assert(property, { seed: testSeed(), numRuns: 2_000 }));
 });

@@ -21,7 +21,7 @@ fi
 # The namespaces remove the mounts and processes of an interrupted build.
 unshare --mount --uts --ipc --pid --fork --kill-child --mount-proc \
   "$directory/tools/bin/mmdebstrap" --quiet --mode=root --variant=minbase --skip=cleanup/apt \
-  --include=systemd-sysv,dbus,procps,iproute2,busybox-static,docker.io,docker-cli \
+  --include=systemd-sysv,dbus,procps,iproute2,busybox-static,docker.io,docker-cli,libatomic1 \
   --customize-hook='rm -f "$1"/var/cache/apt/archives/*.deb' \
   "${options[@]}" \
   --customize-hook='rm "$1/etc/hostname" && : >"$1/etc/resolv.conf"' \

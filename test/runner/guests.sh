@@ -16,7 +16,7 @@ guest() { # NAME SUITE ARCHITECTURE
   "${apt[@]}" update
   "${apt[@]}" download "linux-image-cloud-$architecture"
   kernel=$(dpkg-deb -f linux-image-cloud-*.deb Depends)
-  "${apt[@]}" download "${kernel%% *}" busybox-static libcap2-bin libcap2 libc6 libstdc++6 libgcc-s1
+  "${apt[@]}" download "${kernel%% *}" busybox-static libcap2-bin libcap2 libc6 libatomic1 libstdc++6 libgcc-s1
   for package in ./*.deb; do dpkg-deb -x "$package" "$root"; done
   cd "$root"
   rm -rf apt usr/share

@@ -17,7 +17,7 @@ if node -e 'require("@jazzer.js/fuzzer")' 2>/dev/null; then
 else
   apt=(debian_apt "$PWD/apt" trixie "$(dpkg --print-architecture)")
   "${apt[@]}" update
-  "${apt[@]}" download libc6 libgcc-s1 libstdc++6
+  "${apt[@]}" download libc6 libatomic1 libgcc-s1 libstdc++6
   for package in ./*.deb; do dpkg-deb -x "$package" .; done
   rm -rf apt ./*.deb usr/share
 

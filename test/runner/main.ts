@@ -18,15 +18,7 @@ import { reportFile, reportRun, say } from './report.ts';
 import type { JobResult } from './report.ts';
 import { runFile } from './run-file.ts';
 import { openScratch } from './scratch.ts';
-import {
-  fastPathOf,
-  hasSoakCases,
-  jobName,
-  jobsOf,
-  mayUseUserNamespace,
-  shortName,
-  usesRegistry,
-} from './suites.ts';
+import { fastPathOf, jobName, jobsOf, mayUseUserNamespace, shortName, usesRegistry } from './suites.ts';
 import type { Job } from './suites.ts';
 import { provideTools } from './tools.ts';
 import { removeCaches, warmCaches } from './warm-caches.ts';
@@ -44,7 +36,7 @@ const { suite, notes } = options;
 
 function environmentOf(job: Job): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { OVERLAYD_FAST_PATH: fastPathOf(job), ...process.env };
-  if (suite === 'soak' && hasSoakCases(job)) env['OVERLAYD_SOAK'] = '1';
+  if (suite === 'soak') env['OVERLAYD_SOAK'] = '1';
   // With this variable, every start of Node.js reads all certificates.
   if (!usesRegistry(job, ROOT)) delete env['NODE_EXTRA_CA_CERTS'];
   return env;
@@ -76,10 +68,9 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
         ? { passed: 0, failures: [], skips: [`${job.variant} could not be fetched`], seconds: 0 }
         : await runFile({
             wrapper: mayUseUserNamespace(job) ? wrapper : [],
-            node: toolchain.node,
             script: join('build', job.file.replace(/\.ts$/, '.js')),
             variant: job.variant,
-            env: { ...environmentOf(job), ...toolchain.env },
+            env: { ...environmentOf(job), ...toolchain },
             log,
             limitSeconds: LIMIT_SECONDS[suite],
             signal,

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Unpacks the newest npm of each major version: npm.sh MAJOR... DIRECTORY
 #
-# Nothing is installed. DIRECTORY/MAJOR/bin gets npm and Node.js 24, because npm 12 needs at least Node.js 22.
+# Nothing is installed. DIRECTORY/MAJOR/bin gets npm and the pinned Node.js.
 set -euo pipefail
 directory=${*: -1}
-"$(dirname "$0")/../../packaging/node.sh" 24 "$directory"
+"$(dirname "$0")/../../packaging/node.sh" "$directory"
 for major in "${@:1:$#-1}"; do
   mkdir -p "$directory/$major/bin"
   cd "$directory/$major"

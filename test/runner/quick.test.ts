@@ -15,7 +15,7 @@ const RECORDS = Object.entries(CPU_SECONDS).map(
 );
 
 function plan(...changed: string[]) {
-  const full = RECORDS.flatMap(([file]) => [{ file }, { file, variant: 'node24' as const }]);
+  const full = RECORDS.flatMap(([file]) => [{ file }, { file, variant: 'assistants' as const }]);
   const { jobs, omitted } = planQuick(full, Object.fromEntries(RECORDS), changed);
   return { jobs: jobs.map(shortName), omitted: omitted.map(shortName) };
 }

@@ -20,7 +20,6 @@ for (const [name, source, failed] of [
     const directory = t.testdir({ 'a.mjs': source });
     const [script, log] = [join(directory, 'a.mjs'), join(directory, 'logs', 'a')];
     const result = await runFile({
-      node: process.execPath,
       script,
       env: process.env,
       log,
@@ -39,7 +38,7 @@ void tap.test('an interruption ends a file that is too busy to handle SIGTERM', 
   const [script, log] = [join(directory, 'a.mjs'), join(directory, 'a')];
   const stopping = new AbortController();
   const limits = { limitSeconds: 300, signal: stopping.signal, stopSeconds: 0 };
-  const result = runFile({ node: process.execPath, script, env: {}, log, ...limits });
+  const result = runFile({ script, env: {}, log, ...limits });
   while (readFileSync(`${log}.tap`).length === 0) await sleep(10);
   stopping.abort();
   t.match((await result).failures, [/signal SIGKILL/]);
@@ -56,7 +55,6 @@ void tap.test(
     const directory = t.testdir({ 'a.mjs': source });
     const [script, log] = [join(directory, 'a.mjs'), join(directory, 'a')];
     const { cpuSeconds = 0 } = await runFile({
-      node: process.execPath,
       script,
       env: {},
       log,

@@ -12,8 +12,6 @@ import { countTap } from './tap-count.ts';
 export interface FileRun {
   /** The start of the command line, such as the words that enter a user namespace. */
   readonly wrapper?: readonly string[];
-  /** The Node.js program. */
-  readonly node: string;
   readonly script: string;
   /**
    * tap puts the arguments into the name of a test's directory, so variants that run at once do not share
@@ -48,7 +46,6 @@ const HELD = 'read -r line; exec "$0" "$@" </dev/null';
 
 export async function runFile({
   wrapper = [],
-  node,
   script,
   variant,
   env,
@@ -62,7 +59,7 @@ export async function runFile({
   const beganMs = performance.now();
   const child = spawn(
     '/bin/sh',
-    ['-c', HELD, ...wrapper, node, '--enable-source-maps', script, ...(variant ? [variant] : [])],
+    ['-c', HELD, ...wrapper, process.execPath, '--enable-source-maps', script, ...(variant ? [variant] : [])],
     {
       env: { ...env, TAP_TIMEOUT: `${limitSeconds}` },
       stdio: ['pipe', ...outputs],

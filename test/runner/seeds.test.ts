@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { hasSoakCases, jobsOf } from './suites.ts';
+import { jobsOf } from './suites.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const OWN_SEED = [
@@ -37,7 +37,7 @@ void tap.test('no test gives a generator a constant, or reads a seed from the en
 });
 
 void tap.test('the soak suite runs every test that has a generator', async (t) => {
-  const soaked = new Set(jobsOf('soak', ROOT).flatMap((job) => (hasSoakCases(job) ? job.file : [])));
+  const soaked = new Set(jobsOf('soak', ROOT).map(({ file }) => file));
   const seeded = sources.filter(({ file, text }) => file.endsWith('.test.ts') && GENERATOR.test(text));
   t.ok(seeded.length > 0);
   t.strictSame(

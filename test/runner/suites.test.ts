@@ -78,7 +78,7 @@ void tap.test(
   'the fleet of daemons runs last and alone, and the variants of a file take turns',
   async (t) => {
     const fleet = { file: 'test/soak/ephemeral-fleet.test.ts' };
-    const jobs = [{ file: 'a' }, { file: 'a', variant: 'node24' }, fleet, { file: 'b' }] as const;
+    const jobs = [{ file: 'a' }, { file: 'a', variant: 'assistants' }, fleet, { file: 'b' }] as const;
     const durations = { a: [1, 100], b: [1, 10], [fleet.file]: [1, 500] } as const;
     t.equal(longestFirst(jobs, durations).at(-1), fleet);
     const running = new Set<string>();
@@ -89,6 +89,6 @@ void tap.test(
       await new Promise((resolve) => setImmediate(resolve));
       running.delete(jobName(job));
     });
-    t.strictSame(atStarts, ['a', 'a,b', 'b,a (node24)', fleet.file]);
+    t.strictSame(atStarts, ['a', 'a,b', 'b,a (assistants)', fleet.file]);
   },
 );

@@ -1,6 +1,5 @@
 /**
- * Decides which test files each suite runs, and with which Docker engine, version of Node.js and fast path
- * mode.
+ * Decides which test files each suite runs, and with which Docker engine and fast path mode.
  *
  * The full suite runs every file outside test/soak/ at least once. It repeats only a few files with another
  * variant, and the soak suite has all other repeats. quick.ts and gate.ts choose from the full suite.
@@ -15,8 +14,7 @@ export type Suite = 'quick' | 'gate' | 'full' | 'soak';
  * Programs that replace this machine's own for one job, the data path without the kernel's fast path, or the
  * data path with every batch handed to assistant threads.
  */
-export type Variant =
-  'docker-newest' | 'docker-debian' | 'node22' | 'node24' | 'node26' | 'fast-path-off' | 'assistants';
+export type Variant = 'docker-newest' | 'docker-debian' | 'fast-path-off' | 'assistants';
 
 export interface Job {
   /** The source file, relative to the checkout. */
@@ -36,14 +34,6 @@ const NEEDS_SHELLS = 'test/agent/platform/cli/completion.test.ts';
 const DOCKER = /^test\/(docker\/|soak\/docker-)/;
 /** Debian 12's Docker starts no privileged container on a machine that lacks one of the capabilities. */
 const NEEDS_NEWEST_DOCKER = 'test/soak/docker-first-commands.test.ts';
-/** These files, and the portable ones, run on every supported line of Node.js. */
-const ALSO_ON_OTHER_NODE = /^test\/(netns\/program-memory|soak\/(fresh-clone|small-heap))\./;
-/** These files depend most on the version of Node.js, through FFI, worker threads, OpenSSL or V8's flags. */
-const DEPENDS_ON_NODE = [
-  /^test\/agent\/(platform\/(io|crypto)|datapath\/dataplane)\//,
-  /^test\/agent\/platform\/base\/code-cache\./,
-  /^test\/(core-wasm\/rings\/encrypted|netns\/(node|program-memory))\./,
-];
 /** These files start real daemons, which use the fast path between hosts unless a test names another mode. */
 const REAL_DAEMONS = /^test\/(docker|kubernetes|netns|soak)\//;
 /** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
@@ -52,7 +42,7 @@ const ALSO_WITHOUT_FAST_PATH =
 /** The tests of the data plane run again with assistants, which their light traffic would never reach. */
 const ALSO_WITH_ASSISTANTS =
   /^test\/netns\/(dataplane-\w+|backpressure|encrypted|fair-queue|fast-path-(differential|hosts)|handover|held-ports|home-router|hostile|kernel-vxlan|path-mtu|ports|relay|uring)\./;
-/** The repeats in the full suite, besides those on Node.js 24. */
+/** The repeats in the full suite. */
 const GATING_REPEATS = [
   /^test\/docker\/(egress-hosts|names)\..*\(docker-debian\)$/,
   /^test\/(docker\/services|netns\/(dns-rules|endpoints|mesh|published-ports))\..*\(fast-path-off\)$/,
@@ -109,11 +99,6 @@ export function runsAlone({ file, isSoak = false }: Job): boolean {
   return RUNS_ALONE.test(file) || (isSoak && SOAKS_ALONE.test(file));
 }
 
-/** Whether the soak suite adds its longer cases to the job. On another Node.js, a portable file has none. */
-export function hasSoakCases({ file, variant }: Job): boolean {
-  return !(variant?.startsWith('node') === true && isPortable({ file }));
-}
-
 /** The value of OVERLAYD_FAST_PATH for the job's daemons, or undefined for their default. */
 export function fastPathOf({ file, variant }: Job): 'on' | 'off' | undefined {
   if (variant === 'fast-path-off') return 'off';
@@ -132,11 +117,7 @@ export function jobsOf(suite: 'full' | 'soak', root: string): Job[] {
   const all = testFiles(root).flatMap(variantsOf);
   if (suite === 'full') return all.filter(isGating);
   const soaking = all.filter(
-    (job) =>
-      !isGating(job) ||
-      job.variant === 'node24' ||
-      DOCKER.test(job.file) ||
-      imports(root, job.file).has(SOAK_MODULE),
+    (job) => !isGating(job) || DOCKER.test(job.file) || imports(root, job.file).has(SOAK_MODULE),
   );
   return soaking.map((job) => ({ ...job, isSoak: true }));
 }
@@ -159,8 +140,6 @@ function isIn(patterns: readonly RegExp[], name: string): boolean {
 
 function isGating(job: Job): boolean {
   if (SOAK_ONLY.test(job.file)) return false;
-  // The packages contain Node.js 24.
-  if (job.variant === 'node24') return isIn(DEPENDS_ON_NODE, job.file);
   return !isRepeat(job) || isIn(GATING_REPEATS, jobName(job));
 }
 
@@ -169,7 +148,6 @@ function variantsOf(file: string): Job[] {
   const variants: (Variant | undefined)[] = DOCKER.test(file)
     ? ['docker-newest', 'docker-debian']
     : [undefined];
-  if (isPortable({ file }) || ALSO_ON_OTHER_NODE.test(file)) variants.push('node22', 'node24', 'node26');
   if (ALSO_WITHOUT_FAST_PATH.test(file)) variants.push('fast-path-off');
   if (ALSO_WITH_ASSISTANTS.test(file)) variants.push('assistants');
   return variants.map((variant) => (variant === undefined ? { file } : { file, variant }));

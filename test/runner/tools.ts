@@ -1,7 +1,6 @@
 /**
- * Provides the programs that tests need. The quick suite's few tools, the container runtimes and other
- * versions of Node.js are unpacked into the cache directory. Everything else has to be installed, which
- * happens only on request.
+ * Provides the programs that tests need. The quick suite's few tools and the container runtimes are unpacked
+ * into the cache directory. Everything else has to be installed, which happens only on request.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -262,10 +261,8 @@ const RUNTIMES = [
   },
 ];
 
-export interface Toolchain {
-  readonly node: string;
-  readonly env: NodeJS.ProcessEnv;
-}
+/** The variables that select the programs and the data path of a variant. */
+export type Toolchain = NodeJS.ProcessEnv;
 
 /**
  * Provides all programs that the jobs need. A variant whose programs could not be fetched has no toolchain.
@@ -326,23 +323,12 @@ async function provideRuntimes(jobs: readonly Job[], cache: string): Promise<voi
 
 /** Returns undefined if the variant's programs could not be fetched. */
 async function toolchainOf(variant: Variant | undefined, cache: string): Promise<Toolchain | undefined> {
-  if (variant === undefined || variant === 'docker-debian' || variant === 'fast-path-off')
-    return { node: process.execPath, env: {} };
-  if (variant === 'assistants')
-    return { node: process.execPath, env: { OVERLAYD_WORKERS: '3', OVD_HAND_OVER: 'all' } };
+  if (variant === 'assistants') return { OVERLAYD_WORKERS: '3', OVD_HAND_OVER: 'all' };
+  if (variant !== 'docker-newest') return {};
   const directory = join(cache, variant);
-  const inFront = (...paths: string[]): string => [...paths, process.env['PATH']].join(delimiter);
-  if (variant === 'docker-newest') {
-    if (!(await fetched(directory, 'the newest Docker', 'test/runner/newest-engine.sh'))) return undefined;
-    const [bin, sbin] = [`${directory}/unpacked/usr/bin`, `${directory}/unpacked/usr/sbin`];
-    return {
-      node: process.execPath,
-      env: { PATH: inFront(bin, sbin), OVERLAYD_TEST_DOCKER: `${bin}/docker` },
-    };
-  }
-  const version = variant.replace('node', '');
-  if (!(await fetched(directory, `Node.js ${version}`, 'packaging/node.sh', [version]))) return undefined;
-  return { node: `${directory}/node`, env: { PATH: inFront(directory) } };
+  if (!(await fetched(directory, 'the newest Docker', 'test/runner/newest-engine.sh'))) return undefined;
+  const [bin, sbin] = [`${directory}/unpacked/usr/bin`, `${directory}/unpacked/usr/sbin`];
+  return { PATH: [bin, sbin, process.env['PATH']].join(delimiter), OVERLAYD_TEST_DOCKER: `${bin}/docker` };
 }
 
 function missingOf(packages: Packages): string[] {

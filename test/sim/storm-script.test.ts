@@ -32,25 +32,23 @@ function stormOf(script: readonly Step[], seed: number, hosts: number, isEncrypt
   });
 }
 
-void t.test('after any script all agree again, and nothing was ever wrong', (test) => {
+void t.test('after any script all agree again, and nothing was ever wrong', async (test) => {
   const property = fc.property(scripts, fc.nat(1000), fc.boolean(), (script, seed, isEncrypted) => {
     const result = stormOf(script, seed, 6, isEncrypted);
     if (result.problem !== undefined) throw new Error(sayStorm(seed, result));
   });
-  test.doesNotThrow(() => fc.assert(property, { numRuns: 25, seed: testSeed(7) }));
-  test.end();
+  await test.resolves(fc.assert(property, { numRuns: 25, seed: testSeed(7) }));
 });
 
-void t.test('a script that fails is made as short as can be', (test) => {
+void t.test('a script that fails is made as short as can be', async (test) => {
   // Stands in for a defect: it shows whenever somebody restarts.
   const isBad = ({ fault }: Step): boolean => fault === 'crash';
-  const outcome = fc.check(
-    fc.property(scripts, (script) => !script.some(isBad)),
-    { numRuns: 200, seed: testSeed() },
-  );
-  test.equal(outcome.failed, true);
-  const [shrunk] = outcome.counterexample ?? [[]];
+  let shrunk: Step[] = [];
+  const property = fc.property(scripts, (script) => {
+    if (script.some(isBad)) shrunk = script;
+    return !script.some(isBad);
+  });
+  await test.rejects(fc.assert(property, { numRuns: 200, seed: testSeed() }));
   test.equal(shrunk.length, 1);
   test.match(shrunk[0], { fault: 'crash', atMs: 0, lastsMs: 1 });
-  test.end();
 });

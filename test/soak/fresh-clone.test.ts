@@ -1,10 +1,16 @@
-/** The README's two commands install, build and run a fresh copy of the source with this job's Node.js. */
+/** The README's two commands install, build and run a fresh copy of the source, also from an old Node.js. */
+import { join } from 'node:path';
 import tap from 'tap';
-import { run } from '../../agent/demo/process.ts';
+import { run, runNow } from '../../agent/demo/process.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { copySource } from './source-copy.ts';
 
 tap.setTimeout(0);
+
+const CONTINUES = /kill -9 \d+\n.*\n.*the same connection continues/;
+/** The gate runs the whole quick suite, so one file is enough for the runner. */
+const ONE_TEST = ['test', '--', 'runner/tap-count'];
+const PASSED = / passed, 0 failed, 0 skipped/;
 
 netnsTest('npm runs the demo and the tests in a fresh clone', ['git', 'iptables'], async (t) => {
   const clone = t.testdir();
@@ -14,8 +20,26 @@ netnsTest('npm runs the demo and the tests in a fresh clone', ['git', 'iptables'
     t.equal(status, 0, `npm ${args.join(' ')}`, { stdout, stderr });
     return stdout;
   };
-  t.match(await npm('run', 'demo'), /kill -9 \d+\n.*\n.*the same connection continues/);
+  t.match(await npm('run', 'demo'), CONTINUES);
   t.match(await npm('exec', 'overlayd', 'version'), `(node ${process.version})`);
-  // The soak suite runs each file of the quick suite with this Node.js, so one file is enough for the runner.
-  t.match(await npm('test', '--', 'runner/tap-count'), / passed, 0 failed, 0 skipped/);
+  t.match(await npm(...ONE_TEST), PASSED);
+});
+
+netnsTest('with Node.js 20, the same commands fetch a newer one', ['git', 'iptables'], async (t) => {
+  const directory = t.testdir({ clone: {} });
+  const [clone, old] = [join(directory, 'clone'), join(directory, 'old')];
+  copySource(clone);
+  runNow([join(clone, 'packaging/node.sh'), '20', old]);
+  const type = (...argv: string[]) =>
+    run(['env', '-C', clone, `PATH=${old}:${process.env['PATH']}`, ...argv], 900_000);
+
+  t.match(await type('npm', 'run', 'demo'), { status: 0, stdout: CONTINUES, stderr: /v20\.\S+ is too old/ });
+  const tests = await type('npm', ...ONE_TEST);
+  t.match(tests, { status: 0, stdout: PASSED });
+  t.notMatch(tests.stderr, 'too old', 'it is fetched once');
+  t.match(await type('npm', 'start', '--', '--help'), { status: 0, stdout: 'Usage: overlayd run' });
+  t.match(await type('node', 'build/agent/main.js', 'version'), {
+    status: 1,
+    stderr: /^overlayd: needs Node\.js 26\.\S+ or newer; \S+ is 20\./,
+  });
 });

@@ -1,6 +1,6 @@
 /**
- * The program starts after Node.js was replaced by another release. V8 in 20.20.2 accepts the code cache of
- * 20.19.2, and crashes.
+ * The program starts after Node.js was replaced by another release. V8 may accept the code cache of another
+ * release, and then crashes.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -17,15 +17,15 @@ void tap.test('the daemon and the commands start after an update and a downgrade
   const node = join(directory, 'node');
   const install = (release: string): unknown =>
     execFileSync(join(PACKAGING, 'node.sh'), [release, directory]);
-  install('20.19');
+  install('26.0');
   execFileSync(node, [join(PACKAGING, 'copy-program.js'), program]);
-  for (const release of ['20.20', '20.19']) {
+  for (const release of ['26', '26.0']) {
     install(release);
     for (const [role, ...args] of [
       ['daemon', 'run', '--help'],
       ['client', '--help'],
     ]) {
-      const cache = (): Buffer => readFileSync(join(program, `build/bundle/${role}-node20.cache`));
+      const cache = (): Buffer => readFileSync(join(program, `build/bundle/${role}-node26.cache`));
       const start = (): unknown => {
         const { status, signal } = spawnSync(node, [join(program, 'build/agent/main.js'), ...args], {
           env: {},

@@ -92,7 +92,7 @@ rootTest('a release has every download, with checksums and an SBOM', problem, as
     components: { purl: string }[];
   };
   const purls = components.map(({ purl }) => purl).join('\n');
-  for (const purl of [/node@24.*=arm64/, /npm\/fastify@/, /npm\/koffi@/, /debian\/iptables@.*arch=arm64/])
+  for (const purl of [/node@26.*=arm64/, /npm\/fastify@/, /npm\/koffi@/, /debian\/iptables@.*arch=arm64/])
     t.match(purls, purl);
   t.notMatch(purls, /npm\/(typescript|tap)@/, 'the SBOM has no tool of the build');
   t.match(serialNumber, /^urn:uuid:[\da-f]{8}-[\da-f]{4}-5[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
@@ -207,7 +207,7 @@ rootTest('the archive installs on hosts without Node.js', problem, async (t) => 
   for (const host of [a, b]) {
     await shell(host, 'while node=$(command -v node); do rm "$node"; hash -r; done; rm -f /usr/bin/nodejs');
     await shell(host, `umask 077 && tar --no-same-permissions -xf ${NAME}-linux-amd64.tar.gz`);
-    t.match(await shell(host, `${NAME}-linux-amd64/install`), `installed: overlayd ${VERSION} (node v24.`);
+    t.match(await shell(host, `${NAME}-linux-amd64/install`), `installed: overlayd ${VERSION} (node v26.`);
   }
   await shell(b, `overlayd join ${tokenIn(await shell(a, 'overlayd init'))}`);
   await shell(a, 'overlayd networks create blue --encrypted');

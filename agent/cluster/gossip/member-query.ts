@@ -96,7 +96,7 @@ function exchange(
     };
     const timer = setTimeout(end, timeoutMs);
     socket.on('connect', () => socket.write(encodeStream(request, NO_BYTES, { encryptor })));
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
         const answer = parser.push(bytes);
         if (answer !== undefined) end(answer);

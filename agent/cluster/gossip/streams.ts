@@ -97,7 +97,7 @@ export class GossipStreams {
 
   #attach(id: number, socket: Socket): void {
     this.#sockets.set(id, socket);
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       if (this.#isOurs(id, socket)) this.#hand((swim, now) => swim.handleStreamData(now, id, bytes));
     });
     socket.on('end', () => {

@@ -13,8 +13,8 @@ import { setFlagsFromString } from 'node:v8';
  */
 const NO_GROWTH = '--semi-space-growth-factor=1';
 /**
- * From Node.js 22 on, V8 queues a task before each minor collection. The packet loop never returns to the
- * event loop that would run these tasks, so under load they would pile up without limit.
+ * V8 queues a task before each minor collection. The packet loop never returns to the event loop that would
+ * run these tasks, so under load they would pile up without limit.
  */
 const NO_TASKS = '--no-minor-gc-task';
 

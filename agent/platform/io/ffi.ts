@@ -1,7 +1,7 @@
 /**
  * Loads koffi, the FFI library that all TAPs, sockets and the data path need, in every --io mode.
  *
- * This file avoids top-level `await`, which would make all importing modules asynchronous. Node 22 and 24 end
+ * This file avoids top-level `await`, which would make all importing modules asynchronous. Node.js may end
  * the whole process when a thread is terminated inside such a module, and the packet loop is terminated in
  * that way.
  */

@@ -25,8 +25,8 @@ const blocks = fc.array(
 const members = (list: readonly Block[]): number[] =>
   Array.from({ length: 64 }, (_, i) => i).filter((i) => anyHolds(list, BigInt(i)));
 
-void t.test('operations on lists of blocks agree with those on sets of addresses', (test) => {
-  fc.assert(
+void t.test('operations on lists of blocks agree with those on sets of addresses', async (test) => {
+  await fc.assert(
     fc.property(blocks, blocks, (a, b) => {
       const [x, y] = [merge(a), merge(b)];
       test.strictSame(members(x), members(a));
@@ -45,7 +45,6 @@ void t.test('operations on lists of blocks agree with those on sets of addresses
     }),
     { seed: testSeed(), numRuns: 300 },
   );
-  test.end();
 });
 
 void t.test('IPv4 and IPv6 prefixes round-trip as text, and malformed ones are refused', (test) => {

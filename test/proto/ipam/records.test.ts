@@ -109,8 +109,8 @@ const replicaRecord = (family: Family): fc.Arbitrary<ReplicaRecord> =>
   });
 
 for (const family of [4, 6] as const) {
-  void t.test(`records and messages round-trip, IPv${family}`, (test) => {
-    fc.assert(
+  void t.test(`records and messages round-trip, IPv${family}`, async (test) => {
+    await fc.assert(
       fc.property(allocationRecord(family), replicaRecord(family), (record, answer) => {
         isSame(decodeAllocationRecord(encodeAllocationRecord(record, family), family), record);
         isSame(decodeReplicaRecord(encodeReplicaRecord(answer, family), family), answer);
@@ -137,11 +137,10 @@ for (const family of [4, 6] as const) {
       test.ok(isRangeMessage(bytes));
       test.same(decodeMessage(bytes, 0), { kind: 'unknown' }, 'versions before these ignore it');
     }
-    test.end();
   });
 }
 
-void t.test('the decoders throw only WireError, whatever the input', (test) => {
+void t.test('the decoders throw only WireError, whatever the input', async (test) => {
   const valid = fc.oneof(
     allocationRecord(6).map((record) => encodeAllocationRecord(record, 6)),
     replicaRecord(4).map((record) => encodeReplicaRecord(record, 4)),
@@ -151,7 +150,7 @@ void t.test('the decoders throw only WireError, whatever the input', (test) => {
     fc.uint8Array({ maxLength: 80 }),
   );
   const seen = { good: 0, bad: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(
       valid,
       fc.array(fc.tuple(fc.nat(1200), fc.nat(255)), { maxLength: 3 }),
@@ -175,5 +174,4 @@ void t.test('the decoders throw only WireError, whatever the input', (test) => {
     { seed: testSeed(), numRuns: Number(process.env['OVERLAYD_FUZZ_RUNS'] ?? 5_000) },
   );
   test.ok(seen.good > 50 && seen.bad > 50, `${seen.good} read, ${seen.bad} refused`);
-  test.end();
 });

@@ -61,7 +61,7 @@ void t.test('only the address records of the answer section count', async (test)
   const property = fc.property(records, records, (answers, additional) =>
     isDeepStrictEqual(readAddresses(response(answers, additional)), addressesOf(answers)),
   );
-  test.doesNotThrow(() => fc.assert(property, settings));
+  await test.resolves(fc.assert(property, settings));
 });
 
 void t.test('a response that is cut short gives the addresses of its whole records', async (test) => {
@@ -71,7 +71,7 @@ void t.test('a response that is cut short gives the addresses of its whole recor
     const whole = answers.filter((_, index) => response(answers.slice(0, index + 1)).length <= length);
     return isDeepStrictEqual(readAddresses(bytes.subarray(0, length)), addressesOf(whole));
   });
-  test.doesNotThrow(() => fc.assert(property, settings));
+  await test.resolves(fc.assert(property, settings));
 });
 
 void t.test('damaged bytes give no exception, and no address that they do not contain', async (test) => {
@@ -84,7 +84,7 @@ void t.test('damaged bytes give no exception, and no address that they do not co
     readTargets(bytes, 8);
     return readAddresses(bytes).every(({ ip, ttlSeconds }) => ttlSeconds >= 0 && contained(ip));
   });
-  test.doesNotThrow(() => fc.assert(property, settings));
+  await test.resolves(fc.assert(property, settings));
 });
 
 void t.test('the target of a CNAME or SRV record may be compressed', async (test) => {

@@ -382,7 +382,7 @@ const anyTrace = fc.record({
 });
 
 void t.test('the search ends correctly after any sequence of path changes', async (sub) => {
-  fc.assert(
+  await fc.assert(
     fc.property(anyTrace, ({ seed, link: linkBytes, delay, jitter, steps, last }) => {
       const link = new Link({ seed, mtu: 1500, linkBytes, delayMs: delay, jitterMs: jitter });
       for (const { mtu, loss, isUp, isBusy, ms } of steps) {

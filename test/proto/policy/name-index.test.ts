@@ -140,7 +140,7 @@ void t.test(
       groups: fc.subarray(KEYS),
       ips: fc.option(fc.subarray(['10.0.0.2', '10.0.0.3', 'fd00::2']), { nil: undefined }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
         const world = new World();
         return steps.every(({ host, mac, isNames, groups, ips }) => {

@@ -126,7 +126,7 @@ void t.test('no host has a mixture of two changes, and all hosts end with the sa
     cluster.sees = () => true;
     return new Set(cluster.run(20_000)).size === 1;
   });
-  sub.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 60 }));
+  await sub.resolves(fc.assert(property, { seed: testSeed(), numRuns: 60 }));
 });
 
 void t.test('a change that cannot be stored is neither applied nor announced', async (sub) => {

@@ -176,12 +176,12 @@ const meanings = fc.oneof<fc.Arbitrary<Meaning>[]>(
   fc.record({ peer: peers, protocol: fc.constantFrom('tcp', 'udp', 'sctp'), ports }, plain),
 );
 
-void t.test('a list of rules survives formatting, in any letter case and with any separators', (test) => {
+void t.test('a list of rules survives formatting, in any letter case and with any separators', async () => {
   const separator = fc.string({
     unit: fc.constantFrom(...',+ \t\r\n\u00a0\u2003\ufeff'.split('')),
     minLength: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(separator, fc.array(fc.tuple(meanings, fc.boolean(), separator)), (start, items) => {
       const texts = items.map(
         ([rule, isUpper, end]) => (isUpper ? formatRule(rule).toUpperCase() : formatRule(rule)) + end,
@@ -193,17 +193,16 @@ void t.test('a list of rules survives formatting, in any letter case and with an
     }),
     { seed: testSeed(), numRuns: 500 },
   );
-  test.end();
 });
 
 void t.test(
   'a damaged rule gives a printable error within the text, or rules that survive formatting',
-  (test) => {
+  async () => {
     const noise = fc.oneof(
       fc.constantFrom(...':/-@[]*.0 '.split(''), ''),
       fc.string({ unit: 'binary', maxLength: 3 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(meanings, fc.nat(), fc.nat(2), noise, (rule, at, cut, inserted) => {
         const clean = formatRule(rule);
         const text = clean.slice(0, at % clean.length) + inserted + clean.slice((at % clean.length) + cut);
@@ -218,6 +217,5 @@ void t.test(
       }),
       { seed: testSeed(), numRuns: 5000 },
     );
-    test.end();
   },
 );

@@ -121,7 +121,7 @@ void t.test('virtual IPs are stable across versions and lie in their network’s
   test.equal(servicePrefix(100, 4), '240.101.0.0/16');
   test.equal(servicePrefix(0xff_ffff, 6), 'fd8e:6f76:6c64:100:ffff::/80');
   test.equal(serviceAddress(100, 4, 'web'), '240.101.97.77', 'the same in all versions');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat({ max: 0xff_ffff }), fc.string(), (vni, name) => {
       const [first, second, ...host] = serviceAddress(vni, 4, name).split('.').map(Number);
       const isOwn = first! >= 240 && (first! > 240 || second! > 0) && !(first === 255 && second === 255);
@@ -193,7 +193,7 @@ void t.test('all hosts have the same services, in whatever order the records cam
       fc.subarray(all).map((some) => some.map((said) => ({ ...said, name: 'other', aliases: [] }))),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(orders, ([all, other, before]) => {
       const sorted = (services: ReadonlyMap<string, Service>): string =>
         JSON.stringify([...services.values()].sort((a, b) => (a.name < b.name ? -1 : 1)));

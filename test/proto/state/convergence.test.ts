@@ -145,7 +145,7 @@ void t.test("replicas converge to the owners' records despite network faults", a
     fc.array(step, { minLength: 5, maxLength: 60 }),
     converges,
   );
-  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 60 });
+  await fc.assert(property, { seed: testSeed(20_261_122), numRuns: 60 });
   test.pass();
 });
 

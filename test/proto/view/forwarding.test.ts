@@ -326,7 +326,7 @@ void t.test('incremental changes give the same rows as a new view', async (test)
       play.check();
     }
   });
-  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 300 });
+  await fc.assert(property, { seed: testSeed(20_261_122), numRuns: 300 });
   test.pass();
 });
 

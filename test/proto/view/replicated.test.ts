@@ -126,6 +126,6 @@ void t.test('25 hosts converge to one state and to the rows that follow from it'
       fleet.check();
     },
   );
-  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 5, endOnFailure: true });
+  await fc.assert(property, { seed: testSeed(20_261_122), numRuns: 5, endOnFailure: true });
   test.pass();
 });

@@ -30,7 +30,7 @@ void tap.test('the package for arm64', { skip: guestProblem() ?? false }, async 
     const program = ['node/node', 'build/agent/main.js'].map((path) => `${root}/opt/overlayd/${path}`);
     t.match(await run([...emulator, ...libraries, ...program, 'version'], 300_000), {
       status: 0,
-      stdout: `overlayd ${version} (node v24.`,
+      stdout: `overlayd ${version} (node v26.`,
     });
   });
 

@@ -5,14 +5,9 @@
  * so few objects that a collection comes only after about a thousand reads. By then the buffers take up to
  * 80 MiB, which malloc keeps for good.
  */
-import { MessageChannel } from 'node:worker_threads';
 
 /** Smaller buffers add up to only a few MiB between two collections. */
 const SMALL_BYTES = 2_048;
-
-/** A closed port discards each message, with the buffers that it transfers. Node.js 20 has no other way. */
-const { port1: closedPort } = new MessageChannel();
-closedPort.close();
 
 /** False for a small buffer, and for a part of a pool that other buffers share. */
 export function isWorthFreeing(bytes: Uint8Array): boolean {
@@ -21,5 +16,5 @@ export function isWorthFreeing(bytes: Uint8Array): boolean {
 
 /** The caller must be the only user of `bytes`, which may be empty afterwards. */
 export function freeBuffer(bytes: Uint8Array): void {
-  if (isWorthFreeing(bytes)) closedPort.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
+  if (isWorthFreeing(bytes)) (bytes.buffer as ArrayBuffer).transfer(0);
 }

@@ -42,7 +42,7 @@ export function collectWhenIdle(connections: () => number): void {
   }, CHECK_MS).unref();
 }
 
-/** With this flavour, Node.js 24 also gives up its pool of free pages. Node.js 20 ignores it. */
+/** With this flavour, V8 also gives up its pool of free pages. */
 const THOROUGH = { type: 'major', execution: 'sync', flavor: 'last-resort' } as const;
 
 type Collection = (options: typeof THOROUGH) => void;

@@ -1,7 +1,4 @@
-/**
- * The client of the Kubernetes API. The official library is not used, because it needs Node.js 22 and 80 MB
- * of memory.
- */
+/** The client of the Kubernetes API. The official library is not used, because it needs 80 MB of memory. */
 import { setMaxListeners } from 'node:events';
 import type { Rng } from '../../../../proto/env.ts';
 import type { Log } from '../../../platform/base/log.ts';

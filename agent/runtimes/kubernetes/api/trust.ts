@@ -3,7 +3,7 @@
  *
  * - Each certificate of the bundle is a trust anchor, also an intermediate CA or the server's own.
  * - A damaged certificate is skipped, and does not hide the following ones.
- * - RSA keys of 1,024 bits are accepted, which Node.js 24 refuses by default.
+ * - RSA keys of 1,024 bits are accepted, which Node.js refuses by default.
  * - All CAs with the issuer's name are tried. Without key identifiers, OpenSSL tries only the first.
  */
 import { X509Certificate } from 'node:crypto';

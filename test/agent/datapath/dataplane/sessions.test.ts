@@ -69,7 +69,7 @@ void tap.test(
 );
 
 void tap.test('an OpenSSL without the wide AES instructions is named, with the fix', (t) => {
-  t.match(openSslDescription('3.0.19'), /OpenSSL 3\.0\.19, .* Node\.js 24$/);
+  t.match(openSslDescription('3.0.19'), /OpenSSL 3\.0\.19, .* Node\.js from nodejs\.org$/);
   for (const version of ['3.1.0', '3.5.10', '3.10.0'])
     t.equal(openSslDescription(version), `AES-256-GCM by OpenSSL ${version}`);
   t.end();

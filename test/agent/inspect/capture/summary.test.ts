@@ -19,13 +19,12 @@ void tap.test('frames in a few words', (t) => {
   t.end();
 });
 
-void tap.test('any bytes', (t) => {
+void tap.test('any bytes', async () => {
   const types = fc.constantFrom([8, 0], [8, 6], [0x86, 0xdd], [1, 2]);
   const property = fc.property(fc.uint8Array({ maxLength: 80 }), types, (bytes, type) => {
     const frame = bytes.slice();
     if (frame.length >= 14) frame.set(type, 12);
     return summaryOf(frame).length > 0;
   });
-  fc.assert(property, { seed: testSeed(7), numRuns: 2_000 });
-  t.end();
+  await fc.assert(property, { seed: testSeed(7), numRuns: 2_000 });
 });

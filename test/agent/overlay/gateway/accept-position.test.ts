@@ -151,7 +151,7 @@ for (const table of ['filter', 'mangle']) {
       const fresh = repair(now.FORWARD.filter((rule) => rule !== JUMP));
       return [now.FORWARD, fresh].every((each) => repair(each).join() === fresh.join());
     });
-    sub.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 500 }));
+    await sub.resolves(fc.assert(property, { seed: testSeed(), numRuns: 500 }));
   });
 }
 

@@ -41,6 +41,6 @@ void tap.test('edits lead to the desired rules, also with repeated and reordered
     edited += Number(edits !== undefined);
     return edits === undefined || applied(before, edits).join() === after.join();
   });
-  fc.assert(property, { seed: testSeed(), numRuns: 2_000 });
+  await fc.assert(property, { seed: testSeed(), numRuns: 2_000 });
   t.ok(edited > 500);
 });

@@ -170,7 +170,7 @@ void t.test('removing a rule lets no new query out, unless a rule for addresses 
         leaving([each]),
       );
   });
-  test.doesNotThrow(() => fc.assert(property, { seed: testSeed(), numRuns: 500 }));
+  await test.resolves(fc.assert(property, { seed: testSeed(), numRuns: 500 }));
 });
 
 void t.test("a query for a CNAME's target counts for its alias, while that has a rule", async (test) => {

@@ -15,6 +15,6 @@ void tap.test('a late step is followed by a pause of zero, and the interval then
   });
 
   const [afterLate, afterPunctual] = timers().map(({ args: [, delayMs] }) => Number(delayMs));
-  t.equal(afterLate, 0, 'Node.js 24 would print a warning for a negative delay');
+  t.equal(afterLate, 0, 'Node.js would print a warning for a negative delay');
   t.equal(Math.round(afterPunctual!), 70);
 });

@@ -31,7 +31,7 @@ void tap.test('HOST[:PORT]', async (t) => {
   for (const text of ['', ':1', 'a:', 'a:0', 'a:65536', '[a]:1', '[::1', 'a b', 'http://a', '1::2::3']) {
     t.equal(parseHostPort(text, 7946), undefined, text);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(fc.domain(), fc.ipV4(), fc.ipV6()),
       fc.integer({ min: 1, max: 65535 }),

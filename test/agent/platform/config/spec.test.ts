@@ -55,7 +55,7 @@ void tap.test('every spec that is written is read back, in any order of its part
       fc.shuffledSubarray(Object.entries(value), { minLength: Object.keys(value).length }),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(shuffled, ([value, entries]) => {
       const text = entries.map(([key, field]) => (field === true ? key : `${key}=${field}`)).join(',');
       const read = parseNetworkSpec(text);
@@ -72,7 +72,7 @@ void tap.test('no text makes the readers do anything but answer or throw SyntaxE
     fc.stringMatching(/^[namevip=,0-9 ]{0,40}$/),
     fc.constant('__proto__=1'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(text, (spec) => {
       for (const parse of [parseNetworkSpec, parseStaticPeer]) {
         try {

@@ -34,7 +34,7 @@ const live = (log: OwnerLog): string[] =>
 
 void t.test('coverage agrees with a set of numbers', async (test) => {
   const range = fc.tuple(fc.nat({ max: 60 }), fc.integer({ min: 1, max: 8 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(range, { maxLength: 30 }), (ranges) => {
       const coverage = new Coverage();
       const set = new Set<number>();
@@ -73,7 +73,7 @@ void t.test('versions only increase, whatever the order of records', async (test
 
 void t.test('the digest is the sum over the live records', async (test) => {
   const op = fc.tuple(fc.nat({ max: 9 }), fc.boolean());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(op, { maxLength: 60 }), (ops) => {
       const log = newLog();
       for (const [i, [key, tombstone]] of ops.entries()) log.apply(record(key, i + 1, { tombstone }));

@@ -55,7 +55,7 @@ void t.test('an updated tree equals a new one, and its root is the digest', asyn
         throw new Error('leaf');
     }
   });
-  fc.assert(property, { seed: testSeed(20_261_122), numRuns: 100 });
+  await fc.assert(property, { seed: testSeed(20_261_122), numRuns: 100 });
   // Evenly distributed: no leaf of 100,000 keys has many times its share of 24.
   const sizes = new Map<number, number>();
   for (let mac = 1; mac <= 100_000; mac++) {

@@ -87,7 +87,7 @@ function isRead(bytes: Uint8Array): boolean {
 }
 
 void t.test('any input gives a revocation or a WireError', async (test) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
       if (bytes.length > 0) bytes[0] = 1;
       return !isRead(bytes);
@@ -143,7 +143,7 @@ void t.test('the revocation in force does not depend on the order of arrival', a
     by: fc.constantFrom('a', 'b', 'c'),
   });
   const words = fc.array(content, { minLength: 1, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(words, fc.integer(), (contents, seed) => {
       const all = contents.map(({ action, stamp, by }) =>
         signRevocation({ action, stamp, name: 'x', keyHex: keyHexOf('x') }, by, fakeSigner(by)),

@@ -246,7 +246,7 @@ void t.test('malformed messages are refused', async (test) => {
 });
 
 void t.test('varints round-trip', async (test) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.maxSafeNat(), fc.bigInt({ min: 0n, max: (1n << 64n) - 1n }), (number, big) => {
       const signed = BigInt.asIntN(64, big);
       const r = new ByteReader(
